@@ -469,56 +469,39 @@ fn parse_block(block: &str) -> Result<Option<StreamItem>, ApiError> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpListener;
+    use hyperscale_mock_server::{MockServer, Response};
 
     use super::*;
 
     /// A gate that responds with 429 `refusals` times, and then with an empty list.
-    async fn busy_gate(refusals: usize, pause: u64) -> (Api, tokio::task::JoinHandle<usize>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let api = Api::new(vec![listener.local_addr().unwrap().to_string()], None);
-        let attempts = tokio::spawn(async move {
-            for refused in 0.. {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                let mut head = [0; 1_024];
-                assert!(stream.read(&mut head).await.unwrap() > 0);
-                let is_last = refused == refusals;
-                let response = if is_last {
-                    "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n[]".to_owned()
-                } else {
-                    format!(
-                        "HTTP/1.1 429 Too Many Requests\r\nretry-after: {pause}\r\n\
-                         content-length: 0\r\n\r\n"
-                    )
-                };
-                stream.write_all(response.as_bytes()).await.unwrap();
-                if is_last {
-                    return refused;
-                }
+    fn busy_gate(refusals: usize, pause: u64) -> (Api, MockServer) {
+        let server = MockServer::http(move |request| {
+            if request.index < refusals {
+                Response::status("429 Too Many Requests").header("retry-after", pause).then_close()
+            } else {
+                Response::ok().body("[]").then_close()
             }
-            0
         });
-        (api, attempts)
+        (Api::new(vec![server.address().to_string()], None), server)
     }
 
     #[tokio::test]
     async fn lim_05_a_client_honors_retry_after() {
-        let (api, attempts) = busy_gate(3, 0).await;
+        let (api, server) = busy_gate(3, 0);
 
         let jobs: Vec<String> = api.get("/jobs").await.unwrap();
 
-        assert_eq!((jobs.len(), attempts.await.unwrap()), (0, 3));
+        assert_eq!((jobs.len(), server.requests().len()), (0, 3 + 1));
     }
 
     #[tokio::test]
     async fn orp_07_a_client_asks_the_next_gate_when_one_is_gone() {
-        let (gate, attempts) = busy_gate(0, 0).await;
+        let (gate, server) = busy_gate(0, 0);
         let api = Api::new(vec!["127.0.0.1:1".to_owned(), gate.addresses[0].clone()], None);
 
         let jobs: Vec<String> = api.get("/jobs").await.unwrap();
 
-        assert_eq!((jobs.len(), attempts.await.unwrap()), (0, 0));
+        assert_eq!((jobs.len(), server.requests().len()), (0, 1));
         assert_eq!(api.current.load(Ordering::Relaxed), 1, "the next request goes there too");
     }
 
@@ -536,26 +519,20 @@ mod tests {
 
     #[tokio::test]
     async fn lim_05_a_client_does_not_wait_for_hours() {
-        let (api, attempts) = busy_gate(1, 3_600).await;
+        let (api, _server) = busy_gate(1, 3_600);
 
         let error = api.get::<Vec<String>>("/jobs").await.unwrap_err();
 
         assert!(matches!(error, ApiError::Refused(problem) if problem.status == 429));
-        attempts.abort();
     }
 
     #[tokio::test]
     async fn orp_07_a_gate_that_falls_silent_counts_as_lost() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let api = Api::new(vec![listener.local_addr().unwrap().to_string()], None);
-        let gate = tokio::spawn(async move {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
-            stream.write_all(head.as_bytes()).await.unwrap();
-            stream // It stays open, as that of a process that was stopped.
-        });
+        let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
+        // The connection stays open, like that of a process that was stopped.
+        let gate = MockServer::http(move |_| Response::raw(head).then_hang());
+        let api = Api::new(vec![gate.address().to_string()], None);
         let mut events = api.events(JobId::from_u128(1), 0).await.unwrap();
-        let _open = gate.await.unwrap();
         events.silent_by = Instant::now() + Duration::from_millis(100);
 
         // A caller that redraws cancels the wait repeatedly.

@@ -586,14 +586,13 @@ mod tests {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             listener.local_addr().unwrap()
         };
-        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let silent = silent.local_addr().map(|at| (silent, at)).unwrap();
+        let silent = hyperscale_mock_server::MockServer::silent();
         let rows = [
             ("http://no-such-host.invalid/".to_owned(), "resolve"),
             (format!("http://{closed}/"), "connect"),
             (format!("https://{tls}/"), "tls"),
             (format!("https://{plain}/"), "tls"),
-            (format!("http://{}/", silent.1), "exchange"),
+            (format!("http://{}/", silent.address()), "exchange"),
         ];
         for (url, phase) in rows {
             let hop = hop_of(&[&url, "--timeout", "200ms"]).await;

@@ -194,7 +194,9 @@ pub(crate) const fn tls_hint(cause: FailureKind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use hyperscale_yaml::{CompileOptions, Compiled, compile};
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use std::io::Write as _;
+
+    use hyperscale_mock_server::{Request, SingleConnection};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -218,18 +220,14 @@ mod tests {
         compile(text.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// A server that sends `reply` to the first request, and a task that returns that request.
-    async fn server(reply: &'static str) -> (String, tokio::task::JoinHandle<String>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        let received = tokio::spawn(async move {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut head = [0; 1_000];
-            let read = stream.read(&mut head).await.unwrap();
-            stream.write_all(reply.as_bytes()).await.unwrap();
-            String::from_utf8_lossy(&head[..read]).into_owned()
+    /// A server that sends `reply` to the first request, and returns the head of that request.
+    fn server(reply: &'static str) -> (String, SingleConnection<String>) {
+        let server = SingleConnection::start(|mut stream| {
+            let request = Request::read_head(&mut stream)?;
+            stream.write_all(reply.as_bytes())?;
+            Ok(request.map(|request| request.head_text().to_owned()).unwrap_or_default())
         });
-        (url, received)
+        (format!("{}/", server.url()), server)
     }
 
     #[tokio::test]
@@ -249,12 +247,12 @@ mod tests {
     #[tokio::test]
     async fn any_http_status_counts_as_a_response() {
         // Its body never ends.
-        let (url, received) = server("HTTP/1.1 500 Oh\r\ncontent-length: 100\r\n\r\n").await;
+        let (url, received) = server("HTTP/1.1 500 Oh\r\ncontent-length: 100\r\n\r\n");
         assert!(check(&test(&format!("{{ get: \"{url}\" }}"))).await.is_ok());
-        assert!(received.await.unwrap().starts_with("GET / HTTP/1.1\r\n"));
+        assert!(received.finish().starts_with("GET / HTTP/1.1\r\n"));
 
         for reply in ["", "SSH-2.0-OpenSSH_9.6\r\n"] {
-            let (url, _) = server(reply).await;
+            let (url, _server) = server(reply);
             let error = check(&test(&format!("{{ get: \"{url}\" }}"))).await.unwrap_err();
             assert!(error.message().contains("does not respond"), "{error}");
         }
@@ -263,9 +261,9 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_may_change_something_is_not_sent() {
         for step in ["{ post: \"URL\" }", "{ get: \"URL${vu.id}\" }"] {
-            let (url, received) = server("").await;
+            let (url, received) = server("");
             assert!(check(&test(&step.replace("URL", &url))).await.is_ok());
-            assert_eq!(received.await.unwrap(), "", "{step}");
+            assert_eq!(received.finish(), "", "{step}");
         }
     }
 

@@ -14,6 +14,7 @@ use hyperscale_engine::{
     AttemptUpdate, Engine, EngineConfig, PluginRule, RunEnd, Runtime, Stop, Work,
 };
 use hyperscale_metrics::{Figures, Histogram, LoadCause, LoadCounts, WindowFigures};
+use hyperscale_mock_server::{MockServer, Request, Response, SingleConnection, relay};
 use hyperscale_model::{
     AttemptId, AttemptNumber, DatacenterId, JobId, Outcome, PartIndex, ShardId, ShardIndex,
     WorkflowIndex,
@@ -480,18 +481,10 @@ fn errors(observed: &Observed) -> Vec<&str> {
     exchanges.map(|exchange| exchange.error.as_str()).collect()
 }
 
-/// Responds to one request with a redirect.
-fn redirect_to(url: &str) -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let here = format!("http://{}/", listener.local_addr().unwrap());
-    let answer = format!("HTTP/1.1 302 Found\r\nlocation: {url}/\r\ncontent-length: 0\r\n\r\n");
-    std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let mut request = [0; 4_096];
-        assert!(stream.read(&mut request).unwrap() > 0);
-        stream.write_all(answer.as_bytes()).unwrap();
-    });
-    here
+/// Responds with a redirect.
+fn redirect_to(url: &str) -> MockServer {
+    let response = Response::status("302 Found").header("location", format!("{url}/"));
+    MockServer::http(move |_| response.clone().then_close())
 }
 
 #[test]
@@ -499,7 +492,9 @@ fn a_refused_target_gets_no_connection_also_behind_names_redirects_and_proxies()
     let (mut world, inner) = (World::new(), World::new());
     let port = inner.url.rsplit(':').next().unwrap();
     world.config.targets.deny = vec![format!("127.0.0.0/8:{port}").parse().unwrap()];
-    let (inner_url, redirect) = (&inner.url, redirect_to(&inner.url));
+    let inner_url = &inner.url;
+    let redirecting = redirect_to(inner_url);
+    let redirect = format!("{}/", redirecting.url());
     let test = |defaults: &str, steps: &str| {
         let text = format!(
             "{defaults}\nworkflows: {{ main: {{ load: {{ vus: 1, iterations: 1 }}, steps: [ \
@@ -755,39 +750,34 @@ workflows:
 }
 
 /// A proxy that relays one connection, and returns the head of its first request.
-async fn proxy(listener: tokio::net::TcpListener, target: String) -> String {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let (mut client, _) = listener.accept().await.unwrap();
-    let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") {
-        head.push(client.read_u8().await.unwrap());
-    }
-    let head = String::from_utf8(head).unwrap();
-    let mut server = tokio::net::TcpStream::connect(target).await.unwrap();
-    if head.starts_with("CONNECT ") {
-        client.write_all(b"HTTP/1.1 200 Connected\r\n\r\n").await.unwrap();
-    } else {
-        // Servers accept an absolute URL as well (RFC 9112, section 3.2.2).
-        server.write_all(head.as_bytes()).await.unwrap();
-    }
-    // Either side may close first, which is not a failure here.
-    drop(tokio::io::copy_bidirectional(&mut client, &mut server).await);
-    head
+fn proxy(target: String) -> SingleConnection<String> {
+    SingleConnection::start(|mut client| {
+        let request = Request::read_head(&mut client)?.unwrap();
+        let mut server = std::net::TcpStream::connect(target)?;
+        if request.method == "CONNECT" {
+            client.write_all(b"HTTP/1.1 200 Connected\r\n\r\n")?;
+        } else {
+            // Servers accept an absolute URL as well (RFC 9112, section 3.2.2).
+            server.write_all(&request.head)?;
+        }
+
+        // Either side may close first, which is not a failure here.
+        drop(relay(&client, &server));
+        Ok(request.head_text().to_owned())
+    })
 }
 
 fn through_a_proxy(target: &str, insecure: bool) -> (Observed, String) {
     let world = World::new();
-    let listener = world.runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
-    let at = listener.local_addr().unwrap();
     let authority = target.split("://").nth(1).unwrap().to_owned();
-    let asked = world.runtime.spawn(proxy(listener, authority));
+    let proxy = proxy(authority);
+    let at = proxy.address();
     let text = format!(
         "target: {target}\ndefaults: {{ net: {{ proxy: \"http://{at}\" }}, tls: {{ insecure: {insecure} }} }}\n\
          workflows: {{ main: {{ load: {{ vus: 1, iterations: 3 }}, steps: [ {{ get: /json }} ] }} }}\n"
     );
     let observed = world.run_with(compile_work(&world, &text), |_| {});
-    let head = world.runtime.block_on(asked).unwrap();
-    (observed, head)
+    (observed, proxy.finish())
 }
 
 #[test]

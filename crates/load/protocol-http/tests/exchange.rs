@@ -3,37 +3,39 @@
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::cell::RefCell;
+use std::io::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hyperscale_mock_server::{Request, SingleConnection};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, SCRATCH_BYTES, Stream};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
 use hyperscale_protocol_http::Connection;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: test\r\n\r\n";
 const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(5));
+/// Gives the client time to read each piece of a response separately.
+const PIECE_GAP: Duration = Duration::from_millis(10);
 
 /// Responds to each request with the next of `responses`, in the given pieces, then closes.
-async fn serve(listener: TcpListener, responses: Vec<Vec<&'static [u8]>>) {
-    let (mut stream, _) = listener.accept().await.unwrap();
-    for answer in responses {
-        let mut request = [0; REQUEST.len()];
-        stream.read_exact(&mut request).await.unwrap();
-        for piece in answer {
-            stream.write_all(piece).await.unwrap();
-            stream.flush().await.unwrap();
-            tokio::task::yield_now().await;
+fn server(responses: Vec<Vec<&'static [u8]>>) -> SingleConnection<()> {
+    SingleConnection::start(|mut stream| {
+        for pieces in responses {
+            Request::read_head(&mut stream)?.unwrap();
+            for piece in pieces {
+                std::thread::park_timeout(PIECE_GAP);
+                stream.write_all(piece)?;
+            }
         }
-    }
+        Ok(())
+    })
 }
 
 async fn exchanges(responses: Vec<Vec<&'static [u8]>>, count: usize) -> Vec<Result<u16, Failure>> {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let server = tokio::spawn(serve(listener, responses));
+    let server = server(responses);
+    let address = server.address();
     let origin =
         Rc::new(Origin { is_tls: false, host: "127.0.0.1".to_owned(), port: address.port() });
     let scratch = RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice());
@@ -49,7 +51,7 @@ async fn exchanges(responses: Vec<Vec<&'static [u8]>>, count: usize) -> Vec<Resu
         };
         results.push(answer.map(|answer| answer.status));
     }
-    server.await.unwrap();
+    server.finish();
     results
 }
 

@@ -4,21 +4,25 @@
 #![cfg(all(feature = "amqp", feature = "kafka", feature = "sql"))]
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
+use hyperscale_mock_server::{MockServer, discard_input};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_plan::{NetSettings, Secrets};
 use hyperscale_protocol::{Answer, Files, Keep, KeptResponse, Trace};
 use hyperscale_protocol_http::{HttpSettings, Protocols, Sessions};
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpListener;
 use tokio::task::LocalSet;
 
 /// Runs a step against a server that sends all its bytes at once, and returns the body. `SERVER` in
 /// the URL stands for its address.
 async fn call(protocol: &str, mut keys: Value, sent: &[u8]) -> Result<String, Failure> {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let sent = sent.to_vec();
+    let server = MockServer::raw(move |mut stream| {
+        std::io::Write::write_all(&mut stream, &sent)?;
+        stream.shutdown(std::net::Shutdown::Write)?;
+        discard_input(&stream)
+    });
+    let address = server.address().to_string();
     keys["url"] = keys["url"].as_str().unwrap().replace("SERVER", &address).into();
     let step =
         hyperscale_protocols::ALL.find(protocol).unwrap().prepare(&keys, &Files::new()).unwrap();
@@ -30,14 +34,12 @@ async fn call(protocol: &str, mut keys: Value, sent: &[u8]) -> Result<String, Fa
     let (mut sessions, trace, mut kept) =
         (Sessions::default(), Trace::default(), KeptResponse::default());
     let mut answer = Answer::new(&trace, Keep::All(1 << 10), &mut kept, None);
-    let server = async move {
-        let (mut stream, _) = listener.accept().await.unwrap();
-        stream.write_all(sent).await.unwrap();
-        stream.shutdown().await.unwrap();
-        stream
-    };
-    let both = async { tokio::join!(protocols.call(&*step, &mut sessions, &mut answer), server) };
-    assert_eq!(LocalSet::new().run_until(both).await.0?, Outcome::Ok);
+
+    let call = protocols.call(&*step, &mut sessions, &mut answer);
+    let outcome = LocalSet::new().run_until(call).await;
+
+    assert!(server.connection_count() > 0, "the step did not reach the server");
+    assert_eq!(outcome?, Outcome::Ok);
     Ok(String::from_utf8(kept.body).unwrap())
 }
 

@@ -1,6 +1,6 @@
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_model::{JobId, WallTime};
 use hyperscale_results::{ChartDatacenter, ChartStep, LoadUnit, Share};
 
@@ -236,36 +236,13 @@ fn a_password_in_a_url_is_decoded() {
     assert_eq!(headers["authorization"], "Basic bWU6cEBzcw==");
 }
 
-/// Responds to a request, and returns its body.
-fn respond(stream: &mut TcpStream, status: &str) -> String {
-    let (mut text, mut buffer) = (String::new(), [0; 4_096]);
-    loop {
-        let got = stream.read(&mut buffer).unwrap();
-        text.push_str(std::str::from_utf8(&buffer[..got]).unwrap());
-        let Some((head, body)) = text.split_once("\r\n\r\n") else { continue };
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
-        if body.len() == length.parse::<usize>().unwrap() {
-            write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").unwrap();
-            return body.to_owned();
-        }
-    }
-}
-
 #[test]
 fn a_receiver_that_was_unavailable_gets_everything() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let place = format!("http://{}/figures", listener.local_addr().unwrap());
-    let receiver = std::thread::spawn(move || {
-        let mut refusals = ["503 Not Now", "429 Too Many Requests"].into_iter();
-        let mut taken = String::new();
-        // Two lines for each second, in one request or in two.
-        while taken.lines().count() < 4 {
-            let refusal = refusals.next();
-            let body = respond(&mut listener.accept().unwrap().0, refusal.unwrap_or("200 OK"));
-            taken.push_str(if refusal.is_some() { "" } else { &body });
-        }
-        taken
+    const REFUSALS: [&str; 2] = ["503 Not Now", "429 Too Many Requests"];
+    let receiver = MockServer::http(|request| {
+        Response::status(REFUSALS.get(request.index).unwrap_or(&"200 OK")).then_close()
     });
+    let place = format!("{}/figures", receiver.url());
     let output = Output::parse("jsonl", &place).unwrap().unwrap();
     let mut exporter = Exporter::start(vec![output]).unwrap();
 
@@ -276,8 +253,11 @@ fn a_receiver_that_was_unavailable_gets_everything() {
     let delivery = exporter.finish(None, Duration::from_secs(20)).remove(0);
 
     assert_eq!((delivery.sent, delivery.dropped), (2, 0), "{delivery:?}");
+    let accepted: String =
+        receiver.requests()[REFUSALS.len()..].iter().map(|request| request.body_text()).collect();
     let lines: Vec<serde_json::Value> =
-        receiver.join().unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        accepted.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(lines.len() >= 4, "each second has two lines: {accepted}");
     let requests = lines.iter().filter_map(|line| line["requests"].as_u64());
     assert_eq!(requests.collect::<Vec<_>>(), [100, 200]);
 }

@@ -1,10 +1,10 @@
 //! The fields, columns, and metric names that a binary really writes.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
-use std::net::{TcpListener, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
 
+use hyperscale_mock_server::MockServer;
 use hyperscale_testkit::{Process, Receiver, WITHIN, World, read_json};
 use serde_json::Value;
 
@@ -69,7 +69,10 @@ fn names(bytes: &[u8]) -> BTreeSet<String> {
 pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>) {
     let (target, http) = (Receiver::start(), Receiver::start());
     let [statsd, datadog] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
-    let graphite = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (sender, graphite_texts) = std::sync::mpsc::sync_channel(0);
+    let mut graphite = MockServer::raw(move |stream| {
+        sender.send(std::io::read_to_string(stream)).map_err(std::io::Error::other)
+    });
     world.write("users.csv", format!("name\n{}", "ann\n".repeat(30)));
     world.write("test.yaml", format!("target: http://{}{TEST}", target.address));
     let refusal = Process::start(world.of(binary).args(["run", "test.yaml", "--out", "x=y"]));
@@ -87,7 +90,7 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
         ("prometheus", format!("http://{}", http.address)),
         ("statsd", statsd.local_addr().unwrap().to_string()),
         ("datadog", datadog.local_addr().unwrap().to_string()),
-        ("graphite", graphite.local_addr().unwrap().to_string()),
+        ("graphite", graphite.address().to_string()),
     ];
     let mut run = world.of(binary);
     run.args(["run", "test.yaml", "--cores", "1"]);
@@ -120,10 +123,8 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
             }
         }
     }
-    graphite.set_nonblocking(true).unwrap();
-    while let Ok((mut stream, _)) = graphite.accept() {
-        let mut text = String::new();
-        stream.read_to_string(&mut text).unwrap();
+    graphite.stop_accepting();
+    for text in graphite_texts.iter().map(Result::unwrap) {
         let paths = text.lines().filter_map(|line| line.split(' ').next());
         found.extend(paths.map(|path| format!("output graphite {path}")));
     }

@@ -1,3 +1,5 @@
+use hyperscale_mock_server::MockServer;
+
 use super::*;
 
 const CSV: &str = "target: http://a.invalid\ndata: { users: { csv: data/users.csv } }\nworkflows:\n  \
@@ -136,14 +138,14 @@ fn variables_reach_a_script_and_are_no_settings() {
 
 #[test]
 fn a_module_is_not_fetched() {
-    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    server.set_nonblocking(true).unwrap();
-    let text = format!("import 'http://{}/a.js'", server.local_addr().unwrap());
+    let mut server = MockServer::raw(|_| Ok(()));
+    let text = format!("import '{}/a.js'", server.url());
 
     let error = error_of(upload("x.js", &text, &[]));
 
     assert!(error.message.contains("a gate fetches no modules"), "{error}");
-    assert!(server.accept().is_err(), "it has connected");
+    server.stop_accepting();
+    assert_eq!(server.connection_count(), 0, "it has connected");
 }
 
 #[test]

@@ -56,7 +56,8 @@ fn http2_server(world: &World) -> String {
 #[test]
 fn a_body_that_cannot_be_decoded_fails_even_if_it_is_not_read() {
     let world = World::new();
-    for (version, address) in [("1.1", http1_server().address), ("2", http2_server(&world))] {
+    let server = http1_server();
+    for (version, address) in [("1.1", server.address.clone()), ("2", http2_server(&world))] {
         for (samples, check) in [(0, ""), (3, ""), (3, "check: [ 'body.contains(\"1\")' ]")] {
             let start = format!(
                 "target: http://{address}\n\
@@ -80,7 +81,8 @@ fn a_body_that_cannot_be_decoded_fails_even_if_it_is_not_read() {
 
 #[test]
 fn only_whole_bodies_are_verified_and_only_with_compression() {
-    let target = format!("target: http://{}", http1_server().address);
+    let server = http1_server();
+    let target = format!("target: http://{}", server.address);
     let with_status = |status| format!("{{ get: /gzip/cut, headers: {{ x-status: '{status}' }} }}");
     let steps = [204, 304, 206].map(with_status).join(", ") + ", head: /gzip/cut, get: /br/empty";
 

@@ -1,6 +1,6 @@
 //! HTTP/1.1, cookies, and redirects, against servers that write their responses byte by byte.
 
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::Mutex;
 
 use super::*;
@@ -13,6 +13,7 @@ const UPLOAD_BYTES: usize = 24 << 20;
 pub(super) struct Server {
     pub(super) address: String,
     heads: Arc<Mutex<Vec<String>>>,
+    _server: MockServer,
 }
 
 impl Server {
@@ -20,24 +21,20 @@ impl Server {
     pub(super) fn new(
         respond: impl Fn(&str, &mut TcpStream) -> std::io::Result<bool> + Send + Sync + 'static,
     ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let heads = Arc::<Mutex<Vec<String>>>::default();
-        let (noted, respond) = (Arc::clone(&heads), Arc::new(respond));
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let (noted, respond) = (Arc::clone(&noted), Arc::clone(&respond));
-                std::thread::spawn(move || {
-                    while let Some(head) = read_head(&mut stream) {
-                        noted.lock().unwrap().push(head.clone());
-                        if !respond(&head, &mut stream).is_ok_and(|stays_open| stays_open) {
-                            return;
-                        }
-                    }
-                });
+        let noted = Arc::clone(&heads);
+
+        let server = MockServer::raw(move |mut stream| {
+            while let Some(request) = Request::read_head(&mut stream)? {
+                let head = escape_non_ascii(&request.head);
+                noted.lock().unwrap().push(head.clone());
+                if !respond(&head, &mut stream)? {
+                    break;
+                }
             }
+            Ok(())
         });
-        Self { address, heads }
+        Self { address: server.address().to_string(), heads, _server: server }
     }
 
     /// Responds to paths with a status and headers, and all others with 200.
@@ -70,16 +67,15 @@ impl Server {
     }
 }
 
-fn read_head(stream: &mut TcpStream) -> Option<String> {
-    let (mut head, mut byte) = (String::new(), [0]);
-    while !head.ends_with("\r\n\r\n") {
-        stream.read_exact(&mut byte).ok()?;
-        match byte[0] {
-            byte @ 0..128 => head.push(char::from(byte)),
-            byte => head.push_str(&byte.escape_ascii().to_string()),
+fn escape_non_ascii(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for &byte in bytes {
+        match byte {
+            0..128 => text.push(char::from(byte)),
+            _ => text.push_str(&byte.escape_ascii().to_string()),
         }
     }
-    Some(head)
+    text
 }
 
 pub(super) fn path(head: &str) -> &str {

@@ -69,49 +69,29 @@ fn too_many_redirects_are_a_failure() {
 }
 
 /// Responds to every request over one connection in the same way.
-fn server(response: Vec<u8>) -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        while stream.read(&mut [0; 4_096]).is_ok_and(|read| read > 0) {
-            stream.write_all(&response).unwrap();
+fn server(response: Vec<u8>) -> SingleConnection<()> {
+    SingleConnection::start(move |mut stream| {
+        while let Some(mut request) = Request::read_head(&mut stream)? {
+            request.read_body(&mut stream)?;
+            stream.write_all(&response)?;
         }
-    });
-    url
+        Ok(())
+    })
 }
 
-/// Responds to the first request of each connection, and closes it when the next has come; counts
-/// by method.
-fn closing_server() -> (String, Arc<std::sync::Mutex<BTreeMap<String, u64>>>) {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let counts = Arc::<std::sync::Mutex<BTreeMap<String, u64>>>::default();
-    let counted = Arc::clone(&counts);
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let mut buffer = [0; 4_096];
-            for is_first in [true, false] {
-                let read = stream.read(&mut buffer).unwrap_or(0);
-                let text = String::from_utf8_lossy(&buffer[..read]);
-                if let Some((method, _)) = text.split_once(' ') {
-                    *counted.lock().unwrap().entry(method.to_owned()).or_default() += 1;
-                }
-                if is_first {
-                    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
-                }
-            }
-        }
-    });
-    (url, counts)
+/// Responds to the first request of each connection, and closes it when the next has come.
+fn closing_server() -> MockServer {
+    MockServer::http(
+        |request| if request.reuses_connection { Response::close() } else { Response::ok() },
+    )
 }
 
 #[test]
 fn a_request_that_the_server_may_have_received_is_resent_only_if_its_method_is_safe() {
     for (method, resent) in [("get", 1), ("post", 0), ("delete", 0)] {
         let mut world = World::new();
-        let (url, counts) = closing_server();
-        world.url = url;
+        let server = closing_server();
+        world.url = server.url();
         let text = format!(
             "target: TARGET\nworkflows: {{ main: {{ load: {{ vus: 1, iterations: 1 }}, on_error: continue, \
              steps: [ {{ options: / }}, {{ {method}: /order }} ] }} }}\n"
@@ -121,27 +101,27 @@ fn a_request_that_the_server_may_have_received_is_resent_only_if_its_method_is_s
 
         let outcomes = observed.figures.outcomes();
         assert_eq!((outcomes[Outcome::Ok], outcomes[Outcome::Reset]), (1 + resent, 1 - resent));
-        let counts = counts.lock().unwrap().clone();
-        assert_eq!(counts[&method.to_uppercase()], 1 + resent, "{counts:?}");
+        let requests = server.requests();
+        let sent = requests.iter().filter(|request| request.method == method.to_uppercase());
+        assert_eq!(sent.count() as u64, 1 + resent, "{method}");
     }
 }
 
 #[test]
 fn a_connection_with_an_unsolicited_408_is_not_reused() {
     let mut world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    world.url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let read = stream.read(&mut [0; 4_096]).unwrap_or(0);
-            let answers = ["200 OK", "408 Request Timeout"]; // The second one is unsolicited.
-            for status in answers.into_iter().filter(|_| read > 0) {
+    let server = MockServer::raw(|mut stream| {
+        if Request::read_head(&mut stream)?.is_some() {
+            // The second response is unsolicited.
+            for status in ["200 OK", "408 Request Timeout"] {
                 let response = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
-                stream.write_all(response.as_bytes()).unwrap();
+                stream.write_all(response.as_bytes())?;
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
+        Ok(())
     });
+    world.url = server.url();
     let text = "target: TARGET\nworkflows: { main: { load: { vus: 1, iterations: 1 }, steps: [ { get: / }, { \
                 pause: 200ms }, { post: /, check: [ '408 != status' ] } ] } }\n";
 
@@ -211,21 +191,11 @@ fn a_test_shorter_than_a_window_shows_its_vu_and_the_limit_that_it_hit() {
 #[test]
 fn a_vu_repeats_its_setup_until_it_succeeds() {
     let mut world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    world.url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let (mut buffer, mut logins) = ([0; 4_096], 0);
-        while let Ok(read @ 1..) = stream.read(&mut buffer) {
-            let is_login = buffer[..read].starts_with(b"GET /login");
-            logins += u32::from(is_login);
-            let status = if is_login && logins < 2 { "503 No" } else { "200 OK" };
-            let body = if status == "200 OK" { "{\"token\": 7}" } else { "{}" };
-            let length = body.len();
-            let response = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
-            stream.write_all(response.as_bytes()).unwrap();
-        }
+    let server = MockServer::http(|request| match (request.index, request.target.as_str()) {
+        (0, "/login") => Response::status("503 No").body("{}"),
+        _ => Response::ok().body(r#"{"token": 7}"#),
     });
+    world.url = server.url();
     let text = "target: TARGET\nworkflows: { main: { load: { vus: 1, iterations: 3 }, each_vu: { setup: [ { \
                 get: /login, capture: { token: { json: $.token } } } ] }, steps: [ { get: \"/?${token}\" } ] } }\n";
 
@@ -233,6 +203,7 @@ fn a_vu_repeats_its_setup_until_it_succeeds() {
 
     let outcomes = observed.figures.outcomes();
     assert_eq!((outcomes[Outcome::Ok], outcomes[Outcome::Http5xx]), (1 + 3, 1), "{outcomes:?}");
+    assert_eq!(server.connection_count(), 1);
 }
 
 #[test]
@@ -262,7 +233,8 @@ fn compressed_responses_are_checked_and_shown_as_text() {
     let body = b"\x28\xb5\x2f\xfd\x24\x26\xdd\x00\x00\xa8\x7b\x22\x67\x72\x65\x65\x74\x69\x6e\x67\x22\x3a\x22\x68\x65\x6c\x6c\x6f\x20\x22\x7d\x01\x00\x33\x97\x30\xbf\x16\xf0\xf6";
     let head = "HTTP/1.1 200 OK\r\ncontent-encoding: zstd\r\ncontent-length: 40\r\n\r\n";
     let mut world = World::new();
-    world.url = server([head.as_bytes(), body].concat());
+    let server = server([head.as_bytes(), body].concat());
+    world.url = server.url();
     let text = r#"
 target: TARGET
 workflows:

@@ -1,10 +1,10 @@
 //! Protocols besides HTTP, against servers that count what they get.
 
+use std::io::{BufRead as _, BufReader};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -112,32 +112,22 @@ workflows:
 fn tcp_and_udp_send_and_read_what_the_test_says() {
     let world = World::new();
     let received = Received::default();
-    let (tcp, udp) = world.runtime.block_on(async {
-        let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        (tcp, UdpSocket::bind("127.0.0.1:0").await.unwrap())
-    });
-    let addresses = (tcp.local_addr().unwrap(), udp.local_addr().unwrap());
     let counts = received.clone();
-    world.runtime.spawn(async move {
-        while let Ok((stream, _)) = tcp.accept().await {
-            let counts = counts.clone();
-            counts.connections.fetch_add(1, Ordering::SeqCst);
-            tokio::spawn(async move {
-                let mut stream = BufReader::new(stream);
-                let mut line = String::new();
-                while stream.read_line(&mut line).await.unwrap_or(0) > 0 {
-                    counts.messages.fetch_add(1, Ordering::SeqCst);
-                    // In pieces that split the terminator of the response.
-                    for piece in [&b"+PO"[..], b"NG\r", b"\n"] {
-                        stream.write_all(piece).await.unwrap();
-                        stream.flush().await.unwrap();
-                        tokio::task::yield_now().await;
-                    }
-                    line.clear();
-                }
-            });
+    let tcp = MockServer::raw(move |stream| {
+        counts.connections.fetch_add(1, Ordering::SeqCst);
+        for line in BufReader::new(&stream).lines() {
+            line?;
+            counts.messages.fetch_add(1, Ordering::SeqCst);
+            // In pieces that split the terminator of the response.
+            for piece in [&b"+PO"[..], b"NG\r", b"\n"] {
+                (&stream).write_all(piece)?;
+                std::thread::sleep(Duration::from_millis(1));
+            }
         }
+        Ok(())
     });
+    let udp = world.runtime.block_on(UdpSocket::bind("127.0.0.1:0")).unwrap();
+    let addresses = (tcp.address(), udp.local_addr().unwrap());
     let counts = received.clone();
     world.runtime.spawn(async move {
         let mut buffer = [0; 1_000];
@@ -204,21 +194,18 @@ fn denied_targets_apply_to_every_protocol() {
 #[test]
 fn a_redis_server_that_closes_idle_connections_costs_no_request() {
     let world = World::new();
-    let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let server = MockServer::raw(|mut stream| {
+        let mut command = [0; 14];
+        stream.read_exact(&mut command)?;
+        stream.write_all(b"+PONG\r\n")
+    });
     let text = r#"
 workflows:
   main:
     load: { vus: 1, iterations: 2 }
     steps: [ { redis: { to: "ADDRESS", command: [ PING ] } }, { pause: 1s } ]
 "#
-    .replace("ADDRESS", &listener.local_addr().unwrap().to_string());
-    world.runtime.spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut command = [0; 14];
-            stream.read_exact(&mut command).await.unwrap();
-            stream.write_all(b"+PONG\r\n").await.unwrap();
-        }
-    });
+    .replace("ADDRESS", &server.address().to_string());
 
     let observed = world.run_with(compile_work(&world, &text), |_| {});
 

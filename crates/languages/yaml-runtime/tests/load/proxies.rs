@@ -1,6 +1,6 @@
 //! All protocols through proxies.
 
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::TcpStream;
 
 use super::http1::{Server, assert_outcomes, once, path};
 use super::*;
@@ -10,17 +10,6 @@ const TUNNELED: &str = r#"websocket: { connect: "ws://ADDRESS/chat" },
     grpc: { url: "http://ADDRESS", call: shop.Store/Echo, proto: echo.proto },
     redis: { to: "ADDRESS", command: [ GET, a ] },
     tcp: { to: "ADDRESS", send: "PING 1\n", until: "\n" }"#;
-
-/// Carries bytes between a client and an address, until one of them closes.
-fn relay(client: &mut TcpStream, to: &str) -> std::io::Result<bool> {
-    let mut server = TcpStream::connect(to)?;
-    let (mut from_client, mut to_server) = (client.try_clone()?, server.try_clone()?);
-    std::thread::spawn(move || {
-        std::io::copy(&mut from_client, &mut to_server)?;
-        to_server.shutdown(Shutdown::Write)
-    });
-    std::io::copy(&mut server, client).map(|_| false)
-}
 
 /// Runs steps through a proxy, which alone knows where `shop.test` is.
 fn through(proxy: &str, http: &str, steps: &str) -> Observed {
@@ -39,7 +28,7 @@ fn only_plain_http1_is_forwarded_and_the_password_goes_only_to_the_proxy() {
                 .map(|()| true);
         }
         stream.write_all(b"HTTP/1.1 200 Connected\r\n\r\n")?;
-        relay(stream, &target)
+        relay(stream, &TcpStream::connect(&target)?).map(|()| false)
     });
     let url = format!("http://me:p%40ss@{}", proxy.address);
 
@@ -81,20 +70,16 @@ fn socks5_carries_every_protocol() {
     ];
     let world = World::new();
     let target = world.url.replace("http://", "");
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("socks5://me:pw@{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            for (expected, answer) in HANDSHAKE {
-                let mut asked = vec![0; expected.len()];
-                stream.read_exact(&mut asked).unwrap();
-                assert_eq!(asked, expected);
-                stream.write_all(answer).unwrap();
-            }
-            let target = target.clone();
-            std::thread::spawn(move || relay(&mut stream, &target));
+    let proxy = MockServer::raw(move |mut stream| {
+        for (expected, answer) in HANDSHAKE {
+            let mut asked = vec![0; expected.len()];
+            stream.read_exact(&mut asked)?;
+            assert_eq!(asked, expected);
+            stream.write_all(answer)?;
         }
+        relay(&stream, &TcpStream::connect(&target)?)
     });
+    let url = format!("socks5://me:pw@{}", proxy.address());
 
     let observed = through(&url, "", &format!("get: 'http://ADDRESS/json', {TUNNELED}"));
 

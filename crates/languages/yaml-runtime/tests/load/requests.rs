@@ -1,6 +1,6 @@
 //! Request bodies and credentials.
 
-use std::sync::mpsc;
+use std::sync::Mutex;
 
 use super::*;
 
@@ -40,46 +40,32 @@ workflows:
     assert_eq!(observed.figures.outcomes()[Outcome::Ok], 2, "{:?}", errors(&observed));
 }
 
-/// A server that requires digest authentication. It reports the `authorization` header of each
-/// request.
-fn digest_server() -> (String, mpsc::Receiver<String>) {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let (sender, receiver) = mpsc::channel();
-    std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let mut buffer = [0; 4_096];
-        let mut nonce = 0;
-        while let Ok(read @ 1..) = stream.read(&mut buffer) {
-            let request = String::from_utf8_lossy(&buffer[..read]).into_owned();
-            let lines = request.lines();
-            let found = lines.filter_map(|line| line.strip_prefix("authorization: ")).next();
-            sender.send(found.unwrap_or_default().to_owned()).unwrap();
-            // A nonce is good for two requests.
-            let is_known = found.is_some_and(|header| {
-                header.contains(&format!("nonce=\"n{nonce}\"")) && !header.contains("nc=00000003")
-            });
-            let response = if is_known && !request.starts_with("GET /no") {
-                "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n".to_owned()
-            } else {
-                nonce += 1;
-                let stale = found.is_some() && !is_known;
-                format!(
-                    "HTTP/1.1 401 Unauthorized\r\nwww-authenticate: Digest realm=\"r\", \
-                     nonce=\"n{nonce}\", qop=\"auth\", stale={stale}\r\ncontent-length: 0\r\n\r\n"
-                )
-            };
-            stream.write_all(response.as_bytes()).unwrap();
+/// A server that requires digest authentication.
+fn digest_server() -> MockServer {
+    let nonce = Mutex::new(0);
+    MockServer::http(move |request| {
+        let mut nonce = nonce.lock().unwrap();
+        let authorization = request.header("authorization");
+        // A nonce is good for two requests.
+        let is_known = authorization.is_some_and(|header| {
+            header.contains(&format!("nonce=\"n{nonce}\"")) && !header.contains("nc=00000003")
+        });
+        if is_known && request.target != "/no" {
+            return Response::ok();
         }
-    });
-    (url, receiver)
+
+        *nonce += 1;
+        let stale = authorization.is_some() && !is_known;
+        let challenge = format!(r#"Digest realm="r", nonce="n{nonce}", qop="auth", stale={stale}"#);
+        Response::status("401 Unauthorized").header("www-authenticate", challenge)
+    })
 }
 
 #[test]
 fn a_digest_challenge_is_answered_and_its_nonce_used_again() {
     let mut world = World::new();
-    let (url, authorizations) = digest_server();
-    world.url = url;
+    let server = digest_server();
+    world.url = server.url();
     let text = r#"
 target: TARGET
 defaults: { auth: { digest: { user: ann, password: "p${vu.id}" } } }
@@ -92,7 +78,12 @@ workflows:
     let observed = world.run_with(compile_work(&world, text), |_| {});
 
     assert_eq!(observed.figures.outcomes()[Outcome::Ok], 3, "{:?}", errors(&observed));
-    let sent: Vec<String> = authorizations.iter().collect();
+    assert_eq!(server.connection_count(), 1);
+    let requests = server.requests();
+    let sent: Vec<&str> = requests
+        .iter()
+        .map(|request| request.header("authorization").unwrap_or_default())
+        .collect();
     let expected = [
         "",
         "uri=\"/a?b=0\" nonce=\"n1\" nc=00000001",
@@ -109,8 +100,8 @@ workflows:
 #[test]
 fn a_wrong_password_is_a_failure_and_not_retried_endlessly() {
     let mut world = World::new();
-    let (url, authorizations) = digest_server();
-    world.url = url;
+    let server = digest_server();
+    world.url = server.url();
     let text = r#"
 target: TARGET
 workflows:
@@ -122,7 +113,8 @@ workflows:
     let observed = world.run_with(compile_work(&world, text), |_| {});
 
     assert_eq!(observed.figures.outcomes()[Outcome::Http4xx], 2, "{:?}", errors(&observed));
-    assert!(authorizations.iter().count() <= 4);
+    assert!(server.requests().len() <= 4);
+    assert_eq!(server.connection_count(), 1);
 }
 
 #[test]
@@ -135,10 +127,7 @@ fn a_body_waits_for_100_continue() {
     ];
     for (reaction, expected_body, outcome) in rows {
         let mut world = World::new();
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        world.url = format!("http://{}", listener.local_addr().unwrap());
-        let server = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().unwrap();
+        let server = SingleConnection::start(move |mut stream| {
             let mut buffer = [0; 4_096];
             let read = stream.read(&mut buffer).unwrap();
             assert!(buffer[..read].ends_with(b"\r\n\r\n"), "the body came with the head");
@@ -147,14 +136,15 @@ fn a_body_waits_for_100_continue() {
             if read > 0 {
                 stream.write_all(OK.as_bytes()).unwrap();
             }
-            buffer[..read].to_vec()
+            Ok(buffer[..read].to_vec())
         });
+        world.url = server.url();
         let text = "target: TARGET\nworkflows: { main: { load: once, steps: [ \
                     { put: /, text: hello, headers: { Expect: 100-continue } } ] } }";
 
         let observed = world.run_with(compile_work(&world, text), |_| {});
 
-        assert_eq!(server.join().unwrap(), expected_body.as_bytes(), "{reaction:?}");
+        assert_eq!(server.finish(), expected_body.as_bytes(), "{reaction:?}");
         assert_eq!(observed.figures.outcomes()[outcome], 1, "{reaction:?}");
     }
 }
@@ -177,18 +167,17 @@ fn under_an_arrival_rate_earlier_steps_are_not_latency() {
 #[test]
 fn a_capture_finds_the_cookie_of_a_redirect() {
     let mut world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    world.url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        for head in ["302 Found\r\nlocation: /home\r\nset-cookie: sid=7", "200 OK"] {
-            assert_ne!(stream.read(&mut [0; 4_096]).unwrap(), 0);
-            write!(stream, "HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n").unwrap();
+    let server = MockServer::http(|request| match request.index {
+        0 => {
+            Response::status("302 Found").header("location", "/home").header("set-cookie", "sid=7")
         }
+        _ => Response::ok(),
     });
+    world.url = server.url();
     let text = "workflows: { main: { load: once, steps: [ { get: TARGET, capture: { id: { cookie: sid } } } ] } }";
 
     let observed = world.run_with(compile_work(&world, text), |_| {});
 
     assert_eq!(observed.figures.outcomes()[Outcome::Ok], 1, "{:?}", errors(&observed));
+    assert_eq!(server.connection_count(), 1);
 }

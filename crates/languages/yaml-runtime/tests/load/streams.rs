@@ -1,33 +1,40 @@
 //! Streams that the server ends or stalls while no step reads them.
 
 use std::io::{self, BufRead as _, BufReader};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
 use std::sync::Mutex;
 
 use hyperscale_metrics::{Aggregate, DatacenterMetrics, Filter, Names};
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
-use super::http1::{Server, assert_outcomes, header, once, path};
+use super::http1::{Server, assert_outcomes, once, path};
 use super::*;
 
-/// Starts a server that runs `serve` on each connection. Returns its address, and steps that make
-/// it end all connections. These two requests succeed, and the VU's core has seen the end after
-/// them.
+/// A server whose connections a test can end from within a workflow.
+struct StreamServer {
+    address: String,
+    /// Steps that end a connection. These two requests succeed, and the VU's core has seen the end
+    /// after them.
+    end: String,
+    _server: MockServer,
+    _control: Server,
+}
+
+/// Starts a server that runs `serve` on each connection.
 ///
 /// Without `final_bytes`, it resets connections on which `serve` has left data unread.
 fn server(
     serve: fn(&mut TcpStream) -> io::Result<()>,
     final_bytes: Option<&'static [u8]>,
-) -> (String, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+) -> StreamServer {
     let (opened, open) = std::sync::mpsc::sync_channel(100);
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let kept = stream.try_clone().unwrap();
-            opened.send((kept, std::thread::spawn(move || serve(&mut stream)))).unwrap();
-        }
+    let server = MockServer::raw(move |mut stream| {
+        let kept = stream.try_clone()?;
+        opened
+            .send((kept, std::thread::spawn(move || serve(&mut stream))))
+            .map_err(io::Error::other)
     });
+
     let open = Mutex::new(open);
     let control = Server::new(move |head, stream| {
         if path(head) == "/end" {
@@ -42,13 +49,18 @@ fn server(
         }
         stream.write_all(b"HTTP/1.1 204 X\r\n\r\n").map(|()| true)
     });
-    (address, format!("get: 'http://{0}/end', get: 'http://{0}/'", control.address))
+
+    StreamServer {
+        address: server.address().to_string(),
+        end: format!("get: 'http://{0}/end', get: 'http://{0}/'", control.address),
+        _server: server,
+        _control: control,
+    }
 }
 
 fn accept_websocket(stream: &mut TcpStream) -> io::Result<()> {
-    let lines = BufReader::new(&*stream).lines().map_while(Result::ok);
-    let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
-    let accept = derive_accept_key(header(&head, "sec-websocket-key").as_bytes());
+    let request = Request::read_head(stream)?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let accept = derive_accept_key(request.header("sec-websocket-key").unwrap().as_bytes());
     let head = "HTTP/1.1 101 X\r\nupgrade: websocket\r\nconnection: upgrade";
     stream.write_all(format!("{head}\r\nsec-websocket-accept: {accept}\r\n\r\n").as_bytes())
 }
@@ -82,9 +94,9 @@ fn closing_a_websocket_fails_if_the_server_has_ended_it_abnormally() {
         (b"\x88\x02\x03\xe8", None),
     ];
     for (final_bytes, error) in rows {
-        let (address, end) = server(accept_websocket, Some(final_bytes));
+        let StreamServer { address, end, .. } = &server(accept_websocket, Some(final_bytes));
 
-        let observed = once("", &format!("{}, {end}, {CLOSE}", connect(&address)));
+        let observed = once("", &format!("{}, {end}, {CLOSE}", connect(address)));
 
         assert_eq!(errors(&observed), Vec::from_iter(error));
         assert_eq!(failed_steps(&observed), Vec::from_iter(error.map(|_| 3)));
@@ -102,10 +114,10 @@ fn the_end_of_a_websocket_counts_once_whatever_follows() {
         (format!("{send}, {CLOSE}"), 3, 5),
         ("websocket: { expect: x }".to_owned(), 3, 4),
     ] {
-        let (address, end) = server(websocket, Some(ERROR_1011));
-        let rest = rest.replace("OPEN", &connect(&address).replace("open", "again"));
+        let StreamServer { address, end, .. } = &server(websocket, Some(ERROR_1011));
+        let rest = rest.replace("OPEN", &connect(address).replace("open", "again"));
 
-        let observed = once("", &format!("{}, {end}, {rest}", connect(&address)));
+        let observed = once("", &format!("{}, {end}, {rest}", connect(address)));
 
         assert_eq!(
             (failed_steps(&observed), observed.figures.requests()),
@@ -127,8 +139,8 @@ fn after_setup(setup: &str, rest: &str) -> Observed {
 
 #[test]
 fn the_end_of_a_websocket_counts_if_its_vu_is_cut_or_goes_on_without_it() {
-    let (address, end) = server(websocket, Some(ERROR_1011));
-    let setup = format!("{}, {end}", connect(&address));
+    let StreamServer { address, end, .. } = &server(websocket, Some(ERROR_1011));
+    let setup = format!("{}, {end}", connect(address));
 
     let cut = "load: { vus: 1, duration: 1s }, graceful_stop: 0s, steps: [ pause: 1h ]";
     assert_outcomes(&after_setup(&setup, cut), &[(Outcome::Ok, 3), (Outcome::Reset, 1)]);
@@ -146,8 +158,8 @@ fn the_end_of_a_websocket_counts_if_its_vu_is_cut_or_goes_on_without_it() {
 
 #[test]
 fn a_healthy_websocket_may_be_closed_replaced_or_left_open() {
-    let (address, _) = server(websocket, None);
-    let open = connect(&address);
+    let StreamServer { address, .. } = &server(websocket, None);
+    let open = connect(address);
 
     let observed = once("", &format!("{open}, {open}, {CLOSE}, {open}"));
 
@@ -185,7 +197,7 @@ fn a_tcp_connection_that_is_reset_counts_once_and_one_that_is_closed_does_not() 
         (Some(b""), true, vec![]),
     ] {
         let serve = |stream: &mut TcpStream| stream.read_exact(&mut [0]);
-        let (address, end) = server(serve, final_bytes);
+        let StreamServer { address, end, .. } = &server(serve, final_bytes);
         let send = if final_bytes.is_some() { "a" } else { "ab" };
         let close =
             format!("{{ name: close, when: {closes}, tcp: {{ to: '{address}', close: true }} }}");
@@ -206,7 +218,8 @@ fn answer_lines(stream: &TcpStream, start: &str, answer: &[u8]) -> io::Result<()
 #[test]
 fn a_lost_subscription_of_redis_counts() {
     const CONFIRMATION: &[u8] = b"*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n";
-    let (address, end) = server(|it| answer_lines(it, "news", CONFIRMATION), Some(b""));
+    let StreamServer { address, end, .. } =
+        &server(|it| answer_lines(it, "news", CONFIRMATION), Some(b""));
     let subscribe = format!("redis: {{ to: '{address}', command: [ SUBSCRIBE, news ] }}");
 
     assert_eq!(failed_steps(&once("", &format!("{subscribe}, {end}"))), [0]);
@@ -220,7 +233,7 @@ fn a_lost_connection_to_a_broker_counts_once() {
         answer_lines(stream, "PING", b"PONG\r\n")
     };
     for (rest, failed) in [("", 0), ("close: true", 3), ("publish: a, send: b", 3)] {
-        let (address, end) = server(nats, Some(b""));
+        let StreamServer { address, end, .. } = &server(nats, Some(b""));
         let step =
             |name, keys| format!("name: {name}, nats: {{ url: 'nats://{address}', {keys} }}");
         let last = format!("when: {}, {}", !rest.is_empty(), step("last", rest));

@@ -442,24 +442,22 @@ impl Open {
 mod tests {
     use std::io::Write as _;
 
+    use hyperscale_mock_server::SingleConnection;
     use hyperscale_net::{Dialer, SCRATCH_BYTES, Targets};
     use hyperscale_plan::{NetSettings, Secrets};
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::net::TcpStream;
 
     use super::*;
 
     #[tokio::test]
     async fn a_server_that_pings_and_does_not_read_takes_no_memory() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let server = listener.accept().await.unwrap().0.into_std().unwrap();
-        let pings = std::thread::spawn(move || {
-            server.set_nonblocking(false).unwrap();
+        let server = SingleConnection::start(|mut stream| {
             let ping = [&[0x89, 125][..], &[b'p'; 125]].concat().repeat(1_000);
-            (0..400).try_for_each(|_| (&server).write_all(&ping)).unwrap();
-            server.shutdown(std::net::Shutdown::Write).unwrap();
-            server
+            (0..400).try_for_each(|_| stream.write_all(&ping))?;
+            stream.shutdown(std::net::Shutdown::Write)?;
+            Ok(stream)
         });
+        let stream = TcpStream::connect(server.address()).await.unwrap();
         let settings = NetSettings::default();
         let dialer = Dialer::new(
             "test".into(),
@@ -480,6 +478,6 @@ mod tests {
 
         assert_eq!(end.code, LOST, "{end:?}");
         assert!(socket.out.len() <= 100 * 131, "{} bytes wait", socket.out.len());
-        drop(pings.join().unwrap());
+        drop(server.finish());
     }
 }

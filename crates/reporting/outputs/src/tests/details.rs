@@ -213,17 +213,13 @@ fn statsd_on_localhost_is_found_on_either_address() {
 
 #[test]
 fn retries_wait_for_retry_after() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let place = format!("http://{}", listener.local_addr().unwrap());
-    let receiver = std::thread::spawn(move || {
-        let mut first = listener.accept().unwrap().0;
-        let asked = hyperscale_net::clock::now();
-        respond(&mut first, "503 Not Now\r\nretry-after: 1");
-        respond(&mut listener.accept().unwrap().0, "200 OK");
-        hyperscale_net::clock::now() - asked
+    let receiver = MockServer::http(|request| match request.index {
+        0 => Response::status("503 Not Now").header("retry-after", 1).then_close(),
+        _ => Response::ok().then_close(),
     });
 
-    assert_eq!(deliver("otlp", &place).sent, 1);
+    assert_eq!(deliver("otlp", &receiver.url()).sent, 1);
 
-    assert!(receiver.join().unwrap() >= Duration::from_secs(1));
+    let requests = receiver.requests();
+    assert!(requests[1].arrived - requests[0].arrived >= Duration::from_secs(1));
 }

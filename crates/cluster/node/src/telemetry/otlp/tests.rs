@@ -1,6 +1,5 @@
+use hyperscale_mock_server::{MockServer, Response, discard_input};
 use hyperscale_model::{DatacenterId, JobId, NodeId, PartId, PartIndex, Role};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
@@ -42,31 +41,22 @@ fn counted(observer: &Observer) -> [u64; 3] {
 }
 
 /// A collector that sends these responses and forwards the requests that it receives.
-async fn collector(responses: &[&'static str]) -> (OtlpEndpoint, mpsc::Receiver<Json>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+fn collector(responses: &[&'static str]) -> (MockServer, mpsc::Receiver<Json>) {
     let (sender, requests) = mpsc::channel(100);
     let responses = responses.to_vec();
-    tokio::task::spawn_local(async move {
-        for response in responses {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut bytes = Vec::new();
-            let request = loop {
-                stream.read_buf(&mut bytes).await.unwrap();
-                let text = String::from_utf8_lossy(&bytes).into_owned();
-                if let Some((head, body)) = text.split_once("\r\n\r\n") {
-                    assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
-                    let is_whole = serde_json::from_str::<Json>(body);
-                    if let Ok(request) = is_whole {
-                        break request;
-                    }
-                }
-            };
-            stream.write_all(response.as_bytes()).await.unwrap();
-            sender.send(request).await.unwrap();
-        }
+    let server = MockServer::http(move |request| {
+        let head = request.head_text();
+        assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
+
+        sender.blocking_send(serde_json::from_slice(&request.body).unwrap()).unwrap();
+        Response::raw(responses[request.index]).then_close()
     });
-    (url.parse().unwrap(), requests)
+    (server, requests)
+}
+
+async fn next_request(requests: &mut mpsc::Receiver<Json>) -> Json {
+    let request = tokio::time::timeout(Duration::from_secs(60), requests.recv()).await;
+    request.expect("the collector received no valid request").unwrap()
 }
 
 fn spans(request: &Json) -> &[Json] {
@@ -120,11 +110,12 @@ fn a_queue_that_is_full_forgets_the_oldest_and_counts_it() {
 async fn obs_01_spans_are_written_as_the_specification_wants_them() {
     let run = async {
         let (observer, queue) = queue();
-        let (endpoint, mut requests) = collector(&[ACCEPTED]).await;
+        let (server, mut requests) = collector(&[ACCEPTED]);
+        let endpoint = server.url().parse().unwrap();
         queue.push(span(4));
 
         let export = Export::start(endpoint, queue);
-        let request = requests.recv().await.unwrap();
+        let request = next_request(&mut requests).await;
         export.finish().await;
 
         let subject = span(4).subject;
@@ -145,21 +136,22 @@ async fn obs_01_spans_are_written_as_the_specification_wants_them() {
 async fn a_batch_is_retried_after_503_but_not_after_400() {
     let run = async {
         let (observer, queue) = queue();
-        let (endpoint, mut requests) = collector(&[
+        let (server, mut requests) = collector(&[
             "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n",
             ACCEPTED,
             "HTTP/1.1 400 Bad Request\r\ncontent-length: 3\r\n\r\nno!",
             "HTTP/1.1 200 OK\r\ncontent-length: 41\r\n\r\n{\"partialSuccess\":{\"rejectedSpans\":\"1\"}}\n",
-        ])
-        .await;
+        ]);
+        let endpoint = server.url().parse().unwrap();
 
         let export = Export::start(endpoint, Arc::clone(&queue));
         queue.push(span(0));
-        let (first, second) = (requests.recv().await.unwrap(), requests.recv().await.unwrap());
+        let first = next_request(&mut requests).await;
+        let second = next_request(&mut requests).await;
         queue.push(span(1));
-        let refused = requests.recv().await.unwrap();
+        let refused = next_request(&mut requests).await;
         (2..4).for_each(|index| queue.push(span(index)));
-        let partial = requests.recv().await.unwrap();
+        let partial = next_request(&mut requests).await;
         export.finish().await;
 
         assert_eq!(first, second, "the same batch comes again");
@@ -190,12 +182,16 @@ async fn a_dead_collector_costs_spans_and_nothing_else() {
 async fn an_unresponsive_collector_delays_shutdown_only_briefly() {
     let run = async {
         let (observer, queue) = queue();
-        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = format!("http://{}", silent.local_addr().unwrap()).parse().unwrap();
+        let (sender, mut connections) = mpsc::channel(100);
+        let silent = MockServer::raw(move |stream| {
+            sender.blocking_send(()).map_err(std::io::Error::other)?;
+            discard_input(&stream)
+        });
+        let endpoint = silent.url().parse().unwrap();
 
         let export = Export::start(endpoint, Arc::clone(&queue));
         queue.push(span(0));
-        let (_open, _) = silent.accept().await.unwrap();
+        connections.recv().await.unwrap();
         tokio::time::pause(); // From here on, the test only waits.
         let end = tokio::time::timeout(FLUSH_LIMIT + FLUSH_LIMIT, export.finish()).await;
 
