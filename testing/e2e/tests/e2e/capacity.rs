@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, is_long, read_json};
 use rustix::process::Signal;
@@ -237,18 +238,10 @@ fn the_report_of_a_ramp_names_the_wait_for_a_pool() {
 #[test]
 fn waits_after_a_redirect_and_for_a_timeout_are_waits() {
     let world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, target) = (listener.local_addr().unwrap(), world.target());
-    let redirect = format!(
-        "HTTP/1.1 302 Found\r\nlocation: {}\r\ncontent-length: 0\r\n\r\n",
-        target.url("/delay/400")
-    );
-    let server = std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        assert!(std::io::Read::read(&mut stream, &mut [0; 1024]).unwrap() > 0);
-        std::io::Write::write_all(&mut stream, redirect.as_bytes()).unwrap();
-        stream
-    });
+    let target = world.target();
+    let redirect = Response::status("302 Found").header("location", target.url("/delay/400"));
+    let server = MockServer::http(move |_| redirect.clone());
+    let address = server.address();
     let steps = format!(
         "[ {{ get: 'http://{address}' }}, {{ get: '{}', timeout: 400ms }} ]",
         target.url("/stall")
@@ -258,7 +251,7 @@ fn waits_after_a_redirect_and_for_a_timeout_are_waits() {
 
     let (_, summary) = world.run_test(&test, &[]);
 
-    drop(server.join().unwrap());
+    assert_eq!(server.requests().len(), 1);
     for step in [0, 1] {
         let phase = |name: &str| summary["steps"][step]["phases_us"][name].as_f64().unwrap();
         assert!(phase("wait") > 200_000.0 && phase("receive") < 200_000.0, "{summary}");

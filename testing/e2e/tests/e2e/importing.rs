@@ -5,11 +5,10 @@ mod judges;
 mod postman;
 mod sessions;
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use hyperscale_mock_server::{MockServer, Request, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Ended, Process, WITHIN, World, outcomes, until};
 use serde_json::{Value, json};
@@ -137,56 +136,56 @@ fn a_browser_without_its_sandbox_gets_advice() {
 
 const RESPONSE_BODY: &str = r#"{"id":7,"digit":"7","text":"ab","none":null,"zero":0,"empty":"","list":["ab",2],"map":{"a-b":1}}"#;
 
-/// Responds with 200, and reports each request: its line, some headers, and its body.
-fn listener(requests: usize) -> (String, Receiver<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, (sender, seen)) =
-        (listener.local_addr().unwrap().to_string(), sync_channel(requests));
-    std::thread::spawn(move || {
-        // Skip the empty connection with which a run checks its target.
-        let asking = listener
-            .incoming()
-            .map(Result::unwrap)
-            .filter(|it| it.peek(&mut [0]).is_ok_and(|read| read > 0));
-        for mut stream in asking.take(requests) {
-            let (mut head, mut byte) = (String::new(), [0]);
-            while !head.ends_with("\r\n\r\n") {
-                stream.read_exact(&mut byte).unwrap();
-                head.push(byte[0].into());
-            }
-            let value = |name: &str| {
-                let mut lines = head.lines().filter_map(|line| line.split_once(": "));
-                lines.find(|(it, _)| it.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-            };
-            let mut body = vec![0; value("content-length").map_or(0, |it| it.parse().unwrap())];
-            stream.read_exact(&mut body).unwrap();
-            let headers = [
-                "accept-encoding",
-                "authorization",
-                "content-type",
-                "cookie",
-                "if-none-match",
-                "range",
-                "x-a",
-            ]
-            .map(value);
-            let (line, body) = (head.lines().next().unwrap(), String::from_utf8(body).unwrap());
-            let mut seen = format!("{line} {headers:?} {body}");
-            if let Some((_, boundary)) =
-                value("content-type").and_then(|it| it.split_once("boundary="))
-            {
-                seen = seen.replace(boundary, "").to_lowercase();
-            }
-            sender.send(seen).unwrap();
-            let head = "HTTP/1.1 200 OK\r\nconnection: close\r\nset-cookie: s=1\r\ncontent-length";
-            stream
-                .write_all(
-                    format!("{head}: {}\r\n\r\n{RESPONSE_BODY}", RESPONSE_BODY.len()).as_bytes(),
-                )
-                .unwrap();
+/// The requests that a server has received. Dropping it stops the server.
+struct SeenRequests {
+    descriptions: Receiver<String>,
+    _server: MockServer,
+}
+
+impl SeenRequests {
+    /// Describes the requests since the last call.
+    fn try_iter(&self) -> impl Iterator<Item = String> {
+        self.descriptions.try_iter()
+    }
+}
+
+/// Responds with 200 to this many requests, and reports each of them.
+fn listener(requests: usize) -> (String, SeenRequests) {
+    let (sender, descriptions) = sync_channel(requests);
+    let server = MockServer::http(move |request| {
+        if request.index >= requests {
+            return Response::close();
         }
+
+        sender.send(describe_request(request)).unwrap();
+        Response::ok()
+            .header("connection", "close")
+            .header("set-cookie", "s=1")
+            .body(RESPONSE_BODY)
+            .then_close()
     });
-    (address, seen)
+    (server.address().to_string(), SeenRequests { descriptions, _server: server })
+}
+
+/// The request line, some headers, and the body, without the random boundary of a multipart form.
+fn describe_request(request: &Request) -> String {
+    let names = [
+        "accept-encoding",
+        "authorization",
+        "content-type",
+        "cookie",
+        "if-none-match",
+        "range",
+        "x-a",
+    ];
+    let headers = names.map(|name| request.header(name));
+    let line = request.head_text().lines().next().unwrap();
+    let description = format!("{line} {headers:?} {}", request.body_text());
+
+    match request.header("content-type").and_then(|value| value.split_once("boundary=")) {
+        Some((_, boundary)) => description.replace(boundary, "").to_lowercase(),
+        None => description,
+    }
 }
 
 #[needs("curl")]

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use hyperscale_mock_server::MockServer;
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Ended, Process, Recorder, WITHIN, World, read_json};
 use serde_json::Value;
@@ -198,12 +199,13 @@ fn what_k6_does_not_start_runs_nothing() {
 #[needs("k6")]
 #[test]
 fn a_grpc_client_is_not_connected_until_the_server_answers() {
-    let (world, silent) = (world(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let world = world();
+    let silent = MockServer::silent();
     let script = "import grpc from 'k6/net/grpc'; export default function () {}
         export function setup() { new grpc.Client().connect(__ENV.AT, { plaintext: true, timeout: '200ms' }) }";
     world.write("a.js", script);
 
-    let line = format!("$K6 run -e AT={} a.js", silent.local_addr().unwrap());
+    let line = format!("$K6 run -e AT={} a.js", silent.address());
 
     assert_eq!(same(&world, &line, |it| it.status.code()), Some(107));
 }

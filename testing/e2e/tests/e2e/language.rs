@@ -2,11 +2,10 @@
 //! is the reference.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_protocol::decode::encode;
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, Recorder, WITHIN, World, get_json, outcomes, until};
@@ -207,49 +206,33 @@ fn durations_have_thresholds_and_give_way_to_a_custom_metric() {
     assert_eq!(metric(&summary, "iteration_duration", "count"), Some(2.0));
 }
 
-/// A server whose bodies are hard to read. Returns its URL and its log.
-fn awkward() -> (String, Arc<Mutex<Vec<String>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (url, log) = (
-        format!("http://{}", listener.local_addr().unwrap()),
-        Arc::<Mutex<Vec<String>>>::default(),
-    );
-    let paths = Arc::clone(&log);
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else { continue };
-            paths.lock().unwrap().push(path.to_owned());
-            let json = |bytes: usize| {
-                format!(r#"{{"next":"p2","ERROR":"{}"}}"#, "x".repeat(bytes)).into_bytes()
-            };
-            let (head, body) = match path {
-                "/large" => ("200 OK", json(3 << 20)),
-                "/huge" => ("200 OK", json(17 << 20)),
-                "/cut" => ("200 OK\r\ncontent-length: 5000", json(10)),
-                "/gzip" => (
-                    "200 OK\r\ncontent-encoding: gzip",
-                    encode("gzip", &json(5_000)).unwrap()[..30].to_vec(),
-                ),
-                "/plain" => ("200 OK\r\ncontent-encoding: gzip", json(10)),
-                "/form" => {
-                    let (style, menu) =
-                        ("p { color: red }\n".repeat(1_000), "<a>Menu</a>".repeat(500));
-                    let page = format!(
-                        "<title>Sign up</title><style>{style}</style><nav>{menu}</nav><p>This field is required"
-                    );
-                    ("403 Forbidden\r\ncontent-type: text/html", page.into_bytes())
-                }
-                _ => ("200 OK", b"{}".to_vec()),
-            };
-            let head = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n");
-            // The client may disconnect early.
-            drop(stream.write_all(&[head.as_bytes(), &body].concat()));
-        }
-    });
-    (url, log)
+/// A server whose bodies are hard to read.
+fn awkward() -> MockServer {
+    MockServer::http(|request| {
+        let json = |bytes: usize| {
+            format!(r#"{{"next":"p2","ERROR":"{}"}}"#, "x".repeat(bytes)).into_bytes()
+        };
+        let (head, body) = match request.target.as_str() {
+            "/large" => ("200 OK", json(3 << 20)),
+            "/huge" => ("200 OK", json(17 << 20)),
+            "/cut" => ("200 OK\r\ncontent-length: 5000", json(10)),
+            "/gzip" => (
+                "200 OK\r\ncontent-encoding: gzip",
+                encode("gzip", &json(5_000)).unwrap()[..30].to_vec(),
+            ),
+            "/plain" => ("200 OK\r\ncontent-encoding: gzip", json(10)),
+            "/form" => {
+                let (style, menu) = ("p { color: red }\n".repeat(1_000), "<a>Menu</a>".repeat(500));
+                let page = format!(
+                    "<title>Sign up</title><style>{style}</style><nav>{menu}</nav><p>This field is required"
+                );
+                ("403 Forbidden\r\ncontent-type: text/html", page.into_bytes())
+            }
+            _ => ("200 OK", b"{}".to_vec()),
+        };
+        let head = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n");
+        Response::raw([head.as_bytes(), &body].concat()).then_close()
+    })
 }
 
 #[test]
@@ -270,7 +253,8 @@ fn a_body_that_could_not_be_read_is_never_not_found() {
         ("/empty", by_json, 0, Some("/page/none")),
     ];
     for (path, look, failed, next) in rows {
-        let (url, log) = awkward();
+        let server = awkward();
+        let url = server.url();
         let steps = format!("{{ get: {path}, {look} }}, {{ get: \"/page/${{next}}\" }}");
         let text =
             format!("target: {url}\nworkflows: {{ w: {{ load: once, steps: [ {steps} ] }} }}\n");
@@ -278,7 +262,8 @@ fn a_body_that_could_not_be_read_is_never_not_found() {
         let (ended, summary) = world.run_test(&world.write("test.yaml", text), &[]);
 
         assert_eq!(summary["totals"]["failed"], failed, "{path}: {ended}");
-        let log = log.lock().unwrap();
+        let log: Vec<String> =
+            server.requests().iter().map(|request| request.target.clone()).collect();
         assert_eq!(
             log.iter().find(|path| path.starts_with("/page/")).map(String::as_str),
             next,
@@ -290,7 +275,9 @@ fn a_body_that_could_not_be_read_is_never_not_found() {
 
 #[test]
 fn a_failure_shows_its_status_first_and_the_text_of_its_page() {
-    let (world, (url, _)) = (World::new(), awkward());
+    let world = World::new();
+    let server = awkward();
+    let url = server.url();
     let step = "{ name: form, get: /form, capture: { id: { header: x-id } } }";
     let test = world.write(
         "test.yaml",
@@ -318,10 +305,10 @@ fn a_failure_shows_its_status_first_and_the_text_of_its_page() {
 fn calls_of_scripts_count_from_their_start_also_if_they_are_cut() {
     let world = World::new();
     let ((control, _workers), target) = (world.system(1), world.target());
-    // It accepts connections, and never responds.
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = MockServer::silent();
     world.write("echo.proto", include_str!("../../../../examples/echo.proto"));
-    let (silent, address) = (silent.local_addr().unwrap(), &target.address);
+    let silent = server.address();
+    let address = &target.address;
     let script = format!(
         "import http from 'k6/http'; import ws from 'k6/ws'; import grpc from 'k6/net/grpc';\n\
          const client = new grpc.Client(); client.load([], 'echo.proto');\n\
@@ -348,7 +335,9 @@ fn calls_of_scripts_count_from_their_start_also_if_they_are_cut() {
 }
 
 fn pass_error_codes(program: &str) {
-    let (world, (url, _)) = (World::new(), awkward());
+    let world = World::new();
+    let server = awkward();
+    let url = server.url();
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let script = format!(
         "import http from 'k6/http';\n\

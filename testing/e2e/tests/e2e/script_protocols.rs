@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use hyperscale_mock_server::{MockServer, SingleConnection};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, until};
 
@@ -72,13 +73,11 @@ fn scripts_use_tcp_events_and_the_protocols_of_test_files() {
 #[test]
 fn a_websocket_that_is_cut_says_that_it_goes_away() {
     let world = World::new();
-    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let target = format!("TARGET=ws://{}", server.local_addr().unwrap());
-    let closing = std::thread::spawn(move || {
-        let mut socket =
-            tokio_tungstenite::tungstenite::accept(server.accept().unwrap().0).unwrap();
-        socket.read().unwrap()
+    let server = SingleConnection::start(|stream| {
+        let mut socket = tokio_tungstenite::tungstenite::accept(stream).unwrap();
+        Ok(socket.read().unwrap())
     });
+    let target = format!("TARGET=ws://{}", server.address());
     let code = "import ws from 'k6/ws'; export default () => ws.connect(__ENV.TARGET, () => {}); \
                 export const options = { scenarios: { cut: \
                 { executor: 'constant-vus', duration: '2s', gracefulStop: '0s' } } }";
@@ -86,19 +85,19 @@ fn a_websocket_that_is_cut_says_that_it_goes_away() {
 
     logged(world.command(), &[&target], Path::new("test.js"));
 
-    let closing = format!("{:?}", closing.join().unwrap());
+    let closing = format!("{:?}", server.finish());
     assert!(closing.contains("code: Away"), "{closing}");
 }
 
 #[test]
 fn timers_fire_while_a_websocket_connects() {
     let world = World::new();
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = MockServer::silent();
     let code = "import { WebSocket } from 'k6/websockets'; export default () => { \
                 const socket = new WebSocket(__ENV.TARGET); \
                 setTimeout(() => { console.log(`@@${socket.readyState}@@`); throw 'enough' }, 50) }";
     world.write("test.js", code);
-    let target = format!("TARGET=ws://{}", silent.local_addr().unwrap());
+    let target = format!("TARGET=ws://{}", silent.address());
 
     assert_eq!(logged(world.command(), &[&target], Path::new("test.js")), ["0"]);
 }

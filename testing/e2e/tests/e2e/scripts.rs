@@ -1,12 +1,11 @@
 //! k6 scripts give the same requests, counts, and exit codes as in k6, also across datacenters.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use hyperscale_mock_server::{MockServer, Request, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Ended, Process, WITHIN, World, get_json, read_json, until};
 use serde_json::Value;
@@ -16,28 +15,22 @@ use crate::playground::{Playground, play};
 /// A server that responds to every request and records it.
 struct RecordingServer {
     url: String,
-    requests: Arc<Mutex<Vec<String>>>,
+    server: MockServer,
 }
 
 impl RecordingServer {
     fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let requests = Arc::<Mutex<Vec<String>>>::default();
-        let recorded = Arc::clone(&requests);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (stream, recorded) = (stream.unwrap(), Arc::clone(&recorded));
-                // A client that gives up breaks its connection, which is not a failure here.
-                std::thread::spawn(move || drop(serve(&stream, &recorded)));
-            }
-        });
-        Self { url, requests }
+        let server = MockServer::http(respond);
+        Self { url: server.url(), server }
     }
 
     /// The recorded requests, in an order that does not depend on timing.
     fn sorted(&self) -> Vec<String> {
-        let mut requests = self.requests.lock().unwrap().clone();
+        let mut requests = Vec::new();
+        for request in self.server.requests() {
+            let headers: Vec<_> = request.text_headers().collect();
+            requests.push(normalized(&request.method, &request.target, &headers, &request.body));
+        }
         requests.sort();
         requests
     }
@@ -48,72 +41,47 @@ const PAGE: &str = "<!doctype html><html><head><title>Shop</title></head><body><
     method=post action='/login'><input type=hidden name=csrf value=token><input name=user>\
     <button type=submit>Go</button></form></body></html>";
 
-fn serve(stream: &TcpStream, recorded: &Mutex<Vec<String>>) -> std::io::Result<()> {
-    stream.set_nodelay(true)?;
-    let (mut writer, mut reader) = (stream, BufReader::new(stream));
-    loop {
-        let (mut line, mut headers) = (String::new(), Vec::new());
-        if reader.read_line(&mut line)? == 0 {
-            return Ok(());
-        }
-        loop {
-            let mut header = String::new();
-            reader.read_line(&mut header)?;
-            match header.trim_end().split_once(": ") {
-                Some((name, value)) => headers.push((name.to_lowercase(), value.to_owned())),
-                None => break,
-            }
-        }
-        let get =
-            |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, v)| v.as_str());
-        let length = get("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
-        let mut body = vec![0; length];
-        reader.read_exact(&mut body)?;
-        let (method, path) = {
-            let mut words = line.split(' ');
-            (words.next().unwrap_or_default(), words.next().unwrap_or_default())
-        };
-        recorded.lock().unwrap().push(normalized(method, path, &headers, &body));
-
-        let (route, query) = path.split_once('?').unwrap_or((path, ""));
-        let number = || route.rsplit('/').next().and_then(|number| number.parse::<u64>().ok());
-        let mut status = 200;
-        let mut more = String::new();
-        if route.starts_with("/status/") {
-            status = number().unwrap_or(200);
-        } else if route.starts_with("/redirect/") {
-            status = number().unwrap_or(302);
-            more = format!("location: {}\r\n", query.trim_start_matches("to="));
-        } else if route == "/sign-in" {
-            status = 302;
-            more = format!("set-cookie: {query}; Path=/\r\nlocation: /home\r\n");
-        } else if route == "/set" {
-            more = format!("set-cookie: {query}; Path=/\r\n");
-        } else if route.starts_with("/slow/") {
-            std::thread::park_timeout(Duration::from_millis(number().unwrap_or(0)));
-        }
-        let body = match route {
-            "/text" => "no JSON",
-            "/html" => PAGE,
-            _ => r#"{"token":"t","list":[1,{"a":"b"}]}"#,
-        };
-        let words = match status {
-            404 => "Not Found",
-            500 => "Internal Server Error",
-            302 => "Found",
-            _ => "OK",
-        };
-        let length = body.len();
-        let kind = if route == "/html" { "text/html" } else { "application/json" };
-        let mut response = format!(
-            "HTTP/1.1 {status} {words}\r\ncontent-type: {kind}\r\nx-two: 1\r\nx-two: 2\r\n\
-             {more}content-length: {length}\r\n\r\n"
-        );
-        if method != "HEAD" {
-            response.push_str(body);
-        }
-        writer.write_all(response.as_bytes())?;
+fn respond(request: &Request) -> Response {
+    let (route, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
+    let number = || route.rsplit('/').next().and_then(|number| number.parse::<u64>().ok());
+    let mut status = 200;
+    let mut more = String::new();
+    let mut delay = Duration::ZERO;
+    if route.starts_with("/status/") {
+        status = number().unwrap_or(200);
+    } else if route.starts_with("/redirect/") {
+        status = number().unwrap_or(302);
+        more = format!("location: {}\r\n", query.trim_start_matches("to="));
+    } else if route == "/sign-in" {
+        status = 302;
+        more = format!("set-cookie: {query}; Path=/\r\nlocation: /home\r\n");
+    } else if route == "/set" {
+        more = format!("set-cookie: {query}; Path=/\r\n");
+    } else if route.starts_with("/slow/") {
+        delay = Duration::from_millis(number().unwrap_or(0));
     }
+
+    let body = match route {
+        "/text" => "no JSON",
+        "/html" => PAGE,
+        _ => r#"{"token":"t","list":[1,{"a":"b"}]}"#,
+    };
+    let words = match status {
+        404 => "Not Found",
+        500 => "Internal Server Error",
+        302 => "Found",
+        _ => "OK",
+    };
+    let length = body.len();
+    let kind = if route == "/html" { "text/html" } else { "application/json" };
+    let mut response = format!(
+        "HTTP/1.1 {status} {words}\r\ncontent-type: {kind}\r\nx-two: 1\r\nx-two: 2\r\n\
+         {more}content-length: {length}\r\n\r\n"
+    );
+    if request.method != "HEAD" {
+        response.push_str(body);
+    }
+    Response::raw(response).delay(delay)
 }
 
 /// A request without what differs from one run to the next.
@@ -625,16 +593,12 @@ fn a_fast_vu_takes_shared_iterations_from_a_slow_one_on_another_core() {
 fn a_script_never_sees_a_truncated_body() {
     // An unoptimized build that starves while it decodes 60 MiB counts as hung.
     let world = World::quiet();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    std::thread::spawn(move || {
-        for mib in [60, 65] {
-            let (mut stream, _) = listener.accept().unwrap();
-            assert_ne!(stream.read(&mut [0; 4_096]).unwrap(), 0);
-            stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n").unwrap();
-            stream.write_all(&vec![b'x'; mib << 20]).unwrap();
-        }
+    let server = MockServer::http(|request| {
+        let mib = [60, 65][request.index];
+        let head = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n".to_vec();
+        Response::raw([head, vec![b'x'; mib << 20]].concat()).then_close()
     });
+    let address = server.address();
     let code = format!("console.log('MiB', http.get('http://{address}').body.length >> 20)");
     world.write("test.js", format!("import http from 'k6/http'; export default () => {code}"));
 

@@ -12,8 +12,9 @@ mod smtp;
 mod sql;
 
 use std::io::Write as _;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
+use hyperscale_mock_server::MockServer;
 use hyperscale_testkit::{WITHIN, World, free_addresses, outcomes, sums_up, until};
 use serde_json::Value;
 
@@ -102,21 +103,20 @@ fn example_works(world: &World, example: &str, usual: &str, address: &str) {
 /// another protocol, or sends endlessly.
 #[track_caller]
 fn fails_at_bad_servers(world: &World, step: &str) {
-    let servers: [fn(&mut TcpStream) -> std::io::Result<()>; 4] = [
-        |stream| std::io::copy(stream, &mut std::io::sink()).map(drop),
-        |_| Ok(()),
-        |stream| stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n"),
-        |stream| loop {
-            stream.write_all(&[0x7f; 1 << 16])?;
-        },
+    let servers = [
+        MockServer::silent(),
+        MockServer::raw(|_| Ok(())),
+        MockServer::raw(|mut stream| {
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n")
+        }),
+        MockServer::raw(|mut stream| {
+            loop {
+                stream.write_all(&[0x7f; 1 << 16])?;
+            }
+        }),
     ];
-    let steps = servers.iter().enumerate().map(|(at, &serve)| {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        // Each handler ends when the client disconnects.
-        std::thread::spawn(move || {
-            listener.incoming().for_each(|it| drop(serve(&mut it.unwrap())))
-        });
+    let steps = servers.iter().enumerate().map(|(at, server)| {
+        let address = server.address().to_string();
         format!(
             "timeout: {}, {}",
             if at == 0 { "500ms" } else { "20s" },

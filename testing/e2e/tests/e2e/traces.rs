@@ -1,10 +1,8 @@
 //! Traces of jobs as a collector gets them from real nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
-use std::sync::{Arc, Mutex};
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_model::JobId;
 use hyperscale_testkit::{Control, Process, WITHIN, World};
 use rustix::process::Signal;
@@ -28,7 +26,7 @@ const ACTIVE: &str = "active when the role ended";
 /// A collector that accepts all spans.
 struct Collector {
     url: String,
-    received: Arc<Mutex<Vec<Span>>>,
+    server: MockServer,
 }
 
 /// A span with the node that sent it.
@@ -79,40 +77,16 @@ fn attribute(attributes: &Value, key: &str) -> Option<String> {
 
 impl Collector {
     fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let received = Arc::new(Mutex::new(Vec::new()));
-        let into = Arc::clone(&received);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let mut stream = BufReader::new(stream.unwrap());
-                let mut length = 0;
-                loop {
-                    let mut line = String::new();
-                    stream.read_line(&mut line).unwrap();
-                    let line = line.trim_end().to_ascii_lowercase();
-                    if let Some(value) = line.strip_prefix("content-length:") {
-                        length = value.trim().parse().unwrap();
-                    }
-                    if line.is_empty() {
-                        break;
-                    }
-                }
-                let mut body = vec![0; length];
-                if stream.read_exact(&mut body).is_err() {
-                    continue; // The sender was killed.
-                }
-                let request: Value = serde_json::from_slice(&body).unwrap();
-                into.lock().unwrap().extend(spans(&request));
-                let response = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
-                drop(stream.get_mut().write_all(response));
-            }
-        });
-        Self { url, received }
+        let server = MockServer::http(|_| Response::ok().body("{}").then_close());
+        Self { url: server.url(), server }
     }
 
     fn received(&self) -> Vec<Span> {
-        self.received.lock().unwrap().clone()
+        let requests = self.server.requests();
+        requests
+            .iter()
+            .flat_map(|request| spans(&serde_json::from_slice(&request.body).unwrap()))
+            .collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Forms, resources, and OAuth in test files, checked against a browser and real applications.
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{
     Ended, Process, WITHIN, World, free_addresses, get_json, outcomes, until,
@@ -205,60 +206,51 @@ workflows:
 
 #[test]
 fn a_refresh_token_that_gets_a_403_is_replaced_by_a_login() {
-    use std::io::{Read as _, Write as _};
     let world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, (sender, seen)) =
-        (listener.local_addr().unwrap(), std::sync::mpsc::sync_channel(99));
-    std::thread::spawn(move || {
-        let mut logins = 0;
-        for mut stream in listener.incoming().map(Result::unwrap) {
-            let mut request = [0; 4096];
-            let length = stream.read(&mut request).unwrap();
-            let has = |words: &str| String::from_utf8_lossy(&request[..length]).contains(words);
-            logins += u8::from(has("grant_type=client_credentials"));
-            let token = format!(r#"{{"access_token":"t{logins}","refresh_token":"r"}}"#);
-            let (status, body) = match () {
-                () if has("grant_type=refresh_token") => (403, r#"{"error":"invalid_grant"}"#),
-                () if has("grant_type=") => (200, &*token),
-                () if has("Bearer t1") => (401, ""),
-                () => (200, ""),
-            };
-            if has("Bearer") || has("grant_type=") {
-                sender.send(status).unwrap();
-            }
-            let _gone = write!(stream, "HTTP/1.0 {status} A\r\n\r\n{body}");
+    let (sender, seen) = std::sync::mpsc::sync_channel(99);
+    let logins = std::sync::Mutex::new(0);
+    let server = MockServer::http(move |request| {
+        let has = |words: &str| {
+            request.head_text().contains(words) || request.body_text().contains(words)
+        };
+        let mut logins = logins.lock().unwrap();
+        *logins += u8::from(has("grant_type=client_credentials"));
+        let token = format!(r#"{{"access_token":"t{logins}","refresh_token":"r"}}"#);
+        let (status, body) = match () {
+            () if has("grant_type=refresh_token") => (403, r#"{"error":"invalid_grant"}"#),
+            () if has("grant_type=") => (200, &*token),
+            () if has("Bearer t1") => (401, ""),
+            () => (200, ""),
+        };
+        if has("Bearer") || has("grant_type=") {
+            sender.send(status).unwrap();
         }
+        Response::raw(format!("HTTP/1.0 {status} A\r\n\r\n{body}")).then_close()
     });
     let test = "defaults: { auth: { oauth2: { token_url: /token, client_id: a, client_secret: b } } }\n\
                 workflows: { w: { load: { vus: 1, iterations: 2 }, steps: [ get: / ] } }";
 
-    run(&world, &address.to_string(), test);
+    run(&world, &server.address().to_string(), test);
 
     assert_eq!(seen.try_iter().collect::<Vec<_>>(), [200, 401, 403, 200, 200, 200]);
 }
 
 #[test]
 fn the_wait_for_a_shared_token_is_in_the_latency_of_no_other_step() {
-    use std::io::{Read as _, Write as _};
     let world = World::new();
-    let (target, listener) = (world.target(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let target = world.target();
+    let token_server = MockServer::http(|request| {
+        let seconds = if request.method == "POST" { 4 } else { 0 };
+        Response::raw("HTTP/1.0 200 OK\r\n\r\n{\"access_token\":\"a\"}")
+            .delay(std::time::Duration::from_secs(seconds))
+            .then_close()
+    });
     let test = format!(
         "defaults: {{ auth: {{ oauth2: {{ token_url: 'http://{}/', client_id: a, client_secret: b, shared: true }} }} }}\n\
          workflows: {{ w: {{ load: {{ rate: 4/s, duration: 1s, max_vus: 9 }}, cores: 1, steps: [ {{ name: api, get: / }} ] }} }}\n\
          thresholds: [ latency.p50 < 2s, latency.max > 3s, failed == 0% ]",
-        listener.local_addr().unwrap()
+        token_server.address()
     );
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().map(Result::unwrap) {
-            let (mut request, slow) = ([0; 4096], Some(std::time::Duration::from_secs(4)));
-            if stream.read(&mut request).unwrap() > 0 && request.starts_with(b"POST") {
-                stream.set_read_timeout(slow).unwrap();
-                stream.read_to_end(&mut Vec::new()).unwrap_err();
-            }
-            let _gone = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n{\"access_token\":\"a\"}");
-        }
-    });
 
     run(&world, &target.address, &test).0.expect(0);
 }

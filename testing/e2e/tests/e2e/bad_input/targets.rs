@@ -7,57 +7,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_mock_server::{MockServer, Request, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, outcomes, record_time, sums_up};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 
-/// Handles each connection with `respond`, on threads that end with the test's process.
-fn server(
-    respond: impl Fn(TcpStream) -> std::io::Result<()> + Send + Sync + 'static,
-) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let respond = Arc::new(respond);
-    std::thread::spawn(move || {
-        while let Ok((stream, _)) = listener.accept() {
-            let respond = Arc::clone(&respond);
-            // Clients disconnect midway here, and count that themselves.
-            std::thread::spawn(move || drop(respond(stream)));
-        }
-    });
-    address
-}
-
-/// Reads a request without a body.
-fn request(stream: &mut TcpStream) -> std::io::Result<bool> {
-    let mut head = Vec::new();
-    let mut byte = [0];
-    while !head.ends_with(b"\r\n\r\n") {
-        if stream.read(&mut byte)? == 0 {
-            return Ok(false);
-        }
-        head.push(byte[0]);
-    }
-    Ok(true)
-}
-
 /// A server that responds to every request with the same bytes and keeps the connection.
-fn fixed_response(bytes: impl Into<Vec<u8>>) -> SocketAddr {
-    let bytes = bytes.into();
-    server(move |mut stream| {
-        while request(&mut stream)? {
-            stream.write_all(&bytes)?;
-        }
-        Ok(())
-    })
+fn fixed_response(bytes: impl Into<Vec<u8>>) -> MockServer {
+    let response = Response::raw(bytes);
+    MockServer::http(move |_| response.clone())
 }
 
 /// A server that sends `first`, and then repeats `again` until the client disconnects.
-fn endless_response(first: &'static str, again: &'static str) -> SocketAddr {
-    server(move |mut stream| {
-        request(&mut stream)?;
+fn endless_response(first: &'static str, again: &'static str) -> MockServer {
+    MockServer::raw(move |mut stream| {
+        Request::read_head(&mut stream)?;
         stream.write_all(first.as_bytes())?;
         let again = again.repeat(1 + 60_000 / again.len());
         loop {
@@ -99,10 +65,6 @@ fn ends_in_with(outcome: &str, words: &str, url: &str, more: &str) {
     record_time("bad_target.ends_run", ended.took);
 }
 
-fn at(address: SocketAddr) -> String {
-    format!("http://{address}")
-}
-
 #[test]
 fn a_target_that_refuses_is_a_failed_connection() {
     let unused_url = format!("http://{}", free_addresses(1).remove(0));
@@ -125,7 +87,7 @@ fn a_full_accept_queue_is_a_failed_connection() {
     let _queued: Vec<TcpStream> = (0..4)
         .filter_map(|_| TcpStream::connect_timeout(&address, Duration::from_millis(50)).ok())
         .collect();
-    ends_in("connect", "no connection within 300ms", &at(address));
+    ends_in("connect", "no connection within 300ms", &format!("http://{address}"));
 }
 
 #[needs("ip", "namespace:net")]
@@ -153,7 +115,8 @@ fn a_target_that_resets_is_a_reset() {
     let target = world.target();
     ends_in("reset", "reset by peer", &target.url("/reset"));
     // Closing a socket with unread data sends a reset.
-    ends_in("reset", "reset by peer", &at(server(|mut stream| stream.read_exact(&mut [0; 5]))));
+    let server = MockServer::raw(|mut stream| stream.read_exact(&mut [0; 5]));
+    ends_in("reset", "reset by peer", &server.url());
 }
 
 #[test]
@@ -166,15 +129,15 @@ fn a_truncated_response_is_a_reset() {
         } else {
             "before the end of the response"
         };
-        let address = server(move |mut stream| {
-            request(&mut stream)?;
+        let server = MockServer::raw(move |mut stream| {
+            Request::read_head(&mut stream)?;
             stream.write_all(&whole.as_bytes()[..cut])?;
             // Half-close: this side keeps reading.
             stream.shutdown(Shutdown::Write)?;
             drop(stream.read(&mut [0]));
             Ok(())
         });
-        ends_in("reset", words, &at(address));
+        ends_in("reset", words, &server.url());
     }
 }
 
@@ -189,26 +152,23 @@ fn an_endless_response_is_a_timeout() {
         ("", "HTTP/1.1 100 Continue\r\n\r\n"),
     ];
     for (first, again) in ends {
-        ends_in("timeout", "no response within 700ms", &at(endless_response(first, again)));
+        ends_in("timeout", "no response within 700ms", &endless_response(first, again).url());
     }
 }
 
 #[test]
 fn missing_and_trickling_responses_are_timeouts() {
-    let silent = server(|mut stream| {
-        while stream.read(&mut [0; 100])? > 0 {}
-        Ok(())
-    });
-    ends_in("timeout", "no response within 700ms", &at(silent));
-    let drips = server(|mut stream| {
-        request(&mut stream)?;
+    let silent = MockServer::silent();
+    ends_in("timeout", "no response within 700ms", &silent.url());
+    let drips = MockServer::raw(|mut stream| {
+        Request::read_head(&mut stream)?;
         for byte in b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\nx" {
             stream.write_all(&[*byte])?;
             std::thread::park_timeout(Duration::from_millis(100));
         }
         Ok(())
     });
-    ends_in("timeout", "no response within 700ms", &at(drips));
+    ends_in("timeout", "no response within 700ms", &drips.url());
 }
 
 #[test]
@@ -225,17 +185,17 @@ fn invalid_http_is_a_protocol_failure() {
         (b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\nab", "unexpected data"),
     ];
     for (bytes, words) in cases {
-        ends_in("protocol", words, &at(fixed_response(bytes)));
+        ends_in("protocol", words, &fixed_response(bytes).url());
     }
 }
 
 #[test]
 fn heads_that_are_too_large_are_a_protocol_failure() {
     let one = format!("HTTP/1.1 200 OK\r\nx: {}\r\ncontent-length: 0\r\n\r\n", "y".repeat(200_000));
-    ends_in("protocol", "more than 65536 bytes", &at(fixed_response(one)));
+    ends_in("protocol", "more than 65536 bytes", &fixed_response(one).url());
     let many = format!("HTTP/1.1 200 OK\r\n{}content-length: 0\r\n\r\n", "x: y\r\n".repeat(300));
-    ends_in("protocol", "invalid HTTP/1.1 response", &at(fixed_response(many)));
-    ends_in("protocol", "bytes", &at(endless_response("HTTP/1.1 200 OK\r\nx: ", "y")));
+    ends_in("protocol", "invalid HTTP/1.1 response", &fixed_response(many).url());
+    ends_in("protocol", "bytes", &endless_response("HTTP/1.1 200 OK\r\nx: ", "y").url());
 }
 
 #[test]
@@ -248,23 +208,23 @@ fn statuses_that_no_check_allows_are_outcomes_of_their_own() {
     let check = ", check: [ status == 201 ]";
     ends_in_with("http_4xx", "status == 201", &target.url("/status/404"), check);
     let ok = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-    ends_in_with("check_failed", "status == 201", &at(fixed_response(ok)), check);
+    ends_in_with("check_failed", "status == 201", &fixed_response(ok).url(), check);
 }
 
 #[test]
 fn a_redirect_to_nowhere_is_a_protocol_failure() {
     let nowhere = "HTTP/1.1 302 Found\r\nlocation: http://\r\ncontent-length: 0\r\n\r\n";
-    ends_in("protocol", "redirect", &at(fixed_response(nowhere)));
+    ends_in("protocol", "redirect", &fixed_response(nowhere).url());
     let circle = "HTTP/1.1 302 Found\r\nlocation: /x\r\ncontent-length: 0\r\n\r\n";
-    ends_in("http_other", "too many redirects", &at(fixed_response(circle)));
+    ends_in("http_other", "too many redirects", &fixed_response(circle).url());
 }
 
 #[test]
 fn compressed_nonsense_fails_with_or_without_a_check() {
     let nonsense = "HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: 4\r\n\r\nxxxx";
-    ends_in("protocol", "cannot decode", &at(fixed_response(nonsense)));
+    ends_in("protocol", "cannot decode", &fixed_response(nonsense).url());
     let check = ", check: [ 'body.contains(\"hello\")' ]";
-    ends_in_with("protocol", "cannot decode", &at(fixed_response(nonsense)), check);
+    ends_in_with("protocol", "cannot decode", &fixed_response(nonsense).url(), check);
 }
 
 #[test]
@@ -276,14 +236,10 @@ fn a_name_without_an_address_is_a_failed_lookup() {
 #[test]
 fn an_example_without_a_response_shows_none() {
     let world = World::new();
-    let address = server(|mut stream| {
-        if request(&mut stream)? {
-            stream.write_all(
-                b"HTTP/1.1 503 No\r\nconnection: close\r\ncontent-length: 13\r\n\r\nthe-busy-page",
-            )?;
-        }
-        Ok(())
+    let server = MockServer::http(|_| {
+        Response::status("503 No").header("connection", "close").body("the-busy-page").then_close()
     });
+    let address = server.address();
     let closed = free_addresses(1).remove(0);
     let file = world.write(
         "test.yaml",
@@ -317,7 +273,7 @@ fn an_example_without_a_response_shows_none() {
 }
 
 /// A server with a certificate.
-fn https(params: CertificateParams, key: &KeyPair) -> (SocketAddr, String) {
+fn https(params: CertificateParams, key: &KeyPair) -> (MockServer, String) {
     let certificate = params.self_signed(key).unwrap();
     let pem = certificate.pem();
     let secret = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
@@ -329,7 +285,7 @@ fn https(params: CertificateParams, key: &KeyPair) -> (SocketAddr, String) {
             .with_single_cert(vec![certificate.der().clone()], secret)
             .unwrap();
     let config = Arc::new(config);
-    let address = server(move |stream| {
+    let server = MockServer::raw(move |stream| {
         let session = rustls::ServerConnection::new(Arc::clone(&config)).unwrap();
         let mut stream = rustls::StreamOwned::new(session, stream);
         while stream.read(&mut [0; 4_096])? > 0 {
@@ -337,7 +293,7 @@ fn https(params: CertificateParams, key: &KeyPair) -> (SocketAddr, String) {
         }
         Ok(())
     });
-    (address, pem)
+    (server, pem)
 }
 
 fn tls_test(url: &str, more: &str) -> String {
@@ -361,9 +317,9 @@ fn certificates_that_cannot_be_trusted_are_tls_failures_that_say_why() {
     let world = World::new();
     let key = KeyPair::generate().unwrap();
     let params = |name: &str| CertificateParams::new(vec![name.to_owned()]).unwrap();
-    let (address, pem) = https(params("127.0.0.1"), &key);
+    let (server, pem) = https(params("127.0.0.1"), &key);
     world.write("good.pem", pem);
-    let url = format!("https://{address}");
+    let url = format!("https://{}", server.address());
     tls_ends_in("ok", "", &world, &url, "ca: good.pem");
     // An unknown authority.
     tls_ends_in("tls", "certificate|unknown authority|tls.ca", &world, &url, "min: \"1.2\"");
@@ -372,28 +328,25 @@ fn certificates_that_cannot_be_trusted_are_tls_failures_that_say_why() {
     let mut expired = params("127.0.0.1");
     expired.not_before = date_time_ymd(2019, 1, 1);
     expired.not_after = date_time_ymd(2020, 1, 1);
-    let (address, pem) = https(expired, &key);
+    let (server, pem) = https(expired, &key);
     world.write("expired.pem", pem);
-    let url = format!("https://{address}");
+    let url = format!("https://{}", server.address());
     tls_ends_in("tls", "certificate|expired", &world, &url, "ca: expired.pem");
 
-    let (address, pem) = https(params("example.org"), &key);
+    let (server, pem) = https(params("example.org"), &key);
     world.write("other.pem", pem);
-    let url = format!("https://{address}");
+    let url = format!("https://{}", server.address());
     tls_ends_in("tls", "certificate|example.org", &world, &url, "ca: other.pem");
 
     // No TLS at all on the other side.
-    let plain = server(|mut stream| {
+    let plain = MockServer::raw(|mut stream| {
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n")?;
         stream.read(&mut [0; 4_096]).map(|_| ())
     });
-    let url = format!("https://{plain}");
+    let url = format!("https://{}", plain.address());
     tls_ends_in("tls", "does not use TLS", &world, &url, "insecure: true");
     // Silence instead of a handshake.
-    let silent = server(|mut stream| {
-        while stream.read(&mut [0; 100])? > 0 {}
-        Ok(())
-    });
-    let url = format!("https://{silent}");
+    let silent = MockServer::silent();
+    let url = format!("https://{}", silent.address());
     tls_ends_in("tls", "no TLS session within 200ms", &world, &url, "handshake_timeout: 200ms");
 }

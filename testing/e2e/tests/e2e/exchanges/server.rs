@@ -1,9 +1,11 @@
 //! A server that records each request and responds with bytes that the test chooses. It also acts
 //! as the proxy: it records how a request arrived, and responds itself.
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
+
+use hyperscale_mock_server::{MockServer, Request, discard_input};
 
 /// A request for this path gets its response before its body is read.
 pub(super) const EARLY: &str = "/early";
@@ -38,30 +40,26 @@ pub(super) fn reply(status: u16, headers: &[u8], body: &[u8]) -> Reply {
 pub(super) struct Server {
     pub(super) port: u16,
     log: Arc<Mutex<Vec<RecordedRequest>>>,
+    _server: MockServer,
 }
 
 impl Server {
-    /// Serves until the test is over.
+    /// Serves until it is dropped.
     pub(super) fn start(
         respond: impl Fn(&RecordedRequest, u16) -> Reply + Send + Sync + 'static,
     ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
         let log = Arc::<Mutex<Vec<RecordedRequest>>>::default();
         let written = Arc::clone(&log);
-        let handler = Arc::new(move |request: RecordedRequest| {
-            let reply = respond(&request, port);
-            written.lock().unwrap().push(request);
-            reply
+
+        let server = MockServer::raw(move |stream| {
+            let port = stream.local_addr()?.port();
+            serve(&stream, &|request| {
+                let reply = respond(&request, port);
+                written.lock().unwrap().push(request);
+                reply
+            })
         });
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (stream, handler) = (stream.unwrap(), Arc::clone(&handler));
-                // Clients may break their connections.
-                std::thread::spawn(move || drop(serve(&stream, &*handler)));
-            }
-        });
-        Self { port, log }
+        Self { port: server.address().port(), log, _server: server }
     }
 
     /// The requests since the last call.
@@ -97,38 +95,35 @@ fn socks(reader: &mut BufReader<&TcpStream>, mut writer: &TcpStream) -> io::Resu
     Ok(format!("socks {user}:{password} {command:?} {host} {port:?}"))
 }
 
+/// The target of a request, with bytes beyond ASCII percent-encoded.
+fn encoded_target(request: &Request) -> String {
+    let target = request.head.split(|&byte| byte == b' ').nth(1).unwrap_or_default();
+    percent_encoding::percent_encode(target, &percent_encoding::AsciiSet::EMPTY).to_string()
+}
+
 fn serve(mut stream: &TcpStream, handler: &dyn Fn(RecordedRequest) -> Reply) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
     let is_socks = reader.fill_buf()?.first() == Some(&5);
     let via = if is_socks { socks(&mut reader, stream)? } else { String::new() };
-    loop {
-        let mut lines = reader.by_ref().split(b'\n');
-        let Some(first) = lines.next().transpose()? else { return Ok(()) };
-        let first = first.trim_ascii().iter().map(|&byte| match byte.is_ascii() {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        });
-        let first: String = first.collect();
-        let mut words = first.split(' ').map(str::to_owned);
-        let (method, target) = (words.next().unwrap(), words.next().unwrap_or_default());
-        let mut request =
-            RecordedRequest { via: via.clone(), method, target, ..RecordedRequest::default() };
-        while let Some(line) = lines.next().transpose()?.filter(|line| line.len() > 1) {
-            let (name, value) = line.split_at(line.iter().position(|&b| b == b':').unwrap());
-            let name = String::from_utf8_lossy(name).to_lowercase();
-            request.headers.push((name, value[1..].trim_ascii().to_vec()));
-        }
+
+    while let Some(mut request) = Request::read_head(&mut reader)? {
         if !request.target.contains(EARLY) {
-            let length = request.header("content-length").map_or(0, |text| text.parse().unwrap());
-            request.body = bytes(&mut reader, length)?;
+            request.read_body(&mut reader)?;
         }
-        let (bytes, closes) = handler(request);
+
+        let (bytes, closes) = handler(RecordedRequest {
+            via: via.clone(),
+            target: encoded_target(&request),
+            method: request.method,
+            headers: request.headers,
+            body: request.body,
+        });
         stream.write_all(&bytes)?;
         if closes {
             // As nginx does: a reset could destroy the response before the client has read it.
             stream.shutdown(Shutdown::Write)?;
-            return io::copy(&mut reader, &mut io::sink()).map(drop);
+            return discard_input(stream);
         }
     }
+    Ok(())
 }

@@ -1,62 +1,69 @@
 //! One address in front of several gates, as a proxy offers it.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::net::{Shutdown, TcpStream};
+use std::sync::{Arc, Mutex};
 
+use hyperscale_mock_server::MockServer;
 use hyperscale_testkit::try_http;
 
 /// Forwards connections to the first gate that is ready. When that gate changes, it first responds
 /// with 502 and 503, like a proxy that has not noticed yet.
 pub(super) struct Service {
     pub(super) address: String,
-    refusals: Arc<AtomicUsize>,
-    is_over: Arc<AtomicBool>,
+    routing: Arc<Mutex<Routing>>,
+    _server: MockServer,
 }
 
 impl Service {
     pub(super) fn start(gates: Vec<String>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let service = Self { address, refusals: Arc::default(), is_over: Arc::default() };
-        let (refusals, is_over) = (Arc::clone(&service.refusals), Arc::clone(&service.is_over));
-        std::thread::spawn(move || {
-            let is_ready = |gate: &&String| {
-                try_http(gate, "GET", "/readyz", &[], "").is_ok_and(|(status, _)| status == 200)
-            };
-            let (mut last, mut due) = (gates.first(), Vec::new());
-            for client in listener.incoming().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                let (client, ready) = (client.unwrap(), gates.iter().find(is_ready));
-                if std::mem::replace(&mut last, ready) != ready {
-                    due = vec![503, 502];
-                }
-                let gate = ready.and_then(|gate| TcpStream::connect(gate).ok());
-                match (due.pop(), gate) {
-                    (None, Some(gate)) => {
-                        pass(client.try_clone().unwrap(), gate.try_clone().unwrap());
-                        pass(gate, client);
-                    }
-                    (status, _) => {
-                        refusals.fetch_add(1, Ordering::Relaxed);
-                        // A client that has left needs no response.
-                        drop(refuse(client, status.unwrap_or(503)));
-                    }
-                }
-            }
-        });
-        service
+        let routing = Arc::new(Mutex::new(Routing {
+            last_gate: gates.first().cloned(),
+            gates,
+            due_statuses: Vec::new(),
+            refusals: 0,
+        }));
+
+        let shared = Arc::clone(&routing);
+        let server = MockServer::raw(move |client| shared.lock().unwrap().route_client(client));
+        Self { address: server.address().to_string(), routing, _server: server }
     }
 
     pub(super) fn refusals(&self) -> usize {
-        self.refusals.load(Ordering::Relaxed)
+        self.routing.lock().unwrap().refusals
     }
 }
 
-impl Drop for Service {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        drop(TcpStream::connect(&self.address)); // It wakes the thread.
+struct Routing {
+    gates: Vec<String>,
+    last_gate: Option<String>,
+    /// The statuses with which the next clients are refused, in reverse order.
+    due_statuses: Vec<u16>,
+    refusals: usize,
+}
+
+impl Routing {
+    fn route_client(&mut self, client: TcpStream) -> io::Result<()> {
+        let ready = self.gates.iter().find(|gate| {
+            try_http(gate, "GET", "/readyz", &[], "").is_ok_and(|(status, _)| status == 200)
+        });
+        if self.last_gate.as_ref() != ready {
+            self.last_gate = ready.cloned();
+            self.due_statuses = vec![503, 502];
+        }
+
+        let gate = ready.and_then(|gate| TcpStream::connect(gate).ok());
+        match (self.due_statuses.pop(), gate) {
+            (None, Some(gate)) => {
+                pass(client.try_clone()?, gate.try_clone()?);
+                pass(gate, client);
+            }
+            (status, _) => {
+                self.refusals += 1;
+                refuse(client, status.unwrap_or(503))?;
+            }
+        }
+        Ok(())
     }
 }
 

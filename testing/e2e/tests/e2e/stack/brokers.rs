@@ -1,8 +1,9 @@
 //! Mosquitto, NATS, and RabbitMQ.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
+use hyperscale_mock_server::SingleConnection;
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, get_json, until};
 use serde_json::Value;
@@ -201,12 +202,9 @@ fn nats_has_what_was_sent() {
 
 /// Passes a client's connection on to NATS. Of the messages for the client, it drops the 3rd, the
 /// 4th, and the 10th, and repeats the 6th.
-fn faulty_proxy(server: &str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, mut to_server) =
-        (listener.local_addr().unwrap(), TcpStream::connect(server).unwrap());
-    std::thread::spawn(move || {
-        let mut to_client = listener.accept()?.0;
+fn faulty_proxy(server: &str) -> SingleConnection<()> {
+    let mut to_server = TcpStream::connect(server).unwrap();
+    SingleConnection::start(move |mut to_client| {
         let (mut from_client, mut from_server) =
             (to_client.try_clone()?, BufReader::new(to_server.try_clone()?));
         std::thread::spawn(move || std::io::copy(&mut from_client, &mut to_server));
@@ -221,9 +219,8 @@ fn faulty_proxy(server: &str) -> String {
             }
             to_client.write_all(std::mem::take(&mut frame).repeat(times).as_bytes())?;
         }
-        std::io::Result::Ok(())
-    });
-    address.to_string()
+        Ok(())
+    })
 }
 
 #[needs("nats-server")]
@@ -236,7 +233,8 @@ fn lost_and_duplicated_messages_are_counted() {
     for (publishing, receiving, lost) in
         [("", "", Some(2.0)), ("receivers: 1,", "group: g,", Some(3.0)), ("", "group: g,", None)]
     {
-        let proxy = faulty_proxy(&address);
+        let proxy_server = faulty_proxy(&address);
+        let proxy = proxy_server.address().to_string();
         let (url, topic) = (format!("url: 'nats://{proxy}'"), port(&proxy));
         let test = format!(
             "workflows: {{ main: {{ load: once, steps: [ nats: {{ {url}, {receiving} subscribe: {topic}, receive: 0 }}, \

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use hyperscale_mock_server::{MockServer, discard_input};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, SmallCluster, WITHIN, World, is_long, outcomes, sums_up};
 use serde_json::{Value, json};
@@ -351,14 +352,14 @@ fn the_example_plug_in_fills_a_form_in_order_and_reports_the_status() {
 #[test]
 fn the_example_plug_in_in_python_handles_calls_at_once() {
     let world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let call = json!({ "to": listener.local_addr().unwrap().to_string(), "say": "hi" });
-    // It responds only when all eight calls have connected.
-    let server = std::thread::spawn(move || {
-        let all: Vec<_> = listener.incoming().take(8).map(Result::unwrap).collect();
-        all.iter().for_each(|mut it| std::io::Write::write_all(&mut it, b"hi\n").unwrap());
-        all
+    // The server responds only when all eight calls have connected.
+    let all_connected = std::sync::Barrier::new(8);
+    let server = MockServer::raw(move |mut stream| {
+        all_connected.wait();
+        std::io::Write::write_all(&mut stream, b"hi\n")?;
+        discard_input(&stream)
     });
+    let call = json!({ "to": server.address().to_string(), "say": "hi" });
     world.write("echo.py", std::fs::read(repository("examples/plugins/echo.py")).unwrap());
     let steps = json!([{ "plugin": { "run": "echo.py", "call": call } }]);
     let main = json!({ "load": { "vus": 8, "iterations": 1 }, "steps": steps });
@@ -367,7 +368,7 @@ fn the_example_plug_in_in_python_handles_calls_at_once() {
     let (ended, summary) = world.run_test(&test, &["--cores", "1"]);
 
     assert_eq!((requests(&summary), outcomes(&summary)["ok"]), (8, 8), "{ended}");
-    server.join().unwrap();
+    assert_eq!(server.connection_count(), 8);
 }
 
 #[needs("chromium", "node", "python3")]

@@ -1,8 +1,8 @@
 //! Language models, against llama.cpp and a server whose delays are known.
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, get_json, until};
 
@@ -96,19 +96,13 @@ fn a_report_draws_the_metrics_of_a_model() {
 #[test]
 fn a_request_goes_out_again_if_its_server_closes_the_connection_after_each_reply() {
     let world = World::new();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let step = format!(
-        "llm: {{ url: 'http://{}', model: m, prompt: hi, usage: false }}",
-        listener.local_addr().unwrap()
-    );
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().map(Result::unwrap) {
-            let reply = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ncontent-length: 14\r\n\r\ndata: [DONE]\n\n";
-            assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
-            stream.write_all(reply.as_bytes()).unwrap();
-            let _next_request_or_end = stream.read(&mut [0; 4096]);
+    let server = MockServer::http(|request| {
+        if request.reuses_connection {
+            return Response::close();
         }
+        Response::ok().header("content-type", "text/event-stream").body("data: [DONE]\n\n")
     });
+    let step = format!("llm: {{ url: '{}', model: m, prompt: hi, usage: false }}", server.url());
 
     assert_eq!(run_once(&world, &[&step, &step]).0, ["ok", "ok"]);
 }
