@@ -1,7 +1,7 @@
 //! `import` and `record`, checked against curl, a browser, and real applications.
 
+mod curl_options;
 mod flags;
-mod judges;
 mod postman;
 mod sessions;
 
