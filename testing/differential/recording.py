@@ -1,31 +1,42 @@
-"""An HTTP/1.1 and WebSocket server that records what it receives."""
+"""The HTTP/1.1 server of all suites. It records each request, and leaves the response to the suite's behavior."""
 
-import base64
-import hashlib
-import io
+import select
 import socket
 import socketserver
 import ssl
+import struct
 import threading
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
+from typing import NamedTuple
 
 TLS_HANDSHAKE = b"\x16"
-WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
-CLOSE, PING, PONG = 8, 9, 10
+
+
+class Address(NamedTuple):
+    host: str
+    port: int
 
 
 @dataclass
 class Request:
+    """A recorded request. Its strings are decoded as Latin-1, which preserves every byte."""
+
     method: str
     target: str
-    headers: list[tuple[str, str]]
-    body: bytes
+    client: Address
+    server: Address
     is_tls: bool
     is_first: bool  # On its connection.
-    frames: list[tuple[int, bytes]] = field(default_factory=list)
+    headers: list[tuple[str, str]] = field(default_factory=list)
+    body: bytes = b""
+    raw: bytes = b""  # The whole request as it was sent, including the framing of chunks.
+    arrived_at: float = 0  # By `time.monotonic()`.
+    is_valid: bool = False  # A request that is malformed or breaks off is recorded, but gets no response.
+    frames: list[tuple[int, bytes]] = field(default_factory=list)  # The opcode and data of WebSocket frames.
 
     def header(self, name: str) -> str:
         return next((value for key, value in self.headers if key.lower() == name), "")
@@ -37,137 +48,209 @@ class Response:
     headers: list[tuple[str, str]] = field(default_factory=list)
     body: bytes = b""
 
+    def encode(self, method: str) -> bytes:
+        has_body = self.status not in (101, 204, 304)
+        has_framing = any(name in ("Content-Length", "Transfer-Encoding") for name, _ in self.headers)
 
-Answer = Callable[[Request], Response | None]  # None leaves the request unanswered.
+        lines = [f"HTTP/1.1 {self.status} {HTTPStatus(self.status).phrase}"]
+        lines += [f"{name}: {value}" for name, value in self.headers]
+        if has_body and not has_framing:
+            lines.append(f"Content-Length: {len(self.body)}")
+        return "\r\n".join([*lines, "", ""]).encode() + (self.body if has_body and method != "HEAD" else b"")
 
 
-class Server(socketserver.ThreadingTCPServer):
-    daemon_threads = True
-    request_queue_size = 512
+class Connection:
+    """A client's connection. A behavior uses it directly to break the rules of HTTP."""
 
-    def __init__(self, answer: Answer, tls: ssl.SSLContext | None) -> None:
-        super().__init__(("127.0.0.1", 0), Connection)
-        self.answer, self.tls = answer, tls
-        self.port = self.server_address[1]
+    def __init__(self, stream: socket.socket, client: Address) -> None:
+        self.stream = stream
+        self.client = client
+        self.reader = stream.makefile("rb")
+        self.is_open = True
+        self.request_count = 0
+        self.received = bytearray()  # Since the start of the current request.
+
+    def send(self, data: bytes) -> None:
+        self.stream.sendall(data)
+
+    def close(self) -> None:
+        """Ends the connection after the current request and its response, if any."""
+        self.is_open = False
+
+    def reset(self) -> None:
+        """Ends the connection with RST, which is what a close without lingering sends."""
+        self.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.close()
+
+    def wait_for_client(self, seconds: float | None = None) -> bool:
+        """Waits until the client hangs up or sends more. Returns false if the time runs out first."""
+        poller = select.poll()
+        poller.register(self.stream, select.POLLIN)
+        return bool(poller.poll(None if seconds is None else seconds * 1000))
+
+    def read(self, count: int) -> bytes:
+        data = self.reader.read(count)
+        self.received += data
+        if len(data) < count:
+            raise EOFError
+        return data
+
+    def read_line(self) -> str:
+        line = self.reader.readline()
+        self.received += line
+        return line.decode("latin-1").rstrip("\r\n")
+
+    def read_request(self) -> Request | None:
+        self.received.clear()
+        line = self.read_line()
+        if not self.received:
+            return None
+
+        self.request_count += 1
+        method, _, target = line.rpartition(" ")[0].partition(" ")
+        server = Address(*self.stream.getsockname())
+        is_tls = isinstance(self.stream, ssl.SSLSocket)
+        request = Request(method, target, self.client, server, is_tls, is_first=self.request_count == 1)
+
+        if line.endswith(("HTTP/1.1", "HTTP/1.0")):
+            while line := self.read_line():
+                name, _, value = line.partition(":")
+                request.headers.append((name, value.strip(" \t")))
+
+            head_size = len(self.received)
+            try:
+                request.body = self.read_body(request)
+                request.is_valid = True
+            except (EOFError, ValueError):
+                request.body = bytes(self.received[head_size:])
+
+        request.raw = bytes(self.received)
+        return request
+
+    def read_body(self, request: Request) -> bytes:
+        if request.header("expect") == "100-continue":
+            self.send(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+        if request.header("transfer-encoding").lower() != "chunked":
+            length = request.header("content-length")
+            return self.read(int(length)) if length.isdecimal() else b""
+
+        body = b""
+        while size := int(self.read_line().partition(";")[0], 16):
+            body += self.read(size + 2)[:-2]
+        self.read_line()
+        return body
+
+
+# A behavior runs in the thread of its connection. It returns None if it has sent its own bytes, or to stay silent.
+Behavior = Callable[[Request, Connection], Response | None]
+
+
+class RecordingServer:
+    """Listens on a free port of 127.0.0.1. Further listeners share its behavior and its record."""
+
+    def __init__(self, behavior: Behavior, tls: ssl.SSLContext | None = None) -> None:
+        self.behavior = behavior
         self.requests: list[Request] = []
+        self.listeners: list[Listener] = []
         self.open_connections = 0
         self.changed = threading.Condition()
 
-    def verify_request(self, request: object, client_address: object) -> bool:
-        with self.changed:
-            self.open_connections += 1
-        return True
+        self.port = self.listen(tls=tls).port
+        self.url = f"http://127.0.0.1:{self.port}"
 
-    def take(self) -> list[Request]:
-        """Returns the requests since the last call. The client must have exited."""
+    def __enter__(self) -> "RecordingServer":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def listen(self, host: str = "127.0.0.1", port: int = 0, tls: ssl.SSLContext | None = None) -> Address:
+        """Adds a listener. With `tls`, it accepts both HTTP and HTTPS."""
+        listener = Listener(self, Address(host, port), tls)
+        threading.Thread(target=listener.serve_forever, args=(0.05,), daemon=True).start()
+        self.listeners.append(listener)
+        return Address(host, listener.server_address[1])
+
+    def wait_until_idle(self) -> None:
+        """Waits until the record is complete. The client must have exited."""
         with self.changed:
             if not self.changed.wait_for(lambda: self.open_connections == 0, timeout=30):
                 raise TimeoutError("a connection is still open after its client has exited")
-            requests, self.requests = self.requests, []
+
+    def take(self) -> list[Request]:
+        """Returns the requests since the last call, in the order of their arrival."""
+        with self.changed:
+            requests = self.requests
+            self.requests = []
         return requests
 
+    def close(self) -> None:
+        for listener in self.listeners:
+            listener.shutdown()
+            listener.server_close()
 
-@contextmanager
-def serving(answer: Answer, tls: ssl.SSLContext | None = None) -> Iterator[Server]:
-    with Server(answer, tls) as server:
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        try:
-            yield server
-        finally:
-            server.shutdown()
+    def count_connection(self, change: int) -> None:
+        with self.changed:
+            self.open_connections += change
+            self.changed.notify_all()
+
+    def serve(self, connection: Connection) -> None:
+        while connection.is_open and (request := connection.read_request()):
+            with self.changed:
+                request.arrived_at = time.monotonic()
+                self.requests.append(request)
+            if not request.is_valid:
+                return
+
+            if response := self.behavior(request, connection):
+                if request.header("connection").lower() == "close":
+                    response = replace(response, headers=[*response.headers, ("Connection", "close")])
+                    connection.close()
+                connection.send(response.encode(request.method))
 
 
-class Connection(socketserver.BaseRequestHandler):
-    server: Server
+class Listener(socketserver.ThreadingTCPServer):
+    daemon_threads = True
+    allow_reuse_address = True
+    request_queue_size = 512
+
+    def __init__(self, owner: RecordingServer, address: Address, tls: ssl.SSLContext | None) -> None:
+        super().__init__(address, Handler)
+        self.owner = owner
+        self.tls = tls
+
+    def verify_request(self, request: object, client_address: object) -> bool:
+        # The connection counts before its thread starts, so that `wait_until_idle` cannot miss it.
+        self.owner.count_connection(+1)
+        return True
+
+
+class Handler(socketserver.BaseRequestHandler):
+    server: Listener
 
     def handle(self) -> None:
         stream: socket.socket = self.request
         try:
             stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            first = stream.recv(1, socket.MSG_PEEK)
-            if first == TLS_HANDSHAKE and self.server.tls:
+            first_byte = stream.recv(1, socket.MSG_PEEK)
+            if first_byte == TLS_HANDSHAKE and self.server.tls:
                 stream = self.server.tls.wrap_socket(stream, server_side=True)
-            elif not first.isalpha():
-                return
-            with stream, stream.makefile("rb") as reader:
-                self.converse(stream, reader)
+            elif not first_byte.isalpha():
+                return  # A binary protocol might never send the end of a line.
+
+            connection = Connection(stream, Address(*self.client_address))
+            with stream, closing(connection.reader):
+                self.server.owner.serve(connection)
         except (ConnectionError, ssl.SSLError, EOFError):
             pass  # Clients can hang up at any time. What they sent until then is recorded.
         finally:
-            with self.server.changed:
-                self.server.open_connections -= 1
-                self.server.changed.notify_all()
-
-    def converse(self, stream: socket.socket, reader: io.BufferedReader) -> None:
-        is_first = True
-        while request := read_request(reader, isinstance(stream, ssl.SSLSocket), is_first):
-            is_first = False
-            self.server.requests.append(request)
-            if request.header("upgrade").lower() == "websocket":
-                echo_frames(stream, reader, request)
-                return
-            response = self.server.answer(request)
-            if response is None:
-                continue
-            is_last = request.header("connection").lower() == "close"
-            if is_last:
-                response = replace(response, headers=[*response.headers, ("Connection", "close")])
-            stream.sendall(encode(response, request.method))
-            if is_last:
-                return
+            self.server.owner.count_connection(-1)
 
 
-def read_exactly(reader: io.BufferedReader, count: int) -> bytes:
-    data = reader.read(count)
-    if len(data) < count:
-        raise EOFError
-    return data
-
-
-def read_request(reader: io.BufferedReader, is_tls: bool, is_first: bool) -> Request | None:
-    line = reader.readline().decode(errors="backslashreplace").rstrip("\r\n")
-    if not line.endswith(("HTTP/1.1", "HTTP/1.0")):
-        return None
-    method, _, target = line.rpartition(" ")[0].partition(" ")
-    request = Request(method, target, [], b"", is_tls, is_first)
-    while line := reader.readline().decode(errors="backslashreplace").rstrip("\r\n"):
-        name, _, value = line.partition(":")
-        request.headers.append((name, value.strip(" \t")))
-    if request.header("transfer-encoding").lower() == "chunked":
-        while size := int(reader.readline().split(b";")[0] or b"0", 16):
-            request.body += read_exactly(reader, size + 2)[:-2]
-        reader.readline()
-    elif request.header("content-length").isdecimal():
-        request.body = read_exactly(reader, int(request.header("content-length")))
-    return request
-
-
-def encode(response: Response, method: str) -> bytes:
-    has_body = response.status not in (101, 204, 304)
-    lines = [f"HTTP/1.1 {response.status} {HTTPStatus(response.status).phrase}"]
-    lines += [f"{name}: {value}" for name, value in response.headers]
-    if has_body and ("Transfer-Encoding", "chunked") not in response.headers:
-        lines.append(f"Content-Length: {len(response.body)}")
-    return "\r\n".join([*lines, "", ""]).encode() + (response.body if has_body and method != "HEAD" else b"")
-
-
-def echo_frames(stream: socket.socket, reader: io.BufferedReader, request: Request) -> None:
-    digest = hashlib.sha1((request.header("sec-websocket-key") + WEBSOCKET_GUID).encode()).digest()
-    headers = [("Upgrade", "websocket"), ("Connection", "Upgrade")]
-    headers.append(("Sec-WebSocket-Accept", base64.b64encode(digest).decode()))
-    stream.sendall(encode(Response(101, headers), "GET"))
-    while True:
-        head, size = read_exactly(reader, 2)
-        size &= 0x7F
-        if size >= 126:
-            size = int.from_bytes(read_exactly(reader, 2 if size == 126 else 8), "big")
-        mask = read_exactly(reader, 4)
-        data = bytes(byte ^ mask[at % 4] for at, byte in enumerate(read_exactly(reader, size)))
-        kind = head & 0x0F
-        request.frames.append((kind, data))
-        if kind != PONG:
-            width = 0 if size < 126 else 2 if size < 65536 else 8
-            length = bytes([{0: size, 2: 126, 8: 127}[width]]) + (size.to_bytes(width, "big") if width else b"")
-            stream.sendall(bytes([0x80 | PONG if kind == PING else head]) + length + data)
-        if kind == CLOSE:
-            return
+@contextmanager
+def closed_port() -> Iterator[int]:
+    """Reserves a port of 127.0.0.1 that refuses connections, because it is bound but does not listen."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield reserved.getsockname()[1]

@@ -18,12 +18,21 @@ import org.apache.jorphan.collections.*;
 
 public class Plans {
     static final PrintStream out = System.out;
+    static final ThreadLocal<Long> previousEnd = ThreadLocal.withInitial(() -> 0L);
 
     public static class Samples extends AbstractTestElement implements SampleListener, NoThreadClone {
         public void sampleOccurred(SampleEvent event) {
             SampleResult result = event.getResult();
             if (!(result instanceof HTTPSampleResult)) return;
-            out.println("sample " + result.isSuccessful() + " " + result.getSampleLabel().replace('\n', ' '));
+
+            // JMeter has the start only in milliseconds. It is rounded down, but not into the previous sample.
+            long end = System.nanoTime();
+            long elapsedMillis = result.currentTimeInMillis() - result.getStartTime() + 1;
+            long start = Math.max(previousEnd.get(), end - elapsedMillis * 1_000_000);
+            previousEnd.set(end);
+
+            String label = result.getSampleLabel().replace('\n', ' ');
+            out.println("sample " + result.isSuccessful() + " " + start + " " + end + " " + label);
         }
 
         public void sampleStarted(SampleEvent event) {}

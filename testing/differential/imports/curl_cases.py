@@ -1,15 +1,16 @@
-"""Generated commands, with curl as their judge.
+"""Generates curl commands.
 
 bash and PowerShell run the text of the commands. Without a `cmd.exe`, curl gets the words that
 were quoted for it. The quoting of browsers follows their developer tools.
 """
 
-import os
 import re
 import shlex
-import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
 
-from target import normal
+from .dice import Dice
 
 WORDS = [
     "a",
@@ -75,7 +76,7 @@ QUIET = [
 ]
 
 
-def ansi(text, escapes):
+def ansi(text: str, escapes: str) -> str:
     replaced = re.sub(
         escapes,
         lambda it: "".join(f"\\u{unit:04x}" for unit in units(it[0])),
@@ -84,64 +85,59 @@ def ansi(text, escapes):
     return f"$'{replaced}'"
 
 
-def units(text):
+def units(text: str) -> list[int]:
     data = text.encode("utf-16-be")
     return [int.from_bytes(data[at : at + 2], "big") for at in range(0, len(data), 2)]
 
 
-def chrome_bash(text):
+def chrome_bash(text: str) -> str:
     return ansi(text, r"[\0-\x1f\x7f-\x9f!]") if re.search(r"[\0-\x1f\x7f-\x9f!']", text) else f"'{text}'"
 
 
-def double_quoted(text):
+def double_quoted(text: str) -> str:
     return '"' + re.sub(r'(["\\$`])', r"\\\1", text) + '"'
 
 
-def backslashed(text):
+def backslashed(text: str) -> str:
     return re.sub(r"([^\w\n])", r"\\\1", text).replace("\n", "$'\\n'") or "''"
 
 
-def chrome_cmd(text):
+def chrome_cmd(text: str) -> str:
     text = re.sub(r"[^a-zA-Z0-9\s_\-:=+~'/.,?;()*`]", r"^\g<0>", text.replace("\\", "\\\\").replace('"', '\\"'))
     return '^"' + re.sub(r"%(?=[a-zA-Z0-9_])", "%^", text).replace("\n", "^\n\n") + '^"'
 
 
-def doubled_cmd(text):
+def doubled_cmd(text: str) -> str:
     """Firefox until 2024, without its doubling of all backslashes, which curl sends."""
     text = re.sub(r'(\\*)(?=["%\n]|$)', r"\1\1", text).replace('"', '""').replace("%", '"%"').replace("\n", '"^\n\n"')
     return f'"{text}"'
 
 
-def powershell(text):
+def powershell(text: str) -> str:
     text = re.sub(r'[`$"]', r"`\g<0>", text)
     return '"' + re.sub(r"[^\x20-\x7e]", lambda it: "".join(f"$([char]{unit})" for unit in units(it[0])), text) + '"'
 
 
-class Tool:
-    run_flags = ()
-    environment = {"TEST_OUTSIDE": "from-env"}
+class Commands(Dice):
+    def __init__(self, random: Random, port: int) -> None:
+        super().__init__(random)
+        self.port = port
+        self.shell = ["bash"]
+        # The arguments of a command that is quoted for `cmd.exe`, which curl gets without a shell.
+        self.words: list[str] = []
 
-    def __init__(self, target):
-        self.target = target
-
-    def chance(self, share):
-        return self.random.random() < share
-
-    def pick(self, *options):
-        return self.random.choice(options)
-
-    def word(self):
+    def word(self) -> str:
         return self.random.choice(WORDS)
 
-    def url(self):
+    def url(self) -> str:
         start = self.pick("http://", "http://", "http://", "", "http://ann:p%40w@")
-        return f"{start}127.0.0.1:{self.target.port}{self.pick(*PATHS)}{self.pick(*QUERIES)}"
+        return f"{start}127.0.0.1:{self.port}{self.pick(*PATHS)}{self.pick(*QUERIES)}"
 
-    def json(self):
+    def json(self) -> str:
         text = self.word().replace("\\", "\\\\").replace('"', '\\"')
         return self.pick(f'{{"a":"{text}","n":1.50}}', f'{{\n  "a": ["{text}"], "password": "hunter22"\n}}', "[1, 2]")
 
-    def body(self):
+    def body(self) -> list[str]:
         kind = self.random.randrange(12)
         if kind < 3:
             options = [
@@ -184,7 +180,7 @@ class Tool:
             )
         return []
 
-    def options(self):
+    def options(self) -> list[str]:
         header = self.word().encode("ascii", "ignore").decode()
         return self.pick(
             ["-H", f"X-A: {header}"],
@@ -213,12 +209,12 @@ class Tool:
             self.pick(*QUIET),
         )
 
-    def handwritten(self):
+    def handwritten(self) -> list[str]:
         body = self.body()
         groups = [body, *(self.options() for _ in range(self.random.randrange(4)))]
         if "-I" not in body and self.chance(0.25):
             groups.append(self.pick(["-X", self.pick("POST", "PUT", "PATCH", "DELETE", "GET", "PURGE")], ["-XPUT"]))
-        urls, port = [self.url()], self.target.port
+        urls, port = [self.url()], self.port
         if "-T" not in body and self.chance(0.15):
             urls = self.pick(
                 [self.url(), self.url()],
@@ -232,11 +228,9 @@ class Tool:
         self.random.shuffle(groups)
         return [word for group in groups for word in group]
 
-    def copied(self):
+    def copied(self) -> tuple[str, str, list[tuple[str, str]], str | None]:
         """A request of a browser: its method, URL, headers and body."""
-        url = f"http://127.0.0.1:{self.target.port}/json" + self.pick(
-            "", "?a=x%20y&b=%C3%B6", "?f[s]=open&w={%22a%22:1}"
-        )
+        url = f"http://127.0.0.1:{self.port}/json" + self.pick("", "?a=x%20y&b=%C3%B6", "?f[s]=open&w={%22a%22:1}")
         headers = [
             ("Accept", "text/html,*/*;q=0.8"),
             ("sec-ch-ua", '"Chromium";v="140", "Not=A?Brand";v="24"'),
@@ -249,14 +243,14 @@ class Tool:
             )
         return self.pick("POST", "PUT") if body else self.pick("GET", "DELETE"), url, headers, body
 
-    def as_curl(self, is_firefox):
+    def as_curl(self, is_firefox: bool) -> list[str]:
         method, url, headers, body = self.copied()
         words = [url, "--globoff"] if is_firefox else [re.sub(r"[][{}]", r"\\\g<0>", url)]
         words += ["-X", method] * (method not in ("GET", "POST"))
         words += [word for name, value in headers for word in ("-H", f"{name}: {value}")]
-        return words + ["-b", "sid=abc; x=1"] * self.chance(0.5) + ["--data-raw", body] * bool(body)
+        return words + ["-b", "sid=abc; x=1"] * self.chance(0.5) + (["--data-raw", body] if body else [])
 
-    def web_request(self):
+    def web_request(self) -> str:
         method, url, headers, body = self.copied()
         lines = [
             "$session = New-Object Microsoft.PowerShell.Commands.WebRequestSession",
@@ -277,12 +271,10 @@ class Tool:
                 powershell(body) if body.isascii() else f"([System.Text.Encoding]::UTF8.GetBytes({powershell(body)}))"
             )
             words += [f"-ContentType {powershell(dict(headers)['Content-Type'])}", f"-Body {text}"]
-        # .NET respells `accept`, and asks for compression.
-        self.ignored = ("accept-encoding", "accept")
         return "\n".join([*lines, " `\n".join(words)])
 
-    def bash_extra(self):
-        url = f"http://127.0.0.1:{self.target.port}"
+    def bash_extra(self) -> str:
+        url = f"http://127.0.0.1:{self.port}"
         return self.pick(
             f'B={url}; export V=\'a b\'\ncurl "$B/v" -H "X-V: ${{V}}" -H "X-E: $OUTSIDE" 2>&1 | cat > out',
             f'T=$(curl -s {url}/json | jq -r .user.mail)\ncurl {url}/use -H "X-T: $T" && curl {url}/end # it\'s done',
@@ -293,7 +285,7 @@ class Tool:
             f"curl -c jar {url}/login; curl -b jar {url}/me; curl {url}/guest",
         )
 
-    def write(self, directory):
+    def write(self, directory: Path) -> Path:
         for name, content in {
             "lines.txt": b"a=1\r\n&b=2\n",
             "a.json": b'{"k": 1}\n',
@@ -301,10 +293,9 @@ class Tool:
             "headers.txt": b"X-F: 1\r\nX-G: 2\n",
         }.items():
             (directory / name).write_bytes(content)
-        kind, self.ignored, self.words = self.random.random(), (), None
-        self.shell = ["bash"]
+        kind = self.random.random()
 
-        def joined(program, words, quote, between):
+        def joined(program: str, words: list[str], quote: Callable[[str], str], between: str) -> str:
             quoted = [it if re.fullmatch(r"--?[a-zA-Z][a-zA-Z-]*", it) else quote(it) for it in words]
             return program + "".join((between if it.startswith("-") else " ") + it for it in quoted)
 
@@ -335,37 +326,4 @@ class Tool:
             text = "$env:OUTSIDE = 'own'\n" * self.chance(0.9) + text
         name = "commands.sh" if self.shell == ["bash"] else "commands.ps1"
         (directory / name).write_text(text + "\n", encoding="utf-8")
-        return [name]
-
-    def run(self, path):
-        with_exe = path.parent / "bin"
-        with_exe.mkdir()
-        (with_exe / "curl.exe").symlink_to(subprocess.check_output(["which", "curl"], text=True).strip())
-        variables = {
-            **os.environ,
-            "OUTSIDE": "from-env",
-            "PATH": f"{with_exe}:{os.environ['PATH']}",
-            "HOME": str(path.parent),
-            "POWERSHELL_TELEMETRY_OPTOUT": "1",
-            "POWERSHELL_UPDATECHECK": "Off",
-        }
-        command = ["curl", *self.words] if self.words else [*self.shell, path]
-        subprocess.run(
-            command,
-            cwd=path.parent,
-            env=variables,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=120,
-            check=False,
-        )
-        (path.parent / "jar").unlink(missing_ok=True)
-
-    def compared(self, theirs, ours):
-        """After a redirect, curl repeats the type of a body that it has dropped."""
-
-        def line(it):
-            is_redirected = not it.body and it.target in ("/json", "/login")
-            return normal(it, (*self.ignored, *["content-type"] * is_redirected))
-
-        return [[line(it) for it in side[1]] for side in (theirs, ours)]
+        return directory / name

@@ -3,18 +3,18 @@
 import json
 import re
 import shutil
+from pathlib import Path
+from typing import Any
 from xml.etree import ElementTree
 
-import jmeter_cases
-import jmx
-import postman_cases
+from . import jmx, postman_cases
 
 
-def local_urls(text, port):
+def local_urls(text: str, port: int) -> str:
     return re.sub(r"https?://[\w.-]+(:\d+)?", f"http://127.0.0.1:{port}", text)
 
 
-def without_plug_ins(text):
+def without_plug_ins(text: str) -> str:
     """JMeter alone cannot load a plan with them. Their thread groups become plain ones."""
     root = ElementTree.fromstring(text)
     loops = jmx.holder(
@@ -32,8 +32,8 @@ def without_plug_ins(text):
     return ElementTree.tostring(root, encoding="unicode", short_empty_elements=False)
 
 
-def local_plan(text, port):
-    def replace(name, value, old="[^<]+"):
+def local_plan(text: str, port: int) -> str:
+    def replace(name: str, value: str | int, old: str = "[^<]+") -> str:
         return re.sub(rf'<(\w+Prop) name="{name}">{old}</\1>', rf'<stringProp name="{name}">{value}</stringProp>', text)
 
     text = re.sub(r'<stringProp name="HTTPSampler.port">[^<]*</stringProp>', "", local_urls(text, port))
@@ -56,7 +56,7 @@ def local_plan(text, port):
     return text.replace("</TestPlan>", f"{in_turn}</TestPlan>")
 
 
-def local_collection(value, port):
+def local_collection(value: Any, port: int) -> Any:
     if isinstance(value, dict) and isinstance(value.get("host"), list) and not value["host"][0].startswith("{{"):
         value = {**value, "protocol": "http", "host": ["127.0.0.1"], "port": str(port)}
     if isinstance(value, dict):
@@ -66,26 +66,25 @@ def local_collection(value, port):
     return local_urls(value, port) if isinstance(value, str) else value
 
 
-class Plans(jmeter_cases.Tool):
-    def label(self, _):
-        return "samples"
-
-    def write(self, directory):
-        shutil.copytree(self.file.parent, directory, dirs_exist_ok=True)
-        (directory / "plan.jmx").write_text(
-            local_plan(without_plug_ins(self.file.read_text(encoding="utf-8")), self.target.port), encoding="utf-8"
-        )
-        return ["plan.jmx"]
+def adapt_plan(file: Path, folder: Path, port: int) -> Path:
+    """Also copies the files beside the plan, which may be its data."""
+    shutil.copytree(file.parent, folder, dirs_exist_ok=True)
+    path = folder / "plan.jmx"
+    path.write_text(local_plan(without_plug_ins(file.read_text(encoding="utf-8")), port), encoding="utf-8")
+    return path
 
 
-class Collections(postman_cases.Tool):
-    def write(self, directory):
-        text = json.dumps(local_collection(json.loads(self.file.read_text(encoding="utf-8")), self.target.port))
-        (directory / "c.json").write_text(text)
-        known = {it["key"] for it in json.loads(text).get("variable", []) if it.get("value") not in ("", None)}
-        known |= set(re.findall(r"set\w*\(\\?[\"'](\w+)", text))
-        hosts = set(re.findall(r'"(?:host": \[|url": )"\{\{(\w+)', text))
-        values = {name: f"v-{name}" for name in set(re.findall(r"\{\{(\w+)\}\}", text)) - known}
-        values |= dict.fromkeys(hosts, f"http://127.0.0.1:{self.target.port}")
-        (directory / "e.json").write_text(json.dumps({"values": postman_cases.pairs(values.items())}))
-        return ["c.json", "--postman-env", "e.json"]
+def adapt_collection(file: Path, folder: Path, port: int) -> Path:
+    """Also writes an environment with a value for each variable that the collection leaves open."""
+    collection = local_collection(json.loads(file.read_text(encoding="utf-8")), port)
+    text = json.dumps(collection)
+    path = folder / "c.json"
+    path.write_text(text)
+
+    known = {entry["key"] for entry in collection.get("variable", []) if entry.get("value") not in ("", None)}
+    known |= set(re.findall(r"set\w*\(\\?[\"'](\w+)", text))
+    hosts = set(re.findall(r'"(?:host": \[|url": )"\{\{(\w+)', text))
+    values = {name: f"v-{name}" for name in set(re.findall(r"\{\{(\w+)\}\}", text)) - known}
+    values |= dict.fromkeys(hosts, f"http://127.0.0.1:{port}")
+    (folder / "e.json").write_text(json.dumps({"values": postman_cases.pairs(values.items())}))
+    return path

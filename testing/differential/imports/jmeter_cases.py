@@ -1,14 +1,11 @@
-"""Generated plans, with JMeter as their judge."""
+"""Generates JMeter plans."""
 
-import collections
-import re
-import shutil
-import subprocess
-import tempfile
+from collections.abc import Iterable
 from pathlib import Path
+from random import Random
 
-from jmx import arguments, collection, element, holder, http, item, plain, plan, properties, texts
-from target import normal, without_chance
+from .dice import Dice
+from .jmx import arguments, collection, element, holder, http, item, plain, plan, properties, texts
 
 PATHS = [
     "/json",
@@ -33,62 +30,29 @@ WORDS = ["a", "x1", "42", "two words", "a&b=c", "Köln", "50%", "a+b", "q/r?s", 
 SAFE = ["a", "x1", "42", "a.b", "A-b_c"]
 
 
-class JMeter:
-    """One JVM for all plans."""
+class Plan(Dice):
+    def __init__(self, random: Random, port: int, directory: Path) -> None:
+        super().__init__(random)
+        self.port = port
+        self.directory = directory
+        self.count = 0
+        self.is_parallel = self.chance(0.12)
+        self.has_cookies = False
+        self.has_module = False
 
-    def __init__(self):
-        home = Path(shutil.which("jmeter")).resolve().parent.parent
-        self.directory = tempfile.TemporaryDirectory()
-        command = [
-            "java",
-            "-XX:TieredStopAtLevel=1",
-            "-XX:+UseSerialGC",
-            "-Dfile.encoding=UTF-8",
-            "-Duser.timezone=UTC",
-            "-Djava.awt.headless=true",
-            "-cp",
-            f"{home}/lib/*:{home}/lib/ext/*:{home}/bin/ApacheJMeter.jar",
-            Path(__file__).resolve().with_name("Plans.java"),
-            home,
-        ]
-        self.log = Path(self.directory.name, "log")
-        self.process = subprocess.Popen(
-            command,
-            cwd=self.directory.name,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=self.log.open("w"),
-            text=True,
-        )
+        # The variables of the test plan, with their initial values.
+        self.start: list[tuple[str, str]] = []
+        # The names of the variables that the current thread group can read, by their content.
+        self.variables = ["word", "n"]
+        self.numbers = ["n"]
+        self.links: list[str] = []
+        self.lists: list[str] = []
 
-    def run(self, path):
-        print(path, file=self.process.stdin, flush=True)
-        lines = []
-        while (line := self.process.stdout.readline()) != "end\n":
-            if not line:
-                raise RuntimeError(f"JMeter has ended:\n{self.log.read_text()[-3000:]}")
-            lines.append(line.rstrip("\n").split(" ", 2))
-        return lines
-
-
-class Plan:
-    def __init__(self, random, port, directory):
-        self.random, self.port, self.directory = random, port, directory
-        self.count, self.is_parallel = 0, random.random() < 0.12
-        self.variables, self.numbers, self.links, self.lists = ["word", "n"], ["n"], [], []
-        self.has_cookies = self.has_module = False
-
-    def chance(self, share):
-        return self.random.random() < share
-
-    def pick(self, *options):
-        return self.random.choice(options)
-
-    def name(self, start):
+    def name(self, start: str) -> str:
         self.count += 1
         return f"{start}{self.count}"
 
-    def variable(self, start, is_number=False):
+    def variable(self, start: str, is_number: bool = False) -> str:
         """A new variable, or at times one that something else sets too."""
         known = [it for it in self.variables if it.startswith(start)]
         name = self.random.choice(known) if known and self.chance(0.2) else self.name(start)
@@ -96,7 +60,7 @@ class Plan:
         self.numbers += [name] * is_number
         return name
 
-    def function(self):
+    def function(self) -> str:
         # User Parameters can be random, and a hash would hide that.
         steady = [it for it in self.variables if not it.startswith("p")]
         some, number = (f"${{{self.random.choice(it)}}}" for it in (steady, self.numbers))
@@ -120,13 +84,13 @@ class Plan:
             *[] if self.is_parallel else ["${__UUID()}", "${__counter(FALSE,)}"],
         )
 
-    def value(self):
+    def value(self) -> str:
         kind = self.random.random()
         if kind < 0.5:
             return self.pick("", "", "v") + f"${{{self.random.choice(self.variables[-6:])}}}"
         return self.function() if kind < 0.65 else self.random.choice(WORDS)
 
-    def extractor(self):
+    def extractor(self) -> str:
         kind, number = self.random.randrange(6), self.pick(1, 1, 1, 2, -1)
         name = self.name("all") if number < 0 else self.variable("x")
         default = self.pick("", "none", "none")
@@ -210,7 +174,7 @@ class Plan:
             defaultValues=default,
         )
 
-    def assertion(self):
+    def assertion(self) -> str:
         kind = self.random.random()
         if kind < 0.3:
             path, value = self.pick(
@@ -256,7 +220,7 @@ class Plan:
         strings = texts("Asserion.test_strings", self.random.sample(patterns, self.pick(1, 1, 2)))
         return element("ResponseAssertion", "check", strings + properties(values, "Assertion"))
 
-    def data_set(self):
+    def data_set(self) -> str:
         file, names = self.pick("a.csv", "b.csv"), [self.variable("c") for _ in range(2)]
         delimiter, is_quoted = ("||", False) if file == "b.csv" else (",", True)
         rows = [["r1", "Köln", "z"], ["r2", '"a,b"' if is_quoted else "a,b", "z"], ["r3", "c d", "z"], ["r4", "4", "z"]]
@@ -275,7 +239,7 @@ class Plan:
             shareMode=f"shareMode.{self.pick(*modes)}",
         )
 
-    def configuration(self):
+    def configuration(self) -> str:
         kind = self.random.random()
         if kind < 0.25:
             pairs = [
@@ -284,9 +248,9 @@ class Plan:
             headers = (item("Header", {"name": name, "value": value}, "Header") for name, value in pairs)
             return element("HeaderManager", "headers", collection("HeaderManager.headers", headers))
         if kind < 0.35:
-            pairs = [("lang", self.pick("en", "de"), True)] * self.pick(0, 1)
+            defaults = [("lang", self.pick("en", "de"), True)] * self.pick(0, 1)
             return element(
-                "ConfigTestElement", "defaults", http(pairs, path=self.pick("", "/text")), gui="HttpDefaultsGui"
+                "ConfigTestElement", "defaults", http(defaults, path=self.pick("", "/text")), gui="HttpDefaultsGui"
             )
         if kind < 0.5:
             return self.data_set()
@@ -320,7 +284,7 @@ class Plan:
             return plain("JSR223PreProcessor", scriptLanguage="groovy", script=script)
         return self.extractor() if kind < 0.92 else self.assertion()
 
-    def sampler(self):
+    def sampler(self) -> str:
         method, path = (
             self.pick(*["GET"] * 6, "POST", "POST", "POST", "PUT", "DELETE", "PATCH", "HEAD"),
             self.pick(*PATHS),
@@ -351,7 +315,7 @@ class Plan:
         ]
         return element("HTTPSamplerProxy", self.name("s"), http(pairs, **values), children, is_on=not self.chance(0.03))
 
-    def condition(self):
+    def condition(self) -> str:
         some, number = (self.random.choice(it[-4:]) for it in (self.variables, self.numbers))
         return self.pick(
             f'${{__jexl3("${{{some}}}" == "none")}}',
@@ -367,10 +331,10 @@ class Plan:
             "${n} == 2",
         )
 
-    def controller(self, depth):
+    def controller(self, depth: int) -> str:
         kind, name = self.random.random(), self.name("c")
 
-        def make(of, prefix="", first=(), **values):
+        def make(of: str, prefix: str = "", first: Iterable[str] = (), **values: object) -> str:
             return plain(of, prefix, [*first, *self.body(depth + 1)], name, **values)
 
         if kind < 0.2:
@@ -428,7 +392,7 @@ class Plan:
             return make("TransactionController", "TransactionController", parent=False, includeTimers=False)
         return make("GenericController")
 
-    def body(self, depth):
+    def body(self, depth: int) -> list[str]:
         children = [self.configuration() for _ in range(self.pick(0, 0, 0, 1, 1, 2))]
         for _ in range(self.random.randint(1, 3 + (depth == 0))):
             children.append(self.controller(depth) if self.chance(0.45 / (depth + 1)) else self.sampler())
@@ -438,7 +402,7 @@ class Plan:
             children.append(element("TestAction", "action", action + properties({"ActionProcessor.duration": 1})))
         return children
 
-    def group(self, kind):
+    def group(self, kind: str) -> str:
         self.variables, self.numbers, self.links, self.lists = self.variables[:2], ["n"], [], []
         loops = holder(
             "ThreadGroup.main_controller",
@@ -471,13 +435,13 @@ class Plan:
             ]
         return element(kind, self.name("g"), loops + properties(values, "ThreadGroup"), children + self.body(0))
 
-    def cookies(self):
+    def cookies(self) -> str:
         values = {"clearEachIteration": self.chance(0.3), "controlledByThreadGroup": self.chance(0.4)}
         return element(
             "CookieManager", "cookies", collection("CookieManager.cookies", []) + properties(values, "CookieManager")
         )
 
-    def text(self):
+    def text(self) -> str:
         is_mapped = self.chance(0.08)
         host = "shop.invalid" if is_mapped else "127.0.0.1"
         self.start = [
@@ -526,59 +490,3 @@ class Plan:
             self.variables, self.numbers, self.links, self.lists = self.variables[:2], ["n"], [], []
             children.append(element("TestFragmentController", "fragment", "", [self.sampler()], is_on=False))
         return plan(self.start, children)
-
-
-def short_pauses(lines, requests):
-    """The constant timers between the first sample and the last, and the time that ours took."""
-    total = sum(int(it[1]) for it in lines[[it[0] for it in lines].index("sample") :] if it[0] == "delay")
-    last = next(at for at, it in reversed(list(enumerate(lines))) if it[0] == "sample")
-    total -= sum(int(it[1]) for it in lines[last:] if it[0] == "delay")
-    return total, (requests[-1].at - requests[0].at) * 1000
-
-
-class Tool:
-    run_flags, environment = (), None
-
-    def __init__(self, target):
-        self.target, self.jmeter = target, JMeter()
-        self.run = self.jmeter.run
-
-    def write(self, directory):
-        drawn = Plan(self.random, self.target.port, directory)
-        self.target.is_steady = drawn.is_parallel
-        (directory / "plan.jmx").write_text(drawn.text(), encoding="utf-8")
-        return ["plan.jmx"]
-
-    def requests(self, seen):
-        lines = without_chance([normal(it) for it in seen])
-        if self.target.is_steady:
-            shared = sorted(re.findall(r"shared\d+", "".join(lines)))
-            return sorted(re.sub(r"shared\d+", "", it) for it in lines) + shared
-        before = [None] + [it.connection for it in seen]
-        return [f"{line} {'reused' if it.connection == last else 'new'}" for line, it, last in zip(lines, seen, before)]
-
-    def label(self, name):
-        return re.search(r"s\d+(?= \d+$|$)", name)[0]
-
-    def outcomes(self, samples):
-        counts = collections.Counter((self.label(name), is_ok) for name, is_ok in samples)
-        return [
-            f"{name} {'passed' if is_ok else 'failed'} {count} times" for (name, is_ok), count in sorted(counts.items())
-        ]
-
-    def compared(self, theirs, ours):
-        (lines, their_requests), (result, our_requests) = theirs, ours
-        samples = [(it[2], it[1] == "true") for it in lines if it[0] == "sample"]
-        own = [
-            (step["name"], at >= step["totals"]["failed"])
-            for step in result["steps"]
-            for at in range(step["totals"]["requests"])
-        ]
-        late = []
-        is_plain = len(their_requests) == len(our_requests) == len(samples) > 0
-        if is_plain and not self.target.is_steady:
-            due, taken = short_pauses(lines, our_requests)
-            late = [f"paused {taken:.0f} ms of {due}"] * (taken < due - 1)
-        return self.requests(their_requests) + self.outcomes(samples), self.requests(our_requests) + self.outcomes(
-            own
-        ) + late

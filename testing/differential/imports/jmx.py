@@ -1,10 +1,14 @@
 """Writes the elements of a JMeter plan."""
 
+from collections.abc import Iterable, Mapping
 from xml.sax.saxutils import escape, quoteattr
 
+# A name, a value, and for HTTP whether JMeter encodes them.
+Argument = tuple[str, str] | tuple[str, str, bool]
 
-def properties(values, prefix=""):
-    def one(name, value):
+
+def properties(values: Mapping[str, object], prefix: str = "") -> str:
+    def one(name: str, value: object) -> str:
         name = quoteattr(name if "." in name or not prefix else f"{prefix}.{name}")
         if isinstance(value, bool):
             return f"<boolProp name={name}>{str(value).lower()}</boolProp>"
@@ -13,48 +17,48 @@ def properties(values, prefix=""):
     return "\n".join(one(*it) for it in values.items())
 
 
-def element(kind, name, content="", children=(), gui="TestBeanGUI", is_on=True):
+def element(
+    kind: str, name: str, content: str = "", children: Iterable[str] = (), gui: str = "TestBeanGUI", is_on: bool = True
+) -> str:
     head = f'{kind} guiclass="{gui}" testclass="{kind}" testname={quoteattr(name)} enabled="{str(is_on).lower()}"'
     return f"<{head}>\n{content}\n</{kind}>\n<hashTree>{''.join(children)}</hashTree>\n"
 
 
-def plain(kind, prefix="", children=(), name=None, **values):
+def plain(kind: str, prefix: str = "", children: Iterable[str] = (), name: str | None = None, **values: object) -> str:
     """An element whose properties begin with a prefix. `__` in a name stands for a dot."""
     values = {key.replace("__", "."): value for key, value in values.items()}
     return element(kind, name or kind, properties(values, prefix), children)
 
 
-def collection(name, items):
+def collection(name: str, items: Iterable[str]) -> str:
     return f'<collectionProp name="{name}">{"".join(items)}</collectionProp>'
 
 
-def item(kind, values, prefix="", name=""):
+def item(kind: str, values: Mapping[str, object], prefix: str = "", name: str = "") -> str:
     return f'<elementProp name={quoteattr(name)} elementType="{kind}">{properties(values, prefix)}</elementProp>'
 
 
-def texts(name, values):
+def texts(name: str, values: Iterable[str]) -> str:
     return collection(name, (f'<stringProp name="{at}">{escape(it)}</stringProp>' for at, it in enumerate(values)))
 
 
-def arguments(pairs, kind="Argument"):
-    """Each is a name and a value, and for HTTP whether JMeter encodes them."""
-
-    def one(name, value, encodes=None):
+def arguments(pairs: Iterable[Argument], kind: str = "Argument") -> str:
+    def one(name: str, value: object, encodes: bool | None = None) -> str:
         more = {} if encodes is None else {"HTTPArgument.always_encode": encodes, "HTTPArgument.use_equals": True}
         return item(kind, {"name": name, "value": value, "metadata": "=", **more}, "Argument", name)
 
     return collection("Arguments.arguments", (one(*it) for it in pairs))
 
 
-def holder(name, content, kind="Arguments"):
+def holder(name: str, content: str, kind: str = "Arguments") -> str:
     return f'<elementProp name="{name}" elementType="{kind}">{content}</elementProp>'
 
 
-def http(pairs=(), **values):
+def http(pairs: Iterable[Argument] = (), **values: object) -> str:
     return holder("HTTPsampler.Arguments", arguments(pairs, "HTTPArgument")) + properties(values, "HTTPSampler")
 
 
-def plan(variables, children):
+def plan(variables: Iterable[Argument], children: Iterable[str]) -> str:
     content = holder("TestPlan.user_defined_variables", arguments(variables))
     root = element("TestPlan", "plan", content + properties({"TestPlan.serialize_threadgroups": True}), children)
     return (

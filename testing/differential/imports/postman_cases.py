@@ -1,13 +1,15 @@
-"""Generated collections, with Newman as their judge."""
+"""Generates Postman collections."""
 
-import collections
 import json
-import os
 import re
-import subprocess
+from collections.abc import Iterable, Sequence
 from pathlib import Path
+from random import Random
+from typing import Any
 
-from target import normal, without_chance
+from .dice import Dice
+
+Json = dict[str, Any]
 
 PATHS = [
     "/json",
@@ -44,52 +46,26 @@ MEMBERS = [
 ]
 
 
-class Newman:
-    def __init__(self):
-        here = Path(__file__).resolve()
-        variables = {"NODE_PATH": str(here.parents[4] / ".ci/node/node_modules"), **os.environ}
-        self.process = subprocess.Popen(
-            ["node", here.with_name("collections.cjs")],
-            env=variables,
-            text=True,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-        )
-
-    def run(self, path, **options):
-        print(
-            json.dumps({"collection": str(path), "workingDir": str(path.parent), "timeoutRequest": 3000, **options}),
-            file=self.process.stdin,
-            flush=True,
-        )
-        return json.loads(self.process.stdout.readline())
-
-
-def pairs(entries):
+def pairs(entries: Iterable[tuple[str, object]]) -> list[Json]:
     return [{"key": key, "value": value} for key, value in entries]
 
 
-class Tool:
-    run_flags, environment = ("--set", "workflows.collection.load.iterations=2"), None
+class Collection(Dice):
+    def __init__(self, random: Random, port: int) -> None:
+        super().__init__(random)
+        self.port = port
+        self.count = 0
+        self.variables = ["n", "word", "pick2"]
 
-    def __init__(self, target):
-        self.target, self.newman = target, Newman()
-
-    def chance(self, share):
-        return self.random.random() < share
-
-    def pick(self, *options):
-        return self.random.choice(options)
-
-    def name(self, start):
+    def name(self, start: str) -> str:
         self.count += 1
         return f"{start}{self.count}"
 
-    def test_name(self):
+    def test_name(self) -> str:
         """In capitals: a secret such as `2` would be masked in it."""
         return "T" + "".join("QRSUVWXYZK"[int(it)] for it in self.name(""))
 
-    def value(self, words=WORDS):
+    def value(self, words: Sequence[str] = WORDS) -> str:
         kind = self.random.random()
         if kind < 0.55:
             return self.pick("", "", "v") + "{{" + self.random.choice(self.variables[-5:]) + "}}"
@@ -97,11 +73,11 @@ class Tool:
             return self.pick("{{$guid}}", "sec{{$timestamp}}", "rnd{{$randomInt}}", "{{pick{{n}}}}", "{{nested}}")
         return self.random.choice(words)
 
-    def get(self):
+    def get(self) -> str:
         steady = [it for it in self.variables if not it.startswith("drawn")]
         return f"pm.variables.get('{self.random.choice(steady[-5:])}')"
 
-    def set(self, value):
+    def set(self, value: str) -> str:
         start = "drawn" if "guid" in value or "now" in value else "v"
         known = [it for it in self.variables if it.startswith(start)]
         name = self.random.choice(known) if known and self.chance(0.3) else self.name(start)
@@ -110,7 +86,7 @@ class Tool:
             *[f"pm.environment.set('{name}', {value});"] * 4, f"postman.setEnvironmentVariable('{name}', {value});"
         )
 
-    def computed(self):
+    def computed(self) -> str:
         return self.pick(
             "'fixed'",
             "5",
@@ -130,7 +106,7 @@ class Tool:
             "pm.request.url.getPath()",
         )
 
-    def before(self):
+    def before(self) -> str:
         kind = self.random.random()
         if kind < 0.12:
             return f"pm.request.headers.upsert({{ key: 'X-S{self.name('')}', value: 's' + pm.variables.get('n') }});"
@@ -143,7 +119,7 @@ class Tool:
             return self.set("require('moment')(0).year()")
         return self.set(self.computed())
 
-    def expectation(self):
+    def expectation(self) -> str:
         of = f"j.{self.pick(*MEMBERS)}"
         return self.pick(
             f"pm.response.to.have.status({self.pick(200, 200, 404)})",
@@ -164,7 +140,7 @@ class Tool:
             "pm.expect(j.user).to.have.keys('id', 'mail')",
         )
 
-    def after(self):
+    def after(self) -> str:
         kind, member = self.random.random(), f"j.{self.pick(*MEMBERS)}"
         if kind < 0.4:
             inner = [self.expectation() + ";" for _ in range(self.pick(1, 1, 2))] + [
@@ -194,7 +170,7 @@ class Tool:
             )
         )
 
-    def script(self, listen, share):
+    def script(self, listen: str, share: float) -> list[Json]:
         if not self.chance(share):
             return []
         lines = [(self.before if listen == "prerequest" else self.after)() for _ in range(self.pick(1, 2, 3))]
@@ -203,7 +179,7 @@ class Tool:
             lines.insert(first, self.pick("const j = pm.response.json();", "var j = JSON.parse(responseBody);"))
         return [{"listen": listen, "script": {"exec": lines}}]
 
-    def auth(self):
+    def auth(self) -> Json:
         kind, keys = self.pick(
             ("bearer", [("token", self.pick("t0k", "", "{{" + self.variables[-1] + "}}"))]),
             ("noauth", []),
@@ -215,7 +191,7 @@ class Tool:
         )
         return {"auth": {"type": kind, kind: pairs(keys)}} if self.chance(0.25) else {}
 
-    def body(self):
+    def body(self) -> Json:
         fields = [(self.pick("a", "b", "c d"), self.value()) for _ in range(self.pick(1, 2, 3))]
         text = f'{{\n  "a": "{self.value()}", // why\n  "n": {{{{n}}}}\n}}'
         return self.pick(
@@ -231,14 +207,14 @@ class Tool:
             {"mode": "graphql", "graphql": {"query": "{ a }", "variables": self.pick("", '{"id": "{{word}}"}')}},
         )
 
-    def request(self):
+    def request(self) -> Json:
         events = self.script("prerequest", 0.3)
         method, path = self.pick("GET", "GET", "GET", "POST", "POST", "PUT", "DELETE", "PATCH"), self.pick(*PATHS)
         query = [
             {"key": self.pick("a", "b"), "value": self.value(), "disabled": self.chance(0.1)}
             for _ in range(self.random.randrange(4))
         ]
-        url = {
+        url: Json | str = {
             "host": ["{{base}}"],
             "path": path.split("/")[1:] + [":id"] * self.chance(0.2),
             "query": query,
@@ -250,7 +226,7 @@ class Tool:
             (self.pick("X-A", "X-B", "{{header}}", "Authorization"), self.value(["a", "b c"]))
             for _ in range(self.random.randrange(3))
         ]
-        request = {"method": method, "url": url, "header": pairs(dict(headers).items()), **self.auth()}
+        request: Json = {"method": method, "url": url, "header": pairs(dict(headers).items()), **self.auth()}
         if self.chance(0.1 if method == "GET" else 0.85):
             request["body"] = self.body()
             # After a 307, Newman announces a file again, never sends it, and hangs.
@@ -266,7 +242,7 @@ class Tool:
             "event": events + self.script("test", 0.7),
         }
 
-    def folder(self, depth):
+    def folder(self, depth: int) -> Json:
         events = self.script("prerequest", 0.1) + self.script("test", 0.1)
         auth = self.auth()
         items = [
@@ -275,10 +251,9 @@ class Tool:
         ]
         return {"name": self.name("f"), "item": items, "event": events, **auth}
 
-    def write(self, directory):
-        self.count, self.variables = 0, ["n", "word", "pick2"]
+    def write(self, directory: Path) -> Path:
         variables = [
-            ("base", f"http://127.0.0.1:{self.target.port}"),
+            ("base", f"http://127.0.0.1:{self.port}"),
             ("n", self.pick("2", 2)),
             ("word", self.pick("hi", "a b", "a&b")),
             ("pick2", "second"),
@@ -294,31 +269,4 @@ class Tool:
             ("word", "env")
         ] * self.chance(0.3)
         (directory / "e.json").write_text(json.dumps({"values": pairs(known)}))
-        return ["c.json", "--postman-env", "e.json"]
-
-    def run(self, path):
-        return self.newman.run(path, iterationCount=2, environment=str(path.with_name("e.json")))
-
-    def compared(self, theirs, ours):
-        """Each test that Newman ran fails in both or in neither, and so does each script."""
-        (events, their_requests), (result, our_requests) = theirs, ours
-        events = [
-            [item, name and " ".join(name.split())[:80].rstrip(), has_passed] for item, name, has_passed in events
-        ]
-        failed = collections.Counter()
-        for check in result["checks"]:
-            failed[check["name"]] += check["failed"]
-        has_thrown = any(name is None for _, name, _ in events)
-        tests = sorted({name for _, name, _ in events if name})
-        theirs = [f"{name} fails" for name in tests if [name, False] in [it[1:] for it in events]] + [
-            "a script throws"
-        ] * has_thrown
-        # After a script has thrown, Newman skips its tests, which the imported test may count as failed.
-        ours = [f"{name} fails" for name in tests if failed[name] and (not has_thrown or f"{name} fails" in theirs)]
-        ours += ["a script throws"] * any(
-            count for name, count in failed.items() if re.match("script runs|is JSON|has ", name)
-        )
-        their_lines, our_lines = (
-            without_chance([normal(it, ["referer"]) for it in side]) for side in (their_requests, our_requests)
-        )
-        return their_lines + theirs, our_lines + ours
+        return directory / "c.json"

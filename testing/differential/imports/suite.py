@@ -1,132 +1,120 @@
-"""Runs generated inputs with their own tool and as imported tests, and compares what a server gets.
+"""Runs inputs with their own tool and as imported tests, and compares what a server receives.
 
-    judge.py jmeter|curl|postman --binary target/debug/hyperscale --cases 1000 --seed 1
-
-A case must agree, or the import must list a difference. The cases that do neither stay in --keep.
+Each request and outcome must agree, unless the importer lists a difference that concerns it.
 """
 
 import argparse
-import collections
-import difflib
-import importlib
 import json
 import os
-import random
-import re
-import shutil
-import subprocess
-import sys
-import tempfile
+from contextlib import ExitStack, closing
 from pathlib import Path
+from random import Random
 
-import given_cases
-from target import Target
+from ..campaign import Campaign, CaseResult, Pool
+from ..intended import IntendedDifferences
+from ..options import add_at_once, add_cases, add_hyperscale
+from ..processes import start_in
+from .curl import Curl
+from .jmeter import JMeter
+from .notes import Note, Scope, notes_under
+from .postman import Postman
+from .reference import Reference
+from .transcript import Transcript, unexcused
 
+TOOLS: dict[str, type[Reference]] = {"jmeter": JMeter, "curl": Curl, "postman": Postman}
+LIMIT_SECONDS = 300
+# The test has passed, has failed a threshold, or has stopped itself.
+EXPECTED_EXIT_CODES = (0, 99, 108)
 
-def hyperscale(binary, directory, *arguments, environment=None):
-    variables = {
-        **os.environ,
-        "XDG_STATE_HOME": str(directory / "state"),
-        "XDG_DATA_HOME": str(directory / "share"),
-        **(environment or {}),
-    }
-    return subprocess.run(
-        [binary, *arguments], cwd=directory, env=variables, capture_output=True, text=True, timeout=300, check=False
-    )
-
-
-def listed(test):
-    """The differences in the comment at the top of a test."""
-    head = test.read_text().split("\n\n")[0].split("# Notes:")[0]
-    return [line[4:] for line in head.split("# Differs from the original:")[1:2] for line in line.splitlines()[1:]]
-
-
-def run(binary, directory, *arguments, environment=None):
-    """The summary of the imported test."""
-    ended = hyperscale(
-        binary,
-        directory,
-        "run",
-        "test.yaml",
-        "--quiet",
-        "--out",
-        "json=result.json",
-        *arguments,
-        environment=environment,
-    )
-    if ended.returncode not in (0, 99, 108):
-        raise RuntimeError(f"the test has exited with {ended.returncode}:\n{ended.stdout}{ended.stderr}")
-    return json.loads((directory / "result.json").read_text())
+EQUAL = "equal, with nothing listed"
+LISTED_EQUAL = "equal, with a listed difference"
+EXCUSED = "different, but only where listed"
 
 
-def difference(theirs, ours):
-    """The first lines that differ."""
-    changes = [
-        it for it in difflib.SequenceMatcher(None, theirs, ours, autojunk=False).get_opcodes() if it[0] != "equal"
-    ]
-    return "".join(
-        f"at {a}, {b - a} lines against {d - c}:\n- {''.join(theirs[a:b][:1])}\n+ {''.join(ours[c:d][:1])}\n"
-        for _, a, b, c, d in changes[:1]
-    )
+def examine(tool: Reference, hyperscale: str, path: Path) -> CaseResult:
+    folder = path.parent
+    tool.target.has_cut_response = False
+    original = tool.run(path)
+    has_lost_response = tool.target.has_cut_response
+    (folder / "original.txt").write_text(str(original), encoding="utf-8")
+
+    command = [hyperscale, "import", path.name, "-o", "test.yaml", *tool.import_flags]
+    ending = start_in(folder, command).wait(LIMIT_SECONDS)
+    if ending.code != 0:
+        if "no request that can be sent" not in ending.stderr:
+            return CaseResult([f"the import has exited with {ending.code}:", ending.stderr])
+        notes = [Note.parse(line.strip()) for line in ending.stderr.splitlines()[1:]]
+        return evaluate(Transcript(original.requests), Transcript(), notes, tool.scope(path, notes))
+
+    command = [hyperscale, "run", "test.yaml", "--quiet", "--out", "json=result.json", *tool.run_flags]
+    ending = start_in(folder, command, tool.run_variables).wait(LIMIT_SECONDS)
+    requests = tool.target.take()
+    if ending.code not in EXPECTED_EXIT_CODES:
+        return CaseResult([f"the test has exited with {ending.code}:", ending.output])
+    imported = tool.transcribe_import(json.loads((folder / "result.json").read_bytes()), requests)
+    (folder / "imported.txt").write_text(str(imported), encoding="utf-8")
+
+    test = (folder / "test.yaml").read_text(encoding="utf-8")
+    notes = notes_under("Differs from the original", test)
+    if has_lost_response and unexcused(original, imported, Scope()):
+        # The importer lists these differences as mere remarks, because they matter only if the server fails.
+        notes += [note for note in notes_under("Notes", test) if note.cause.startswith("without a response, ")]
+    return evaluate(original, imported, notes, tool.scope(path, notes))
 
 
-def judge(tool, target, binary, directory):
-    """The differences that the import lists, and those that the server has seen."""
-    name, *flags = tool.write(directory)
-    theirs = tool.run(directory / name), target.drain()
-    ended = hyperscale(binary, directory, "import", name, "-o", "test.yaml", *flags)
-    if ended.returncode != 0:
-        is_empty = "no request that can be sent" in ended.stderr
-        return ended.stderr.splitlines()[1:] if is_empty else [], ended.stderr if theirs[1] or not is_empty else ""
-    try:
-        ours = run(binary, directory, *tool.run_flags, environment=tool.environment), target.drain()
-    except RuntimeError as error:
-        target.drain()
-        return [], str(error)
-    both = tool.compared(theirs, ours)
-    for side, lines in zip(("original", "imported"), both):
-        (directory / f"{side}.txt").write_text("\n".join(lines))
-    notes, seen = listed(directory / "test.yaml"), difference(*both)
-    # These stand among the notes of a test, because they matter only if the server fails.
-    if seen and any(it.target.startswith("/cut") for it in theirs[1]):
-        notes += re.findall(r"(?m)^# - (without a response, .*)", (directory / "test.yaml").read_text())
-    return notes, seen
+def evaluate(original: Transcript, imported: Transcript, notes: list[Note], scope: Scope) -> CaseResult:
+    result = CaseResult()
+    result.counts.update({f"listed: {note.cause}" for note in notes})
 
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("tool", choices=["jmeter", "curl", "postman"])
-    parser.add_argument("--binary", type=os.path.abspath, required=True)
-    parser.add_argument("--cases", type=int, default=30)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--keep", type=Path)
-    parser.add_argument("--files", type=Path, help="judge the plans or collections in this directory instead")
-    given = parser.parse_args()
-    os.environ.update(no_proxy="*", NO_PROXY="*", LC_ALL="C.UTF-8")
-    target, counts, causes = Target(), collections.Counter(), collections.Counter()
-    if given.files:
-        kind, pattern = (given_cases.Plans, "*.jmx") if given.tool == "jmeter" else (given_cases.Collections, "*.json")
-        cases = {it.name: it for it in sorted(given.files.resolve().glob(pattern))}
+    if not unexcused(original, imported, Scope()):
+        result.counts[LISTED_EQUAL if notes else EQUAL] += 1
+    elif found := unexcused(original, imported, scope):
+        result.problems += map(str, found[:3])
+        result.problems += [f"not excused by: {note.cause} ({'; '.join(note.places)})" for note in notes]
     else:
-        kind = importlib.import_module(f"{given.tool}_cases").Tool
-        cases = dict.fromkeys(range(given.seed, given.seed + given.cases))
-    tool = kind(target)
-    for seed, file in cases.items():
-        with tempfile.TemporaryDirectory() as directory:
-            tool.random, tool.file = random.Random(seed), file
-            notes, seen = judge(tool, target, given.binary, Path(directory))
-            verdict = ("listed", "listed, equal")[not seen] if notes else ("silent", "equal")[not seen]
-            counts[verdict] += 1
-            causes.update({it.split(" (")[0] for it in notes})
-            if verdict == "silent" or (file and notes):
-                print(f"{seed}: {verdict}; {seen[:700]}", flush=True)
-                if given.keep:
-                    shutil.copytree(directory, given.keep / str(seed), dirs_exist_ok=True)
-    for cause, count in causes.most_common():
-        print(f"{count} listed: {cause}")
-    print(json.dumps(counts))
-    return 1 if counts["silent"] else 0
+        result.counts[EXCUSED] += 1
+    return result
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("tool", choices=TOOLS)
+    add_hyperscale(parser)
+    add_cases(parser, "1..31")
+    add_at_once(parser, 1)
+    parser.add_argument("--files", type=Path, metavar="DIR", help="Run these plans or collections instead of seeds")
+    parser.add_argument(
+        "--min-equal", type=int, default=0, metavar="N", help="Fail unless N cases are equal with nothing listed"
+    )
+    parser.add_argument("--excused", nargs="*", metavar="CASE", help="Fail unless exactly these cases differ as listed")
+
+
+def run(options: argparse.Namespace) -> bool:
+    os.environ["LC_ALL"] = "C.UTF-8"
+    tool_class = TOOLS[options.tool]
+    table = IntendedDifferences(f"imports {options.tool}")
+    campaign = Campaign()
+    names = [str(seed) for seed in options.cases]
+    if options.files:
+        names = sorted(file.name for file in options.files.glob(tool_class.file_pattern))
+
+    with ExitStack() as stack:
+        tools = Pool(stack.enter_context(closing(tool_class(table))) for _ in names[: options.at_once])
+
+        def examine_case(name: str, folder: Path) -> CaseResult:
+            with tools.borrow() as tool:
+                if options.files:
+                    path = tool.adapt(options.files / name, folder)
+                else:
+                    path = tool.generate(Random(int(name)), folder)
+                return examine(tool, options.hyperscale, path)
+
+        campaign.run(names, examine_case, options.at_once)
+
+    excused = [name for name, result in campaign.results.items() if result.counts[EXCUSED]]
+    if excused:
+        print(f"cases that differ as listed: {' '.join(excused)}")
+    if options.excused is not None:
+        campaign.require(set(excused) == set(options.excused), f"exactly {options.excused} should differ as listed")
+    campaign.require(campaign.counts[EQUAL] >= options.min_equal, f"fewer than {options.min_equal} cases are {EQUAL}")
+    table.report()
+    return campaign.finish()

@@ -1,1 +1,1 @@
-"""Compares Hyperscale with k6. See docs/internals/conformance.md."""
+"""Compares scripts under Hyperscale and k6."""

@@ -6,7 +6,7 @@ import ssl
 import threading
 from pathlib import Path
 
-from .sandbox import system
+from ..processes import output_of
 
 SO_ORIGINAL_DST = 80
 NEW_CERTIFICATE = ("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
@@ -17,7 +17,7 @@ class Authority:
         self.folder, self.certificate, self.key = folder, folder / "ca.pem", folder / "ca.key"
         self.issued: dict[str, ssl.SSLContext] = {}
         self.lock = threading.Lock()
-        system(*NEW_CERTIFICATE, "-subj", "/CN=Conformance", "-keyout", self.key, "-out", self.certificate)
+        output_of(*NEW_CERTIFICATE, "-subj", "/CN=Conformance", "-keyout", self.key, "-out", self.certificate)
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.sni_callback = self.choose
 
@@ -34,7 +34,7 @@ class Authority:
 
     def issue(self, subject: str) -> ssl.SSLContext:
         certificate, key = self.folder / "server.pem", self.folder / "server.key"
-        system(
+        output_of(
             *(*NEW_CERTIFICATE, "-subj", "/CN=Server", "-CA", self.certificate, "-CAkey", self.key),
             *("-addext", f"subjectAltName={subject}", "-addext", "basicConstraints=CA:FALSE"),
             *("-keyout", key, "-out", certificate),

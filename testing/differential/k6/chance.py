@@ -4,8 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
-from .differences import ABSENT, Difference
-from .facts import Facts
+from ..differences import ABSENT, Difference, Facts
 
 WORD = re.compile(r"([^\W_]+)")
 

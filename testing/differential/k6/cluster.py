@@ -4,25 +4,15 @@ import json
 import os
 import re
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
-from .tools import CannotJudge
+from ..processes import until
 
 WORKERS = 2
 START_SECONDS = 60
-
-
-def until(what: str, look: Callable[[], str | None]) -> str:
-    deadline = time.monotonic() + START_SECONDS
-    while (found := look()) is None:
-        if time.monotonic() > deadline:
-            raise CannotJudge(f"the cluster has no {what} after {START_SECONDS} s")
-        time.sleep(0.1)
-    return found
 
 
 @contextmanager
@@ -41,7 +31,7 @@ def cluster(program: str, folder: Path) -> Iterator[str]:
 
         def announced(prefix: str) -> str:
             pattern = re.compile(rf"{prefix}([\d.:]+)[/\s]")
-            return until("address", lambda: found[1] if (found := pattern.search(log.read_text())) else None)
+            return until("the gate has an address", lambda: pattern.search(log.read_text()), START_SECONDS)[1]
 
         def ready() -> str | None:
             with closing(HTTPConnection(api, timeout=START_SECONDS)) as connection:
@@ -58,4 +48,4 @@ def cluster(program: str, folder: Path) -> Iterator[str]:
         for number in range(WORKERS):
             name = f"w{number}"
             start(name, "worker", "--join", nodes, "--certs", certificates, "--cores", "1", "--name", name)
-        yield until("workers", ready)
+        yield until("the workers have joined", ready, START_SECONDS)

@@ -6,8 +6,9 @@ from collections.abc import Iterable
 from itertools import pairwise
 from typing import Any
 
+from ..differences import Facts
 from .crowd_cases import ARRIVALS, COUNTED, Case
-from .facts import Facts, flatten
+from .facts import flatten
 
 Report = dict[str, Any]
 

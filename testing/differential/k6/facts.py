@@ -6,9 +6,8 @@ import re
 import zlib
 from typing import Any
 
-from .server import Request
-
-Facts = dict[str, str]
+from ..differences import Facts
+from ..recording import RecordingServer, Request
 
 # Metrics whose values depend on the clock, or on the spelling and order of headers.
 MEASURED = re.compile(
@@ -38,6 +37,17 @@ def as_text(data: bytes) -> str:
     return data.decode(errors="backslashreplace")
 
 
+def as_utf8(recorded: str) -> str:
+    """Decodes a recorded target or header in the encoding that k6 sends."""
+    return as_text(recorded.encode("latin-1"))
+
+
+def finished_requests(server: RecordingServer) -> list[Request]:
+    """Takes the requests of a tool that has exited, without other protocols and interrupted uploads."""
+    server.wait_until_idle()
+    return [request for request in server.take() if request.is_valid]
+
+
 def decompress(body: bytes, encodings: str) -> bytes:
     for encoding in reversed(encodings.replace(" ", "").split(",")):
         if encoding == "gzip" and body.startswith(b"\x1f\x8b"):
@@ -53,7 +63,8 @@ def describe_request(request: Request) -> dict[str, Any]:
     """Leaves out what HTTP gives no meaning: order and case of header names, boundaries, and compression levels."""
     headers: dict[str, str] = {}
     for name, value in request.headers:
-        name = name.lower()
+        name = as_utf8(name).lower()
+        value = as_utf8(value)
         headers[name] = f"{headers[name]}\n{value}" if name in headers else value
     if "sec-websocket-key" in headers:
         headers["sec-websocket-key"] = "(random)"
@@ -66,7 +77,7 @@ def describe_request(request: Request) -> dict[str, Any]:
         body = sorted(body.split(f"--{used[1]}"))  # k6 sends the parts in random order.
     if boundary:
         headers["content-type"] = headers["content-type"].replace(boundary[1], "(boundary)")
-    described = {"line": f"{request.method} {request.target}", "headers": headers, "body": body}
+    described = {"line": f"{request.method} {as_utf8(request.target)}", "headers": headers, "body": body}
     # The server reads as many bytes as these headers announce, so a wrong length shows in the body.
     length, coding = headers.pop("content-length", None), headers.pop("transfer-encoding", None)
     framing = [] if length is None else ["length" if request.body else f"length {length}"]

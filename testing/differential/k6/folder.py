@@ -9,15 +9,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from ..differences import Difference, Facts, differences
+from ..intended import IntendedDifferences
+from ..processes import CannotCompare
+from ..recording import RecordingServer, Request
 from . import sandbox
 from .anyhost import AnyHost
 from .certificates import Authority
 from .chance import is_chance
-from .differences import Difference, Table, differences
-from .facts import Facts, describe_request, flatten
-from .server import Request, Server, serving
+from .facts import describe_request, finished_requests, flatten
 from .shorten import Prepared, prepare, read
-from .tools import RUN, CannotJudge, Tool, Tools
+from .tools import RUN, Tool, Tools
 from .uploads import describe_body, without_times
 
 ENTRY = re.compile(r"export\s+(default\s+(async\s+)?(function|\()|(const|let|var)\s+options\b)")
@@ -47,7 +49,7 @@ class Plan:
             paths = entries_of(self.folder)
         for path in paths:
             if not path.is_file() or not path.resolve().is_relative_to(self.folder):
-                raise CannotJudge(f"{path} is not a file in {self.folder}")
+                raise CannotCompare(f"{path} is not a file in {self.folder}")
         return [path.resolve() for path in paths if re.search(self.only, str(path.relative_to(self.folder)))]
 
 
@@ -92,7 +94,7 @@ def summary_facts(summary: dict[str, Any]) -> Facts:
 
 @dataclass
 class Stage:
-    server: Server
+    server: RecordingServer
     hosts: AnyHost
     scratch: Path
     certificate: Path
@@ -104,7 +106,7 @@ class Stage:
         # Without the second variable, k6 tries to download a binary for the extensions that a script imports.
         env = {"SSL_CERT_FILE": str(self.certificate), "K6_AUTO_EXTENSION_RESOLUTION": "false"}
         ending = tool.call(words, prepared.script.parent, self.scratch, env, limit=90)
-        requests = [request for request in self.server.take() if not self.hosts.imported_file(request)]
+        requests = [request for request in finished_requests(self.server) if not self.hosts.imported_file(request)]
         report = json.loads(read(prepared.report)) if prepared.report.exists() else None
         facts = {"exit code": str(ending.code), "summary": "written" if report else "missing"}
         if report:
@@ -114,7 +116,9 @@ class Stage:
             facts |= summary_facts(report["summary"]) | flatten("outputs of handleSummary", report["outputs"])
         return Outcome(facts, bool(report), len(requests), ending.stderr)
 
-    def judge(self, tools: Tools, table: Table, prepared: Prepared, k6: Outcome) -> tuple[list[Difference], int, str]:
+    def examine(
+        self, tools: Tools, table: IntendedDifferences, prepared: Prepared, k6: Outcome
+    ) -> tuple[list[Difference], int, str]:
         """Returns the differences, the number of those that are due to chance, and what Hyperscale printed."""
         ours = self.run(tools.ours, prepared)
         found = real = table.unexplained(differences(k6.facts, ours.facts, k6.request_at))
@@ -131,7 +135,7 @@ def last_line(text: str) -> str:
 
 
 def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> bool:
-    table, counts = Table("folder"), Counter[str]()
+    table, counts = IntendedDifferences("k6 folder"), Counter[str]()
     for entry in entries:
         name = entry.relative_to(plan.folder)
         prepared = prepare(entry, plan.folder, stage.scratch, plan.vus, keeps_executors=plan.keeps_executors)
@@ -139,7 +143,7 @@ def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> 
         if not k6.has_summary:
             print(f"skipped    {name}: exit code {k6.facts['exit code']} in k6: {last_line(k6.stderr)}", flush=True)
             continue
-        real, by_chance, stderr = stage.judge(tools, table, prepared, k6)
+        real, by_chance, stderr = stage.examine(tools, table, prepared, k6)
         counts.update(compared=1, equal=int(not real), sending=int(k6.request_count > 0))
         counts.update(equal_sending=int(not real and k6.request_count > 0))
         ignored = f", {by_chance} of {len(k6.facts)} facts vary in k6" if by_chance else ""
@@ -151,8 +155,8 @@ def compare(stage: Stage, tools: Tools, plan: Plan, entries: Sequence[Path]) -> 
             if real[0].place in ("exit code", "summary"):
                 print(f"  Hyperscale printed: {' '.join(stderr.split())[:400]}", flush=True)
     if not counts["compared"]:
-        raise CannotJudge(f"k6 runs none of the {len(entries)} scripts")
-    table.report(with_unused=False)
+        raise CannotCompare(f"k6 runs none of the {len(entries)} scripts")
+    table.report()
     print(f"k6 runs {counts['compared']} of {len(entries)} scripts")
     print(f"{counts['sending']} of them send at least one request, and {counts['equal_sending']} of those are equal")
     print(f"{counts['equal']} of {counts['compared']} are equal ({100 * counts['equal'] / counts['compared']:.1f} %)")
@@ -166,6 +170,6 @@ def run(tools: Tools, plan: Plan) -> bool:
         scratch, hosts = Path(name), AnyHost(plan.imports)
         authority = Authority(scratch)
         sandbox.resolve_all_names(scratch)
-        with serving(hosts, authority.context) as server:
+        with RecordingServer(hosts, authority.context) as server:
             sandbox.redirect_all_ports(server.port)
             return compare(Stage(server, hosts, scratch, authority.certificate, plan.variables), tools, plan, entries)

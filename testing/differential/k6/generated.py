@@ -3,11 +3,12 @@
 import re
 from collections.abc import Sequence
 
-from .differences import ABSENT, Difference, Table, differences
-from .facts import Facts
+from ..differences import ABSENT, Difference, Facts, differences
+from ..intended import IntendedDifferences
+from ..processes import CannotCompare
 from .grammar import Case, Grammar
 from .shrink import shrink_alone, shrink_together
-from .tools import CannotJudge, Tools
+from .tools import Tools
 from .trial import Bench, bench
 
 # Shorter runs need only some rows of the table.
@@ -30,7 +31,7 @@ def shape(text: str) -> str:
 
 def essence(difference: Difference) -> tuple[str, ...]:
     """What a smaller case must still show."""
-    values = (difference.k6, difference.ours)
+    values = (difference.reference, difference.ours)
     return re.sub(r"\[\d+\]", "[]", difference.place), *(values if values[0].isdigit() else map(shape, values))
 
 
@@ -44,17 +45,18 @@ def kind(difference: Difference) -> tuple[str, ...]:
     return place, *called, *values
 
 
-def examine(place: Bench, tools: Tools, table: Table, cases: Sequence[Case]) -> list[list[Difference] | None]:
+def examine(
+    place: Bench, tools: Tools, table: IntendedDifferences, cases: Sequence[Case]
+) -> list[list[Difference] | None]:
     """None stands for a case that k6 cannot run."""
     results = zip(cases, place.facts(tools.k6, cases), place.facts(tools.ours, cases), strict=True)
     return [
-        table.unexplained(compare(case, k6, ours)) if k6["run"] == "completed" else None
-        for case, k6, ours in results
+        table.unexplained(compare(case, k6, ours)) if k6["run"] == "completed" else None for case, k6, ours in results
     ]
 
 
 def smallest(place: Bench, tools: Tools, examples: dict[Case, Difference]) -> list[tuple[Case, Difference]]:
-    table = Table("generated")  # Its uses are not those of the run.
+    table = IntendedDifferences("k6 generated")  # Its uses are not those of the run.
     wanted = {case.seed: essence(difference) for case, difference in examples.items()}
     seen = dict(examples)
 
@@ -70,19 +72,19 @@ def smallest(place: Bench, tools: Tools, examples: dict[Case, Difference]) -> li
     return [(case, seen[case]) for case in small]
 
 
-def run(tools: Tools, seeds: range, most_shrunk: int, only: str, *, with_samples: bool) -> bool:
-    grammar, table = Grammar(), Table("generated")
+def run(tools: Tools, seeds: Sequence[int], most_shrunk: int, only: str, *, with_samples: bool) -> bool:
+    grammar, table = Grammar(), IntendedDifferences("k6 generated")
     cases = [case for case in map(grammar.case, seeds) if re.search(only, str(case))]
     if not cases:
-        raise CannotJudge("no case is selected")
+        raise CannotCompare("no case is selected")
     kinds: dict[tuple[str, ...], list[tuple[Case, Difference]]] = {}
-    unjudged = 0
+    unrunnable = 0
     with bench(with_samples=with_samples) as place:
         for start in range(0, len(cases), CHUNK):
             chunk = cases[start : start + CHUNK]
             for case, found in zip(chunk, examine(place, tools, table, chunk), strict=True):
                 if found is None:
-                    unjudged += 1
+                    unrunnable += 1
                     print(f"k6 cannot run case {case.seed}:\n{case}\n{place.facts(tools.k6, [case])[0]['run']}\n")
                 elif found:
                     kinds.setdefault(kind(found[0]), []).append((case, found[0]))
@@ -99,7 +101,7 @@ def run(tools: Tools, seeds: range, most_shrunk: int, only: str, *, with_samples
                 print(f"  {step.number:2} | {step}")
         print(f"{difference}\n")
     table.report(with_unused=len(cases) >= LONG_RUN)
-    print(f"{len(cases) - unjudged - sum(map(len, groups))} of {len(cases)} cases are equal")
-    if unjudged:
-        raise CannotJudge(f"k6 cannot run {unjudged} cases; remove their cause from the grammar")
+    print(f"{len(cases) - unrunnable - sum(map(len, groups))} of {len(cases)} cases are equal")
+    if unrunnable:
+        raise CannotCompare(f"k6 cannot run {unrunnable} cases; remove their cause from the grammar")
     return not groups

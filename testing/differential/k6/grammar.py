@@ -1,4 +1,4 @@
-"""Expands the rules in grammar/*.txt into cases. docs/internals/conformance.md describes the notation."""
+"""Expands the rules in rules/*.txt into cases. docs/internals/conformance.md describes the notation."""
 
 import random
 import re
@@ -39,7 +39,7 @@ class Case:
 class Grammar:
     def __init__(self) -> None:
         self.rules: dict[str, list[tuple[int, str]]] = {}
-        for path in sorted(HOME.glob("grammar/*.txt")):
+        for path in sorted(HOME.glob("rules/*.txt")):
             self.read(path.read_text(encoding="utf-8"))
 
     def read(self, text: str) -> None:

@@ -4,9 +4,10 @@ import json
 import tomllib
 from typing import Any
 
-from .differences import Difference, Table, differences
-from .facts import Facts
-from .tools import HOME, CannotJudge, Tool, Tools
+from ..differences import Difference, Facts, differences
+from ..intended import IntendedDifferences
+from ..processes import CannotCompare
+from .tools import HOME, Tool, Tools
 from .trial import Bench, bench
 
 UNAVAILABLE = "cannot be created"
@@ -48,7 +49,7 @@ def report(found: list[Difference]) -> None:
     owners: dict[tuple[str, str, str], list[str]] = {}
     for difference in found:
         owner, _, member = difference.place.rpartition(".")
-        owners.setdefault((member, difference.k6, difference.ours), []).append(owner or "script")
+        owners.setdefault((member, difference.reference, difference.ours), []).append(owner or "script")
     alike: dict[tuple[str, str, str], list[str]] = {}
     for (member, k6, ours), names in owners.items():
         more = f", and {len(names) - 6} more" if len(names) > 6 else ""
@@ -59,13 +60,13 @@ def report(found: list[Difference]) -> None:
 
 def run(tools: Tools) -> bool:
     subjects = tomllib.loads((HOME / "members.toml").read_text(encoding="utf-8"))
-    table, count, unequal = Table("members"), 0, []
+    table, count, unequal = IntendedDifferences("k6 members"), 0, []
     with bench() as place:
         for name, subject in subjects.items():
             k6, ours = (listed(place, tool, name, subject) for tool in (tools.k6, tools.ours))
             if k6[f"[{name}]"] != "runs" or UNAVAILABLE in k6.values():
                 failed = [key for key in k6 if k6[key] == UNAVAILABLE] or k6
-                raise CannotJudge(f"k6 cannot list the members of {name}: {failed}")
+                raise CannotCompare(f"k6 cannot list the members of {name}: {failed}")
             count += sum(", " in description for description in k6.values())
             found = differences(k6, ours, lambda _: "")
             unequal += table.unexplained(found if ours[f"[{name}]"] == "runs" else found[:1])

@@ -4,14 +4,13 @@ import ctypes
 import os
 import socket
 import struct
-import subprocess
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from .tools import CannotJudge
+from ..processes import CannotCompare, output_of
 
 NEW_MOUNTS, NEW_USERS, NEW_NETWORK = 0x0002_0000, 0x1000_0000, 0x4000_0000
 # Reserved for documentation. It is not a loopback address, because clients treat those differently.
@@ -20,35 +19,25 @@ ASSIGNED_PORTS = "61000-65535"
 TYPE_A = b"\x00\x01"
 
 
-def system(*command: str | Path) -> None:
-    path = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
-    try:
-        subprocess.run(command, env={"PATH": path}, check=True, capture_output=True, text=True)
-    except FileNotFoundError as error:
-        raise CannotJudge(f"cannot find the program {command[0]}") from error
-    except subprocess.CalledProcessError as error:
-        raise CannotJudge(f"{command[0]} failed: {error.stderr.strip()}") from error
-
-
 def enter() -> None:
     """Must be called before any thread starts. A new network namespace has only a loopback interface."""
     user, group = os.getuid(), os.getgid()
     if sys.platform != "linux":
-        raise CannotJudge("refusing to run scripts without a network namespace, which needs Linux")
+        raise CannotCompare("refusing to run scripts without a network namespace, which needs Linux")
     if ctypes.CDLL(None, use_errno=True).unshare(NEW_USERS | NEW_NETWORK | NEW_MOUNTS) != 0:
-        raise CannotJudge(f"refusing to run scripts without a network namespace: {os.strerror(ctypes.get_errno())}")
+        raise CannotCompare(f"refusing to run scripts without a network namespace: {os.strerror(ctypes.get_errno())}")
     for name, text in (("setgroups", "deny"), ("uid_map", f"0 {user} 1"), ("gid_map", f"0 {group} 1")):
         Path("/proc/self", name).write_text(text)
-    system("mount", "--make-rprivate", "/")
-    system("ip", "link", "set", "lo", "up")
-    system("ip", "route", "add", "local", "0.0.0.0/0", "dev", "lo")
+    output_of("mount", "--make-rprivate", "/")
+    output_of("ip", "link", "set", "lo", "up")
+    output_of("ip", "route", "add", "local", "0.0.0.0/0", "dev", "lo")
 
 
 def redirect_all_ports(port: int) -> None:
     """The exception is for Hyperscale, which connects to itself at ports that the kernel assigns."""
     Path("/proc/sys/net/ipv4/ip_local_port_range").write_text(ASSIGNED_PORTS.replace("-", " "))
     rules = f"ip daddr 127.0.0.1 tcp dport {ASSIGNED_PORTS} accept; meta l4proto tcp redirect to :{port};"
-    system("nft", f"table ip conformance {{ chain output {{ type nat hook output priority -100; {rules} }}; }}")
+    output_of("nft", f"table ip conformance {{ chain output {{ type nat hook output priority -100; {rules} }}; }}")
 
 
 def resolve_all_names(scratch: Path) -> None:
@@ -57,9 +46,9 @@ def resolve_all_names(scratch: Path) -> None:
     for name, text in files.items():
         if Path("/etc", name).exists():
             (scratch / name).write_text(text)
-            system("mount", "--bind", scratch / name, f"/etc/{name}")
+            output_of("mount", "--bind", scratch / name, f"/etc/{name}")
     if Path("/var/run/nscd").is_dir():
-        system("mount", "-t", "tmpfs", "tmpfs", "/var/run/nscd")
+        output_of("mount", "-t", "tmpfs", "tmpfs", "/var/run/nscd")
     listener = socket.socket(type=socket.SOCK_DGRAM)
     listener.bind(("127.0.0.1", 53))
     threading.Thread(target=answer_queries, args=(listener,), daemon=True).start()
@@ -80,12 +69,12 @@ def disposable_view(folder: Path, scratch: Path) -> Iterator[None]:
     """Changes to the folder go to memory, and other processes do not see them."""
     layers = scratch / "layers"
     layers.mkdir()
-    system("mount", "-t", "tmpfs", "tmpfs", layers)
+    output_of("mount", "-t", "tmpfs", "tmpfs", layers)
     try:
         for name in ("upper", "work"):
             (layers / name).mkdir()
         options = f"lowerdir={folder},upperdir={layers}/upper,workdir={layers}/work,userxattr"
-        system("mount", "-t", "overlay", "overlay", "-o", options, folder)
+        output_of("mount", "-t", "overlay", "overlay", "-o", options, folder)
         yield
     finally:
-        system("umount", "--lazy", layers)
+        output_of("umount", "--lazy", layers)

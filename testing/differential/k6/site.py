@@ -1,12 +1,14 @@
-"""The answers that generated scripts get."""
+"""The responses that generated scripts get."""
 
 import gzip
 import threading
 import zlib
 from urllib.parse import parse_qsl
 
-from .server import Request, Response
+from ..recording import Connection, Request, Response
+from .facts import as_utf8
 from .tools import HOME
+from .websocket import echo_frames, opens_websocket
 
 JSON = (
     '{"id":7,"token":"abc","ok":true,"none":null,"price":1.5,"big":12345678901234567890,"empty":"","a.b":1,'
@@ -37,8 +39,12 @@ class Site:
     def __init__(self) -> None:
         self.released = threading.Event()
 
-    def __call__(self, request: Request) -> Response | None:
-        path, _, query = request.target.partition("?")
+    def __call__(self, request: Request, connection: Connection) -> Response | None:
+        if opens_websocket(request):
+            echo_frames(request, connection)
+            return None
+
+        path, _, query = as_utf8(request.target).partition("?")
         route = path.lstrip("/").partition("/")[0]
         if route == "silent":
             return None

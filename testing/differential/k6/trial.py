@@ -3,7 +3,6 @@
 import json
 import re
 import shutil
-import socket
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,13 +10,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .facts import BOUNDARY, Facts, describe_request, describe_summary, flatten
+from ..differences import Facts
+from ..processes import Ending
+from ..recording import RecordingServer, Request, closed_port
+from .facts import BOUNDARY, describe_request, describe_summary, finished_requests, flatten
 from .grammar import Case
 from .samples import samples_by_case
 from .scripts import OWN, own_name, shared_script, whole_script
-from .server import Request, Server, serving
 from .site import Site
-from .tools import HOME, RUN, Ending, Tool
+from .tools import HOME, RUN, Tool
 
 CASES_PER_SCRIPT = 50
 SAMPLES = "samples.json"
@@ -35,7 +36,7 @@ class Run:
 
 @dataclass
 class Bench:
-    server: Server
+    server: RecordingServer
     closed_port: int
     with_samples: bool
 
@@ -50,7 +51,7 @@ class Bench:
             ending = tool.call([*RUN, *variables, *flags, "script.js"], folder, folder, env or {}, limit=90)
             written = (*folder.glob("summary*"), *folder.glob(SAMPLES))
             files = {path.name: path.read_text("utf-8", "backslashreplace") for path in written}
-        return Run(ending, self.server.take(), files)
+        return Run(ending, finished_requests(self.server), files)
 
     def facts(self, tool: Tool, cases: Sequence[Case]) -> list[Facts]:
         found = {case: self.whole(tool, case) for case in cases if case.is_whole}
@@ -98,10 +99,8 @@ class Bench:
 
 @contextmanager
 def bench(*, with_samples: bool = False) -> Iterator[Bench]:
-    # A port that is bound but does not listen refuses connections, and no other program can take it.
-    with serving(Site()) as server, socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        yield Bench(server, closed.getsockname()[1], with_samples)
+    with RecordingServer(Site()) as server, closed_port() as port:
+        yield Bench(server, port, with_samples)
 
 
 def broken_off(ending: Ending) -> Facts:

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from random import Random
 from urllib.parse import quote
 
-from connections import AT_IMPORT, AT_RUN_TIME
-from server import FIXED, LAST
+from .connections import AT_IMPORT, AT_RUN_TIME
+from .target import FIXED, LAST
 
 HEAD = """import io, os, time, gevent, requests
 from locust import *
@@ -126,7 +126,7 @@ SESSION += [
     "max_redirects = 1",
 ]
 SESSION += ["hooks['response'] = [lambda r, **_: note('hook', r.status_code)]", "headers = dict(user().own)"]
-JUDGMENTS = [
+REACTIONS = [
     "pass",
     "r.success()",
     "r.failure('bad')",
@@ -134,8 +134,8 @@ JUDGMENTS = [
     "raise ResponseError('no')",
     "r.json()['id']",
 ]
-JUDGMENTS += ["r.request_meta['name'] = 'renamed'", "r.request_meta['response_time'] = 5", "raise RescheduleTask()"]
-JUDGMENTS += [
+REACTIONS += ["r.request_meta['name'] = 'renamed'", "r.request_meta['response_time'] = 5", "raise RescheduleTask()"]
+REACTIONS += [
     "r.failure('first'); raise ValueError('then')",
     "r.raise_for_status()",
     "send('GET', '/in', headers=user().own)",
@@ -230,8 +230,8 @@ class Generator(Random):
             return [self.choice(INTERRUPTIONS).format(self.choice(["/hang", "/stall"]))]
         if kind == "FastHttpUser":
             call = f"send({self.choice(['GET', 'POST'])!r}, {self.choice(FAST_PATHS)!r}, headers=dict(user().own)"
-            judged = f"with {call}, catch_response=True) as r: {self.choice(JUDGMENTS)}"
-            return [self.choice([f"note({call}).text)", judged])]
+            handled = f"with {call}, catch_response=True) as r: {self.choice(REACTIONS)}"
+            return [self.choice([f"note({call}).text)", handled])]
         if roll < 0.18:
             return ["self.client." + self.choice(SESSION)]
         if roll < 0.21:
@@ -241,7 +241,7 @@ class Generator(Random):
         if roll < 0.45:
             return [
                 f"with send({self.arguments()}, catch_response=True) as r:",
-                *indented(["look(r)", self.choice(JUDGMENTS)]),
+                *indented(["look(r)", self.choice(REACTIONS)]),
             ]
         return [f"look(send({self.arguments()}))"]
 

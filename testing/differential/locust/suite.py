@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Runs generated locustfiles with Locust and with Hyperscale against the same servers, and compares them.
 
-Equal must be: each user's requests byte for byte, the server that receives each and its source address, what the
+These must be equal: each user's requests byte for byte, the server that receives each and its source address, what the
 file sees of responses and events, Locust's statistics and failures, and the exit code. Hyperscale's
 own result must agree with the events.
 """
@@ -12,29 +11,37 @@ import argparse
 import csv
 import difflib
 import json
-import os
 import re
+import shlex
 import shutil
-import signal
-import socket
-import subprocess
-import sys
-import tempfile
+import ssl
 from collections import Counter, defaultdict
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-sys.dont_write_bytecode = True
-from generator import Case, Generator  # noqa: E402
-from server import Recorder  # noqa: E402
+from ..campaign import Campaign, CaseResult
+from ..intended import IntendedDifferences
+from ..options import REPOSITORY, add_at_once, add_cases, add_hyperscale, add_program
+from ..processes import output_of, start_in
+from ..recording import RecordingServer, Request, closed_port
+from .generator import Case, Generator
+from .target import respond
 
 # What differs between any two runs: IDs of users, boundaries of forms, and addresses of objects.
 RANDOM = re.compile(r"(?<=user-)\w{32}|(?<=--)[0-9a-f]{32}|(?<=boundary=)\w{32}|(?<= at 0x)[0-9a-f.]+")
 # Locust, with a faster start and exit.
 LOCUST = "import gc; gc.disable(); import locust.main; gc.freeze(); gc.enable(); locust.main.main()"
-CASE_MAX_S = 60
+LIMIT_SECONDS = 60
+MOST_LINES_SHOWN = 9
+
+
+@dataclass
+class Run:
+    observations: list[str]
+    notes: list[Any]  # What `tests/probe.py` has written: the user, the kind of note, and its details.
+    request_count: int
 
 
 def by_user(entries: list[tuple[str, str]]) -> list[str]:
@@ -45,33 +52,33 @@ def by_user(entries: list[tuple[str, str]]) -> list[str]:
     return [line for lines in sorted(users.values()) for line in ("-- a user or process", *lines)]
 
 
-def run(command: list[str], case: Case, folder: Path, requests: list[str]) -> tuple[list[str], list[Any]]:
-    folder.mkdir(parents=True)
+def describe_request(request: Request) -> str:
+    scheme = "https" if request.is_tls else "http"
+    return f"{request.client.host} to {scheme}://{request.server.host}:{request.server.port}: {request.raw!r}"
+
+
+def observe(command: list[str], case: Case, folder: Path, server: RecordingServer) -> Run:
+    folder.mkdir()
     for module in ("probe.py", "customize.py"):
         shutil.copy(Path(__file__).with_name("tests") / module, folder)
     for name, text in {**case.files, "notes.jsonl": ""}.items():
         (folder / name).write_text(text, encoding="utf-8")
-    requests.clear()
-    with open(folder / "output.txt", "w") as output:
-        print(case.variables, *command, *case.arguments, file=output, flush=True)
-        streams: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
-        variables = {**os.environ, **case.variables, "XDG_DATA_HOME": str(folder), "HOME": str(folder)}
-        child = subprocess.Popen(
-            [*command, *case.arguments], cwd=folder, env=variables, start_new_session=True, **streams
-        )
-        try:
-            seen = [f"exit code {child.wait(CASE_MAX_S)}"]
-        except subprocess.TimeoutExpired:
-            os.killpg(child.pid, signal.SIGKILL)
-            seen = [f"{folder.name} did not end: {child.wait()}"]
+
+    ending = start_in(folder, command, {**case.variables, "HOME": str(folder)}).wait(LIMIT_SECONDS)
+    (folder / "output.txt").write_text(f"{case.variables} {shlex.join(command)}\n{ending.output}", encoding="utf-8")
+    server.wait_until_idle()
+    requests = [describe_request(request) for request in server.take()]
     notes = [json.loads(line) for line in (folder / "notes.jsonl").read_text().splitlines()]
-    seen += by_user([("".join(re.findall(r"user-\w{32}", it)), repr(it)) for it in requests])
+
+    # A line about a broken run names its tool, so that two broken runs are not equal.
+    seen = [f"{folder.name} did not end" if ending.code is None else f"exit code {ending.code}"]
+    seen += by_user([("".join(re.findall(r"user-\w{32}", request)), request) for request in requests])
     seen += by_user([(note[0], json.dumps(note[1:])) for note in notes])
     for name in ("stats", "failures"):
         path = folder / f"out_{name}.csv"
         rows = csv.reader(path.read_text().splitlines()) if path.exists() else [[f"{folder.name} has no {name}"]]
         seen += sorted(RANDOM.sub("", ",".join(row[:4])) for row in rows)
-    return seen, notes
+    return Run(seen, notes, len(requests))
 
 
 def check_result(path: Path, notes: list[Any]) -> list[str]:
@@ -98,79 +105,64 @@ def check_result(path: Path, notes: list[Any]) -> list[str]:
     return []
 
 
-def without_idle_process(case: Case) -> Case:
-    """An intended difference: Hyperscale starts no more processes than users."""
-    has_one = {"--expected=1", "--processes=2"} <= set(case.arguments)
-    return replace(case, arguments=[*case.arguments, "--processes=1"]) if has_one else case
+def add_listeners(server: RecordingServer, folder: Path) -> dict[str, str]:
+    """Opens the other addresses that a locustfile can use, and returns the variables that name them."""
+    certificate = folder / "server.pem"
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=target"
+    command += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    certificate.write_text(output_of(*command.split()))
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate)
+
+    server.listen("127.0.0.3", server.port)  # The substitute in `tests/customize.py`.
+    return {
+        "MAIN_PORT": str(server.port),
+        "OTHER": f"http://127.0.0.1:{server.listen().port}",
+        "PROXY": f"http://127.0.0.1:{server.listen().port}",
+        "SECURE": f"https://127.0.0.1:{server.listen(tls=tls).port}",
+        "AUTHORITY": str(certificate),
+    }
 
 
-def judge(seed: int, options: argparse.Namespace, root: Path) -> tuple[int, list[str]]:
+def examine(options: argparse.Namespace, table: IntendedDifferences, seed: int, folder: Path) -> CaseResult:
     case = Generator(seed).case(customizes=options.connections)
-    folder = root / str(seed)
-    locust = [options.python, "-c", LOCUST]
 
-    requests: list[str] = []
-    main = Recorder("main", requests)
-    substitute = Recorder("substitute", requests, address=("127.0.0.3", main.server_address[1]))
-    other = Recorder("other", requests)
-    secure = Recorder("secure", requests, str(root / "server.pem"))
-    proxy = Recorder("proxy", requests)
-    case.variables.update(PROXY=proxy.url, MAIN_PORT=str(main.server_address[1]))
+    with RecordingServer(respond) as server, closed_port() as closed:
+        case.variables.update(add_listeners(server, folder))
+        case.variables.update(CLOSED=f"http://127.0.0.1:{closed}", HYPERSCALE_PYTHON=options.python)
+        arguments = [*case.arguments, "--host", server.url, "--csv", "out"]
 
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        case.arguments += ["--host", main.url, "--csv", "out"]
-        case.variables.update(OTHER=other.url, SECURE=secure.url, AUTHORITY=str(root / "server.pem"))
-        case.variables.update(CLOSED=f"http://127.0.0.1:{closed.getsockname()[1]}", HYPERSCALE_PYTHON=options.python)
-        # The port is taken on 127.0.0.1 only, and no other case has it.
+        locust = [options.python, "-c", LOCUST]
+        # The closed port is taken on 127.0.0.1 only, and no other case has it.
         for flag in ("--master-bind", "--master"):
-            locust += [f"{flag}-host=127.0.0.2", f"{flag}-port={closed.getsockname()[1]}"]
-        theirs, _ = run(locust, without_idle_process(case), folder / "locust", requests)
-        ours, notes = run(
-            [options.hyperscale, "locust", "--out=json=result.json"], case, folder / "hyperscale", requests
-        )
-    for server in (main, substitute, other, secure, proxy):
-        server.shutdown()
-        server.server_close()
-    theirs = [it.replace(r"one\r\n two", "one two") for it in theirs]  # Intended: a folded header is one line.
-    problems = list(difflib.unified_diff(theirs, ours, "locust", "hyperscale", n=0, lineterm=""))
-    problems += check_result(folder / "hyperscale/result.json", notes)
-    if problems:
-        print(
-            f"case {seed} differs, see {folder}:", *(it[: options.width] for it in problems[:9]), sep="\n  ", flush=True
-        )
-    else:
-        shutil.rmtree(folder)
-    return len(requests), problems
+            locust += [f"{flag}-host=127.0.0.2", f"{flag}-port={closed}"]
+        locust += shlex.split(table.rewritten("arguments", shlex.join(arguments)))
+        reference = observe(locust, case, folder / "locust", server)
+
+        hyperscale = [options.hyperscale, "locust", "--out=json=result.json", *arguments]
+        ours = observe(hyperscale, case, folder / "hyperscale", server)
+
+    expected = [table.rewritten("observation", line) for line in reference.observations]
+    problems = list(difflib.unified_diff(expected, ours.observations, "locust", "hyperscale", n=0, lineterm=""))
+    problems += check_result(folder / "hyperscale/result.json", ours.notes)
+    shown = [line[: options.width] for line in problems[:MOST_LINES_SHOWN]]
+    return CaseResult(shown, Counter(requests=ours.request_count))
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--hyperscale", type=os.path.abspath, default="target/debug/hyperscale")
-    parser.add_argument(
-        "--python", type=os.path.abspath, default="target/tools/locust/bin/python", help="one with Locust"
-    )
-    parser.add_argument("--cases", default="0..100", help="seeds, such as 7,9 or 0..100")
-    parser.add_argument("--connections", action="store_true", help="let the files customize their connections")
-    parser.add_argument("--at-once", type=int, default=3)
-    parser.add_argument("--width", type=int, default=400, help="of the lines that differ")
-    options = parser.parse_args()
-    first, is_range, end = options.cases.partition("..")
-    seeds = range(int(first), int(end)) if is_range else [int(seed) for seed in first.split(",")]
-    root = Path(tempfile.mkdtemp(prefix="locust-cases-"))
-    words = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=judge"
-    words += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
-    (root / "server.pem").write_bytes(subprocess.run(words.split(), check=True, capture_output=True).stdout)
-    with ThreadPoolExecutor(options.at_once) as pool:
-        results = list(pool.map(lambda seed: judge(seed, options, root), seeds))
-    differing, requests = [seed for seed, it in zip(seeds, results) if it[1]], sum(it[0] for it in results)
-    print(
-        f"{len(seeds) - len(differing)} of {len(seeds)} cases agree, with {requests} requests; differing: {differing}"
-    )
-    if not differing:
-        shutil.rmtree(root)
-    return int(bool(differing) or not requests)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_hyperscale(parser)
+    add_program(parser, "--python", REPOSITORY / "target/tools/locust/bin/python")
+    add_cases(parser, "0..100")
+    add_at_once(parser, 3)
+    parser.add_argument("--connections", action="store_true", help="Let the files customize their connections")
+    parser.add_argument("--width", type=int, default=400, metavar="N", help="Characters to show of a differing line")
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def run(options: argparse.Namespace) -> bool:
+    table = IntendedDifferences("locust")
+    campaign = Campaign()
+    campaign.run(options.cases, partial(examine, options, table), options.at_once)
+
+    campaign.require(campaign.counts["requests"] > 0, "no case has sent a request")
+    table.report()
+    return campaign.finish()

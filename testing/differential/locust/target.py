@@ -1,19 +1,15 @@
-"""Records requests as they are on the wire, and answers each as its path says, often badly."""
+"""Responds to each request as its path says, often badly."""
 
 from __future__ import annotations
 
 import gzip
 import re
-import socket
-import socketserver
-import ssl
-import struct
-import threading
 import time
 import zlib
 from urllib.parse import unquote
 
-ANY_PORT = "127.0.0.1", 0
+from ..recording import Connection, Request
+
 JSON = b'{"id": 7, "token": "t-1", "name": "Zo\xc3\xab", "items": [1, 2]}'
 DIGEST = 'WWW-Authenticate: Digest realm="r", nonce="n"'
 
@@ -53,61 +49,43 @@ LAST = {
 }
 
 
-class Handler(socketserver.StreamRequestHandler):
-    server: Recorder
-    disable_nagle_algorithm = True
+def respond(request: Request, connection: Connection) -> None:
+    # As a proxy, the server responds by itself, and refuses tunnels.
+    target = "/status/403" if request.method == "CONNECT" else re.sub(r"^http://[^/]*", "", request.target)
+    kind, _, rest = target[1:].partition("?")[0].partition("/")
+    data = response_for(kind, rest, request)
 
-    def handle(self) -> None:
-        try:
-            while self.serve_one():
-                pass
-        except OSError:  # Clients give up on purpose.
-            return
+    if request.method == "HEAD":
+        head, blank_line, _ = data.rpartition(b"\r\n\r\n") if kind == "continue" else data.partition(b"\r\n\r\n")
+        data = head + blank_line
+        # Without its body, the response is whole, and a close would race with the next request.
+        if kind.startswith("short") or kind == "stall":
+            kind = "whole"
 
-    def serve_one(self) -> bool:
-        head = b""
-        while (line := self.rfile.readline()) not in (b"\r\n", b""):
-            head += line
-        if not line:
-            return False
-        length = re.search(rb"(?im)^content-length: (\d+)", head)
-        body = self.rfile.read(int(length[1])) if length else b""
-        while b": chunked" in head and not body.endswith(b"0\r\n\r\n") and (line := self.rfile.readline()):
-            body += line
-        route = f"{self.client_address[0]} to {self.server.name}: "
-        self.server.requests.append(route + (head + b"\r\n" + body).decode("latin-1"))
-        method, target, _ = head.decode("latin-1").split(" ", 2)
-        # As a proxy, the server answers by itself, and refuses tunnels.
-        target = "/status/403" if method == "CONNECT" else re.sub(r"^http://[^/]*", "", target)
-        kind, _, rest = target[1:].partition("?")[0].partition("/")
-        answer = answer_for(kind, rest, head)
-        if method == "HEAD":
-            answer = b"".join(
-                answer.rpartition(b"\r\n\r\n")[:2] if kind == "continue" else answer.partition(b"\r\n\r\n")[:2]
-            )
-            # Without its body, the response is whole, and a close would race with the next request.
-            kind = "whole" if kind.startswith("short") or kind == "stall" else kind
-        return self.write(kind, answer)
+    deliver(kind, data, connection)
 
-    def write(self, kind: str, answer: bytes) -> bool:
-        if kind == "reset":
-            self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            socket.close(self.connection.detach())
-            return False
-        if kind in ("hang", "stall"):
-            self.wfile.write(answer[:-9] if kind == "stall" else b"")
-            self.rfile.read(1)
-            return False
+
+def deliver(kind: str, data: bytes, connection: Connection) -> None:
+    if kind == "reset":
+        connection.reset()
+    elif kind in ("hang", "stall"):
+        if kind == "stall":
+            connection.send(data[:-9])
+        connection.wait_for_client()
+        connection.close()
+    elif kind == "drip":
         # A drip takes longer than its timeout, but no pause does.
-        drops = 12 if kind == "drip" else 0
-        self.wfile.write(answer[: len(answer) - drops])
-        for byte in answer[len(answer) - drops :]:
+        connection.send(data[:-12])
+        for byte in data[-12:]:
             time.sleep(0.1)
-            self.wfile.write(bytes([byte]))
-        return kind not in LAST
+            connection.send(bytes([byte]))
+    else:
+        connection.send(data)
+        if kind in LAST:
+            connection.close()
 
 
-def answer_for(kind: str, rest: str, head: bytes) -> bytes:
+def response_for(kind: str, rest: str, request: Request) -> bytes:
     if kind == "status":
         return response(f"{rest} Because")
     if kind == "cookie":
@@ -115,24 +93,6 @@ def answer_for(kind: str, rest: str, head: bytes) -> bytes:
     if kind == "redirect":
         status, _, to = rest.partition("/")
         return response(f"{status} Moved", f"Location: {unquote(to)}", f"Set-Cookie: hop={status}; Path=/")
-    if kind == "digest" and b"Digest " not in head:
+    if kind == "digest" and "Digest " not in request.header("authorization"):
         return response("401 Unauthorized", DIGEST)
     return FIXED.get(kind, LAST.get(kind, response()))
-
-
-class Recorder(socketserver.ThreadingTCPServer):
-    daemon_threads, request_queue_size = True, 128
-    allow_reuse_address = True
-
-    def __init__(
-        self, name: str, requests: list[str], certificate: str | None = None, address: tuple[str, int] = ANY_PORT
-    ) -> None:
-        super().__init__(address, Handler)
-        self.name = name
-        self.requests = requests
-        self.url = f"http{'s' if certificate else ''}://{address[0]}:{self.server_address[1]}"
-        if certificate:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(certificate)
-            self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()

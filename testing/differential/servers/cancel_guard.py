@@ -5,10 +5,11 @@ faults cause that now and then, and all later connections are refused. PgBouncer
 """
 
 import contextlib
+import socket
 import struct
 import threading
 
-from proxy import Proxy, end
+from .proxy import Proxy, State, end
 
 CANCEL_REQUEST = struct.pack("!ii", 16, 80877102)
 # The header of a TLS 1.3 record with 16 bytes of data, which is the size of a cancel request.
@@ -21,7 +22,7 @@ WAIT_SECONDS = 10
 class CancelGuard(Proxy):
     """Forwards all bytes unchanged, but lets the server be the first to close the connection of a cancel request."""
 
-    def pass_on(self, source, sink, is_request, state):
+    def pass_on(self, source: socket.socket, sink: socket.socket, is_request: bool, state: State) -> None:
         server_has_closed = state.setdefault("server_has_closed", threading.Event())
         opening = b""
         with contextlib.suppress(OSError):

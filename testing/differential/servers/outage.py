@@ -1,41 +1,41 @@
 """Lets VUs wait for the end of a restart, so that they also have steps after it."""
 
-import http.server
 import threading
+from abc import ABC, abstractmethod
+
+from ..recording import Connection, RecordingServer, Request, Response
+from ..reports import Json
 
 
-class Service(http.server.ThreadingHTTPServer):
-    """Answers a POST with 200 if `answer` is true for the parts of its path and its body, and else with 204."""
+class Service(ABC):
+    """An HTTP endpoint through which the VUs of a test synchronize with this process."""
 
-    request_queue_size = 100
+    def __init__(self) -> None:
+        self.server = RecordingServer(self.respond)
 
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
-        threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
+    @abstractmethod
+    def decide(self, request: Request) -> bool:
+        """Returns true for the status 200, and false for 204. It may block."""
 
-    def step(self, path):
-        return {"name": path.replace("/", ""), "post": f"http://127.0.0.1:{self.server_port}/{path}", "timeout": "7m"}
+    def respond(self, request: Request, _connection: Connection) -> Response:
+        return Response(200 if self.decide(request) else 204)
 
-    def close(self):
-        self.shutdown()
-        self.server_close()
+    def step(self, path: str) -> Json:
+        return {"name": path.replace("/", ""), "post": f"{self.server.url}/{path}", "timeout": "7m"}
 
-
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        body = self.rfile.read(int(self.headers.get("content-length", 0)))
-        self.send_response(200 if self.server.answer(*self.path[1:].split("/"), body) else 204)
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
+    def close(self) -> None:
+        self.server.close()
 
 
 class Outage(Service):
-    def __init__(self):
-        self.waiting, self.has_begun, self.is_over = 0, False, threading.Event()
+    def __init__(self) -> None:
+        self.has_begun = False
+        self.is_over = threading.Event()
         super().__init__()
 
-    def answer(self, _path, _body):
-        self.waiting += 1
+    @property
+    def waiting_vus(self) -> int:
+        return len(self.server.requests)
+
+    def decide(self, request: Request) -> bool:
         return self.is_over.wait(400)

@@ -1,138 +1,163 @@
 """Runs generated tests with faults against a real server, and compares each report with the server's data.
 
-    judge.py postgresql --binary target/debug/hyperscale --cases 300 --seed 1
-
-Cases run five at a time, each through its own proxy. The server restarts during every second group. With --examples,
-the fixed cases of that server run too.
+Cases run in groups, each case through its own proxy. The server restarts during every second group.
 """
 
 import argparse
-import collections
-import concurrent.futures
-import importlib
 import json
-import os
-import random
-import sys
 import tempfile
 import time
-import traceback
+from collections import Counter
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
+from random import Random
+from typing import Any
 
-import broker_cases
-import running
-import servers
-import store_cases
-from outage import Outage
-from proxy import Fault, Proxy
+from ..campaign import Campaign, CaseResult, case_folder, run_example
+from ..daemons import Server
+from ..options import add_at_once, add_cases, add_hyperscale
+from ..reports import Report, Runner
+from . import broker_cases, broker_examples, programs, redis_examples, sql_examples, store_cases
+from .case import Case, Examples
+from .outage import Outage
+from .proxy import Fault
+
+
+@dataclass(frozen=True)
+class Kind:
+    start: Callable[[Runner], Server]
+    generate: Callable[[Any, int, Random], Case]  # It takes the server that `start` returns, and a seed.
+    examples: Examples
+
 
 KINDS = {
-    "postgresql": (servers.PostgreSql, store_cases.SqlCase, "sql"),
-    "pgbouncer": (servers.PgBouncer, store_cases.SqlCase, "sql"),
-    "mariadb": (servers.MariaDb, store_cases.SqlCase, "sql"),
-    "mysql": (servers.MySql, store_cases.SqlCase, "sql"),
-    "redis": (servers.Redis, store_cases.RedisCase, "redis"),
-    "cluster": (servers.RedisCluster, store_cases.RedisCase, "redis"),
-    "mosquitto": (servers.Mosquitto, broker_cases.MqttCase, "broker"),
-    "nats": (servers.Nats, broker_cases.NatsCase, "broker"),
-    "rabbitmq": (servers.RabbitMq, broker_cases.AmqpCase, "broker"),
-    "kafka": (servers.Kafka, broker_cases.KafkaCase, "broker"),
+    "postgresql": Kind(programs.PostgreSql, store_cases.SqlCase, sql_examples.examples),
+    "pgbouncer": Kind(programs.PgBouncer, store_cases.SqlCase, sql_examples.examples),
+    "mariadb": Kind(programs.MariaDb, store_cases.SqlCase, sql_examples.examples),
+    "mysql": Kind(programs.MySql, store_cases.SqlCase, sql_examples.examples),
+    "redis": Kind(programs.Redis, store_cases.RedisCase, redis_examples.examples),
+    "cluster": Kind(programs.RedisCluster, store_cases.RedisCase, redis_examples.examples),
+    "mosquitto": Kind(programs.Mosquitto, broker_cases.MqttCase, broker_examples.examples),
+    "nats": Kind(programs.Nats, broker_cases.NatsCase, broker_examples.examples),
+    "rabbitmq": Kind(programs.RabbitMq, broker_cases.AmqpCase, broker_examples.examples),
+    "kafka": Kind(programs.Kafka, broker_cases.KafkaCase, broker_examples.examples),
 }
-AT_ONCE = 5
 TIMEOUT = 0.6
 
 
 class Trial:
-    def __init__(self, server, kind, seed, outage):
-        self.seed, draw = seed, random.Random(seed)
-        self.case = kind(server, seed, draw)
+    """A running case with its proxy. The order of the random draws defines the case of a seed."""
+
+    def __init__(self, server: Server, kind: Kind, seed: int, outage: Outage | None) -> None:
+        draw = Random(seed)
+        self.seed = seed
+        self.case = kind.generate(server, seed, draw)
         self.is_calm = not outage and draw.random() < 0.25
-        self.proxy = getattr(kind, "Proxy", Proxy)(server.ports, delay=TIMEOUT * 1.3, spell=server.spell)
-        self.proxy.draw = None if self.is_calm else random.Random(seed)
+        self.proxy = self.case.proxy_class(server.ports, delay=TIMEOUT * 1.3, spell=server.spell)
+
         self.test = self.case.test(self.proxy.address, outage)
         # On a busy machine, a short timeout is a fault of its own.
         self.test["defaults"] = {"timeout": "60s" if self.is_calm else f"{TIMEOUT}s"}
-        if not self.is_calm and not outage and kind.can_be_cut and draw.random() < 0.3:
-            for own in self.test["workflows"].values():
-                own["load"]["max_duration"], own["graceful_stop"] = f"{draw.randint(50, 900)}ms", "1ms"
-        faults = [Fault.drawn(draw, self.case.chunks) for _ in range(0 if self.is_calm else draw.randint(1, 8))]
-        self.proxy.faults = {it.chunk: it for it in faults}
-        self.wait = running.start(server.directory, self.test, "--cores", str(draw.randint(1, 2)))
+        if not self.is_calm and not outage and self.case.can_be_cut and draw.random() < 0.3:
+            for workflow in self.test["workflows"].values():
+                workflow["load"]["max_duration"] = f"{draw.randint(50, 900)}ms"
+                workflow["graceful_stop"] = "1ms"
 
-    def finish(self):
+        if not self.is_calm:
+            faults = [Fault.drawn(draw, self.case.chunks) for _ in range(draw.randint(1, 8))]
+            self.proxy.faults = {fault.chunk: fault for fault in faults}
+            self.proxy.draw = Random(seed)
+
+        self.wait_for_report = server.runner.start(self.test, "--cores", str(draw.randint(1, 2)))
+
+    def finish(self) -> Report:
         try:
-            self.report = self.wait()
+            return self.wait_for_report()
         finally:
             self.proxy.close()
             self.case.close()
 
+    def evaluate(self, report: Report, folder: Path) -> CaseResult:
+        steps = "".join(f"{name}: {step}\n" for name, step in report.steps.items())
+        (folder / "report.txt").write_text(steps + report.output, encoding="utf-8")
 
-def judge_group(server, kind, seeds, restarts, counts, keep):
-    outage, draw = Outage() if restarts else None, random.Random(seeds[0])
+        problems = self.case.differences(report, self.is_calm)
+        if problems:
+            problems.append(f"applied faults: {self.proxy.applied}")
+
+        counts = Counter(self.case.counts(report))
+        counts.update(faults=len(self.proxy.applied), ok=report.ok, failed=report.failed)
+        return CaseResult(problems, counts)
+
+
+def disturb_until_done(server: Server, runs: Sequence[Future[Report]], outage: Outage | None, draw: Random) -> None:
+    """With an outage, restarts the server as soon as a few VUs wait for that."""
+    awaited_vus = draw.randint(1, 3)
+    while running := sum(not run.done() for run in runs):
+        if not outage or outage.has_begun:
+            server.disturb(draw)
+        elif outage.waiting_vus >= min(awaited_vus, running):
+            outage.has_begun = True
+            server.restart()
+            outage.is_over.set()
+        else:
+            time.sleep(0.005)
+
+
+def run_group(campaign: Campaign, server: Server, kind: Kind, seeds: Sequence[int], *, restarts: bool) -> None:
+    """The cases of a group share a restart, and the server's data is read only after all of them have ended."""
+    outage = Outage() if restarts else None
     trials = [Trial(server, kind, seed, outage) for seed in seeds]
-    with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
-        runs, waiting = [pool.submit(it.finish) for it in trials], draw.randint(1, 3)
-        while not all(it.done() for it in runs):
-            if not outage or outage.has_begun:
-                server.disturb(draw)
-            elif outage.waiting >= min(waiting, sum(not it.done() for it in runs)):
-                outage.has_begun = True
-                server.restart()
-                outage.is_over.set()
-                counts["restarts"] += 1
-            else:
-                time.sleep(0.005)
+    with ThreadPoolExecutor(len(trials)) as pool:
+        runs = [pool.submit(trial.finish) for trial in trials]
+        disturb_until_done(server, runs, outage, Random(seeds[0]))
     if outage:
         outage.close()
-    for trial, run in zip(trials, runs):
-        assert not run.exception(), f"{trial.seed}: {run.exception()!r}"
-        report = trial.report
-        found = trial.case.differences(report, trial.is_calm)
-        counts["different" if found else "equal"] += 1
-        counts.update(trial.case.counts(report), faults=len(trial.proxy.applied), ok=report.ok, failed=report.failed)
-        if found:
-            print(f"{trial.seed}, with {trial.proxy.applied}:", *found, sep="\n  ", flush=True)
-        if found and keep:
-            keep.mkdir(exist_ok=True)
-            steps = "".join(f"{name}: {step}\n" for name, step in report.steps.items())
-            (keep / f"{trial.seed}.txt").write_text(f"{json.dumps(trial.test)}\n{steps}{report.output}")
+        campaign.counts["restarts"] += outage.has_begun
+
+    for trial, run in zip(trials, runs, strict=True):
+        folder = case_folder(trial.seed)
+        (folder / "test.yaml").write_text(json.dumps(trial.test, indent=1))
+        error = run.exception()
+        result = CaseResult([repr(error)]) if error else trial.evaluate(run.result(), folder)
+        campaign.record(trial.seed, result, folder)
 
 
-def run_examples(server, name, module, counts, only):
-    for title, example in vars(importlib.import_module(f"{module}_examples")).items():
-        if name in getattr(example, "servers", ()) and only in title:
-            try:
-                example(server)
-                counts["examples"] += 1
-            except Exception:
-                print(f"{title}: {traceback.format_exc()}", flush=True)
-                counts["different"] += 1
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("server", choices=KINDS)
-    parser.add_argument("--binary", type=os.path.abspath, required=True)
-    parser.add_argument("--cases", type=int, default=10)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--examples", nargs="?", const="", metavar="PART_OF_NAME")
-    parser.add_argument("--keep", type=Path, help="a directory for the tests and reports of cases that differ")
-    given = parser.parse_args()
-    os.environ.update(HYPERSCALE=given.binary, no_proxy="*", NO_PROXY="*")
-    (start, kind, examples), counts = KINDS[given.server], collections.Counter()
-    seeds = range(given.seed, given.seed + given.cases)
+    add_hyperscale(parser)
+    add_cases(parser, "1..11")
+    add_at_once(parser, 5)
+    parser.add_argument("--examples", nargs="?", const="", metavar="PART_OF_NAME", help="Also run the fixed cases")
+    parser.add_argument("--expect-examples", type=int, metavar="N", help="Fail unless exactly N fixed cases pass")
+    parser.add_argument(
+        "--expect-faults", action="store_true", help="Fail unless a fault was applied and a call has succeeded"
+    )
+
+
+def run(options: argparse.Namespace) -> bool:
+    kind = KINDS[options.server]
+    campaign = Campaign()
+
     with tempfile.TemporaryDirectory() as directory:
-        server = start(Path(directory))
+        server = kind.start(Runner(options.hyperscale, Path(directory)))
         try:
-            for at in range(0, len(seeds), AT_ONCE):
-                judge_group(server, kind, seeds[at : at + AT_ONCE], at // AT_ONCE % 2 == 1, counts, given.keep)
-            if given.examples is not None:
-                run_examples(server, given.server, examples, counts, given.examples)
+            for number, start in enumerate(range(0, len(options.cases), options.at_once)):
+                seeds = options.cases[start : start + options.at_once]
+                run_group(campaign, server, kind, seeds, restarts=number % 2 == 1)
+
+            for example in kind.examples.by_server[options.server]:
+                if options.examples is not None and options.examples in example.__name__:
+                    campaign.record(example.__name__, run_example(example, server))
         finally:
             server.stop()
-    print(json.dumps(counts))
-    return 1 if counts["different"] else 0
 
-
-if __name__ == "__main__":
-    sys.exit(main())
+    if options.expect_faults:
+        campaign.require(campaign.counts["faults"] > 0, "no fault was applied")
+        campaign.require(campaign.counts["ok"] > 0, "no call has succeeded")
+    if options.expect_examples is not None:
+        passed = campaign.counts["examples"]
+        campaign.require(passed == options.expect_examples, f"{passed} examples pass, not {options.expect_examples}")
+    return campaign.finish()

@@ -4,7 +4,7 @@ import math
 from dataclasses import replace
 from random import Random
 
-from case import Case, CheckKind, Fault, Json, Latencies, Misbehavior, Scope, Step, Threshold, Workflow, ms
+from .case import Case, CheckKind, Fault, Json, Latencies, Misbehavior, Scope, Step, Threshold, Workflow, ms
 
 # Requests per second of a whole case, at its peak.
 RATE_MAX = 60

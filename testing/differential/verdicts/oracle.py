@@ -9,8 +9,8 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import Literal, Optional
 
-from case import CHECKED_LATENCY, TIMES, Case, CheckKind, Scope, Step, Threshold, Workflow
-from server import Try
+from .case import CHECKED_LATENCY, TIMES, Case, CheckKind, Scope, Step, Threshold, Workflow
+from .target import Try
 
 # Seconds by which a time in the log may differ from that of the client, besides measured stalls of the target.
 SLACK = 0.4
@@ -45,7 +45,7 @@ YES, MAYBE, NO = Fact(True, True), Fact(False, True), Fact(False, False)
 
 
 @dataclass(frozen=True)
-class Judgment:
+class Evaluation:
     result: Literal["fails", "holds", "unclear"]
     figures: str
 
@@ -124,7 +124,7 @@ class Request:
         return self.failed
 
 
-class Judge:
+class Oracle:
     def __init__(self, case: Case, log: list[Try], stall: float) -> None:
         self.slack = SLACK + stall
         tries: dict[str, dict[str, list[Try]]] = defaultdict(lambda: defaultdict(list))
@@ -140,7 +140,7 @@ class Judge:
                     self.requests.append(Request(workflow, step, own, usual, stall))
                     self.iterations[workflow.name, iteration].append(self.requests[-1])
 
-    def judge(self, threshold: Threshold) -> Judgment:
+    def evaluate(self, threshold: Threshold) -> Evaluation:
         samples = [sample for sample in self.samples(threshold) if sample.in_range.possible]
         if threshold.aggregate == "count":
             return by_count(samples, threshold)
@@ -200,33 +200,33 @@ def hits(samples: list[Sample]) -> tuple[int, int]:
     return sum(fact.sure for fact in facts), sum(fact.possible for fact in facts)
 
 
-def judgment(figures: str, *, fails: bool, holds: bool) -> Judgment:
-    return Judgment("fails" if fails else "holds" if holds else "unclear", figures)
+def evaluation(figures: str, *, fails: bool, holds: bool) -> Evaluation:
+    return Evaluation("fails" if fails else "holds" if holds else "unclear", figures)
 
 
 def has_data(samples: list[Sample]) -> bool:
     return any(sample.in_range.sure and sample.is_whole for sample in samples)
 
 
-def by_count(samples: list[Sample], threshold: Threshold) -> Judgment:
+def by_count(samples: list[Sample], threshold: Threshold) -> Evaluation:
     fewest, most = hits(samples)
     limit, figures = threshold.limit, f"the count is {fewest} to {most}"
     if threshold.is_minimum:
-        return judgment(figures, fails=most + SPARE < limit, holds=fewest - SPARE >= limit)
-    return judgment(figures, fails=fewest - SPARE >= limit, holds=most < limit and has_data(samples))
+        return evaluation(figures, fails=most + SPARE < limit, holds=fewest - SPARE >= limit)
+    return evaluation(figures, fails=fewest - SPARE >= limit, holds=most < limit and has_data(samples))
 
 
-def by_share(samples: list[Sample], allowed: float, spare: int) -> Judgment:
+def by_share(samples: list[Sample], allowed: float, spare: int) -> Evaluation:
     fewest, most = hits(samples)
     surely_good = sum(it.in_range.sure and it.is_whole and not it.hit.possible for it in samples)
-    return judgment(
+    return evaluation(
         f"{fewest} to {most} of at most {len(samples)} are beyond the limit",
         fails=fewest - spare > allowed * len(samples),
         holds=surely_good > 0 and (most == 0 or most + 1 < allowed * (most + surely_good)),
     )
 
 
-def by_average(samples: list[Sample], limit: float) -> Judgment:
+def by_average(samples: list[Sample], limit: float) -> Evaluation:
     """The average is below the limit if the differences from the limit add up to less than 0."""
     best = worst = 0.0
     for it in samples:
@@ -234,4 +234,4 @@ def by_average(samples: list[Sample], limit: float) -> Judgment:
         best += low if it.in_range.sure else min(0, low)
         worst += high if it.in_range.sure and it.is_whole else max(0, high)
     figures = f"{len(samples)} times exceed the limit by {best:.1f} s to {worst:.1f} s in all"
-    return judgment(figures, fails=best > 0, holds=worst < 0 and has_data(samples))
+    return evaluation(figures, fails=best > 0, holds=worst < 0 and has_data(samples))

@@ -1,15 +1,14 @@
-"""An HTTP/1.1 server on loopback that misbehaves as a case says, and logs each try."""
+"""A target that misbehaves as a case says, and logs each try."""
 
-import asyncio
-import socket
-import struct
+import threading
 import time
 from collections import Counter
 from dataclasses import dataclass
 from random import Random
-from typing import Literal, Optional, cast
+from typing import Literal, Optional
 
-from case import Case, Fault
+from ..recording import Connection, Request
+from .case import Case, Fault
 
 Outcome = Literal["ok", "error", "reset", "truncated", "unanswered"]
 
@@ -36,14 +35,46 @@ class Target:
     def __init__(self, case: Case) -> None:
         self.case = case
         self.log: list[Try] = []
-        self.connections: set[Connection] = set()
+        self.lock = threading.Lock()
         self.random = Random(case.seed)
         self.start: Optional[float] = None
         self.candidates: Counter[Fault] = Counter()
         self.lasting: dict[tuple[str, str], Fault] = {}
 
-    async def listen(self) -> asyncio.Server:
-        return await asyncio.get_running_loop().create_server(lambda: Connection(self), "127.0.0.1", 0, backlog=500)
+    def respond(self, request: Request, connection: Connection) -> None:
+        step, iteration = request.target.removeprefix("/").split("?")
+        with self.lock:
+            attempt = Try(self.now(), step, iteration)
+            self.log.append(attempt)
+            fault = self.fault_of(attempt)
+            delay = fault.delay if fault else self.usual_time()
+        misbehavior = fault.kind if fault else None
+
+        has_client_left = connection.wait_for_client(None if misbehavior == "hang" else delay)
+        # The time is taken before anything is sent, because the oracle relies on a client not seeing a response sooner.
+        attempt.taken = self.now() - attempt.arrival
+        if has_client_left:
+            return
+        if misbehavior == "reset":
+            attempt.outcome = "reset"
+            connection.reset()
+            return
+
+        attempt.first_byte = attempt.taken
+        if misbehavior == "hang_after_headers":
+            connection.send(GOOD_HEAD)
+            connection.wait_for_client()
+            attempt.taken = self.now() - attempt.arrival
+        elif misbehavior == "truncate":
+            attempt.outcome = "truncated"
+            connection.send(GOOD_HEAD + GOOD_BODY[:3])
+            connection.close()
+        elif misbehavior == "error":
+            attempt.outcome = "error"
+            connection.send(ERROR)
+        else:
+            attempt.outcome = "ok"
+            connection.send(GOOD_HEAD + GOOD_BODY)
 
     def now(self) -> float:
         if self.start is None:
@@ -69,68 +100,3 @@ class Target:
                         self.lasting[request] = fault
                     return fault
         return None
-
-
-class Connection(asyncio.Protocol):
-    def __init__(self, target: Target) -> None:
-        self.target = target
-        self.received = b""
-        self.open: Optional[Try] = None
-        self.timer: Optional[asyncio.TimerHandle] = None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-        self.target.connections.add(self)
-
-    def connection_lost(self, exc: Optional[Exception]) -> None:
-        self.leave()
-        self.target.connections.remove(self)
-
-    def eof_received(self) -> None:
-        self.leave()
-
-    def leave(self) -> None:
-        if self.timer:
-            self.timer.cancel()
-        if self.open:
-            self.end(self.open, "unanswered")
-
-    def data_received(self, data: bytes) -> None:
-        self.received += data
-        if not self.received.endswith(b"\r\n\r\n"):
-            return
-        step, iteration = self.received.split(b" ")[1].decode().removeprefix("/").split("?")
-        self.received = b""
-        self.open = new = Try(self.target.now(), step, iteration)
-        self.target.log.append(new)
-        fault = self.target.fault_of(new)
-        delay = fault.delay if fault else self.target.usual_time()
-        self.timer = asyncio.get_running_loop().call_later(delay, self.respond, new, fault.kind if fault else "none")
-
-    def respond(self, to: Try, misbehavior: str) -> None:
-        if misbehavior == "hang":
-            return
-        if misbehavior == "reset":
-            # A close without lingering sends RST.
-            linger = struct.pack("ii", 1, 0)
-            self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
-            self.end(to, "reset")
-            self.transport.abort()
-            return
-        to.first_byte = self.target.now() - to.arrival
-        if misbehavior == "hang_after_headers":
-            self.transport.write(GOOD_HEAD)
-        elif misbehavior == "truncate":
-            self.end(to, "truncated")
-            self.transport.write(GOOD_HEAD + GOOD_BODY[:3])
-            self.transport.close()
-        elif misbehavior == "error":
-            self.end(to, "error")
-            self.transport.write(ERROR)
-        else:
-            self.end(to, "ok")
-            self.transport.write(GOOD_HEAD + GOOD_BODY)
-
-    def end(self, ended: Try, outcome: Outcome) -> None:
-        ended.outcome, ended.taken = outcome, self.target.now() - ended.arrival
-        self.open = None

@@ -1,4 +1,4 @@
-// The script of each case of `testing/conformance/run crowds`. `case.js` has what was drawn for the case.
+// The script of each case of `testing/differential/run k6 crowds`. `case.js` has what was drawn for the case.
 import http from 'k6/http';
 import exec from 'k6/execution';
 import { check, group, sleep } from 'k6';

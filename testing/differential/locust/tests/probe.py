@@ -45,7 +45,7 @@ def step(name):
 
 
 def look(r):
-    is_ok = r.status_code and r.ok  # It would raise the error, and the file could not judge that.
+    is_ok = r.status_code and r.ok  # It would raise the error, and the file could not handle that.
     seen = [r.status_code, r.reason, r.url, is_ok, r.encoding, list(r.headers.items()), r.cookies.get_dict(), r.links]
     seen += [hashlib.md5(r.content or b"-").hexdigest(), r.text[:60], [(it.status_code, it.url) for it in r.history]]
     if r.request:

@@ -1,0 +1,1 @@
+"""Compares imported tests with JMeter, curl, and Newman."""

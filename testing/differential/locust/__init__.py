@@ -1,0 +1,1 @@
+"""Compares locustfiles under Hyperscale and Locust."""

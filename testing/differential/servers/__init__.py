@@ -1,0 +1,1 @@
+"""Compares reports with the data of real databases and brokers."""

@@ -1,0 +1,1 @@
+"""Unit tests, which need neither Hyperscale nor a reference program."""

@@ -1,0 +1,54 @@
+from unittest import TestCase
+
+from ..differences import Difference, differences
+from ..intended import IntendedDifferences
+from ..k6 import crowds
+
+
+class Differences(TestCase):
+    def test_a_differing_container_hides_its_contents(self):
+        found = differences({"a": "object", "a.b": "1", "c": "1"}, {"a": "null", "ab": "2", "c": "1"}, str)
+
+        self.assertEqual([difference.place for difference in found], ["a", "ab"])
+
+    def test_a_row_applies_only_to_its_commands_and_within_its_tolerance(self):
+        near = Difference("trend.med", "", "1000", "1001")
+        far = Difference("trend.med", "", "1000", "1100")
+
+        self.assertEqual(IntendedDifferences("k6 generated").unexplained([near, far]), [far])
+        self.assertEqual(IntendedDifferences("locust").unexplained([near]), [near])
+
+    def test_a_value_is_rewritten_only_where_its_row_matches(self):
+        table = IntendedDifferences("locust")
+
+        self.assertEqual(table.rewritten("observation", r"one\r\n two"), "one two")
+        self.assertIn("--processes=1", table.rewritten("arguments", "-a --expected=1 --processes=2 -b"))
+        self.assertIn("--processes=2", table.rewritten("arguments", "-a --expected=3 --processes=2 -b"))
+
+    def test_a_header_is_ignored_only_where_its_row_matches(self):
+        table = IntendedDifferences("imports curl")
+
+        self.assertTrue(table.ignores("headers.content-type", "text/plain", "GET /json with 0 bytes\n"))
+        self.assertFalse(table.ignores("headers.content-type", "text/plain", "POST /json with 10 bytes\n"))
+
+
+class Crowds(TestCase):
+    def compare(self, *k6_values):
+        runs = iter(k6_values)
+        ours = {"one machine": {"VUs": "3"}}
+        return crowds.compare(crowds.case_of(0), IntendedDifferences("k6 crowds"), ours, lambda _: {"VUs": next(runs)})
+
+    def test_a_match_in_the_first_run_needs_no_other(self):
+        self.assertEqual(+self.compare("3").counts, {"facts": 1})
+
+    def test_a_match_in_a_later_run_passes_and_is_counted(self):
+        result = self.compare("2", "2", "3")
+
+        self.assertEqual(result.problems, [])
+        self.assertEqual(
+            result.counts,
+            {"facts": 1, "cases repeated": 1, "further runs": 2, "matched later": 1, "matched without await": 1},
+        )
+
+    def test_a_fact_that_none_of_eight_runs_has_fails(self):
+        self.assertTrue(self.compare(*["2"] * 8, "3").problems)

@@ -1,0 +1,1 @@
+"""Compares verdicts with the log of a target that misbehaves."""
