@@ -8,8 +8,6 @@ use hyperscale_testkit::{Ended, Process, WITHIN, World, get_json, missing, read_
 use serde_json::Value;
 
 const UNRELIABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/servers/unreliable.py");
-const CONFORMANCE_RUNNER: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/verdicts/run");
 
 /// 20 iterations. Each has at least 1.5 s before it is cut.
 const STEADY: &str = "load: { rate: 10/s, duration: 2s, max_vus: 50 }, graceful_stop: 1500ms";
@@ -500,20 +498,4 @@ fn requests_that_a_worker_may_not_send_are_missing_load() {
     report.expect_total("requests", lab.counted("/a", "requests"));
     let account = &report.summary["account"][0];
     assert!(missing(account, "target_denied") > 0.0, "{account}");
-}
-
-#[needs("python3")]
-#[test]
-fn generated_verdicts_agree_with_the_log_of_the_target() {
-    let world = World::new();
-    let mut command = world.of(CONFORMANCE_RUNNER);
-    command.args(["--hyperscale", crate::HYPERSCALE]);
-    command.args(["--cases", "32..48", "--at-once", "16"]);
-
-    // Longer than the conformance runner's timeout for a hung run, so that it ends its own
-    // processes.
-    let ended = Process::start(&mut command).end(2 * WITHIN);
-
-    ended.expect(0);
-    println!("{}", ended.stdout);
 }

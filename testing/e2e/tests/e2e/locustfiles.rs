@@ -1,5 +1,5 @@
 //! What Locust cannot judge about locustfiles: load models, verdicts, bad input, and clusters.
-//! `testing/conformance/locust/run` compares the rest.
+//! `testing/differential/run locust` compares the rest.
 
 mod bad_input;
 mod bad_targets;

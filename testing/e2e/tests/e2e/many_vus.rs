@@ -1,5 +1,5 @@
 //! What k6 cannot judge about scripts with many VUs: clusters, secrets, and the choice of a dialect.
-//! `testing/conformance/run crowds` compares the rest.
+//! `testing/differential/run k6 crowds` compares the rest.
 
 use hyperscale_testkit::{
     Ended, Process, Recorder, SmallCluster, WITHIN, World, free_addresses, read_json,

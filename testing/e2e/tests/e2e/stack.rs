@@ -7,7 +7,6 @@ mod dtls;
 mod files;
 mod kafka;
 mod llm;
-mod sessions;
 mod smtp;
 mod sql;
 

@@ -1,63 +1,7 @@
-//! Generated and saved inputs, judged by JMeter, curl, and Newman. See `tests/judges`.
+//! The importer knows all options of curl. `testing/differential/run imports` compares requests.
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World};
-use serde_json::Value;
-
-/// Returns the judge's output, and the number of cases that agree without a listed difference.
-fn judged(arguments: &[&str]) -> (String, u64) {
-    let (world, judges) = (World::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/judges"));
-    let mut command = world.of("python3");
-    command.current_dir(judges).args(["-B", "judge.py", "--binary", crate::HYPERSCALE]);
-    let ended = Process::start(command.args(arguments)).end(10 * WITHIN);
-    ended.expect(0);
-    let counts: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();
-    (ended.stdout.clone(), counts["equal"].as_u64().unwrap())
-}
-
-#[needs("jmeter", "java", "python3", "system:linux")]
-#[test]
-fn generated_plans_send_what_jmeter_sends() {
-    let (output, equal) = judged(&["jmeter"]);
-
-    assert!(equal >= 27, "{output}");
-}
-
-#[needs("curl", "jq", "pwsh", "python3", "system:linux")]
-#[test]
-fn generated_commands_send_what_curl_sends() {
-    let (output, equal) = judged(&["curl"]);
-
-    assert!(equal >= 27, "{output}");
-}
-
-#[needs("node", "npm:newman", "python3", "system:linux")]
-#[test]
-fn generated_collections_send_what_newman_sends() {
-    let (output, equal) = judged(&["postman"]);
-
-    assert!(equal >= 27, "{output}");
-}
-
-#[needs("jmeter", "java", "python3", "system:linux")]
-#[test]
-fn plans_with_doubtful_elements_send_what_jmeter_sends_or_list_the_difference() {
-    let (output, _) = judged(&["jmeter", "--files", "plans"]);
-
-    let others: Vec<&str> =
-        output.lines().filter_map(|it| it.split_once(".jmx: listed;")).map(|it| it.0).collect();
-    assert_eq!(
-        others,
-        ["assert-sub", "defaults-order", "extract-sub", "resources-filter"],
-        "{output}"
-    );
-}
-
-#[needs("node", "npm:newman", "python3", "system:linux")]
-#[test]
-fn nested_variables_and_an_empty_token_are_sent_as_by_newman() {
-    assert_eq!(judged(&["postman", "--files", "collections"]).1, 1);
-}
 
 #[needs("curl")]
 #[test]

@@ -1,4 +1,4 @@
-//! Requests go where Python would send them. `testing/conformance/locust/run --connections` has
+//! Requests go where Python would send them. `testing/differential/run locust --connections` has
 //! many more ways to customize a connection.
 
 use hyperscale_testkit::{Receiver, http_response};
