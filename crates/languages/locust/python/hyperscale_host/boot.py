@@ -14,7 +14,7 @@ from . import frames, guard, install
 from .errors import Refusal, describe
 
 DIRECTORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-# Some private names of Locust are replaced, so `testing/conformance/locust` checks both ends of this range.
+# Some private names of Locust are replaced, so `testing/differential/locust` checks both ends of this range.
 OLDEST, NEWEST = (2, 32), (2, 49)
 
 
