@@ -1,14 +1,15 @@
 //! The functions that the files in `js/` find in their `host`. `js/host.d.ts` has their types.
 
 use std::rc::Rc;
-use std::time::Duration;
 
-use rquickjs::function::{IntoJsFunc, Opt};
-use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
+use rquickjs::function::Opt;
+use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Object, Result, Value};
 
 use crate::ask::Ask;
 use crate::data::{all_bytes, lossy};
 use crate::differences::Difference;
+use crate::duration::seconds;
+use crate::host_object::{HostObject, refused};
 use crate::native::parse_json;
 use crate::params::{milliseconds, tags_of};
 use crate::realm::{Host, ask, for_all_vus, seed, state, stop};
@@ -20,14 +21,12 @@ use crate::{calls, data, decoder, events, html, jar, library, requests};
 const NAME_BYTES_MAX: usize = 1 << 10;
 /// The longest name of a metric.
 const METRIC_BYTES_MAX: usize = 129;
-/// Longer durations, such as `Infinity`, are clamped so that deadlines cannot overflow.
-const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// Maximum total size of a VU's tags.
 const TAG_BYTES_MAX: usize = 1 << 20;
 
 /// Builds the `host` object.
 pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
-    let host = HostObject { ctx, object: Object::new(ctx.clone())? };
+    let host = HostObject::new(ctx)?;
     add_metrics(&host)?;
     add_execution(&host)?;
     add_files(&host)?;
@@ -43,37 +42,7 @@ pub(crate) fn host<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
     Class::<Host<html::Document>>::prototype(ctx)?;
     host.set("userAgent", USER_AGENT)?;
     host.set("csv", crate::csv::host(ctx)?)?;
-    Ok(host.object)
-}
-
-pub(crate) struct HostObject<'a, 'js> {
-    pub(crate) ctx: &'a Ctx<'js>,
-    object: Object<'js>,
-}
-
-impl<'js> HostObject<'_, 'js> {
-    pub(crate) fn add<P>(&self, name: &str, function: impl IntoJsFunc<'js, P> + 'js) -> Result<()> {
-        self.object.set(name, Function::new(self.ctx.clone(), function)?)
-    }
-
-    pub(crate) fn set(&self, name: &str, value: impl rquickjs::IntoJs<'js>) -> Result<()> {
-        self.object.set(name, value)
-    }
-
-    /// Adds a nested object for further functions.
-    pub(crate) fn within(&self, name: &str) -> Result<Self> {
-        let object = Object::new(self.ctx.clone())?;
-        self.set(name, object.clone())?;
-        Ok(Self { ctx: self.ctx, object })
-    }
-}
-
-pub(crate) fn refused<T>(ctx: &Ctx<'_>, result: std::result::Result<T, String>) -> Result<T> {
-    result.map_err(|why| Exception::throw_message(ctx, &why))
-}
-
-pub(crate) fn seconds(seconds: f64) -> Duration {
-    Duration::try_from_secs_f64(seconds.max(0.0)).map_or(TIME_MAX, |time| time.min(TIME_MAX))
+    Ok(host.into_object())
 }
 
 fn check_metric_name(name: &str, rejects_short: bool) -> std::result::Result<(), String> {

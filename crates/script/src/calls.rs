@@ -4,9 +4,10 @@ use rquickjs::convert::List;
 use rquickjs::object::Accessor;
 use rquickjs::{ArrayBuffer, Ctx, Object, Result, Value};
 
-use crate::api::{HostObject, refused, seconds};
 use crate::ask::{Ask, CallResponse, ProtocolAsk, Reply};
 use crate::data::lossy;
+use crate::duration::seconds;
+use crate::host_object::{HostObject, refused};
 use crate::jar;
 use crate::realm::{ask, state};
 use crate::state::Kind;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use rquickjs::{ArrayBuffer, Coerced, Ctx, Exception, Result, Value};
 
-use crate::api::{HostObject, refused};
+use crate::host_object::{HostObject, refused};
 use crate::realm::{bytes_of, checkpoint, state};
 use crate::{digests, subtle};
 

@@ -5,8 +5,8 @@ use rquickjs::class::{JsClass, Writable};
 use rquickjs::function::Constructor;
 use rquickjs::{Class, Ctx, Exception, Result, Value};
 
-use crate::api::HostObject;
 use crate::data::{all_bytes, check_size};
+use crate::host_object::HostObject;
 use crate::realm::Host;
 
 struct Decoder {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use rquickjs::{Array, Ctx, Exception, Object, Result};
 
-use crate::api::{HostObject, seconds};
 use crate::ask::{Ask, Operation, Reply, StreamAsk, StreamPart, Wait};
 use crate::calls;
+use crate::duration::seconds;
+use crate::host_object::HostObject;
 use crate::realm::{ask, state};
 use crate::requests::{listed, responses, unsent};
 

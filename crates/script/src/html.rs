@@ -9,9 +9,9 @@ use rquickjs::convert::List;
 use rquickjs::function::Constructor;
 use rquickjs::{Class, Ctx, Exception, Result};
 
-use crate::api::HostObject;
 use crate::data::check_size;
 use crate::differences::Difference;
+use crate::host_object::HostObject;
 use crate::realm::{Host, checkpoint, may_continue, state};
 use crate::state::Held;
 

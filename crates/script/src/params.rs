@@ -2,10 +2,10 @@
 
 use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 
-use crate::api::seconds;
 use crate::ask::{BodyAs, HttpOptions, HttpRequest};
 use crate::data::{all_bytes, lossy, string};
 use crate::differences::Difference;
+use crate::duration::seconds;
 use crate::jar;
 use crate::state::State;
 

@@ -2,9 +2,9 @@
 
 use rquickjs::{Array, Ctx, Exception, Object, Result, Value};
 
-use crate::api::HostObject;
 use crate::ask::{Ask, BodyAs, CookieAsk, HttpRequest, HttpResponse, NewCookie, Reply};
 use crate::data::check_size;
+use crate::host_object::HostObject;
 use crate::jar::{self, JarArgument};
 use crate::params::{ArgumentError, ranges, request};
 use crate::realm::{ask, state};

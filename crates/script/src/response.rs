@@ -6,10 +6,10 @@ use rquickjs::class::{JsClass, Readable};
 use rquickjs::function::Constructor;
 use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
 
-use crate::api::HostObject;
 use crate::ask::{BodyAs, HttpRequest, HttpResponse};
 use crate::data::lossy;
 use crate::differences::Difference;
+use crate::host_object::HostObject;
 use crate::json_path;
 use crate::native::{copy_model, parse_json};
 use crate::realm::{Host, state};

@@ -8,6 +8,7 @@
 
 mod forward;
 mod kubectl;
+mod labels;
 mod mesh;
 mod objects;
 mod patch;

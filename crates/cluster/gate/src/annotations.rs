@@ -13,9 +13,6 @@ use crate::reply::{Reply, RequestId};
 use crate::waiting::Awaited;
 use crate::{Gate, Output};
 
-/// Maximum number of annotations in the replicated state.
-pub(crate) const ANNOTATIONS_MAX: usize = 1_000;
-
 impl Gate {
     pub(crate) fn annotate(
         &mut self,

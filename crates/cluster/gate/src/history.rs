@@ -12,16 +12,13 @@
 use std::collections::BTreeSet;
 
 use hyperscale_api::RequestErrorKind;
-use hyperscale_model::{JobId, NodeId, ProposalId, Time};
+use hyperscale_model::{NodeId, ProposalId, Time};
 
 use crate::Gate;
 use crate::io::Output;
 use crate::reply::{Reply, RequestId};
 use crate::state::Entry;
 use crate::waiting::{Awaited, WaitingClient};
-
-/// Placeholder job for an entry that is only a read barrier.
-pub(crate) const NO_JOB: JobId = JobId::from_u128(0);
 
 /// The gap in this gate's history, and the progress of its repair.
 #[derive(Debug, Default)]

@@ -14,10 +14,12 @@ mod annotations;
 mod audit;
 mod blob_replication;
 mod cancel;
+mod chart_update;
 mod cluster;
 mod config;
 mod datacenters;
 mod detours;
+mod export_progress;
 mod federation;
 mod history;
 mod io;
@@ -34,12 +36,14 @@ mod resize;
 mod ring;
 mod router;
 mod seal;
+mod serving;
 mod sessions;
 mod settle;
 pub mod state;
 mod statistics;
 mod steering;
 mod submission;
+mod views;
 mod waiting;
 mod watching;
 
@@ -61,13 +65,14 @@ use hyperscale_wire::{
 use serde::{Deserialize, Serialize};
 
 pub use crate::allowance::{Allowances, PerClient};
+pub use crate::chart_update::{ChartCursor, ChartUpdate};
 pub use crate::config::GateConfig;
 use crate::datacenters::DatacenterRegistry;
+pub use crate::export_progress::{Export, Exported};
 pub use crate::federation::{Change as DatacenterChange, FederationConfig};
 use crate::history::Repair;
 pub use crate::io::{Event, Input, Output, StoredMetrics};
 use crate::owner::OwnedJob;
-pub use crate::owner::{Export, Exported};
 use crate::proposals::Proposals;
 pub use crate::quota::Quota;
 use crate::quota::RecentSubmissions;
@@ -79,7 +84,6 @@ use crate::sessions::Sessions;
 use crate::state::{Applied, Entry, IdempotencyKey, State};
 use crate::submission::PendingSubmission;
 use crate::waiting::WaitingClients;
-pub use crate::watching::{ChartCursor, ChartUpdate};
 
 /// A log entry with its origin, so that the proposer recognizes it even if the leader relayed it.
 #[derive(Debug, Serialize, Deserialize)]

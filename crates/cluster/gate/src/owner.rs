@@ -32,7 +32,6 @@ use hyperscale_wire::{
 };
 
 use self::export::Exporting;
-pub use self::export::{Export, Exported};
 use crate::Gate;
 use crate::blob_replication::BlobReplication;
 use crate::io::{Event, Output};

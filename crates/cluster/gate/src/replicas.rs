@@ -31,8 +31,8 @@ use hyperscale_wire::{
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Gate;
+use crate::export_progress::Exported;
 use crate::io::{Event, Output, StoredMetrics};
-use crate::owner::Exported;
 use crate::statistics::Statistics;
 
 /// Maximum bytes of changes in one message.

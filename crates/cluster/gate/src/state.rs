@@ -2,6 +2,8 @@
 //!
 //! `apply` is total and deterministic, and contains all rules for conflicting entries.
 
+mod steer;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{
@@ -13,10 +15,8 @@ use hyperscale_results::Mark;
 use hyperscale_wire::{Gap, Inherited, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
-use crate::annotations::ANNOTATIONS_MAX;
+pub use self::steer::Steer;
 use crate::ring::owner;
-use crate::steering::STEERS_MAX;
-pub use crate::steering::Steer;
 
 /// An entry of the gates' ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -169,6 +169,12 @@ pub enum Entry {
     /// 0.2.0 cannot read it.
     HistoryImported { gate: NodeId, by: String },
 }
+
+/// Maximum number of annotations in the replicated state.
+pub(crate) const ANNOTATIONS_MAX: usize = 1_000;
+
+/// Maximum load changes per job: all are kept, and sent as a whole.
+pub(crate) const STEERS_MAX: usize = 1_000;
 
 /// Maximum number of removed nodes in the state.
 const REMOVED_MAX: usize = 100;

@@ -6,53 +6,13 @@
 //! all changes to each datacenter until its reports confirm the version.
 
 use hyperscale_api::RequestErrorKind;
-use hyperscale_model::{JobId, Time, WallTime, WorkflowIndex};
+use hyperscale_model::{JobId, Time, WorkflowIndex};
 use hyperscale_plan::{Amount, Plan};
-use serde::{Deserialize, Serialize};
 
 use crate::Gate;
 use crate::reply::RequestId;
-use crate::state::{Applied, Entry, Job};
+use crate::state::{Applied, Entry, Job, STEERS_MAX, Steer};
 use crate::waiting::Awaited;
-
-/// Maximum load changes per job: all are kept, and sent as a whole.
-pub(crate) const STEERS_MAX: usize = 1_000;
-
-/// A change of a running job's load.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Steer {
-    /// Client that requested the change.
-    pub by: String,
-    /// Time of the request.
-    pub at: WallTime,
-    /// Pause (`true`) or resume (`false`) the load; unchanged if absent.
-    pub pause: Option<bool>,
-    /// New amounts of load, by workflow.
-    pub amounts: Vec<(WorkflowIndex, Amount)>,
-}
-
-impl Steer {
-    /// Text of the event for this change.
-    pub(crate) fn in_words(&self, plan: &Plan) -> String {
-        let pause =
-            self.pause.map(|pause| if pause { "paused the load" } else { "resumed the load" });
-        let scaled = self.amounts.iter().map(|(workflow, amount)| {
-            let name = plan.workflow(*workflow).map_or("?", |workflow| workflow.name.as_str());
-            format!("scaled {name} to {amount}")
-        });
-        let all: Vec<String> = pause.map(str::to_owned).into_iter().chain(scaled).collect();
-        format!("{} {}", self.by, all.join(", "))
-    }
-
-    /// Kind of the event for this change.
-    pub(crate) const fn kind(&self) -> &'static str {
-        match self.pause {
-            Some(true) => "paused",
-            Some(false) => "resumed",
-            None => "scaled",
-        }
-    }
-}
 
 impl Gate {
     /// Validates and proposes a load change.

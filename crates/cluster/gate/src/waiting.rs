@@ -10,12 +10,13 @@ use hyperscale_results::Mark;
 use hyperscale_wire::StopMode;
 
 use crate::config::GateConfig;
-use crate::history::NO_JOB;
 use crate::reply::RequestId;
 use crate::request::Request;
-use crate::state::{Entry, IdempotencyKey, State};
-use crate::steering::Steer;
+use crate::state::{Entry, IdempotencyKey, State, Steer};
 use crate::{Gate, JobChange, ProposalSubject};
+
+/// Placeholder job for an entry that is only a read barrier.
+pub(crate) const NO_JOB: JobId = JobId::from_u128(0);
 
 #[derive(Debug)]
 pub(crate) struct WaitingClient {

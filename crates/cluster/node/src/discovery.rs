@@ -6,5 +6,6 @@ pub(crate) mod advertised;
 pub mod gossip;
 pub(crate) mod members;
 pub(crate) mod own_address;
+pub(crate) mod polling;
 pub(crate) mod voter_list;
 pub(crate) mod witness;

@@ -6,6 +6,8 @@
 
 mod clock;
 mod discovery;
+mod error;
+mod random;
 mod roles;
 mod security;
 mod storage;
@@ -43,7 +45,7 @@ use tracing::Instrument as _;
 pub use crate::clock::Clock;
 use crate::discovery::members::Members;
 use crate::discovery::voter_list::VoterList;
-pub use crate::roles::drive::NodeError;
+pub use crate::error::NodeError;
 use crate::roles::drive::{deliver, drive};
 pub use crate::roles::gate::GateHandle;
 use crate::roles::gate::GateHost;
@@ -377,7 +379,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::error!(error = crate::roles::gate::chain(&error), "node failed");
+            tracing::error!(error = crate::error::chain(&error), "node failed");
         }
     }
 }
@@ -395,12 +397,12 @@ fn open_history(config: &NodeConfig) -> Result<History, NodeError> {
         (Some(history), _) => Ok(history.clone()),
         (None, Some(root)) => {
             let path = root.join("history.db");
-            let cannot = crate::storage::directory::disk(&path, "cannot open the file");
+            let cannot = crate::error::disk(&path, "cannot open the file");
             let history =
                 History::open(&path).map_err(|error| cannot(std::io::Error::other(error)))?;
             for skipped in history.import(&History::results_beside(&path))? {
                 tracing::error!(
-                    error = crate::roles::gate::chain(&skipped),
+                    error = crate::error::chain(&skipped),
                     "result of data format 1 not imported"
                 );
             }
@@ -421,7 +423,7 @@ async fn remove_expired_runs(history: History, retention: Retention, observer: A
             Ok(Ok(runs)) => tracing::info!(runs, "old runs removed"),
             Ok(Err(error)) => {
                 if let Some(held_back) = observer.trouble(Part::Gate, "old runs", "") {
-                    let error = crate::roles::gate::chain(&error);
+                    let error = crate::error::chain(&error);
                     tracing::error!(error, held_back, "failed to remove old runs");
                 }
             }
@@ -654,7 +656,7 @@ impl Roles {
             manager: manager_id.map(|identity| (identity, to_manager.clone())),
             gate: gate_id.map(|identity| (identity, to_gate.clone())),
         };
-        let clones = CloneGuard::new(crate::storage::directory::random()?);
+        let clones = CloneGuard::new(crate::random::random()?);
         let net = Rc::new(Net { config, observer: Arc::clone(&observer), own, clones });
         let config = &net.config;
         if let Some(certificates) = config.certificates.clone() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 
 /// Interval of a leader's heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(250);

@@ -21,6 +21,7 @@
 mod delimited;
 mod detected;
 mod error;
+mod file_type;
 mod layout;
 mod record;
 mod rows;
@@ -29,7 +30,8 @@ mod workbook;
 
 pub use detected::{DetectedFormat, Doubt, Form};
 pub use error::{ReadError, TooLarge};
-pub use table::{Options, Sink, Table, read};
+pub use file_type::read;
+pub use table::{Options, Sink, Table};
 
 #[cfg(test)]
 mod tests;

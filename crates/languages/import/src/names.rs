@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 pub(crate) use hyperscale_plan::credentials::{is_secret, words};
 
-use crate::report::shown;
+use crate::excerpt::shown;
 
 /// Whether a value is a credential by its name or form. A short or readable `key` is an ID.
 pub(crate) fn is_credential(name: &str, value: &str) -> bool {

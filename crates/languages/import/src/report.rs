@@ -1,6 +1,7 @@
 //! What an import has translated, and what it has left out.
 
 use crate::Format;
+use crate::excerpt::shown;
 
 /// Maximum number of locations listed per note.
 const PLACES_MAX: usize = 50;
@@ -61,15 +62,6 @@ pub struct Report {
     notes: Vec<Note>,
 }
 
-/// Collapses and truncates input text to fit on one line.
-pub(crate) fn shown(text: &str) -> String {
-    let is_break = |c: char| {
-        c.is_control() || c.is_whitespace() || ['\u{feff}', '\u{fffe}', '\u{ffff}'].contains(&c)
-    };
-    let words: Vec<&str> = text.split(is_break).filter(|word| !word.is_empty()).take(100).collect();
-    words.join(" ").chars().take(180).collect()
-}
-
 impl Report {
     pub(crate) fn new(format: Format) -> Self {
         let none = Count::default();
@@ -125,7 +117,7 @@ impl Report {
             note.more += 1;
             return;
         }
-        let place = shown(&crate::secrets::masked(place));
+        let place = shown(&crate::masking::masked(place));
         if !place.is_empty() && !note.places.contains(&place) {
             note.places.push(place);
         }

@@ -5,24 +5,12 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use crate::masking::NAMED;
 use crate::model::{Test, UNKNOWN};
 use crate::names::{is_credential, is_distinct, is_jwt, is_secret};
 use crate::request::Slot;
 use crate::step::Step;
 use crate::text::{Piece, Text, variables_in};
-
-/// Matches name-value pairs in URLs, JSON, XML, and queries, and also JWTs.
-static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let forms = [
-        r#"://[^/:@\s"]*(:)([^/@\s"]+)@"#,
-        r#"([\w.-]+)"?\s*:\s*"((?:[^"\\]|\\.)+)""#,
-        r"<(?:\w+:)?([\w.-]+)(?:\s[^<>]*)?>([^<]+)</",
-        r#"([\w.-]+)="([^"]+)""#,
-        r#"([\w.%-]+)=([^&;\s"<]+)"#,
-        r"()(eyJ[\w-]+\.[\w-]+\.[\w-]*)",
-    ];
-    Regex::new(&forms.join("|")).ok()
-});
 
 /// Matches a string literal in an expression, with the name that it is compared with, if any.
 static LITERAL: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -187,20 +175,6 @@ fn sole_literal(expr: &str) -> Option<(&str, String, &str)> {
     let value = texts.next()?.ok().filter(|it| encodes && !it.is_empty())?;
     let end = &rest[texts.byte_offset()..];
     (end.is_empty() || end.starts_with(')')).then_some((start, value, end))
-}
-
-/// Masks secrets in a name or location: requests are often named after their URLs.
-pub(crate) fn masked(text: &str) -> String {
-    let mask = |found: &regex::Captures<'_>| {
-        let mut groups = found.iter().skip(1).flatten().map(|it| it.as_str());
-        match groups.next().zip(groups.next()) {
-            Some((name, value)) if name == ":" || is_credential(name, value) => {
-                found[0].replace(value, "…")
-            }
-            _ => found[0].to_owned(),
-        }
-    };
-    NAMED.as_ref().map_or_else(|| text.to_owned(), |it| it.replace_all(text, mask).into_owned())
 }
 
 pub(crate) fn take_out(test: &mut Test<'_>) {

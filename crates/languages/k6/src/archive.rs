@@ -14,7 +14,7 @@ use tar::{EntryType, Header};
 use tempfile::TempDir;
 use url::Url;
 
-use crate::settings::Values;
+use crate::table::Values;
 
 /// The k6 version whose command line and archive format this crate implements.
 pub const K6_VERSION: &str = "1.2.3";

@@ -6,11 +6,11 @@ use std::time::Duration;
 use hyperscale_script::Dialect;
 use serde_json::{Value, json};
 
+use crate::duration::time;
 use crate::form::Form;
-use crate::load::{KEYS, keys_of, recase, time};
-use crate::segment::Bounds;
-use crate::settings::Values;
-use crate::table::{SETTINGS, Scope};
+use crate::load::{KEYS, keys_of, recase};
+use crate::segment_bounds::Bounds;
+use crate::table::{SETTINGS, Scope, Values};
 
 /// Nested keys whose values are durations; `COUNTS` lists those with whole numbers.
 const TIMES: &[&str] =

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde_json::{Map, Value, json};
 
-use crate::load::time;
-use crate::segment::Bounds;
+use crate::duration::time;
+use crate::segment_bounds::Bounds;
 
 /// Maximum number of addresses in `--local-ips`, because the plan lists each one.
 const ADDRESSES_MAX: u128 = 65_536;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::units;
 use hyperscale_plan::{Distribution, Load, Rounding, Stage};
 use serde_json::{Map, Value, json};
 
+use crate::duration::time;
 use crate::segment::Segment;
 
 /// A scenario with its defaults applied.
@@ -23,22 +23,6 @@ pub(crate) struct Scenario {
 }
 
 type Fields = Map<String, Value>;
-
-/// Parses a duration: text such as `1m30s`, or a number of milliseconds.
-pub(crate) fn time(value: &Value) -> Result<Duration, String> {
-    let parsed = match value {
-        Value::Number(number) => {
-            number.as_f64().and_then(|ms| Duration::try_from_secs_f64(ms / 1e3).ok())
-        }
-        Value::String(text) if text.trim() == "0" => Some(Duration::ZERO),
-        Value::String(text) => match text.trim().parse::<f64>() {
-            Ok(ms) => Duration::try_from_secs_f64(ms / 1e3).ok(),
-            Err(_no_number) => units::duration(text.trim()).ok(),
-        },
-        _ => None,
-    };
-    parsed.ok_or_else(|| format!("invalid duration {value}"))
-}
 
 fn time_or(fields: &Fields, key: &str, usual: Duration) -> Result<Duration, String> {
     match fields.get(key).filter(|value| !value.is_null()) {

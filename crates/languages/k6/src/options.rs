@@ -22,9 +22,10 @@ use serde_json::{Map, Value, json};
 
 use crate::bundle::{ComputedImports, Fetch, bundle};
 use crate::capabilities::needs_of;
+use crate::duration::time;
 use crate::files::Files;
 use crate::inspect::{Disk, Inspection, inspect, try_vus};
-use crate::load::{Scenario, time};
+use crate::load::Scenario;
 use crate::policies::script_policies;
 use crate::read::{CompileError, Loaded};
 use crate::segment::Segment;

@@ -15,8 +15,8 @@ use crate::environment::Variables;
 use crate::inspect::{Disk, Inspection, inspect};
 use crate::load::{Scenario, scenarios};
 use crate::segment::Segment;
-use crate::settings::{Notice, Settings, Values};
-use crate::table::Scope;
+use crate::settings::{Notice, Settings};
+use crate::table::{Scope, Values};
 use crate::{describe, load, requirements};
 
 /// Maximum number of computed `require()` names. Each can cost another run of the init code.
@@ -179,7 +179,7 @@ impl Loaded {
     pub(crate) fn summary_timeout(&self) -> Result<Option<Duration>, String> {
         const KEY: &str = "handleSummaryTimeout";
         let given = self.settings.get(KEY).or_else(|| self.of_script.get(KEY));
-        given.map(load::time).transpose().map_err(|why| format!("{KEY}: {why}"))
+        given.map(crate::duration::time).transpose().map_err(|why| format!("{KEY}: {why}"))
     }
 
     /// The script's own options, as `k6 inspect` prints them.

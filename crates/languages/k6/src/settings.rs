@@ -8,15 +8,12 @@ use std::path::Path;
 
 use hyperscale_protocol::Registry;
 use hyperscale_script::Dialect;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::files::Files;
 use crate::form::Form;
 use crate::load::{SHORTCUTS, recase};
-use crate::table::{Effect, SETTINGS, Scope, Setting};
-
-/// Values by the keys of their settings.
-pub type Values = Map<String, Value>;
+use crate::table::{Effect, SETTINGS, Scope, Setting, Values};
 
 /// A message about a setting that was given but is not applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -350,7 +347,8 @@ mod tests {
     fn a_duration_flag_replaces_the_variable_for_iterations() {
         let flags = json!({ "duration": "2s", "env": ["K6_VUS=3"] });
 
-        let options = settings(flags, &[("K6_ITERATIONS", "4")]).options(&Map::new(), &mut vec![]);
+        let options =
+            settings(flags, &[("K6_ITERATIONS", "4")]).options(&Values::new(), &mut vec![]);
 
         assert_eq!(options, values(json!({ "vus": 3, "duration": "2s" })));
     }

@@ -3,7 +3,12 @@
 //! What is not in this table is unknown, and is reported as such. Options are in the order in which
 //! `k6 inspect` prints them.
 
+use serde_json::{Map, Value};
+
 use crate::form::Form;
+
+/// Values by the keys of their settings.
+pub type Values = Map<String, Value>;
 
 /// A k6 option, flag, or environment variable.
 #[derive(Debug, Clone, Copy)]

@@ -9,7 +9,7 @@ use hyperscale_plan::Metric;
 use hyperscale_script::Kind;
 use serde_json::Value;
 
-use crate::load::time;
+use crate::duration::time;
 
 /// k6's built-in metrics: name, kind, and whether the values are times.
 const KNOWN: &[(&str, MetricKind, bool)] = &[

@@ -14,6 +14,7 @@ mod markup;
 mod mixed;
 mod parse;
 mod pattern;
+mod pattern_length;
 mod rows;
 mod suggest;
 mod text;

@@ -11,9 +11,8 @@ use regex::{Regex, RegexBuilder};
 
 use crate::json::JsonPath;
 use crate::markup::{Css, XPath};
+use crate::pattern_length::check_length;
 
-/// Longest pattern.
-const PATTERN_BYTES_MAX: usize = 4 << 10;
 /// Largest compiled regular expression.
 const REGEX_BYTES_MAX: usize = 512 << 10;
 
@@ -59,13 +58,6 @@ impl PatternKind {
         let (name, _) = self.name_and_max();
         checked.map_err(|error| format!("invalid {name} `{}`: {error}", shorten(pattern)))
     }
-}
-
-pub(crate) fn check_length(pattern: &str) -> Result<(), String> {
-    if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(format!("it has more than {PATTERN_BYTES_MAX} bytes"));
-    }
-    Ok(())
 }
 
 pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {

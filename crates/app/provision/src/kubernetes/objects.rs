@@ -4,16 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
 use super::{Settings, mesh};
 use crate::{Error, Keys, NodeKind, transcript};
-
-/// The names of the containers, and the values of [`COMPONENT`].
-pub(super) const CONTROL: &str = "control";
-pub(super) const WORKER: &str = "worker";
-/// The component of the Service through which a gate in another cluster reaches the manager.
-pub(super) const BALANCER: &str = "balancer";
-pub(super) const INSTANCE: &str = "app.kubernetes.io/instance";
-pub(super) const COMPONENT: &str = "app.kubernetes.io/component";
 
 /// On the loopback of the gate's pod, so that only a port forward reaches it.
 pub(super) const API_PORT: u16 = 7780;

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::kubectl::Kubectl;
-use super::objects::{CONTROL, WORKER};
+use super::labels::{CONTROL, WORKER};
 use crate::Error;
 
 /// A file with the changes to a Pod, as YAML or JSON.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::objects::{COMPONENT, CONTROL, WORKER};
+use super::labels::{COMPONENT, CONTROL, WORKER};
 use crate::Cause;
 
 /// The current objects of one datacenter, and the warning events of their namespace.
@@ -97,7 +97,7 @@ impl Snapshot {
         let own = self.warnings.iter().filter(|event| event["involvedObject"]["uid"] == *uid);
         // The Secrets are created just after the Job, whose pod may be faster.
         let secret =
-            format!("secret \"{}", text(&object["metadata"]["labels"][super::objects::INSTANCE]));
+            format!("secret \"{}", text(&object["metadata"]["labels"][super::labels::INSTANCE]));
         let own = own.filter(|event| !text(&event["message"]).contains(&secret));
         own.max_by_key(|event| text(&event["lastTimestamp"])).map(|event| text(&event["message"]))
     }

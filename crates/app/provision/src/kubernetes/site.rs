@@ -11,7 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use super::forward::Forward;
 use super::kubectl::{BackgroundKubectl, Kubectl, error_message};
-use super::objects::{BALANCER, COMPONENT, CONTROL, INSTANCE, LINK_PORT, Objects, WORKER};
+use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
+use super::objects::{LINK_PORT, Objects};
 use super::reasons::{Snapshot, text};
 use super::{Settings, mesh};
 use crate::transcript::Reader;

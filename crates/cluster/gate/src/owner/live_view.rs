@@ -11,11 +11,12 @@ use hyperscale_results::{
 use hyperscale_wire::WorkflowState;
 
 use crate::Gate;
+use crate::chart_update::{ChartCursor, ChartUpdate};
 use crate::owner::clock::pauses;
 use crate::owner::{OwnedJob, RECENT_WINDOWS, millis};
 use crate::state::Job;
 use crate::statistics::Statistics;
-use crate::watching::{ChartCursor, ChartUpdate, JobUpdate, WatchRequest, Watcher};
+use crate::watching::{JobUpdate, WatchRequest, Watcher};
 
 /// Period over which the live view assesses generator saturation.
 const SATURATION_PERIOD: Duration = Duration::from_secs(10);

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use hyperscale_model::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::roles::drive::NodeError;
-use crate::storage::directory::{disk, put};
+use crate::error::{NodeError, disk};
+use crate::storage::files::put;
 
 const FORMAT: u32 = 1;
 

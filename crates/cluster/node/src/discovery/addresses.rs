@@ -12,14 +12,10 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::discovery::advertised::AdvertisedSnapshot;
-use crate::storage::directory::random;
+use crate::discovery::polling::{POLL_EVERY, POLL_SOON, pause};
 use crate::telemetry::observe::{Observer, Part};
 use crate::transport::dial_list::DialList;
 
-/// Interval between resolutions, without jitter.
-pub(crate) const POLL_EVERY: Duration = Duration::from_secs(30);
-/// The interval while an address, a link, or the leader is missing.
-pub(crate) const POLL_SOON: Duration = Duration::from_secs(2);
 /// A working leader sends messages more often than this.
 const LEADER_SILENCE: Duration = Duration::from_secs(3);
 /// Time for which a linked address outlives its DNS record: a brief DNS failure must not break
@@ -90,12 +86,6 @@ pub(crate) async fn follow(
             }
         }
     }
-}
-
-/// Sleeps with up to one second of jitter, so that nodes do not all poll at once.
-pub(crate) async fn pause(until_next: Duration) {
-    let jitter = Duration::from_millis(random().unwrap_or(0) % 1_000);
-    tokio::time::sleep(until_next + jitter).await;
 }
 
 /// The dial task of each address, with the time at which a resolution last returned the address.

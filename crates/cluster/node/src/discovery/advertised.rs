@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
 use crate::discovery::address_file::AddressFile;
-use crate::discovery::addresses::pause;
-use crate::roles::gate::chain;
+use crate::discovery::polling::pause;
+use crate::error::chain;
 use crate::telemetry::observe::{Observer, Part};
 
 /// Minimum interval between dials of the same address.

@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, watch};
 use tracing::{debug, info, warn};
 
 use crate::clock::Clock;
-use crate::roles::drive::NodeError;
-use crate::storage::directory::random;
+use crate::error::NodeError;
+use crate::random::random;
 use crate::telemetry::observe::{Count, Observer, Part};
 
 /// Capacity of the channels for inputs and notices.

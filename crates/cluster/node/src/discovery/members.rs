@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 
-use crate::discovery::addresses::{POLL_EVERY, POLL_SOON, pause};
 use crate::discovery::gossip::{Gossip, Notice, Port};
+use crate::discovery::polling::{POLL_EVERY, POLL_SOON, pause};
 use crate::discovery::{addresses, own_address};
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 use crate::security::keys;
 use crate::storage::directory::{Identity, Storage};
 use crate::telemetry::observe::{Count, Observer, Part};
@@ -58,8 +58,7 @@ struct MemberMetadata {
 
 impl MemberMetadata {
     fn encode(&self) -> Result<Metadata, NodeError> {
-        let said =
-            |error: &dyn std::error::Error| NodeError::Config(crate::roles::gate::chain(error));
+        let said = |error: &dyn std::error::Error| NodeError::Config(crate::error::chain(error));
         Metadata::new(encode_value(self).map_err(|error| said(&error))?)
             .map_err(|error| said(&error))
     }
@@ -220,7 +219,7 @@ impl Members {
         tokio::task::spawn_local(resolve(seeds, inputs.clone()));
         tokio::task::spawn_local(async move {
             if let Err(error) = gossip.run().await {
-                tracing::error!(error = crate::roles::gate::chain(&error), "gossip stopped");
+                tracing::error!(error = crate::error::chain(&error), "gossip stopped");
             }
         });
         let (mut notices, observer) = (handle.notices, Arc::clone(observer));

@@ -8,9 +8,10 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
 use crate::NodeConfig;
-use crate::discovery::addresses::{POLL_SOON, addresses, pause};
+use crate::discovery::addresses::addresses;
+use crate::discovery::polling::{POLL_SOON, pause};
 use crate::discovery::voter_list::is_own_name;
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 use crate::telemetry::observe::{Observer, Part};
 
 /// An address in TEST-NET-1 (RFC 5737), which selects the default route.

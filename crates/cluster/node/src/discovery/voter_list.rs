@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use hyperscale_model::{NodeId, Role};
 
 use crate::NodeConfig;
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 
 /// The configured voters of a role.
 #[derive(Debug, Clone, Copy)]

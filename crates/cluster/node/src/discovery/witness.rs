@@ -14,7 +14,7 @@ use hyperscale_system::VitalSign;
 use hyperscale_wire::{Container, Process};
 use serde_json::Value;
 
-use crate::roles::drive::{NO_RANDOM_NUMBERS, NodeError};
+use crate::error::{NO_RANDOM_NUMBERS, NodeError};
 
 /// Where Kubernetes mounts the credentials of a pod.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

@@ -17,13 +17,15 @@ use hyperscale_model::{
 use hyperscale_wire::{GateToGate, HistoryTransfer, Letter, Message};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::roles::drive::{Host, NodeError, Progress};
+use crate::error::{NodeError, chain};
+use crate::random::random;
+use crate::roles::drive::{Host, Progress};
 use crate::roles::histories::{ChunkReply, Transfers};
 use crate::roles::mailboxes::Mailboxes;
 use crate::security::audit::Audit;
 use crate::security::tls::Certificates;
 use crate::storage::checkpoints::Checkpoints;
-use crate::storage::directory::{Storage, random};
+use crate::storage::directory::Storage;
 use crate::telemetry::observe::{Count, Observer, Part};
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::Traces;
@@ -378,18 +380,6 @@ pub(crate) fn log_voters(electorate: &Electorate) {
     let voters: Vec<String> = electorate.voters.iter().map(NodeId::to_string).collect();
     let needed = hyperscale_ledger::quorum(voters.len());
     tracing::info!(voters = voters.join(" "), needed, "ledger voters changed");
-}
-
-/// Formats an error with its sources.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }
 
 fn log(observer: &Observer, event: &Event) {

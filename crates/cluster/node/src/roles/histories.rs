@@ -18,8 +18,9 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_local;
 
+use crate::error::chain;
 use crate::roles::drive::deliver;
-use crate::roles::gate::{Command, GateHandle, chain};
+use crate::roles::gate::{Command, GateHandle};
 use crate::telemetry::observe::{Count, Part};
 use crate::transport::links::Links;
 

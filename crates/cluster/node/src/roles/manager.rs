@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 
 use crate::discovery::members::Rumor;
 use crate::discovery::witness::{Kubernetes, has_ended_here};
-use crate::roles::drive::{Host, NodeError, Progress, deliver};
+use crate::error::NodeError;
+use crate::roles::drive::{Host, Progress, deliver};
 use crate::roles::gate::{log_dropped, log_voters, open_ledger, unreadable};
 use crate::security::audit::Audit;
 use crate::storage::directory::Storage;

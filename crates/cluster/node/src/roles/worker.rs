@@ -16,7 +16,8 @@ use hyperscale_worker::{
 use crate::JOINED;
 use crate::discovery::members::GossipHandle;
 use crate::discovery::witness::has_ended_here;
-use crate::roles::drive::{Host, NodeError, Progress};
+use crate::error::NodeError;
+use crate::roles::drive::{Host, Progress};
 use crate::roles::samples::Writers;
 use crate::storage::shared_blobs::SharedBlobs;
 use crate::storage::worker_lock::WorkerLock;

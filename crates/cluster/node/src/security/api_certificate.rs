@@ -7,7 +7,7 @@ use rustls::ServerConfig;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 use crate::security::pem::{Pem, Renewable};
 use crate::telemetry::observe::{Observer, Part};
 

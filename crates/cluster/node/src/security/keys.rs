@@ -10,8 +10,8 @@ use hyperscale_certs::{CURRENT_GOSSIP_KEY as CURRENT, GossipKeys};
 use hyperscale_membership::{KeyId, KeySlot, Keys};
 use tokio::sync::watch;
 
-use crate::discovery::addresses::{POLL_SOON, pause};
-use crate::roles::drive::NodeError;
+use crate::discovery::polling::{POLL_SOON, pause};
+use crate::error::NodeError;
 use crate::telemetry::observe::{Count, Observer, Part};
 
 /// Polls the keys in a directory and publishes changes, until all receivers are dropped. Invalid
@@ -36,7 +36,7 @@ pub(crate) async fn follow(
             }
             Err(error) => {
                 if let Some(held_back) = observer.trouble(Part::Link, "gossip keys", "") {
-                    let error = crate::roles::gate::chain(&error);
+                    let error = crate::error::chain(&error);
                     tracing::warn!(error, held_back, "invalid gossip keys ignored");
                 }
             }

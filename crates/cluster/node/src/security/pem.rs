@@ -10,9 +10,7 @@ use std::time::Duration;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::roles::drive::NodeError;
-use crate::roles::gate::chain;
-use crate::storage::directory::disk;
+use crate::error::{NodeError, chain, disk};
 use crate::telemetry::observe::{Observer, Part};
 
 const READ_EVERY: Duration = Duration::from_secs(1);

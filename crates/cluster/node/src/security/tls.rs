@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 use crate::security::pem::{Pem, Renewable};
 use crate::telemetry::observe::{Observer, Part};
 

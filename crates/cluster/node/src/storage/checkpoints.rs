@@ -13,8 +13,7 @@ use hyperscale_model::{Fence, Format, JobId, RELEASE};
 use hyperscale_wire::ReplicaPosition;
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition};
 
-use crate::roles::drive::NodeError;
-use crate::storage::directory::disk;
+use crate::error::{NodeError, disk};
 
 const WHOLE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("whole");
 /// By job, fence and position.
@@ -208,7 +207,7 @@ mod tests {
         std::fs::write(&path, "this is no database".repeat(500)).unwrap();
 
         let error =
-            crate::roles::gate::chain(&Checkpoints::open(&path, Seal::new(&[1; 32])).unwrap_err());
+            crate::error::chain(&Checkpoints::open(&path, Seal::new(&[1; 32])).unwrap_err());
 
         assert!(error.contains("checkpoints.redb"), "{error}");
     }
@@ -225,7 +224,7 @@ mod tests {
 
         for _ in 0..2 {
             let error = Checkpoints::open(&path, Seal::new(&[1; 32])).unwrap_err();
-            let error = crate::roles::gate::chain(&error);
+            let error = crate::error::chain(&error);
             assert!(error.contains("format 3") && error.contains("9.1.0 or later"), "{error}");
         }
     }

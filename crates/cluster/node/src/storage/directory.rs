@@ -18,8 +18,8 @@
 //! content or the new one.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -29,9 +29,11 @@ use hyperscale_model::{BlobHash, Incarnation, NodeId, RELEASE, Role};
 use hyperscale_worker::{LockId, may_keep_node_id};
 use serde::{Deserialize, Serialize};
 
-use crate::roles::drive::NodeError;
+use crate::error::{NodeError, disk, ledger_error};
+use crate::random::{fill, random};
 use crate::security::audit::Trail;
 use crate::storage::checkpoints::Checkpoints;
+use crate::storage::files::{put, remove};
 use crate::storage::mapped::map;
 use crate::storage::migration::{DATA_FORMAT, migrate};
 use crate::storage::seal::Sealed;
@@ -373,21 +375,6 @@ fn read_identity(path: &Path) -> Result<Option<IdentityFile>, NodeError> {
     Ok(Some(stored))
 }
 
-pub(crate) fn ledger_error(path: &Path, node: NodeId) -> impl FnOnce(StoreError) -> NodeError {
-    let path = path.to_owned();
-    move |error| match error {
-        StoreError::Missing
-        | StoreError::Empty
-        | StoreError::Foreign { .. }
-        | StoreError::Outdated => {
-            let root = path.parent().map(Path::to_owned).unwrap_or_default();
-            NodeError::LedgerLost { path, node, root, source: error }
-        }
-        StoreError::Newer(source) => NodeError::Newer { path, source },
-        error => disk(&path, "cannot open the ledger")(io::Error::other(error)),
-    }
-}
-
 fn write_identity(path: &Path, stored: &IdentityFile) -> Result<(), NodeError> {
     let bytes = serde_json::to_vec(stored)
         .map_err(|error| disk(path, "cannot write the node's identity")(error.into()))?;
@@ -396,50 +383,6 @@ fn write_identity(path: &Path, stored: &IdentityFile) -> Result<(), NodeError> {
 
 fn blobs_of(role: Role) -> String {
     format!("{}-blobs", role.as_str())
-}
-
-pub(crate) fn random() -> Result<u64, NodeError> {
-    let mut bytes = [0; 8];
-    fill(&mut bytes)?;
-    Ok(u64::from_le_bytes(bytes))
-}
-
-pub(crate) fn fill(bytes: &mut [u8]) -> Result<(), NodeError> {
-    getrandom::fill(bytes).map_err(|error| NodeError::Io {
-        what: crate::roles::drive::NO_RANDOM_NUMBERS.to_owned(),
-        source: error.into(),
-    })
-}
-
-pub(crate) fn disk(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> NodeError {
-    let path = path.display().to_string();
-    move |source| NodeError::Disk { path, what, source }
-}
-
-pub(crate) fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    let write = || -> io::Result<()> {
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".new");
-        let temporary = PathBuf::from(temporary);
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        match path.parent() {
-            Some(directory) => File::open(directory)?.sync_all(),
-            None => Ok(()),
-        }
-    };
-    write().map_err(disk(path, "cannot write the file"))
-}
-
-pub(crate) fn remove(path: &Path) -> Result<(), NodeError> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(disk(path, "cannot remove the file")(error))
-        }
-        Ok(()) | Err(_) => Ok(()),
-    }
 }
 
 #[cfg(test)]
@@ -546,7 +489,7 @@ mod tests {
 
                 for _ in 0..2 {
                     let error = open(&root, name).unwrap_err();
-                    let text = crate::roles::gate::chain(&error);
+                    let text = crate::error::chain(&error);
                     assert!(text.contains(fault) && text.contains("new node"), "{name}: {text}");
                 }
             }

@@ -14,8 +14,8 @@ use hyperscale_certs::Seal;
 use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, Store as _, StoreError};
 use hyperscale_model::{Format, NodeId};
 
-use crate::roles::drive::NodeError;
-use crate::storage::directory::{disk, ledger_error, remove};
+use crate::error::{NodeError, disk, ledger_error};
+use crate::storage::files::remove;
 
 /// The format of a role's files in a data directory.
 pub(crate) const DATA_FORMAT: Format = Format { name: "the data directory", version: 3 };

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use hyperscale_worker::LockId;
 
-use crate::roles::drive::NodeError;
-use crate::storage::directory::disk;
+use crate::error::{NodeError, disk};
 
 /// A worker that was just killed holds its lock until the kernel has freed its memory.
 const RELEASED_WITHIN: Duration = Duration::from_secs(3);

@@ -25,8 +25,8 @@ use serde_json::{Value as Json, json};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-use crate::roles::gate::chain;
-use crate::storage::directory::random;
+use crate::error::chain;
+use crate::random::random;
 use crate::telemetry::observe::{Count, Observer, Part};
 use crate::telemetry::traces::{Attribute, Source, Span, Value};
 

@@ -14,7 +14,7 @@ use hyperscale_wire::{Hello, HelloError, ProcessStamp};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 
-use crate::roles::drive::NodeError;
+use crate::error::NodeError;
 
 /// A link without a frame for this long has missed two keepalives, so its peer has probably died.
 const SILENT_AFTER: Duration = Duration::from_millis(2_500);

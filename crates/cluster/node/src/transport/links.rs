@@ -12,7 +12,7 @@ use hyperscale_wire::{BetweenPeers, Hello, Message};
 use crate::discovery::advertised::AdvertisedNodes;
 use crate::discovery::members::GossipHandle;
 use crate::discovery::voter_list::Founding;
-use crate::roles::gate::chain;
+use crate::error::chain;
 use crate::telemetry::observe::{Count, Observer, Part};
 use crate::telemetry::readiness::{AwaitedNodes, HealthReport, VoterStatus};
 use crate::transport::link::{LinkEvent, Outbox, PushOutcome};

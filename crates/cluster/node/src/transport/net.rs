@@ -15,7 +15,7 @@ use tokio::task::AbortHandle;
 use tokio_rustls::server::TlsStream;
 
 use crate::NodeConfig;
-use crate::roles::gate::chain;
+use crate::error::chain;
 use crate::security::tls::PeerIdentity;
 use crate::storage::directory::Identity;
 use crate::telemetry::observe::{Observer, Part};

@@ -52,7 +52,7 @@ fn name_of(step: &Step) -> Option<String> {
     match step {
         Step::Group(name, _) | Step::Script { name, .. } => Some(label(name)),
         Step::Request(request) | Step::Socket(request, _) | Step::Sql(request, _) => {
-            Some(label(&crate::secrets::masked(&request.name)))
+            Some(label(&crate::masking::masked(&request.name)))
         }
         _ => None,
     }

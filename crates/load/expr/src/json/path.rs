@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::value_within;
 use crate::EvalError;
-use crate::pattern::check_length;
+use crate::pattern_length::check_length;
 
 /// Deepest nesting in a path: the library's parser tries alternatives at each level.
 const PATH_NESTING_MAX: usize = 6;

@@ -7,7 +7,7 @@ use hyperscale_document::html::{Element, Extract, Selector, SelectorError, Strea
 use hyperscale_plan::expr::Value;
 
 use super::{Refusal, media_type, refuse};
-use crate::pattern::check_length;
+use crate::pattern_length::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
 /// Most brackets in a selector: the parser follows them by recursion.

@@ -6,7 +6,7 @@ use xpath_eval::{EvaluationContext, Expr, Node as _, NodeKind, PathExpr, Primary
 use super::nodes::{NodeRef, Nodes};
 use super::paths::Compiled;
 use super::{media_type, refuse};
-use crate::pattern::check_length;
+use crate::pattern_length::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
 /// Maximum number of brackets and operators in a path: the library handles them recursively.

@@ -1,0 +1,223 @@
+//! Serves the requests of clients: passes each to its handler, and sends the response.
+
+use std::sync::Arc;
+
+use hyperscale_api::{RequestError, RequestErrorKind};
+use hyperscale_model::{ClientId, JobId, Time, WorkflowIndex};
+use hyperscale_wire::GateToGate;
+
+use crate::Gate;
+use crate::io::{Event, Output};
+use crate::reply::{Reply, RequestId};
+use crate::request::Request;
+use crate::state::IdempotencyKey;
+use crate::waiting::{Awaited, WaitingClient};
+use crate::watching::{WatchRequest, Watcher};
+
+impl Gate {
+    pub(crate) fn on_request(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        client: ClientId,
+        request: Request,
+    ) {
+        if let Some(job) = request.job()
+            && !self.state.jobs.contains_key(&job)
+            && !self.peers.is_only_voter()
+        {
+            // Another gate may have just accepted the job, and the entry has not arrived yet. Even
+            // a newly elected leader may be behind.
+            self.waiting.add(now, id, Awaited::Job { job, client, request });
+            return;
+        }
+        self.serve(now, id, client, request);
+    }
+
+    /// Serves requests for unknown jobs, once the job is known or the wait is over.
+    pub(crate) fn review_unknown(&mut self, now: Time) {
+        let wait = self.config.beat;
+        let is_due = |waiting: &WaitingClient| {
+            let Awaited::Job { job, .. } = &waiting.awaited else { return false };
+            let is_known = self.state.jobs.contains_key(job);
+            let may_know = now >= waiting.since + wait && self.hears_majority_since(waiting.since);
+            is_known || may_know || now >= waiting.since + wait * 3
+        };
+        let due: Vec<RequestId> =
+            self.waiting.iter().filter(|w| is_due(w)).map(|waiting| waiting.id).collect();
+        for WaitingClient { id, since, awaited } in self.waiting.take(|w| due.contains(&w.id)) {
+            let Awaited::Job { job, client, request } = awaited else { continue };
+            let why = self.why_not_ready().or_else(|| {
+                // This gate may have just been disconnected, and missed the job's entry.
+                let why = "this gate cannot reach the other gates at the moment; use another gate";
+                (!self.hears_majority_since(since)).then(|| why.to_owned())
+            });
+            match why.filter(|_| !self.state.jobs.contains_key(&job)) {
+                Some(why) => self.reply_error(id, RequestErrorKind::NotReady, &why),
+                None => self.serve(now, id, client, request),
+            }
+        }
+    }
+
+    /// Whether a majority of the gates, counting this one, has been in contact since then.
+    fn hears_majority_since(&self, since: Time) -> bool {
+        let heard = self.sessions.heard().filter(|(gate, at)| {
+            *gate != self.config.node && *at >= since && self.peers.votes(*gate)
+        });
+        heard.count() + 1 >= self.peers.majority()
+    }
+
+    fn serve(&mut self, now: Time, id: RequestId, client: ClientId, request: Request) {
+        match request {
+            Request::Submit { key, plan, blobs, secrets } => {
+                let key = IdempotencyKey { client, key };
+                if let Err(error) = self.submit(now, id, key, &plan, blobs, secrets) {
+                    self.event(Event::JobRefused { error: error.clone() });
+                    self.reply(id, Reply::Error(error));
+                }
+            }
+            Request::Cancel { job, workflow, mode } => {
+                self.cancel(now, id, client.as_str(), job, workflow, mode);
+            }
+            Request::Steer { job, pause, scale } => {
+                self.steer(now, id, client.as_str(), job, pause, &scale);
+            }
+            Request::Get { job } => self.reply_job(id, job),
+            Request::List => {
+                let jobs = self.state.jobs.iter().rev();
+                let jobs = jobs.map(|(&job, state)| self.job_view(job, state)).collect();
+                self.reply(id, Reply::Jobs(jobs));
+            }
+            Request::Interim { job }
+                if self.state.jobs.get(&job).is_some_and(|it| it.ended.is_none()) =>
+            {
+                self.interim_result(id, job);
+            }
+            Request::Results { job } | Request::Interim { job } => {
+                match (self.results.get(&job), self.state.jobs.get(&job)) {
+                    (Some(result), _) => {
+                        let result = Arc::clone(result);
+                        self.reply(id, Reply::Results(result));
+                    }
+                    (None, Some(state)) if state.ended.is_none() => {
+                        self.reply_error(
+                            id,
+                            RequestErrorKind::NotEnded,
+                            "the job has not finished yet",
+                        );
+                    }
+                    (None, state) => {
+                        let (kind, message) = match state {
+                            Some(_) => (
+                                RequestErrorKind::NotReady,
+                                "this gate has not received the results yet; try again",
+                            ),
+                            None => (RequestErrorKind::NotFound, "job not found"),
+                        };
+                        let otherwise = RequestError { kind, message: message.to_owned() };
+                        self.reply(id, Reply::Stored { job, otherwise });
+                    }
+                }
+            }
+            Request::Watch { job, after, charts } => {
+                self.on_watch(now, id, WatchRequest { job, after, charts });
+            }
+            Request::Owned => self.list_owned(id),
+            Request::Export { job, fence, after } => self.export(id, job, fence, after),
+            Request::Mark { job, what } => self.annotate(now, id, client, job, what),
+            Request::Datacenters => {
+                let views = self.datacenters.datacenter_views(now);
+                self.reply(id, Reply::Datacenters(views));
+            }
+            Request::Nodes => {
+                let views = self.node_views(now);
+                self.reply(id, Reply::Nodes(views));
+            }
+            Request::Cluster => {
+                let view = Box::new(self.cluster_view(now));
+                self.reply(id, Reply::Cluster(view));
+            }
+            Request::Remove { node } => self.remove_node(now, id, client.as_str(), node),
+            Request::Drain { node } => self.drain_node(now, id, node),
+            Request::Resize(asked) => self.resize(now, id, client.as_str(), asked),
+            Request::History => self.read_history(now, id),
+            Request::HistoryImported => self.announce_import(now, id, client.as_str()),
+        }
+    }
+
+    /// The reason why this gate cannot commit entries at the moment, if any.
+    pub(crate) fn why_not_ready(&self) -> Option<String> {
+        let (voters, reached) = (self.peers.voters(), self.peers.reached());
+        let majority = self.peers.majority();
+        if voters == 0 {
+            return Some(
+                "this gate has not joined the other gates yet; use another gate".to_owned(),
+            );
+        }
+        if reached < majority {
+            return Some(format!(
+                "this gate reaches {reached} of {voters} gates, including itself, but needs \
+                 {majority} for a decision; try again, or use another gate"
+            ));
+        }
+        if !self.may_propose() {
+            return Some("this gate is still catching up with the others; try again".to_owned());
+        }
+        let Some(leader) = self.proposals.leader() else {
+            return Some("the gates are electing a leader; try again".to_owned());
+        };
+        let is_reached = self.leads() || self.peers.is_linked(leader);
+        (!is_reached).then(|| format!("this gate cannot reach the leader {leader}; try again"))
+    }
+
+    /// Responds to clients whose request was committed in entries that a snapshot has replaced.
+    pub(crate) fn settle_requests(&mut self) {
+        let keys: Vec<IdempotencyKey> = self.pending.keys().cloned().collect();
+        keys.iter().for_each(|key| self.on_accepted(key));
+        let stops: Vec<(JobId, Option<WorkflowIndex>)> = (self.waiting.iter())
+            .filter_map(|waiting| {
+                let Awaited::Stop { job, workflow, .. } = &waiting.awaited else { return None };
+                Some((*job, *workflow))
+            })
+            .filter(|(job, workflow)| {
+                let state = self.state.jobs.get(job);
+                state.is_none_or(|state| match workflow {
+                    None => state.ended.is_some() || state.cancel.is_some(),
+                    Some(workflow) => {
+                        state.ended.is_some()
+                            || state.stopped_workflows.iter().any(|(known, _)| known == workflow)
+                    }
+                })
+            })
+            .collect();
+        stops.into_iter().for_each(|(job, workflow)| self.on_cancel_committed(job, workflow));
+    }
+
+    pub(crate) fn on_abandoned(&mut self, id: RequestId) {
+        self.live.values_mut().for_each(|live| live.forget_watcher(&Watcher::Client(id)));
+        for waiting in self.waiting.take(|waiting| waiting.id == id) {
+            if let Awaited::OwnerResponse { owner, number, .. } = waiting.awaited {
+                self.send(owner, GateToGate::AskDropped { number });
+            }
+        }
+    }
+
+    pub(crate) fn reply(&mut self, id: RequestId, reply: Reply) {
+        self.outputs.push(Output::Reply { id, reply });
+    }
+
+    pub(crate) fn reply_error(&mut self, id: RequestId, kind: RequestErrorKind, message: &str) {
+        let message = message.to_owned();
+        self.reply(id, Reply::Error(RequestError { kind, message }));
+    }
+
+    pub(crate) fn reply_job(&mut self, id: RequestId, job: JobId) {
+        match self.state.jobs.get(&job) {
+            Some(state) => {
+                let view = Box::new(self.job_view(job, state));
+                self.reply(id, Reply::Job(view));
+            }
+            None => self.reply_error(id, RequestErrorKind::NotFound, "job not found"),
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Replaces and removes single files. A crash leaves either the old content or the new one.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use crate::error::{NodeError, disk};
+
+pub(crate) fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
+    let write = || -> io::Result<()> {
+        let mut temporary = path.as_os_str().to_owned();
+        temporary.push(".new");
+        let temporary = PathBuf::from(temporary);
+        let mut file = File::create(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        match path.parent() {
+            Some(directory) => File::open(directory)?.sync_all(),
+            None => Ok(()),
+        }
+    };
+    write().map_err(disk(path, "cannot write the file"))
+}
+
+pub(crate) fn remove(path: &Path) -> Result<(), NodeError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(disk(path, "cannot remove the file")(error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
