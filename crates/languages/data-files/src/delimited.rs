@@ -33,19 +33,44 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     while start.line <= options.skip.unwrap_or(0) && !start.rest.is_empty() {
         start.skip_line();
     }
-    start.delimiter = match options.delimiter.or(declared) {
+    let delimiter = match options.delimiter.or(declared) {
         Some(delimiter) => delimiter,
         None => detect_delimiter(&start, options, &mut doubts),
     };
+    start.delimiter = char::from(delimiter);
     start.skips_spaces = true;
     let is_padded = options.columns.is_none() && start.has_padded_header(options);
     let trim = options.trim.or(is_padded.then_some(true));
     start.skips_spaces = trim == Some(true);
-    let form = Form::Delimited { encoding, delimiter: start.delimiter };
+    let form = Form::Delimited { encoding, delimiter };
     let options = Options { trim, ..options.clone() };
     let mut table = rows::read(&mut start, form, &options, sink)?;
     doubts.append(&mut table.doubts);
     Ok(Table { doubts, ..table })
+}
+
+/// Splits text into rows without any detection, for files that were written for another tool.
+///
+/// Blank lines and uneven rows are kept. Quotes may enclose any part of a value, and an unclosed
+/// quote extends to the end of the text.
+///
+/// # Errors
+///
+/// If a row has more fields than a table can have.
+pub fn split_leniently(text: &str, delimiter: char) -> Result<Vec<Vec<String>>, ReadError> {
+    let mut lines = Lines { delimiter, quoting: Quoting::Lenient, ..Lines::new(text) };
+    let mut record = Record::default();
+    let mut rows: Vec<Vec<String>> = Vec::new();
+    while !lines.rest.is_empty() {
+        lines.read_record(&mut record)?;
+        rows.push(record.cells.drain(..).map(|cell| cell.text.into_owned()).collect());
+    }
+
+    // Empty quotes after the last line end do not make a row.
+    if !text.ends_with(['\r', '\n']) {
+        rows.pop_if(|row| *row == [""]);
+    }
+    Ok(rows)
 }
 
 /// The score of a candidate delimiter on the beginning of a file.
@@ -65,7 +90,9 @@ struct DelimiterScore {
 
 impl DelimiterScore {
     fn of(start: &Lines<'_>, delimiter: u8, options: &Options) -> Option<Self> {
-        let sample = Lines { delimiter, skips_spaces: true, ..start.clone() }.sample();
+        let sample =
+            Lines { delimiter: char::from(delimiter), skips_spaces: true, ..start.clone() }
+                .sample();
         let title_rows = layout::title_rows(&sample, options);
         let (first, others) = sample[title_rows..].split_first()?;
         let width = options.columns.as_ref().map_or(first.extent(), Vec::len);
@@ -109,13 +136,24 @@ fn detect_delimiter(start: &Lines<'_>, options: &Options, doubts: &mut Vec<Doubt
     chosen
 }
 
+/// Where a value may have quotes.
+#[derive(Debug, Clone, Copy)]
+enum Quoting {
+    /// Quotes enclose a whole value, and must be closed.
+    Strict,
+    /// Quotes enclose any part of a value. An unclosed quote extends to the end of the text.
+    Lenient,
+}
+
 /// Splits text into records.
 #[derive(Debug, Clone)]
 struct Lines<'a> {
     rest: &'a str,
     /// The line at which `rest` begins, from 1.
     line: usize,
-    delimiter: u8,
+    /// With strict quoting, the delimiter is an ASCII character.
+    delimiter: char,
+    quoting: Quoting,
     /// Set if a value in quotes can follow spaces.
     skips_spaces: bool,
     blank: usize,
@@ -123,7 +161,14 @@ struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     const fn new(text: &'a str) -> Self {
-        Self { rest: text, line: 1, delimiter: b',', skips_spaces: false, blank: 0 }
+        Self {
+            rest: text,
+            line: 1,
+            delimiter: ',',
+            quoting: Quoting::Strict,
+            skips_spaces: false,
+            blank: 0,
+        }
     }
 
     fn first_line(&self) -> &'a str {
@@ -165,7 +210,7 @@ impl<'a> Lines<'a> {
         while plain.line < header.line {
             plain.skip_line();
         }
-        let parts = plain.first_line().split(char::from(self.delimiter));
+        let parts = plain.first_line().split(self.delimiter);
         let parts: Vec<&str> = parts.take(header.extent()).collect();
         let is_padded = |pair: &[&str]| pair[0].ends_with(' ') || pair[1].starts_with(' ');
         parts.len() > 1 && parts.windows(2).all(is_padded)
@@ -181,14 +226,57 @@ impl<'a> Lines<'a> {
     }
 
     fn without_spaces(&self, text: &'a str) -> &'a str {
-        text.trim_start_matches(|c| c == ' ' && self.delimiter != b' ')
+        text.trim_start_matches(|c| c == ' ' && self.delimiter != ' ')
     }
 
-    const fn ends_cell(&self, byte: u8) -> bool {
-        byte == self.delimiter || byte == b'\n' || byte == b'\r'
+    fn ends_cell(&self, byte: u8) -> bool {
+        char::from(byte) == self.delimiter || byte == b'\n' || byte == b'\r'
+    }
+
+    /// Consumes the next record, even if it is blank.
+    fn read_record(&mut self, record: &mut Record<'a>) -> Result<(), ReadError> {
+        record.line = self.line;
+        record.cells.clear();
+        record.cells.push(self.cell()?);
+        // A line feed ends the record even if it is also the delimiter.
+        while !self.rest.starts_with('\n')
+            && let Some(rest) = self.rest.strip_prefix(self.delimiter)
+        {
+            if record.cells.len() == FIELDS_MAX {
+                return Err(ReadError::TooWide { line: record.line, max: FIELDS_MAX });
+            }
+            self.rest = rest;
+            record.cells.push(self.cell()?);
+        }
+        self.skip_line();
+        Ok(())
     }
 
     fn cell(&mut self) -> Result<Cell<'a>, ReadError> {
+        match self.quoting {
+            Quoting::Strict => self.strict_cell(),
+            Quoting::Lenient => Ok(self.lenient_cell()),
+        }
+    }
+
+    fn lenient_cell(&mut self) -> Cell<'a> {
+        let mut cell = Cell::default();
+        loop {
+            let end = self.rest.find([self.delimiter, '"', '\r', '\n']);
+            let (plain, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+            cell.text += plain;
+            self.rest = rest;
+
+            let Some(quoted) = rest.strip_prefix('"') else { return cell };
+            let end = closing_quote(quoted).unwrap_or(quoted.len());
+            cell.text += undouble_quotes(&quoted[..end]);
+            cell.is_quoted = true;
+            self.line += line_at(quoted.as_bytes(), end) - 1;
+            self.rest = quoted.get(end + 1..).unwrap_or_default();
+        }
+    }
+
+    fn strict_cell(&mut self) -> Result<Cell<'a>, ReadError> {
         let start = if self.skips_spaces { self.without_spaces(self.rest) } else { self.rest };
         let Some(quoted) = start.strip_prefix('"') else {
             let end = self.rest.bytes().position(|byte| self.ends_cell(byte));
@@ -196,23 +284,15 @@ impl<'a> Lines<'a> {
             self.rest = rest;
             return Ok(Cell { text: text.into(), is_quoted: false });
         };
-        let (line, mut end) = (self.line, 0);
-        loop {
-            end += quoted[end..].find('"').ok_or(ReadError::OpenQuote { line })?;
-            if !quoted[end..].starts_with("\"\"") {
-                break;
-            }
-            end += 2;
-        }
+        let line = self.line;
+        let end = closing_quote(quoted).ok_or(ReadError::OpenQuote { line })?;
         let text = &quoted[..end];
         self.line += line_at(text.as_bytes(), end) - 1;
         self.rest = self.without_spaces(&quoted[end + 1..]);
         if self.rest.bytes().next().is_some_and(|byte| !self.ends_cell(byte)) {
             return Err(ReadError::AfterQuote { line, end: self.line });
         }
-        let text =
-            if text.contains('"') { Cow::Owned(text.replace("\"\"", "\"")) } else { text.into() };
-        Ok(Cell { text, is_quoted: true })
+        Ok(Cell { text: undouble_quotes(text), is_quoted: true })
     }
 }
 
@@ -220,17 +300,7 @@ impl<'a> Records<'a> for Lines<'a> {
     fn next_record(&mut self, record: &mut Record<'a>) -> Result<bool, ReadError> {
         record.follows_blank = false;
         while !self.rest.is_empty() {
-            record.line = self.line;
-            record.cells.clear();
-            record.cells.push(self.cell()?);
-            while let Some(rest) = self.rest.strip_prefix(char::from(self.delimiter)) {
-                if record.cells.len() == FIELDS_MAX {
-                    return Err(ReadError::TooWide { line: record.line, max: FIELDS_MAX });
-                }
-                self.rest = rest;
-                record.cells.push(self.cell()?);
-            }
-            self.skip_line();
+            self.read_record(record)?;
             if !record.is_blank() {
                 return Ok(true);
             }
@@ -242,5 +312,43 @@ impl<'a> Records<'a> for Lines<'a> {
 
     fn blank(&self) -> usize {
         self.blank
+    }
+}
+
+/// Returns the position of the first quote that is not doubled.
+fn closing_quote(text: &str) -> Option<usize> {
+    let mut end = 0;
+    loop {
+        end += text[end..].find('"')?;
+        if !text[end..].starts_with("\"\"") {
+            return Some(end);
+        }
+        end += 2;
+    }
+}
+
+fn undouble_quotes(text: &str) -> Cow<'_, str> {
+    if text.contains('"') { Cow::Owned(text.replace("\"\"", "\"")) } else { text.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lenient_splitting_accepts_stray_quotes_blank_lines_and_any_delimiter() {
+        let cases: [(&str, char, &[&[&str]]); 7] = [
+            ("a,b\n\nc,", ',', &[&["a", "b"], &[""], &["c", ""]]),
+            ("a\"b,c\"d, \"e\" \n", ',', &[&["ab,cd", " e "]]),
+            ("\"a\"\"\nb\",c", ',', &[&["a\"\nb", "c"]]),
+            ("a,\"b\nc,d", ',', &[&["a", "b\nc,d"]]),
+            ("a§\"b§c\"", '§', &[&["a", "b§c"]]),
+            ("a,b\nc", '\n', &[&["a,b"], &["c"]]),
+            ("a\n\"\"", ',', &[&["a"]]),
+        ];
+
+        for (text, delimiter, expected) in cases {
+            assert_eq!(split_leniently(text, delimiter).unwrap(), expected, "{text:?}");
+        }
     }
 }

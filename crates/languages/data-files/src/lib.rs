@@ -28,6 +28,7 @@ mod rows;
 mod table;
 mod workbook;
 
+pub use delimited::split_leniently;
 pub use detected::{DetectedFormat, Doubt, Form};
 pub use error::{ReadError, TooLarge};
 pub use file_type::read;

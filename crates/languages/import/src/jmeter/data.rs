@@ -1,6 +1,7 @@
 //! Elements that give variables a new value at the start of each pass: data sets and counters.
 
 use hyperscale_charset::{Encoding, decode_as, decode_or_guess};
+use hyperscale_data_files::split_leniently;
 
 use super::tree::Element;
 use super::{Reader, Scope};
@@ -9,25 +10,6 @@ use crate::names::{UsedNames, identifier};
 use crate::step::Step;
 use crate::text::{quoted, variable};
 use crate::yaml::Yaml;
-
-/// The rows of a file in which values can have quotes.
-fn quoted_rows(text: &str, delimiter: char) -> Vec<Vec<String>> {
-    let (mut rows, mut row, mut cell) = (Vec::new(), Vec::new(), String::new());
-    let (mut is_quoted, mut chars) = (false, text.chars().peekable());
-    while let Some(c) = chars.next() {
-        match c {
-            '"' if is_quoted && chars.next_if_eq(&'"').is_some() => cell.push(c),
-            '"' => is_quoted = !is_quoted,
-            c if is_quoted || (c != delimiter && c != '\n') => cell.push(c),
-            _ => {
-                row.push(std::mem::take(&mut cell));
-                rows.extend((c == '\n').then(|| std::mem::take(&mut row)));
-            }
-        }
-    }
-    rows.extend((!row.is_empty() || !cell.is_empty()).then(|| [row, vec![cell]].concat()));
-    rows
-}
 
 fn csv_line(cells: &[String]) -> String {
     let cells = cells.iter().map(|cell| match cell.contains([',', '"', '\n']) || cell.is_empty() {
@@ -129,11 +111,14 @@ impl<'e> Reader<'_, '_, 'e> {
         let text =
             decoded.map_err(|error| format!("cannot read `{file}`: {error}"))?.with_line_feeds();
         let first = delimiter.chars().next().unwrap_or(',');
+        let quoted_rows = |text: &str| {
+            split_leniently(text, first).map_err(|error| format!("cannot read `{file}`: {error}"))
+        };
         let split = |line: &str| line.split(&delimiter).map(str::to_owned).collect();
         let mut rows =
-            if has_quotes { quoted_rows(&text, first) } else { text.lines().map(split).collect() };
+            if has_quotes { quoted_rows(&text)? } else { text.lines().map(split).collect() };
         if names.is_empty() {
-            names = quoted_rows(text.lines().next().unwrap_or_default(), first).concat();
+            names = quoted_rows(text.lines().next().unwrap_or_default())?.concat();
         }
         rows.drain(..usize::from(skips && !rows.is_empty()));
         let count = rows.len();
