@@ -3,6 +3,7 @@
 //! The HTML report of a run is that run's page, with its modules and all its data in one file.
 
 use base64::Engine as _;
+use hyperscale_charset::markup::Escaping;
 use hyperscale_report::{headline, messages, summary_text};
 use hyperscale_results::JobResult;
 use sha2::{Digest as _, Sha256};
@@ -80,7 +81,7 @@ pub fn html(result: &JobResult) -> String {
         format!("<script type=\"application/json\" id=\"failing\">{}</script>\n", json(trial))
     });
     let summary = &result.summary;
-    let title = escape(&format!("{}: {}", summary.name, headline(summary)));
+    let title = Escaping::Html.escape(&format!("{}: {}", summary.name, headline(summary)));
     // Defense in depth: even if text were parsed as markup, it could not load, send, or run
     // anything.
     let policy = format!(
@@ -102,7 +103,7 @@ pub fn html(result: &JobResult) -> String {
         } else if line.contains("class=\"name\"") {
             page.push_str("  <b class=\"name\">Hyperscale</b>\n");
         } else if line.starts_with("<main") {
-            let text = escape(&summary_text(result));
+            let text = Escaping::Html.escape(&summary_text(result));
             page.push_str(&format!(
                 "{line}\n<noscript><p>The charts need JavaScript. The figures without it:</p><pre>{text}</pre></noscript>\n"
             ));
@@ -137,11 +138,6 @@ fn without_module_syntax(module: &str) -> String {
 fn hash(text: &str) -> String {
     let hash = base64::engine::general_purpose::STANDARD.encode(Sha256::digest(text));
     format!("'sha256-{hash}'")
-}
-
-/// Escapes text for HTML.
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 #[cfg(test)]

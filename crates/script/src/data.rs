@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use hyperscale_charset::hex;
 use rquickjs::{ArrayBuffer, Coerced, Ctx, Exception, Result, Value};
 
 use crate::host_object::{HostObject, refused};
@@ -106,11 +107,11 @@ pub(crate) fn add<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
         Ok::<_, rquickjs::Error>(bytes)
     };
     host.add("random", move |ctx: Ctx<'js>, size: usize| {
-        random(&ctx, size).map(|bytes| digests::hex(&bytes))
+        random(&ctx, size).map(|bytes| hex::encode(&bytes))
     })?;
     host.add("randomBytes", move |ctx: Ctx<'js>, size: usize| buffer(&ctx, random(&ctx, size)?))?;
     host.add("hexEncode", |data: Value<'js>| {
-        Ok::<_, rquickjs::Error>(digests::hex(&all_bytes(&data)?))
+        Ok::<_, rquickjs::Error>(hex::encode(&all_bytes(&data)?))
     })?;
     host.add("b64encode", |data: Value<'js>, kind: String| {
         Ok::<_, rquickjs::Error>(digests::encode(&all_bytes(&data)?, &kind))

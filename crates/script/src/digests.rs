@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use hmac::{KeyInit as _, Mac as _, SimpleHmac};
+use hyperscale_charset::hex;
 use sha2::digest::{Digest, FixedOutputReset, block_api::BlockSizeUser};
 
 /// The hash of `data`, or its HMAC if there is a key.
@@ -40,17 +41,10 @@ pub(crate) fn digest(name: &str, key: Option<&[u8]>, data: &[u8]) -> Result<Vec<
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value & 15)]);
-    let mut text = String::with_capacity(2 * bytes.len());
-    text.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]));
-    text
-}
-
 /// Encodes a hash as text; `None` for `binary`.
 pub(crate) fn output(bytes: &[u8], name: &str) -> Result<Option<String>, String> {
     Ok(Some(match name {
-        "hex" => hex(bytes),
+        "hex" => hex::encode(bytes),
         "base64" => STANDARD.encode(bytes),
         "base64url" => URL_SAFE.encode(bytes),
         "base64rawurl" => URL_SAFE_NO_PAD.encode(bytes),

@@ -7,9 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use aes_gcm::aead::Aead as _;
 use aes_gcm::{Aes256Gcm, KeyInit as _};
 use bytes::Bytes;
+use hyperscale_charset::hex;
 use sha2::{Digest as _, Sha256};
-
-use crate::digests::hex;
 
 /// The name of the secret that has the key of a test's arrays, if they are encrypted.
 pub const ARRAYS_KEY: &str = "SharedArray.key";
@@ -88,7 +87,7 @@ impl SharedArray {
     pub fn new_key() -> Result<String, String> {
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(|error| error.to_string())?;
-        Ok(hex(&key))
+        Ok(hex::encode(&key))
     }
 
     pub(crate) fn len(&self) -> usize {

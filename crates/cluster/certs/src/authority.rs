@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use hyperscale_charset::hex;
 use hyperscale_model::Role;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -17,7 +18,7 @@ use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 
 use crate::error::{CertError, disk};
-use crate::keys::{self, random_key, to_hex};
+use crate::keys::{self, random_key};
 
 /// DNS name in every node's certificate. Nodes are identified by their URI, not by their address.
 pub const NAME: &str = "node.hyperscale";
@@ -59,7 +60,7 @@ pub fn make_authority(directory: &Path, cluster: &str) -> Result<(), CertError> 
     fs::create_dir_all(directory).map_err(disk(directory, "cannot create the directory"))?;
     write_secret(&key, &pair.serialize_pem())?;
     for name in [CLUSTER_KEY, keys::CURRENT] {
-        write_secret(&directory.join(name), &to_hex(&random_key()?))?;
+        write_secret(&directory.join(name), &hex::encode(&random_key()?))?;
     }
     fs::write(&pem, certificate.pem()).map_err(disk(&pem, "cannot write the file"))
 }
@@ -159,7 +160,7 @@ pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError
 /// The SHA-256 of a certificate in DER, as the revocation list has it.
 #[must_use]
 pub fn fingerprint(certificate: &[u8]) -> String {
-    to_hex(&Sha256::digest(certificate).into())
+    hex::encode(&Sha256::digest(certificate))
 }
 
 fn cannot_create(what: &str, error: &dyn std::fmt::Display) -> CertError {

@@ -18,6 +18,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use hyperscale_charset::hex;
 use hyperscale_membership::{ClusterKey, KeyId, Keys};
 
 use crate::error::{CertError, disk};
@@ -308,11 +309,6 @@ pub(crate) fn random_key() -> Result<Secret, CertError> {
     Ok(key)
 }
 
-/// A key in hexadecimal, as in its file.
-pub(crate) fn to_hex(secret: &Secret) -> String {
-    secret.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn parse_key(text: &str) -> Option<Secret> {
     let text = text.trim();
     if text.len() != 64 || !text.is_ascii() {
@@ -362,7 +358,7 @@ impl StagedKey {
             if (ours.uid(), ours.gid()) != (theirs.uid(), theirs.gid()) {
                 fchown(&file, Some(theirs.uid()), Some(theirs.gid()))?;
             }
-            file.write_all(to_hex(secret).as_bytes())?;
+            file.write_all(hex::encode(secret).as_bytes())?;
             file.sync_all()
         };
         write().map_err(disk(&written.path, "cannot write the key"))?;
@@ -415,7 +411,7 @@ mod tests {
                 let files = [(CURRENT, Some(current)), (NEXT, next), (PREVIOUS, previous)];
                 for (name, secret) in files {
                     if let Some(secret) = secret {
-                        fs::write(path.join(name), to_hex(&secret)).unwrap();
+                        fs::write(path.join(name), hex::encode(&secret)).unwrap();
                     }
                 }
                 all.push(path);
@@ -497,7 +493,7 @@ mod tests {
         let refused = change_keys(&nodes.all, KeyStep::Next).unwrap_err().to_string();
         assert!(refused.contains("n1 does not contain gossip.key"), "{refused}");
 
-        fs::write(nodes.all[1].join(NEXT), to_hex(&B)).unwrap();
+        fs::write(nodes.all[1].join(NEXT), hex::encode(&B)).unwrap();
         let refused = GossipKeys::read(&nodes.all[1]).unwrap_err().to_string();
         assert!(refused.contains("n1/gossip.key is missing"), "{refused}");
 

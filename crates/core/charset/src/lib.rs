@@ -1,7 +1,8 @@
 //! The shared reader of user-written text files. It handles byte order marks, UTF-16 and UTF-32 as
 //! PowerShell and spreadsheets save them, and the line endings of all systems.
 //!
-//! [`cookie`] has the rules for cookies that scripts and cookie jars share.
+//! [`cookie`] has the rules for cookies that scripts and cookie jars share. [`hex`] writes bytes as
+//! hexadecimal digits, and [`markup`] escapes text for HTML and XML.
 //!
 //! The reader is not for Hyperscale's own files, nor for files that are sent verbatim.
 //!
@@ -14,6 +15,8 @@
 pub mod cookie;
 mod decode;
 mod file;
+pub mod hex;
+pub mod markup;
 
 pub use decode::{DecodeError, Encoding, Text, decode, decode_as, decode_or_guess, line_at};
 pub use file::{read, read_from};

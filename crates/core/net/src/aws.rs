@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hyperscale_charset::hex;
 use hyperscale_model::calendar;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::{digest, hmac};
@@ -48,7 +49,7 @@ impl std::fmt::Debug for Signer {
 pub fn content_hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> String {
     let mut hash = digest::Context::new(&digest::SHA256);
     parts.into_iter().for_each(|part| hash.update(part));
-    hex(hash.finish().as_ref())
+    hex::encode(hash.finish().as_ref())
 }
 
 impl Signer {
@@ -119,7 +120,7 @@ impl Signer {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
         };
         let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), mac);
-        let signature = hex(&mac(key, &text));
+        let signature = hex::encode(&mac(key, &text));
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={names}, Signature={signature}"
         );
@@ -157,8 +158,4 @@ fn query(url: &Url) -> String {
 
 fn encoded(bytes: &[u8]) -> String {
     percent_encode(bytes, RESERVED).to_string()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

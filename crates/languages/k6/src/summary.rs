@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hyperscale_charset::hex;
 use hyperscale_metrics::{
     Aggregate, BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LoadCause, MetricKind,
     SCRIPT_WARNINGS, Unit, Values, read,
@@ -239,7 +240,7 @@ impl Group {
 /// As in k6, the ID of a group or check is the MD5 hash of its path.
 fn id(path: &str) -> String {
     use md5::Digest as _;
-    md5::Md5::digest(path).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&md5::Md5::digest(path))
 }
 
 /// k6's end-of-test summary as text.

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use hyperscale_model::BlobHash;
 use hyperscale_script::Bundle;
 use hyperscale_yaml::Compiled;
-use sha2::{Digest as _, Sha256};
 
 use crate::inspect::Inspection;
 
@@ -95,7 +94,7 @@ pub fn bundled_files(test: &Compiled) -> serde_json::Result<BTreeMap<String, usi
 }
 
 pub(crate) fn add(blobs: &mut Blobs, bytes: Vec<u8>) -> BlobHash {
-    let hash = BlobHash(Sha256::digest(&bytes).into());
+    let hash = BlobHash::of(&bytes);
     blobs.insert(hash, bytes);
     hash
 }

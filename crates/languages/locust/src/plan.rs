@@ -11,7 +11,6 @@ use hyperscale_plan::{
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{CompileOptions, Compiled, no_scripts};
 use serde_json::{Map, Value, json};
-use sha2::{Digest as _, Sha256};
 
 use crate::description::{Description, Pace};
 use crate::launch::PRIVATE_SETTINGS;
@@ -70,7 +69,7 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
     compiled.files = test.files;
     let Compiled { plan, secrets, blobs, .. } = &mut compiled;
     let mut attach = |bytes: Vec<u8>| {
-        let hash = BlobHash(Sha256::digest(&bytes).into());
+        let hash = BlobHash::of(&bytes);
         blobs.push((hash, bytes));
         hash
     };

@@ -48,7 +48,6 @@ use hyperscale_plan::{
     PLAN_BYTES_MAX, PLAN_FORMAT, Plan, Secrets, StepIndex, StepName, Tags, Unit,
 };
 use hyperscale_protocol::Registry;
-use sha2::{Digest as _, Sha256};
 
 use crate::capabilities::add_functions;
 use crate::diagnostics::{Collector, Diagnostic, Diagnostics, Draft, SourceText, Span};
@@ -837,7 +836,7 @@ impl<'n> Compiler<'n> {
 
     /// Stores bytes that are sent separately from the plan.
     fn blob(&mut self, span: Span, bytes: Vec<u8>) -> BlobHash {
-        let hash = BlobHash(Sha256::digest(&bytes).into());
+        let hash = BlobHash::of(&bytes);
         if !self.blobs.contains_key(&hash) {
             self.blob_bytes = self.blob_bytes.saturating_add(bytes.len());
             if self.blob_bytes > BLOB_BYTES_MAX {

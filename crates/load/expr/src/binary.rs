@@ -1,6 +1,5 @@
 //! Functions on bytes: hashes and encodings.
 
-use std::fmt::Write as _;
 use std::io::Read as _;
 
 use flate2::Compression;
@@ -42,11 +41,7 @@ pub(crate) fn digest(
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> Value {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        write!(text, "{byte:02x}").unwrap_or_default();
-    }
-    Value::Text(text.into())
+    Value::Text(hyperscale_charset::hex::encode(bytes).into())
 }
 
 pub(crate) fn hex_bytes(text: &str) -> Result<Value, EvalError> {

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use crate::terminal::{step_texts, unfinished_texts, unjudged_text};
 use crate::threshold_value;
+use hyperscale_charset::markup::Escaping;
 use hyperscale_model::Verdict;
 use hyperscale_results::account_sentences;
 use hyperscale_results::{JobResult, ThresholdView, count, share};
@@ -202,22 +203,7 @@ fn end_with_problem(text: &mut String, tag: &str, kind: &str, message: &str) -> 
 
 /// Escapes text for an attribute of XML 1.0, which forbids most control characters.
 fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&#39;"),
-            '\n' => escaped.push_str("&#10;"),
-            '\r' => escaped.push_str("&#13;"),
-            '\t' => escaped.push_str("&#9;"),
-            '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => escaped.push('\u{fffd}'),
-            other => escaped.push(other),
-        }
-    }
-    escaped
+    Escaping::XmlAttribute.escape(text)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use hyperscale_certs::{make_authority, make_node};
+use hyperscale_charset::hex;
 use hyperscale_model::Role;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use tempfile::TempDir;
@@ -187,7 +188,7 @@ fn api_files(authority: &Path, hosts: &[String], valid: Duration) -> FilesResult
 fn token_files() -> FilesResult {
     let mut random = [0; 24];
     getrandom::fill(&mut random)?;
-    let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+    let token = hex::encode(&random);
     Ok([("token".to_owned(), token.into_bytes())].into())
 }
 

@@ -1,23 +1,14 @@
 //! Character references in text outside of a page.
 
+use hyperscale_charset::markup::Escaping;
+
 use super::lexer::decode;
 use super::parse::parse;
 
 /// Escapes a text for HTML and XML, in content and in attributes.
 #[must_use]
 pub fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&apos;"),
-            other => escaped.push(other),
-        }
-    }
-    escaped
+    Escaping::NamedEntities.escape(text)
 }
 
 /// Decodes character references as in the value of an attribute, where `&copy=1` stays as it is.

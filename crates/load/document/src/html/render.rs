@@ -2,6 +2,8 @@
 
 use std::iter::successors;
 
+use hyperscale_charset::markup::Escaping;
+
 use super::tree::{Attribute, Data, Node, Tree};
 
 /// Elements without an end tag.
@@ -28,14 +30,14 @@ impl Tree {
                 Data::Doctype(name) => html.extend(["<!DOCTYPE ", name, ">"]),
                 Data::Comment(text) => html.extend(["<!--", text, "-->"]),
                 Data::Text(text) if is_raw() => html.push_str(text),
-                Data::Text(text) => escape(text, html),
+                Data::Text(text) => Escaping::NumericQuotes.escape_into(text, html),
                 Data::Element(_) => {
                     html.extend(["<", name]);
                     for Attribute { name, value } in self.attributes(node) {
                         html.push(' ');
                         html.extend(name.prefix.iter().flat_map(|prefix| [&**prefix, ":"]));
                         html.extend([&name.local, "=\""]);
-                        escape(value, html);
+                        Escaping::NumericQuotes.escape_into(value, html);
                         html.push('"');
                     }
                     if VOID.contains(&name) {
@@ -56,20 +58,6 @@ impl Tree {
                 let children = successors(last.get(), |child| self.node(*child).previous.get());
                 open.extend(children.map(|child| (child, false)));
             }
-        }
-    }
-}
-
-fn escape(text: &str, html: &mut String) {
-    for char in text.chars() {
-        match char {
-            '&' => html.push_str("&amp;"),
-            '<' => html.push_str("&lt;"),
-            '>' => html.push_str("&gt;"),
-            '"' => html.push_str("&#34;"),
-            '\'' => html.push_str("&#39;"),
-            '\r' => html.push_str("&#13;"),
-            other => html.push(other),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Digest authentication (RFC 7616) with `qop=auth`: the first response of a realm challenges, and
 //! its nonce serves all later requests of the VU to that realm.
 
-use std::fmt::Write as _;
 use std::rc::Rc;
 
+use hyperscale_charset::hex;
 use hyperscale_net::Origin;
 use md5::Md5;
 use sha2::{Digest as _, Sha256};
@@ -176,17 +176,10 @@ impl Challenge {
 
     fn hash(&self, text: &str) -> String {
         match self.algorithm {
-            Algorithm::Md5 => hex(&Md5::digest(text)),
-            Algorithm::Sha256 => hex(&Sha256::digest(text)),
+            Algorithm::Md5 => hex::encode(&Md5::digest(text)),
+            Algorithm::Sha256 => hex::encode(&Sha256::digest(text)),
         }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap_or_default();
-        text
-    })
 }
 
 fn quoted(text: &str) -> String {

@@ -1,5 +1,6 @@
 //! Writes the result of a query as JSON while its rows arrive.
 
+use hyperscale_charset::hex;
 use hyperscale_plan::expr::quote;
 use hyperscale_protocol::{KEPT_BYTES_MAX, KeptResponse};
 
@@ -55,7 +56,7 @@ impl<'a> Rows<'a> {
             (Shape::Number | Shape::Json, Ok(text)) if is_json(text) => row.push_str(text),
             (_, Ok(text)) => quote(text, row),
             (_, Err(_)) => {
-                let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+                let digits = hex::encode(bytes);
                 quote(&format!("\\x{digits}"), row);
             }
         }
