@@ -21,15 +21,18 @@
 mod delimited;
 mod detected;
 mod error;
+mod file_type;
 mod layout;
 mod record;
 mod rows;
 mod table;
 mod workbook;
 
+pub use delimited::split_leniently;
 pub use detected::{DetectedFormat, Doubt, Form};
 pub use error::{ReadError, TooLarge};
-pub use table::{Options, Sink, Table, read};
+pub use file_type::read;
+pub use table::{Options, Sink, Table};
 
 #[cfg(test)]
 mod tests;
