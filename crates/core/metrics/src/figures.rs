@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
 use crate::{
-    CheckIndex, Fixed, Histogram, MetricKind, Progress, SparseHistogram, Spent, StepIndex,
+    CheckIndex, Histogram, Merge, MetricKind, Progress, SparseHistogram, Spent, StepIndex,
     Unfinished,
 };
 
@@ -326,57 +326,6 @@ fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
             let at = statuses.partition_point(|(known, _)| *known < status);
             statuses.insert(at, (status, count));
         }
-    }
-}
-
-/// A histogram, dense or sparse.
-pub trait Merge: Default {
-    /// Counts one duration.
-    fn record(&mut self, duration: Duration);
-
-    /// Counts one value of any metric.
-    fn record_value(&mut self, value: Fixed);
-
-    /// Number of recorded values.
-    fn samples(&self) -> u64;
-
-    /// Adds the values of `other`.
-    fn merge_sparse(&mut self, other: &SparseHistogram);
-}
-
-impl Merge for Histogram {
-    fn record(&mut self, duration: Duration) {
-        Self::record(self, duration);
-    }
-
-    fn record_value(&mut self, value: Fixed) {
-        Self::record_value(self, value);
-    }
-
-    fn samples(&self) -> u64 {
-        self.len()
-    }
-
-    fn merge_sparse(&mut self, other: &SparseHistogram) {
-        self.merge(other);
-    }
-}
-
-impl Merge for SparseHistogram {
-    fn record(&mut self, duration: Duration) {
-        self.record_many(duration.into(), 1);
-    }
-
-    fn record_value(&mut self, value: Fixed) {
-        self.record_many(value, 1);
-    }
-
-    fn samples(&self) -> u64 {
-        self.len()
-    }
-
-    fn merge_sparse(&mut self, other: &SparseHistogram) {
-        self.merge(other);
     }
 }
 

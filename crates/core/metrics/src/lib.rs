@@ -29,6 +29,7 @@ mod fixed;
 mod histogram;
 mod judge;
 mod load_counts;
+mod merge;
 mod metric;
 mod names;
 pub mod otlp;
@@ -52,13 +53,14 @@ pub use account::{Account, AttemptKey, AttemptTotals, Evidence, Interruption, Lo
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use delta::{Delta, Exchange, WindowFigures};
-pub use figures::{CheckCounts, Figures, Merge, PartKey, Sample, StepFigures};
+pub use figures::{CheckCounts, Figures, PartKey, Sample, StepFigures};
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use judge::{
     DatacenterMetrics, ThresholdResult, ToSparse, judge, of_requests, of_series, read,
 };
 pub use load_counts::{Leftover, LoadCounts, vu_micros};
+pub use merge::Merge;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
 pub use overdue::{Overdue, Progress, Unfinished};

@@ -64,9 +64,9 @@ impl Progress {
 /// Values that are missing from series because iterations did not finish.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Unfinished<H> {
-    /// AgeLimits of cut iterations and groups, until [`Overdue::settle`] classifies them.
+    /// Ages of cut iterations and groups, until [`Overdue::settle`] classifies them.
     pub cut: AllSeries<H>,
-    /// AgeLimits of the overdue ones. Their series include them.
+    /// Ages of the overdue ones. Their series include them.
     pub overdue: AllSeries<H>,
     /// Counters of the values that were not recorded because a failed request ended the iteration.
     pub unrecorded: AllSeries<H>,

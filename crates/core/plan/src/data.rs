@@ -3,7 +3,7 @@
 use hyperscale_model::BlobHash;
 use serde::{Deserialize, Serialize};
 
-use crate::ir::is_default;
+use crate::omit::is_default;
 
 /// A source of rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

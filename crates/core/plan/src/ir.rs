@@ -21,6 +21,7 @@ use crate::expr::{Expr, Template, Value};
 pub use crate::index::*;
 use crate::load::Load;
 use crate::net::NetSettings;
+use crate::omit::is_default;
 use crate::policies::Policies;
 
 /// The format of [`Plan`] that this version reads and writes.
@@ -557,10 +558,6 @@ pub enum OnMax {
     Continue,
     /// The iteration fails.
     Fail,
-}
-
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// Scope of `stop`.

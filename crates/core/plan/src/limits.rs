@@ -3,10 +3,6 @@
 
 #![expect(missing_docs, reason = "most names say what is limited")]
 
-use hyperscale_metrics::{BuiltIn, Filter, SERIES_MAX, Source, Threshold};
-
-use crate::ir::Plan;
-
 /// Characters of the name of a test, a step or a check.
 pub const NAME_CHARS_MAX: usize = 200;
 pub const WORKFLOWS_MAX: usize = 256;
@@ -48,9 +44,6 @@ pub const REPEAT_MAX: i64 = 1_000_000_000;
 /// Weight of one choice.
 pub const WEIGHT_MAX: u32 = 1_000_000;
 pub const THRESHOLDS_MAX: usize = 500;
-/// Cost of one evaluation of all thresholds: 500 thresholds over 500 steps, each with one pattern.
-/// That blocks a gate for about 200 ms.
-const THRESHOLD_COST_MAX: usize = 500_000;
 
 /// Scripts of a plan.
 pub const SCRIPTS_MAX: usize = 100;
@@ -60,33 +53,4 @@ pub fn is_name(text: &str) -> bool {
     !text.trim().is_empty()
         && text.chars().count() <= NAME_CHARS_MAX
         && !text.chars().any(char::is_control)
-}
-
-/// Checks the number of thresholds and the cost of evaluating them.
-pub(crate) fn check_thresholds(plan: &Plan) -> Result<(), String> {
-    if plan.thresholds.len() > THRESHOLDS_MAX {
-        return Err(format!("it has more than {THRESHOLDS_MAX} thresholds"));
-    }
-    let cost: usize = plan.thresholds.iter().map(|threshold| cost(threshold, plan)).sum();
-    if cost > THRESHOLD_COST_MAX {
-        return Err(format!(
-            "its thresholds look at {cost} series in all, at most {THRESHOLD_COST_MAX} are allowed: \
-             use fewer thresholds, patterns or named requests"
-        ));
-    }
-    Ok(())
-}
-
-/// Each series is compared with each pattern, and those that match are merged.
-fn cost(threshold: &Threshold, plan: &Plan) -> usize {
-    let series = match BuiltIn::named(&threshold.metric).map(|metric| metric.definition().source) {
-        Some(Source::Check) => plan.checks.len(),
-        Some(Source::Request) => plan.steps.len(),
-        Some(Source::Load) => 1,
-        None => SERIES_MAX,
-    };
-    let Filter { workflow, step, check, status, tags, datacenter: _ } = &threshold.filter;
-    let tags: usize = tags.values().map(Vec::len).sum();
-    let patterns = workflow.len() + step.len() + check.len() + status.len() + tags;
-    series * (1 + patterns.max(1))
 }

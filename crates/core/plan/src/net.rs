@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::omit::is_default;
 use crate::target::{Address, TargetRule};
 
 /// Network settings, which apply to every protocol.
@@ -105,10 +106,6 @@ pub enum ProxyKind {
     Connect,
     /// SOCKS5 (RFC 1928).
     Socks5,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// DNS settings.

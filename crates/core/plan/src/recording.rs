@@ -8,8 +8,7 @@ use std::time::Duration;
 use hyperscale_model::BlobHash;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::STAGES_MAX;
-use crate::{DataIndex, Distribution, Load, Stage};
+use crate::index::DataIndex;
 
 /// The source of a load's starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,70 +57,6 @@ impl RecordedStart {
             row: (all >> 64) as u32,
             session: (all >> 96) as u32,
             has_more: all as u64 & Self::HAS_MORE != 0,
-        }
-    }
-}
-
-impl Load {
-    /// The load of a recording. Its rate is the mean of each second, or of longer periods if there
-    /// would be too many stages.
-    #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    pub fn recorded(recording: Recording, starts: &[RecordedStart], max_vus: u32) -> Self {
-        let seconds = starts.last().map_or(0, |last| last.after.as_secs()) + 1;
-        let period = seconds.div_ceil(STAGES_MAX as u64 / 2);
-        let (mut stages, mut before) = (Vec::new(), 0);
-        for begin in (0..seconds.div_ceil(period)).map(|number| number * period) {
-            let end = (begin + period).min(seconds);
-            let until = starts.partition_point(|start| start.after.as_secs() < end);
-            let to = (until - before) as f64 / (end - begin) as f64;
-            stages
-                .extend([0, end - begin].map(|over| Stage { to, over: Duration::from_secs(over) }));
-            before = until;
-        }
-        let distribution = Distribution::Recorded(recording);
-        Self::RampingArrivalRate { start_rate: 0.0, stages, max_vus, distribution }
-    }
-
-    /// The source of its starts, if they are recorded.
-    #[must_use]
-    pub const fn recording(&self) -> Option<Recording> {
-        match self {
-            Self::RampingArrivalRate { distribution: Distribution::Recorded(it), .. } => Some(*it),
-            _ => None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn the_stages_plan_each_start_within_its_period(
-            mut micros in proptest::collection::vec(0u64..10_000, 1..300),
-            scale in proptest::sample::select(&[1u64, 999, 1_000_000, 77_777_777][..]),
-            row: u32, session: u32, has_more: bool,
-        ) {
-            micros.sort_unstable();
-            let start = |it: &u64| RecordedStart { after: Duration::from_micros(it * scale), row, session, has_more };
-            let starts: Vec<_> = micros.iter().map(start).collect();
-            let recording = Recording { data: DataIndex(0), starts: BlobHash([0; 32]) };
-
-            let load = Load::recorded(recording, &starts, 1);
-
-            let arrivals = load.arrivals().unwrap();
-            let period = Duration::from_secs(load.duration().as_secs().div_ceil(500));
-            prop_assert_eq!(arrivals.total(), starts.len() as u64);
-            for (start, number) in starts.iter().zip(1..) {
-                prop_assert_eq!(RecordedStart::from_bytes(start.to_bytes()), *start);
-                prop_assert!(start.after < load.duration());
-                prop_assert!(arrivals.due_before(start.after + period) >= number);
-                prop_assert!(arrivals.due_before(start.after.saturating_sub(period)) < number);
-            }
         }
     }
 }

@@ -9,9 +9,10 @@ use crate::ir::{Action, CaptureFrom, Pause, RequestStep, Step, Workflow};
 use crate::limits::{
     CHECKS_MAX, COLLECT_MAX, COLUMNS_MAX, JSON_PATHS_MAX, LOCALS_MAX, METRICS_MAX, NAMED_STEPS_MAX,
     REGEXES_MAX, REPEAT_MAX, RETRIES_MAX, SAMPLES_MAX, SCRIPTS_MAX, SOURCES_MAX, STAGES_MAX,
-    STEPS_MAX, VUS_MAX, WEIGHT_MAX, WHILE_MAX, WORKFLOWS_MAX, check_thresholds, is_name,
+    STEPS_MAX, VUS_MAX, WEIGHT_MAX, WHILE_MAX, WORKFLOWS_MAX, is_name,
 };
 use crate::load::Load;
+use crate::threshold_cost::check_thresholds;
 use crate::units::DURATION_MAX;
 use crate::walk;
 
