@@ -10,7 +10,7 @@ use hyperscale_model::JobId;
 use hyperscale_node::ConsultError;
 use serde::Deserialize;
 
-use crate::runs::query;
+use crate::query::query;
 use crate::{Api, Caller, body};
 
 #[derive(Debug, Default, Deserialize)]

@@ -174,6 +174,14 @@ impl Drop for Busy {
     }
 }
 
+/// The connection of a request.
+#[derive(Debug, Clone)]
+pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) has_tls: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,13 +7,12 @@ use hyperscale_api::{DatacenterView, JobView};
 use hyperscale_model::{EndStatus, JobState};
 use hyperscale_node::{family_head, sample};
 
-use crate::operations::{OPERATIONS, Operation};
-
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
 /// Metrics of the API server, in addition to those of the process.
 #[derive(Debug)]
 pub(crate) struct Counts {
+    operation_ids: Vec<&'static str>,
     /// Indexed by operation, then status class. The last row is for requests that match none.
     responses: Vec<[AtomicU64; CLASSES.len()]>,
     pub(crate) connections: AtomicU64,
@@ -24,10 +23,12 @@ pub(crate) struct Counts {
     pub(crate) events_dropped: AtomicU64,
 }
 
-impl Default for Counts {
-    fn default() -> Self {
+impl Counts {
+    pub(crate) fn new(operation_ids: impl Iterator<Item = &'static str>) -> Self {
+        let operation_ids: Vec<&str> = operation_ids.collect();
         Self {
-            responses: (0..=OPERATIONS.len()).map(|_| Default::default()).collect(),
+            responses: (0..=operation_ids.len()).map(|_| Default::default()).collect(),
+            operation_ids,
             connections: AtomicU64::new(0),
             connections_refused: AtomicU64::new(0),
             connections_displaced: AtomicU64::new(0),
@@ -36,14 +37,12 @@ impl Default for Counts {
             events_dropped: AtomicU64::new(0),
         }
     }
-}
 
-impl Counts {
-    /// Counts a response; `operation` is `None` if no route matched.
-    pub(crate) fn count_response(&self, operation: Option<&Operation>, status: StatusCode) {
-        let index = operation
-            .and_then(|wanted| OPERATIONS.iter().position(|known| known.id == wanted.id))
-            .unwrap_or(OPERATIONS.len());
+    /// Counts a response; `operation_id` is `None` if no route matched.
+    pub(crate) fn count_response(&self, operation_id: Option<&str>, status: StatusCode) {
+        let index = operation_id
+            .and_then(|wanted| self.operation_ids.iter().position(|known| *known == wanted))
+            .unwrap_or(self.operation_ids.len());
         let class = usize::from(status.as_u16() / 100).saturating_sub(2).min(CLASSES.len() - 1);
         if let Some(count) = self.responses.get(index).and_then(|classes| classes.get(class)) {
             count.fetch_add(1, Ordering::Relaxed);
@@ -55,7 +54,7 @@ impl Counts {
         let mut text = String::new();
         let name = "hyperscale_web_requests_total";
         family_head(&mut text, name, "Responses of the API, by operation and status class.", false);
-        let ids = OPERATIONS.iter().map(|operation| operation.id).chain(["none"]);
+        let ids = self.operation_ids.iter().copied().chain(["none"]);
         for (id, classes) in ids.zip(&self.responses) {
             for (class, count) in CLASSES.iter().zip(classes) {
                 let labels = [("operation", id), ("status", class)];

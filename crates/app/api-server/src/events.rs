@@ -17,6 +17,7 @@ use hyperscale_report::{messages, messages_with};
 use hyperscale_results::{Mark, notes_as_events};
 
 use crate::handlers::{JobPath, result_of};
+use crate::query::is_set;
 use crate::updates::{Cursor, JobUpdate};
 use crate::{Api, Caller};
 
@@ -42,12 +43,6 @@ pub(crate) async fn follow(
     let state = EventStream { api, client, cursor, first: Some(first), is_over: false };
     let events = stream::unfold(state, EventStream::next).flat_map(stream::iter);
     Ok(Sse::new(events.map(Ok)).keep_alive(KeepAlive::new().interval(KEEPALIVE_EVERY)))
-}
-
-/// Whether a query has a switch, as `name`, `name=`, `name=true`, or `name=1`.
-pub(crate) fn is_set(query: &str, name: &str) -> bool {
-    let mut values = query.split('&').filter_map(|pair| pair.strip_prefix(name));
-    values.any(|value| ["", "=", "=true", "=1"].contains(&value))
 }
 
 /// The events of a finished job that remains only in the history.
@@ -151,21 +146,6 @@ impl EventStream {
                 batch.extend(notes.map(|event| api.sse_event(job, "event", &event)));
             }
             Err(problem) => batch.push(api.sse_event(job, "problem", &problem)),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_switch_is_set_with_or_without_a_value() {
-        for query in ["charts", "charts=true", "metrics&charts=1", "charts="] {
-            assert!(is_set(query, "charts"), "{query}");
-        }
-        for query in ["", "charts=false", "charts=0", "chartsy"] {
-            assert!(!is_set(query, "charts"), "{query}");
         }
     }
 }

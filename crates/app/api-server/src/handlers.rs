@@ -17,8 +17,8 @@ use hyperscale_node::Part;
 use hyperscale_results::{ClientVerdict, JobResult, Mark, notes_as_events};
 use hyperscale_wire::StopMode;
 
-use crate::events::is_set;
-use crate::server::Peer;
+use crate::connections::Peer;
+use crate::query::is_set;
 use crate::submitted::MigratedPlan;
 use crate::{Access, Api, Caller, as_metrics, body};
 
@@ -318,10 +318,6 @@ pub(crate) async fn login(State(api): State<Api>, request: Request) -> HandlerRe
 
 pub(crate) async fn health() -> StatusCode {
     StatusCode::OK
-}
-
-pub(crate) async fn openapi() -> Response {
-    Json(crate::openapi()).into_response()
 }
 
 /// Responds even if the gate does not, but then without the job metrics.

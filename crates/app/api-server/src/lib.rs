@@ -20,6 +20,7 @@ mod openapi;
 mod operations;
 mod pages;
 mod probes;
+mod query;
 mod runs;
 mod schemas;
 mod server;
@@ -47,6 +48,7 @@ use hyperscale_resilience::{Shed, ShedReason, Shedder, ShedderConfig};
 use tokio::net::TcpListener;
 
 use crate::body::Budget;
+use crate::connections::Peer;
 pub use crate::drafts::compiler::{COMPILE_DRAFT, CompiledDraft, DraftCompiler, compile_draft};
 pub use crate::limits::Limits;
 use crate::limits::{RateLimitKey, RateLimiter};
@@ -54,7 +56,7 @@ pub use crate::mirror::mirror;
 pub use crate::openapi::document as openapi;
 use crate::operations::{OPERATIONS, Operation, methods_of};
 use crate::pages::page;
-use crate::server::{Peer, ServerState};
+use crate::server::ServerState;
 pub use crate::submitted::MigratedPlan;
 pub(crate) use crate::tokens::Caller;
 pub use crate::tokens::{Access, Token, Tokens};
@@ -201,7 +203,7 @@ async fn guard(
         }
         Err(problem) => problem.into_response(),
     };
-    api.shared.counts.count_response(Some(operation), response.status());
+    api.shared.counts.count_response(Some(operation.id), response.status());
     response
 }
 

@@ -1,5 +1,6 @@
 //! Generates the OpenAPI document from the table of operations.
 
+use axum::Json;
 use serde_json::{Map, Value, json};
 
 use crate::operations::{Content, OPERATIONS, Operation};
@@ -30,6 +31,10 @@ pub fn document() -> Value {
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         },
     })
+}
+
+pub(crate) async fn serve() -> Json<Value> {
+    Json(document())
 }
 
 fn of(operation: &Operation) -> Value {

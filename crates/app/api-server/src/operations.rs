@@ -5,7 +5,7 @@ use axum::routing::{MethodRouter, get, post};
 use hyperscale_model::Class;
 
 use crate::tokens::Access;
-use crate::{Api, backups, drafts, events, handlers, letters, probes, runs};
+use crate::{Api, backups, drafts, events, handlers, letters, openapi, probes, runs};
 
 pub(crate) struct Operation {
     /// Identifies the operation in metrics and in the OpenAPI document.
@@ -572,7 +572,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             content: Content::Other("application/json"),
             text: "OpenAPI 3.1.",
         },
-        handler: || get(handlers::openapi),
+        handler: || get(openapi::serve),
     },
     Operation {
         id: "metrics",

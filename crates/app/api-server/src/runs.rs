@@ -1,7 +1,7 @@
 //! Handlers for finished runs: the history, comparisons, baselines, and notes.
 
 use axum::Json;
-use axum::extract::{Extension, Query as UrlQuery, Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use hyperscale_api::{Note, Page, Problem, Run};
@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::handlers::{JobPath, unexpected};
+use crate::query::query;
 use crate::{Access, Api, Caller, body};
 
 const NOTE_CHARS_MAX: usize = 500;
@@ -27,14 +28,6 @@ type HandlerResult = Result<Response, Problem>;
 struct With {
     with: Option<JobId>,
     tolerance: Option<Tolerance>,
-}
-
-/// Parses the query string.
-pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
-    UrlQuery::try_from_uri(uri).map(|UrlQuery(query)| query).map_err(|error| {
-        let message = format!("invalid query: {}", error.body_text());
-        Problem::new(StatusCode::BAD_REQUEST, "bad-query", &message)
-    })
 }
 
 fn not_found(what: &str) -> Problem {

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,9 +25,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tower_service::Service as _;
 
-use crate::connections::{Busy, Connection, Connections, Opened};
+use crate::connections::{Busy, Connection, Connections, Opened, Peer};
 use crate::counts::Counts;
 use crate::limits::Limits;
+use crate::operations::OPERATIONS;
 use crate::write_timeout::WriteTimeout;
 
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -51,14 +52,6 @@ const NEEDS_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// The connection of a request.
-#[derive(Debug, Clone)]
-pub(crate) struct Peer {
-    pub(crate) address: IpAddr,
-    pub(crate) connection: Arc<Connection>,
-    pub(crate) has_tls: bool,
-}
 
 /// A response body that keeps its connection busy until it is sent.
 struct BusyBody {
@@ -94,7 +87,8 @@ pub(crate) struct ServerState {
 
 impl ServerState {
     pub(crate) fn new(limits: Limits, observer: Arc<Observer>) -> Arc<Self> {
-        Arc::new(Self { limits, counts: Counts::default(), observer })
+        let counts = Counts::new(OPERATIONS.iter().map(|operation| operation.id));
+        Arc::new(Self { limits, counts, observer })
     }
 }
 

@@ -383,8 +383,8 @@ fn met_02_the_page_of_metrics_is_current() {
         gate, set `--metrics ADDRESS`. If the gate uses tokens, requests need one with the role `view`.\n\n\
         | metric | type | labels | meaning |\n|---|---|---|---|\n"
         .to_owned();
-    let mut text =
-        hyperscale_node::Observer::start().text() + &counts::Counts::default().text(Some(&[]));
+    let counts = counts::Counts::new(OPERATIONS.iter().map(|operation| operation.id));
+    let mut text = hyperscale_node::Observer::start().text() + &counts.text(Some(&[]));
     counts::write_datacenters(&mut text, &[]);
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
@@ -446,6 +446,7 @@ fn api_06_the_page_of_the_api_is_current_and_knows_every_problem() {
         include_str!("body.rs"),
         include_str!("server.rs"),
         include_str!("handlers.rs"),
+        include_str!("query.rs"),
         include_str!("tokens.rs"),
     ];
     for made in sources.iter().flat_map(|source| source.split("Problem::new(").skip(1)) {
