@@ -9,14 +9,13 @@ use axum::extract::{Extension, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use compiler::{Outcome, Test, compile};
-use hyperscale_api::{Accepted, DatacenterView, Draft, Problem};
+use hyperscale_api::{Accepted, Checked, DatacenterView, Draft, KnownTest, Needed, Problem};
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_model::JobId;
 use hyperscale_plan::{Datacenters, Plan, Split};
 use hyperscale_report::{Assumptions, outline};
 use hyperscale_results::{ChartPlan, Share};
-use hyperscale_yaml::{Diagnostic, Severity, TEMPLATES};
-use serde::{Deserialize, Serialize};
+use hyperscale_yaml::TEMPLATES;
 
 use crate::handlers::unexpected;
 use crate::{Api, Caller, body};
@@ -27,81 +26,6 @@ const LATENCY: Duration = Duration::from_millis(100);
 const RECENT_MAX: usize = 20;
 
 type HandlerResult = Result<Response, Problem>;
-
-/// A template or a recent test, as a starting point for a draft.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct KnownTest {
-    /// Name of the template or the test.
-    pub name: String,
-    /// Description of a template; absent for recent tests.
-    pub about: Option<String>,
-    /// Content of the test file.
-    pub text: String,
-}
-
-/// The result of validating a test file.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct Checked {
-    /// Errors and warnings.
-    pub problems: Vec<Mistake>,
-    /// Names of the environment variables that it declares.
-    pub variables: Vec<String>,
-    /// The planned load; absent if the file has errors.
-    pub plan: Option<ChartPlan>,
-    /// Planned requests.
-    pub requests: u64,
-    /// The number of requests does not depend on the target.
-    pub is_exact: bool,
-    /// The datacenters that the test would use.
-    pub datacenters: Vec<Needed>,
-}
-
-/// An error or a warning in a test file.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Mistake {
-    /// The message.
-    pub text: String,
-    /// Hints on how to fix it.
-    pub notes: Vec<String>,
-    /// Set if the test cannot run.
-    pub is_error: bool,
-    /// Line, from 1; absent if the message has no location.
-    pub line: Option<u32>,
-    /// Column in characters, from 1.
-    pub column: u32,
-    /// Number of characters.
-    pub width: u32,
-    /// Suggested replacement for the marked text.
-    pub fix: Option<String>,
-}
-
-/// The share of a test in one datacenter.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Needed {
-    /// Name of the datacenter.
-    pub name: String,
-    /// Share of the load, from 0 to 1.
-    pub share: f64,
-    /// Estimated number of cores that the test needs.
-    pub cores: u32,
-    /// Free cores.
-    pub free_cores: u32,
-}
-
-impl From<&Diagnostic> for Mistake {
-    fn from(known: &Diagnostic) -> Self {
-        let location = known.location.as_ref();
-        Self {
-            text: known.message.clone(),
-            notes: known.notes.iter().map(ToString::to_string).collect(),
-            is_error: known.severity == Severity::Error,
-            line: location.map(|at| at.line),
-            column: location.map_or(1, |at| at.column),
-            width: location.map_or(0, |at| at.width),
-            fix: known.fix().map(str::to_owned),
-        }
-    }
-}
 
 /// The datacenters that a test would use, with their shares of the load.
 fn needed(plan: &Plan, cores: u32, known: &[DatacenterView]) -> Vec<Needed> {

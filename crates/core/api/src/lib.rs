@@ -4,6 +4,7 @@
 
 mod blob;
 mod cluster;
+mod drafts;
 mod history;
 mod job;
 mod letters;
@@ -16,6 +17,7 @@ pub use cluster::{
     ClusterView, DatacenterView, GateView, LedDatacenterView, NodeView, OwnerView, QuorumView,
     Standing,
 };
+pub use drafts::{Checked, KnownTest, Mistake, Needed};
 pub use history::{Counts, Page, Query, Run, TestRuns};
 pub use job::JobView;
 pub use letters::{Letter, Letters};

@@ -11,15 +11,15 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use hyperscale_api::{Blob, Problem};
+use hyperscale_api::{Blob, Draft, Mistake, Problem};
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_system::{limits, own_program};
-use hyperscale_yaml::{Compiled, Diagnostics};
+use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use super::{Draft, Mistake, internal, run_blocking};
+use super::{internal, run_blocking};
 
 /// Limits the number of concurrent compiler processes.
 static PROCESSES: Semaphore = Semaphore::const_new(2);
@@ -69,7 +69,7 @@ impl Outcome {
         let variables = variables.into_iter().collect();
         match compiled {
             Err(errors) => {
-                let problems = errors.items.iter().map(Mistake::from).collect();
+                let problems = errors.items.iter().map(mistake_of).collect();
                 Self { test: Err(errors.to_string()), problems, variables }
             }
             Ok(Compiled { plan, blobs, secrets, warnings, .. }) => {
@@ -78,7 +78,7 @@ impl Outcome {
                     return Self { variables, ..Self::refused(&text, &[]) };
                 }
                 let blobs = blobs.into_iter().map(|(_, bytes)| Blob(bytes)).collect();
-                let problems = warnings.iter().map(Mistake::from).collect();
+                let problems = warnings.iter().map(mistake_of).collect();
                 Self { test: Ok(Test { plan, blobs, secrets }), problems, variables }
             }
         }
@@ -106,6 +106,19 @@ impl Outcome {
     fn too_large() -> Self {
         let note = "look for huge or deeply nested values, or use `hyperscale submit`";
         Self::refused("the test needs too much memory to load on a gate", &[note])
+    }
+}
+
+fn mistake_of(diagnostic: &Diagnostic) -> Mistake {
+    let location = diagnostic.location.as_ref();
+    Mistake {
+        text: diagnostic.message.clone(),
+        notes: diagnostic.notes.iter().map(ToString::to_string).collect(),
+        is_error: diagnostic.severity == Severity::Error,
+        line: location.map(|at| at.line),
+        column: location.map_or(1, |at| at.column),
+        width: location.map_or(0, |at| at.width),
+        fix: diagnostic.fix().map(str::to_owned),
     }
 }
 
