@@ -22,7 +22,6 @@ mod pages;
 mod probes;
 mod query;
 mod runs;
-mod schemas;
 mod server;
 mod submitted;
 mod tokens;

@@ -1,20 +1,23 @@
-//! Generates the OpenAPI document from the table of operations.
+//! Generates the OpenAPI document from the table of operations and the schemas of their bodies.
 
 use axum::Json;
 use serde_json::{Map, Value, json};
 
 use crate::operations::{Content, OPERATIONS, Operation};
-use crate::schemas::{job_id, schemas};
 use crate::tokens::Access;
 
 /// The OpenAPI 3.1 document of the API.
 #[must_use]
 pub fn document() -> Value {
+    let schemas = schemas();
+    let job_id_schema = &schemas["JobView"]["properties"]["job"];
+
     let mut paths = Map::new();
     for operation in OPERATIONS {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
-        path[operation.method] = of(operation);
+        path[operation.method] = of(operation, job_id_schema);
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -27,7 +30,7 @@ pub fn document() -> Value {
         },
         "paths": paths,
         "components": {
-            "schemas": schemas(),
+            "schemas": schemas,
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         },
     })
@@ -37,7 +40,13 @@ pub(crate) async fn serve() -> Json<Value> {
     Json(document())
 }
 
-fn of(operation: &Operation) -> Value {
+/// The schemas that `crates/core/api/tests/schemas` derives from the request and response types.
+#[expect(clippy::expect_used, reason = "the file is part of the program, and tests parse it")]
+fn schemas() -> Value {
+    serde_json::from_str(include_str!("schemas.json")).expect("schemas.json is valid JSON")
+}
+
+fn of(operation: &Operation, job_id_schema: &Value) -> Value {
     let reference = |name: &str| json!({ "$ref": format!("#/components/schemas/{name}") });
     let content = match operation.response.content {
         Content::Nothing => json!({}),
@@ -95,7 +104,7 @@ fn of(operation: &Operation) -> Value {
     let mut parameters = Vec::new();
     if operation.path.contains("{job}") {
         parameters.push(json!({
-            "name": "job", "in": "path", "required": true, "schema": job_id(),
+            "name": "job", "in": "path", "required": true, "schema": job_id_schema,
         }));
     }
     for (name, doc) in operation.query {

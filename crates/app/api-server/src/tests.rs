@@ -199,6 +199,14 @@ fn validate(document: &Value, schema: &Value, value: &Value, at: &str, found: &m
         let target = document.pointer(name.trim_start_matches('#')).unwrap();
         return validate(document, target, value, at, found);
     }
+    if let Some(alternatives) = schema.get("anyOf").and_then(Value::as_array) {
+        let mismatches = alternatives.iter().map(|alternative| {
+            let mut mismatches = Vec::new();
+            validate(document, alternative, value, at, &mut mismatches);
+            mismatches
+        });
+        return found.extend(mismatches.min_by_key(Vec::len).unwrap());
+    }
     let kind = match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
@@ -232,7 +240,7 @@ fn validate(document: &Value, schema: &Value, value: &Value, at: &str, found: &m
     else {
         return;
     };
-    for required in schema["required"].as_array().unwrap() {
+    for required in schema["required"].as_array().into_iter().flatten() {
         if !object.contains_key(required.as_str().unwrap()) {
             found.push(format!("{at} lacks {required}"));
         }
@@ -271,6 +279,15 @@ fn job_view(state: JobState) -> JobView {
 }
 
 #[test]
+#[should_panic(expected = "JobView.state.surprise is not described")]
+fn api_03_a_field_that_the_document_lacks_is_noticed() {
+    let mut view = json!(job_view(JobState::Running));
+    view["state"]["surprise"] = json!(1);
+
+    assert_fits("JobView", &view);
+}
+
+#[test]
 fn api_03_schemas_describe_what_the_types_write() {
     let causes = [
         FailureCause::Threshold { expression: "failed < 1%".to_owned() },
@@ -302,6 +319,8 @@ fn api_03_schemas_describe_what_the_types_write() {
     let status = StatusCode::TOO_MANY_REQUESTS;
     assert_fits("Problem", &json!(Problem::new(status, "too-fast", "").retry_after(1)));
     assert_fits("Accepted", &json!(Accepted { job: JobId::from_parts(1, 2) }));
+    assert_fits("Archive", &json!(hyperscale_history::Archive::default()));
+    assert_fits("Restored", &json!(hyperscale_history::Merged::default()));
     assert_fits("Cancellation", &json!(Cancellation::default()));
     let view = DatacenterView {
         demand: Default::default(),

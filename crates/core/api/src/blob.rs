@@ -11,6 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Bytes that are Base64 in JSON.
 #[derive(Debug, Clone)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline, with = "String"))]
+#[cfg_attr(feature = "schemas", schemars(extend("contentEncoding" = "base64")))]
 pub struct Blob(pub Vec<u8>);
 
 impl Serialize for Blob {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Status of the cluster, as seen by one gate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ClusterView {
     /// Responding gate.
     pub gate: NodeId,
@@ -21,8 +22,9 @@ pub struct ClusterView {
     pub owners: Vec<OwnerView>,
     /// Removed nodes, most recent last.
     pub removed: Vec<NodeId>,
-    /// Names of named nodes.
+    /// Names of named nodes, by node ID.
     #[serde(default)]
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub names: BTreeMap<NodeId, String>,
 }
 
@@ -40,6 +42,7 @@ impl ClusterView {
 
 /// A gate, as seen by the responding one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct GateView {
     pub node: NodeId,
@@ -56,23 +59,24 @@ pub struct GateView {
     /// Node name; empty if it has none.
     #[serde(default)]
     pub name: String,
-    /// Time since the last message from this gate; absent if none has arrived.
+    /// Milliseconds since the last message from this gate; null if none arrived.
     #[serde(default)]
     pub heard_ms_ago: Option<u64>,
-    /// End of the validity of its certificate, if known.
+    /// End of its certificate's validity, in milliseconds since 1970; null if unknown.
     #[serde(default)]
     pub certificate_ends: Option<WallTime>,
-    /// Its history is complete; if not, it is fetching the rest. Absent if unknown.
+    /// Its history is complete; if not, it is fetching the rest. Null if unknown.
     #[serde(default)]
     pub has_history: Option<bool>,
 }
 
 /// Quorum of the gates' ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct QuorumView {
     /// Number of voting gates.
     pub voters: usize,
-    /// Number of gates that shall vote; absent if unknown.
+    /// Number of gates that shall vote; null if unknown.
     #[serde(default)]
     pub wanted: Option<usize>,
     /// Number of voting gates needed for a decision.
@@ -87,6 +91,7 @@ pub struct QuorumView {
 
 /// A datacenter with its leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct LedDatacenterView {
     #[serde(flatten)]
@@ -94,14 +99,15 @@ pub struct LedDatacenterView {
     /// Leading manager.
     pub leader: Option<NodeId>,
     /// Fencing token of the leader; higher tokens are newer.
+    #[cfg_attr(feature = "schemas", schemars(with = "Option<u64>"))]
     pub fence: Option<Fence>,
     /// Reachability of the datacenter.
     pub standing: Standing,
-    /// Time since the last message from the leader.
+    /// Milliseconds since the last message from the leader.
     pub heard_ms_ago: u64,
     /// Managers that vote in the datacenter's ledger, as last reported by the leader.
     pub voters: BTreeSet<NodeId>,
-    /// Number of managers that shall vote; absent if unknown.
+    /// Number of managers that shall vote; null if unknown.
     #[serde(default)]
     pub wanted: Option<usize>,
     /// Voters and spares that are linked to the leader, and the leader itself.
@@ -111,6 +117,7 @@ pub struct LedDatacenterView {
 
 /// A gate with the jobs that it owns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct OwnerView {
     pub gate: NodeId,
@@ -122,6 +129,7 @@ pub struct OwnerView {
 
 /// A datacenter, as seen by a gate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct DatacenterView {
     pub datacenter: DatacenterId,
@@ -137,10 +145,10 @@ pub struct DatacenterView {
     pub health: DatacenterHealth,
     /// Reason, if the datacenter is not healthy.
     pub reason: Option<String>,
-    /// Set if it has no workers, and nothing else is wrong. Its health is then `Busy`.
+    /// It has no workers, and nothing else is wrong. Its health is then `busy`.
     #[serde(default)]
     pub is_idle: bool,
-    /// Round-trip time from this gate.
+    /// Round-trip time from the gate, in milliseconds.
     #[serde(default)]
     pub rtt_ms: Option<u64>,
     #[serde(flatten)]
@@ -149,6 +157,7 @@ pub struct DatacenterView {
 
 /// A node, as seen by a gate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct NodeView {
     pub node: NodeId,
@@ -176,6 +185,7 @@ pub struct NodeView {
 
 /// Reachability of a datacenter from a gate, as it affects the placement of new jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
     /// It has never responded.

@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 
 /// A template or a recent test, as a starting point for a draft.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct KnownTest {
     /// Name of the template or the test.
     pub name: String,
-    /// Description of a template; absent for recent tests.
+    /// Description of a template; null for recent tests.
     pub about: Option<String>,
     /// Content of the test file.
     pub text: String,
@@ -16,12 +17,13 @@ pub struct KnownTest {
 
 /// The result of validating a test file.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Checked {
     /// Errors and warnings.
     pub problems: Vec<Mistake>,
     /// Names of the environment variables that it declares.
     pub variables: Vec<String>,
-    /// The planned load; absent if the file has errors.
+    /// The planned load; null if the file has errors.
     pub plan: Option<ChartPlan>,
     /// Planned requests.
     pub requests: u64,
@@ -33,14 +35,15 @@ pub struct Checked {
 
 /// An error or a warning in a test file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Mistake {
     /// The message.
     pub text: String,
     /// Hints on how to fix it.
     pub notes: Vec<String>,
-    /// Set if the test cannot run.
+    /// True if the test cannot run.
     pub is_error: bool,
-    /// Line, from 1; absent if the message has no location.
+    /// Line, from 1; null if the message has no location.
     pub line: Option<u32>,
     /// Column in characters, from 1.
     pub column: u32,
@@ -52,6 +55,7 @@ pub struct Mistake {
 
 /// The share of a test in one datacenter.
 #[derive(Debug, Clone, PartialEq, Serialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Needed {
     /// Name of the datacenter.
     pub name: String,

@@ -24,14 +24,18 @@ pub struct Query {
 
 /// A page of the list of runs.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemas", schemars(rename = "HistoryPage"))]
 pub struct Page {
     /// Matching runs, newest first.
     pub runs: Vec<Run>,
-    /// Set if older runs match too.
+    /// True if older runs match too.
     pub has_more: bool,
     /// All runs by outcome, regardless of the filter.
+    #[cfg_attr(feature = "schemas", schemars(with = "BTreeMap<String, u64>"))]
     pub counts: Counts,
-    /// The tests that ran last.
+    /// The tests that ran last, each with its `name` and `outcomes`.
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
     pub tests: Vec<TestRuns>,
 }
 
@@ -70,28 +74,29 @@ pub struct TestRuns {
 
 /// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Run {
     /// ID of the run's job.
     pub job: JobId,
     /// Name of the test.
     pub name: String,
-    /// Final status and verdict combined.
+    /// How it ended; `finished` if it has no thresholds.
     pub outcome: RunOutcome,
     /// Reason, if the run did not complete.
     pub cause: Option<String>,
     /// Client that submitted the job.
     pub client: ClientId,
-    /// Start of the load.
+    /// Start of the load, in milliseconds since 1970-01-01 UTC.
     pub started: Option<WallTime>,
-    /// End of the run.
+    /// End of the run, in milliseconds since 1970-01-01 UTC.
     pub ended: WallTime,
-    /// Duration of the load, without waits and pauses.
+    /// Duration of the load in milliseconds, without waits and pauses.
     pub duration_ms: u64,
     /// Requests with any outcome.
     pub requests: u64,
     /// Failed requests.
     pub failed: u64,
-    /// 95th percentile of latency.
+    /// 95th percentile of latency, in milliseconds.
     pub p95_ms: Option<f64>,
     /// Load or metrics are incomplete.
     pub partial: bool,
@@ -99,7 +104,7 @@ pub struct Run {
     pub limited: bool,
     /// Labels of the test, by name.
     pub labels: BTreeMap<String, String>,
-    /// Set if other runs of this test are compared with this one.
+    /// True if other runs of this test are compared with this one.
     pub is_baseline: bool,
     /// Relative change of the p95 against the baseline: 0.1 is 10 % slower.
     pub change: Option<f64>,

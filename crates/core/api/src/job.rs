@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Status of a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct JobView {
     pub job: JobId,
@@ -14,11 +15,11 @@ pub struct JobView {
     pub client: ClientId,
     /// State of the job.
     pub state: JobState,
-    /// Time of acceptance.
+    /// Time of acceptance, in milliseconds since 1970-01-01 UTC.
     pub accepted: WallTime,
-    /// Start of the load.
+    /// Start of the load, in milliseconds since 1970-01-01 UTC.
     pub started: Option<WallTime>,
-    /// End of the job.
+    /// End of the job, in milliseconds since 1970-01-01 UTC.
     pub ended: Option<WallTime>,
     /// Verdict of the thresholds, once the job has ended.
     pub verdict: Option<Verdict>,

@@ -7,6 +7,7 @@ use crate::blob::Blob;
 
 /// Letters in either direction.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Letters {
     /// Oldest first.
@@ -15,6 +16,7 @@ pub struct Letters {
 
 /// A datagram with the route to its process. A reply uses the same route.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Letter {
     /// The manager that relays it.
@@ -23,6 +25,6 @@ pub struct Letter {
     pub worker: NodeId,
     /// The number of the core that the process belongs to.
     pub core: u32,
-    /// The content.
+    /// Up to 256 KiB, in Base64.
     pub data: Blob,
 }

@@ -1,6 +1,8 @@
 //! The requests and responses of a gate's HTTP API, which clients and servers share.
 //!
 //! The field names of these types are the public API: add fields, but never rename or remove one.
+//! The doc comments of types that derive `JsonSchema`, here and in the crates below, become the
+//! descriptions in the OpenAPI document. `tests/schemas` generates that part of the document.
 
 mod blob;
 mod cluster;

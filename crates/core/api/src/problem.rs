@@ -76,20 +76,27 @@ pub const KINDS: &[(&str, u16, &str)] = &[
     ("no-answer", 504, "the gate did not respond in time"),
 ];
 
+#[cfg(feature = "schemas")]
+fn kind_names() -> Vec<&'static str> {
+    KINDS.iter().map(|(name, _, _)| *name).collect()
+}
+
 /// Type of an error response that does not come from a gate.
 const FOREIGN: &str = "unknown";
 
-/// Body of an error response.
+/// Body of an error response (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Problem {
-    /// Stable identifier for programs; see [`KINDS`].
+    /// Error type, which is a stable identifier for programs.
     #[serde(rename = "type")]
+    #[cfg_attr(feature = "schemas", schemars(extend("enum" = kind_names())))]
     pub kind: String,
     /// The HTTP status.
     pub status: u16,
     /// Error message for people.
     pub detail: String,
-    /// Time after which the same request may succeed; equal to the `retry-after` header.
+    /// Seconds after which the same request may succeed; equal to the `retry-after` header.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_seconds: Option<u64>,
 }

@@ -10,22 +10,28 @@ use crate::blob::Blob;
 
 /// A test to run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemas", schemars(bound = ""))]
 #[serde(deny_unknown_fields)]
 pub struct Submission<P = Plan> {
     /// Idempotency key: submitting again with the same key returns the same job.
     pub key: String,
-    /// The compiled test. Readers choose a type that also accepts the formats of earlier releases.
+    /// The compiled test, as `hyperscale plan` creates it from a test file.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
+    // Readers choose a type that also accepts the formats of earlier releases.
     pub plan: P,
-    /// Data files that the plan refers to, in Base64.
+    /// Data files that the plan refers to by hash, in Base64.
     #[serde(default)]
     pub blobs: Vec<Blob>,
-    /// Values of the plan's secrets.
+    /// Values of the plan's secrets, by name.
     #[serde(default)]
+    #[cfg_attr(feature = "schemas", schemars(with = "BTreeMap<String, String>"))]
     pub secrets: Secrets,
 }
 
 /// Response to an accepted submission.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Accepted {
     /// ID of the new job, or of the earlier one with the same key.
     pub job: JobId,
@@ -33,9 +39,10 @@ pub struct Accepted {
 
 /// Request to cancel a job or one of its workflows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Cancellation {
-    /// One workflow instead of the whole job.
+    /// Name of a workflow to stop; the whole job if absent.
     #[serde(default)]
     pub workflow: Option<String>,
     /// Abort running requests instead of letting them finish.
@@ -45,22 +52,24 @@ pub struct Cancellation {
 
 /// Request to pause, resume, or scale a job.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Steering {
     /// Pause (`true`) or resume (`false`) the load; unchanged if absent.
     #[serde(default)]
     pub pause: Option<bool>,
-    /// New load by workflow name: VUs such as `50`, a rate such as `200/s`, or a share of the plan
-    /// such as `40%`.
+    /// New load by workflow name, at most the planned load: VUs such as `50`, a rate such as
+    /// `200/s`, or a percentage of the plan such as `40%`.
     #[serde(default)]
     pub scale: BTreeMap<String, String>,
 }
 
 /// Sign-in request of the web page.
 #[derive(Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Login {
-    /// API token; omitted from the debug output.
+    /// API token.
     pub token: String,
 }
 
@@ -72,6 +81,7 @@ impl std::fmt::Debug for Login {
 
 /// Request that refers to one node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NodeRef {
     /// ID of the node.
@@ -80,26 +90,30 @@ pub struct NodeRef {
 
 /// A note about a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Note {
-    /// Job time that the note refers to.
+    /// The time that the note refers to, in milliseconds since the start of the job.
     #[serde(default)]
     pub at_ms: u64,
-    /// Text of the note.
+    /// Note, at most 500 characters.
     pub text: String,
 }
 
 /// A test file or a k6 script as text, with the files that it reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Draft {
     /// Content of the file.
     pub text: String,
-    /// Path of the file, whose extension distinguishes scripts from test files. If absent, the type
-    /// is detected from the content.
+    /// Path of the test, such as `shop.yaml` or `tests/load.js`. Its extension distinguishes k6
+    /// scripts from test files. If absent, the type is detected from the content.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schemas", schemars(with = "String"))]
     pub name: Option<String>,
-    /// Data files and modules, by paths from the same folder as `name`.
+    /// Data files and modules in Base64, by paths from the same folder as `name`. The test can read
+    /// no other files.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, Blob>,
     /// Values of the environment variables that it declares.
@@ -108,19 +122,21 @@ pub struct Draft {
     /// Gives a script the behavior of k6 where that of Hyperscale differs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub like_k6: bool,
-    /// Submitting it again with the same key returns the same job.
+    /// Idempotency key, which is needed to submit the draft. Submitting it again with the same key
+    /// returns the same job.
     #[serde(default)]
     pub key: String,
 }
 
 /// The voters that a ledger shall have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Resize {
     /// The datacenter whose managers are meant; the gates if absent.
     #[serde(default)]
     pub datacenter: Option<DatacenterId>,
-    /// Number of voters.
+    /// Number of voters, from 1 to 7.
     pub voters: usize,
     /// Nodes that shall be among them. For fewer voters than now, it names all that keep their
     /// vote.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The reason that planned load was not sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "`words` explains each")]
 pub enum LoadCause {
@@ -48,6 +49,7 @@ pub enum LoadCause {
 
 /// The side at fault for missing load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Side {
@@ -259,6 +261,7 @@ impl LoadCause {
 
 /// A limit of Hyperscale that can end an iteration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "`words` explains each")]
 pub enum OwnLimit {

@@ -117,14 +117,19 @@ impl WindowFigures {
 
 /// An example of a failed request and its response, with secrets masked and bodies truncated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Exchange {
-    /// The step that sent the request.
+    /// Index of the step in the plan.
+    #[cfg_attr(feature = "schemas", schemars(with = "u16"))]
     pub step: StepIndex,
     /// The kind of failure.
+    #[cfg_attr(feature = "schemas", schemars(with = "String"))]
     pub outcome: Outcome,
-    /// Start time, relative to the job's start.
+    /// Start of the request, as `secs` and `nanos` since the start of the job.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub at: Duration,
-    /// Duration of the request.
+    /// Duration, as `secs` and `nanos`.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub latency: Duration,
     /// The request as text.
     pub request: String,

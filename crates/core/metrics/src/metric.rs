@@ -9,6 +9,7 @@ use crate::Aggregate;
 
 /// Kind of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum MetricKind {
     /// A sum.
@@ -48,6 +49,7 @@ impl MetricKind {
 
 /// Unit of a metric's values. It is empty for plain numbers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(transparent)]
 pub struct Unit(Cow<'static, str>);
 

@@ -11,6 +11,7 @@ const SERVER_PARTS_MAX: usize = 20;
 
 /// The phases of a request. They add up to its latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Phases<T> {
     /// From the planned start to the start of the last try: lag and earlier tries.
     pub delay: T,

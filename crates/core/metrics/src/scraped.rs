@@ -53,6 +53,7 @@ pub struct Scraped {
 
 /// The target's own metrics, as stored in a result.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct TargetMetrics {
     /// The time from one value to the next. The first begins with the job.
     pub step_ms: u64,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A datacenter's ability to accept work, regardless of reachability. Ordered best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum DatacenterHealth {
     /// It has free cores.

@@ -19,6 +19,9 @@ pub struct ParseIdError {
 /// One accepted run of a test. Sortable by time (the layout of `UUIDv7`), never reused; prints as
 /// `job_` and 26 characters of Crockford's base 32.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline, with = "String"))]
+#[cfg_attr(feature = "schemas", schemars(description = "Job ID; job IDs sort by time."))]
+#[cfg_attr(feature = "schemas", schemars(extend("pattern" = "^job_[0-7][0-9a-hjkmnp-tv-z]{25}$")))]
 pub struct JobId(u128);
 
 /// Crockford's base 32, lower case.
@@ -112,6 +115,9 @@ impl<'de> Deserialize<'de> for JobId {
 
 /// Random ID of a node, stored in its data directory. Prints as `node_` and 16 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline, with = "String"))]
+#[cfg_attr(feature = "schemas", schemars(description = "Node ID: `node_` and 16 hex digits."))]
+#[cfg_attr(feature = "schemas", schemars(extend("pattern" = "^node_[0-9a-f]{16}$")))]
 pub struct NodeId(pub u64);
 
 impl fmt::Display for NodeId {
@@ -158,6 +164,7 @@ macro_rules! named {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
         #[serde(transparent)]
         pub struct $name(Arc<str>);
 
@@ -296,6 +303,7 @@ impl fmt::Display for AttemptId {
 
 /// A node's role in the cluster, as stated in its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Owns jobs and merges what datacenters report.

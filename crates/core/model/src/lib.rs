@@ -23,6 +23,8 @@ mod health;
 mod http_date;
 mod id;
 mod load;
+#[cfg(feature = "schemas")]
+pub mod opaque;
 mod order;
 mod random;
 mod signals;

@@ -25,6 +25,7 @@ impl Default for OwnHealth {
 
 /// A node's health as others see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Signals {
     /// A message from it arrived recently.
     pub alive: bool,

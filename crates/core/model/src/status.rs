@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The cause of a failure: a fixed kind for programs, with human-readable details.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum FailureCause {
     /// A threshold with `abort` failed.
@@ -29,7 +30,8 @@ pub enum FailureCause {
     Test {
         /// Human-readable reason.
         message: String,
-        /// Absent if Hyperscale stopped the test, and in data of earlier releases.
+        /// How the test stopped itself. Absent if Hyperscale stopped the test, and in data of
+        /// earlier releases.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         abort: Option<Abort>,
     },
@@ -47,6 +49,7 @@ pub enum FailureCause {
 
 /// The way in which a test stopped its own job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum Abort {
     /// A step failed under `on_error: abort`.
@@ -99,6 +102,7 @@ impl fmt::Display for FailureCause {
 
 /// The final status of a job, a part, or a workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(tag = "status", rename_all = "snake_case")]
 pub enum EndStatus {
     /// Everything that was planned ran, apart from counted gaps.
@@ -110,14 +114,14 @@ pub enum EndStatus {
     },
     /// It was cancelled on request.
     Cancelled {
-        /// The requester.
+        /// The client that cancelled it.
         by: String,
     },
     /// It exceeded its deadline.
     TimedOut,
     /// It never started because a dependency did not succeed. Workflows only.
     Skipped {
-        /// Name of that dependency.
+        /// Name of the workflow that did not complete, and so prevented this one.
         because: String,
     },
 }
@@ -168,6 +172,7 @@ impl EndStatus {
 
 /// The lifecycle state of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum JobState {
     /// It is committed to the ledger; no datacenter has it yet.
@@ -187,6 +192,7 @@ pub enum JobState {
 
 /// The result of evaluating a job's thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// All thresholds passed.

@@ -24,6 +24,7 @@ pub struct WorkflowTimes {
 
 /// The reason that test time is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum IdleCause {
     /// A workflow waits for cores, or is being prepared.

@@ -72,6 +72,7 @@ pub struct SearchState {
 
 /// The parameters of a trial.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Order {
     /// Its purpose.
     pub kind: TrialKind,
@@ -79,12 +80,13 @@ pub struct Order {
     pub rate: f64,
     /// Seconds of warm-up, which are not measured.
     pub warm_up_s: f64,
-    /// Seconds of measurement.
+    /// Seconds that count, unless the trial was ended early.
     pub measured_s: f64,
 }
 
 /// The purpose of a trial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum TrialKind {
     /// It narrows the range.
@@ -97,13 +99,14 @@ pub enum TrialKind {
 
 /// A finished trial.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Trial {
     /// The job that ran the trial.
     pub job: JobId,
     /// Its parameters.
     #[serde(flatten)]
     pub order: Order,
-    /// The result for its rate.
+    /// The result for its rate. Only `holds` and `fails` count in the search.
     pub outcome: TrialOutcome,
     /// The reason for the outcome, as a clause; empty if the trial passed.
     pub reason: String,
@@ -132,6 +135,7 @@ pub struct Trial {
 
 /// The overload in a trial. Its first two figures grow in proportion to the rate above the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Excess {
     /// Seconds by which the latency of a step climbed in each second.
     pub climb: f64,
@@ -145,6 +149,7 @@ pub struct Excess {
 
 /// The result of a trial for its rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum TrialOutcome {
     /// The thresholds passed, and the target kept up.
@@ -162,6 +167,7 @@ pub enum TrialOutcome {
 
 /// The reason that a search ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum SearchEnd {
     /// A rate is confirmed, and one slightly above it has failed.

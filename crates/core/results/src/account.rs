@@ -9,6 +9,7 @@ use crate::number::{millis, whole_number};
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct AccountView {
     /// Name of the workflow.
     pub workflow: String,
@@ -35,7 +36,7 @@ pub struct AccountView {
     pub iterations: u64,
     /// The iterations that reached one of Hyperscale's own limits.
     pub limits: Vec<LimitView>,
-    /// Set if VUs run a setup, whose time counts as done.
+    /// True if VUs run a setup, whose time counts as done.
     pub has_setup: bool,
     /// The planned load in other terms, which tell two loads of the same amount apart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,18 +45,20 @@ pub struct AccountView {
 
 /// The height and the length of a planned load.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct LoadShape {
     /// The highest arrival rate, or else the most VUs.
     #[serde(serialize_with = "whole_number")]
     pub peak: f64,
-    /// Set if `peak` is a rate.
+    /// True if `peak` is a rate.
     pub is_rate: bool,
-    /// Absent for a fixed number of iterations.
+    /// Duration in milliseconds; null for a fixed number of iterations.
     pub duration_ms: Option<u64>,
 }
 
 /// The unit of a load account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum AccountUnit {
     /// For arrival rates and fixed numbers of iterations.
@@ -66,6 +69,7 @@ pub enum AccountUnit {
 
 /// Load that is missing for one cause.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct MissingView {
     /// Machine-readable cause.
     pub cause: LoadCause,
@@ -74,7 +78,7 @@ pub struct MissingView {
     pub amount: f64,
     /// The side at fault.
     pub side: Side,
-    /// Set if it counts toward `max_missing`.
+    /// True if it counts toward `max_missing`.
     pub counts: bool,
     /// Human-readable cause.
     pub text: String,
@@ -84,6 +88,7 @@ pub struct MissingView {
 
 /// Iterations that reached one limit of Hyperscale.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct LimitView {
     /// Machine-readable name of the limit.
     pub limit: OwnLimit,

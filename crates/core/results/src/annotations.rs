@@ -8,6 +8,7 @@ use crate::summary::Summary;
 
 /// A one-word outcome of a run, combining its status and verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum RunOutcome {
     /// All thresholds passed.

@@ -11,6 +11,7 @@ use crate::number::{millis, nine_digits};
 
 /// One metric of the `Server-Timing` header.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ServerTiming {
     /// The name that the server gave it.
     pub name: String,
@@ -22,6 +23,7 @@ pub struct ServerTiming {
 
 /// One of the slowest requests of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct SlowView {
     /// Planned start, in job time.
     pub at_ms: u64,
@@ -39,7 +41,8 @@ pub struct SlowView {
     pub trace_id: Option<String>,
     /// URL of the trace, if the test has a link template and the trace was sampled.
     pub trace_link: Option<String>,
-    /// The durations in the `Server-Timing` header, by name.
+    /// The parts of the `Server-Timing` header, each as a name and microseconds.
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub server_timing_us: Vec<(String, f64)>,
     /// The name of the largest of those that does not merely enclose others.
     #[serde(default, skip_serializing_if = "Option::is_none")]

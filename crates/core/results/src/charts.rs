@@ -35,30 +35,36 @@ pub struct Share {
 
 /// The parts of a plan that charts need.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ChartPlan {
     /// ID of the job.
     pub job: JobId,
     /// The test's name.
     pub name: String,
-    /// Start time, if the job started.
+    /// Start of the job, in milliseconds since 1970-01-01 UTC.
     pub started: Option<WallTime>,
-    /// Planned duration; 0 if only numbers of iterations are planned.
+    /// Planned duration in milliseconds; 0 if it is not fixed.
     pub planned_ms: u64,
     /// The unit of the planned load.
     pub load: LoadUnit,
     /// Stages of the largest load: start and end in milliseconds, and a label.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub stages: Vec<(u64, u64, String)>,
-    /// Workflows with their load.
+    /// Workflows with the points of their load: time and value.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub workflows: Vec<PlannedLoad>,
-    /// All steps, in the plan's order.
+    /// All steps in the plan's order, each with its number of requests per iteration.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub steps: Vec<PlannedStep>,
     /// The datacenters with their shares of the load.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub datacenters: Vec<Share>,
     /// Outcomes that are failures, in the order in which windows count them.
     pub outcomes: Vec<String>,
     /// Maximum number of VUs.
     pub vus_max: u32,
     /// Thresholds, in the same order as in live views.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub thresholds: Vec<Limit>,
     /// Labels of the job.
     pub labels: BTreeMap<String, String>,
@@ -70,6 +76,7 @@ pub struct ChartPlan {
 
 /// The unit of a planned load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum LoadUnit {
     /// Requests per second.
@@ -127,19 +134,25 @@ pub struct Limit {
 
 /// The metrics of one window.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ChartWindow {
-    /// Start of the window, in job time.
+    /// Start, in milliseconds since the start of the job.
     pub at_ms: u64,
-    /// Length of the window.
+    /// Length in milliseconds.
     pub length_ms: u64,
     /// Planned load, in the plan's unit.
     pub load: f64,
-    /// One entry per datacenter; `null` if it did not report.
+    /// VUs, busiest core, and lag of each datacenter; null if it did not report.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub datacenters: Vec<Option<ChartDatacenter>>,
-    /// Steps by datacenter.
+    /// Metrics by step and datacenter. `latency` contains buckets, each followed by its count: 16
+    /// for each power of two, starting at 256 ns.
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
     pub cells: Vec<ChartStep>,
-    /// The [`metrics_over_time`] of all datacenters, only for a client that asks for them.
+    /// Series of custom metrics with their values over all datacenters, if the client asks for
+    /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub metrics: AllSeries<SparseHistogram>,
 }
 

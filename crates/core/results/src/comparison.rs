@@ -11,6 +11,9 @@ const LINES_MAX: usize = 12;
 
 /// Differences between two runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+// The API responds with null if there is no run to compare with.
+#[cfg_attr(feature = "schemas", schemars(extend("type" = ["object", "null"])))]
 pub struct Comparison {
     /// The first run.
     pub before: JobId,
@@ -18,7 +21,7 @@ pub struct Comparison {
     pub after: JobId,
     /// The result in a sentence.
     pub headline: String,
-    /// Set if something got worse.
+    /// True if something got worse.
     pub is_worse: bool,
     /// Set to the reason if the comparison is inconclusive.
     #[serde(default)]
@@ -38,17 +41,19 @@ pub struct Comparison {
 
 /// Something that only one of two runs did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Mismatch {
     /// What differs.
     pub kind: MismatchKind,
     /// The difference, as a clause.
     pub text: String,
-    /// Set if the user has accepted this kind. Otherwise, the comparison is inconclusive.
+    /// True if the user has accepted this kind. Otherwise, the comparison is inconclusive.
     pub is_accepted: bool,
 }
 
 /// The kinds of mismatches that a user can accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum MismatchKind {
     /// A step, a check, or a metric is in only one run.
@@ -75,6 +80,7 @@ const fn unstated_tolerance() -> f64 {
 
 /// Change of one metric between two runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Change {
     /// Name of the metric, such as `p95 of shop/pay`.
     pub name: String,
@@ -86,14 +92,14 @@ pub struct Change {
     pub after: f64,
     /// Largest relative change that is not significant: tolerance and chance together.
     pub noise: f64,
-    /// Set if the change exceeds `noise`.
+    /// True if the change exceeds `noise`.
     pub is_real: bool,
-    /// Set if the change is for the worse.
+    /// True if the change is for the worse.
     pub is_worse: bool,
-    /// Set if noise or too few requests could hide a change beyond the tolerance.
+    /// True if noise or too few requests could hide a change beyond the tolerance.
     #[serde(default)]
     pub is_uncertain: bool,
-    /// Set if it is uncertain, but got worse by more than chance usually explains.
+    /// True if it is uncertain, but got worse by more than chance usually explains.
     #[serde(default)]
     pub is_suspect: bool,
 }

@@ -12,8 +12,9 @@ use crate::limited::share_of;
 const MISSED_LIMIT: f64 = 0.1;
 /// The health of the load generator during a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct GeneratorView {
-    /// Set if the generator was the bottleneck, not the target.
+    /// True if the generator was the bottleneck, not the target.
     pub limited: bool,
     /// Human-readable reason, if `limited` is set.
     pub reason: Option<String>,

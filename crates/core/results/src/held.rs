@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 
 /// The load up to which the thresholds passed during a ramp.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Ramp {
     /// The unit of the loads.
     pub unit: RampUnit,
-    /// The highest load at which the thresholds passed; absent if they failed from the start.
+    /// The highest load at which the thresholds passed; null if they failed from the start.
     pub holds: Option<f64>,
     /// The load from which they failed, if they did.
     pub fails: Option<f64>,
@@ -19,6 +20,7 @@ pub struct Ramp {
 
 /// The unit of a ramp's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum RampUnit {
     /// An arrival rate.
@@ -29,12 +31,13 @@ pub enum RampUnit {
 
 /// The result of a capacity search. Rates are iterations per second.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Capacity {
     /// The rate that the target holds: a margin below the highest that passed.
     pub holds: Option<f64>,
     /// The lowest rate above it that failed.
     pub fails: Option<f64>,
-    /// Why the search ended; absent in the results of its earlier trials.
+    /// Why the search ended; null in the results of its earlier trials.
     pub ended: Option<SearchEnd>,
     /// The result as a sentence.
     pub text: String,

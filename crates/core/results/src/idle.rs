@@ -14,6 +14,7 @@ use crate::number::millis;
 
 /// A range of job time in which the test's clock was stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct IdleView {
     /// Start, in job time.
     pub from_ms: u64,

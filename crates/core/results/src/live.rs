@@ -13,6 +13,7 @@ use crate::views::{DatacenterFigures, GapView, RowsView};
 
 /// Snapshot of a running job, with everything that a display needs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct LiveView {
     /// ID of the job.
     pub job: JobId,
@@ -20,14 +21,15 @@ pub struct LiveView {
     pub name: String,
     /// Current state of the job.
     pub state: JobState,
-    /// Time since the job's start.
+    /// Milliseconds since the start of the job.
     pub elapsed_ms: u64,
-    /// Planned duration; absent while only fixed numbers of iterations are left.
+    /// Planned duration in milliseconds; null while only fixed numbers of iterations are left.
     pub planned_ms: Option<u64>,
     /// Planned number of iterations, if it is fixed for all workflows.
     #[serde(default)]
     pub planned_iterations: Option<u64>,
     /// The name and state of each workflow.
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub workflows: Vec<(String, String)>,
     /// Active VUs.
     pub vus: u32,
@@ -39,14 +41,14 @@ pub struct LiveView {
     pub request_rate: f64,
     /// Iterations per second over the last second.
     pub iteration_rate: f64,
-    /// Set while a running worker has not reported recently. Rates and requests in flight then lack
-    /// its share.
+    /// True while a running worker has not reported recently. Rates and requests in flight then
+    /// lack its share.
     #[serde(default)]
     pub no_data: bool,
     /// Requests that have started and not ended.
     #[serde(default)]
     pub in_flight: u64,
-    /// Age of the oldest request in flight.
+    /// Age of the oldest request in flight, in milliseconds.
     #[serde(default)]
     pub oldest_request_ms: u64,
     /// Total number of requests.
@@ -55,11 +57,12 @@ pub struct LiveView {
     pub failed: u64,
     /// Total number of iterations.
     pub iterations: u64,
-    /// Dropped iterations.
+    /// Number of dropped iterations: no VU was free, or the load generator was late.
     pub dropped: u64,
     /// Latency since the job's start.
     pub latency_us: Latency,
     /// The last windows: requests, failures, and the 95th percentile of latency in µs.
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub recent: Vec<(u64, u64, f64)>,
     /// Metrics of each step.
     pub steps: Vec<LiveStep>,
@@ -82,13 +85,13 @@ pub struct LiveView {
     /// A sample of failed requests, the latest last.
     #[serde(default)]
     pub examples: Vec<ExampleView>,
-    /// Set if the generator was recently at its limit for more than a second.
+    /// True if the generator was recently at its limit for more than a second.
     #[serde(default)]
     pub generator_limited: bool,
-    /// The ranges in which the test's clock was stopped.
+    /// Times in which the job waited or was paused.
     #[serde(default)]
     pub idle: Vec<IdleView>,
-    /// Set while the job is paused.
+    /// True while the job is paused.
     #[serde(default)]
     pub paused: bool,
     /// Scale of each workflow's load, in the plan's order.
@@ -96,6 +99,7 @@ pub struct LiveView {
     pub scales: Vec<ScaleView>,
     /// The job times at which the warm-up began and ends, once it has begun.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schemas", schemars(with = "[u64; 2]"))]
     pub warmup_ms: Option<(u64, u64)>,
 }
 
@@ -115,14 +119,15 @@ pub fn in_flight(view: &LiveView) -> Option<String> {
 
 /// Scale of a workflow's load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ScaleView {
     /// Name of the workflow.
     pub workflow: String,
-    /// Number of VUs, or percentage of the arrival rate; absent if the load cannot be scaled.
+    /// Number of VUs, or percentage of the arrival rate; null if the load cannot be scaled.
     pub amount: Option<u32>,
     /// Maximum value of `amount`.
     pub most: u32,
-    /// Set if `amount` and `most` are numbers of VUs rather than percentages.
+    /// True if `amount` and `most` are numbers of VUs rather than percentages.
     pub is_users: bool,
 }
 
@@ -150,12 +155,13 @@ impl ScaleView {
 
 /// A one-line summary of a failed request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ExampleView {
     /// `workflow/step`.
     pub step: String,
     /// Outcome of the request.
     pub outcome: String,
-    /// Job time at which it started.
+    /// Start of the request, in milliseconds since the start of the job.
     pub at_ms: u64,
     /// Reason of the failure, or the first line of the response.
     pub error: String,
@@ -163,6 +169,7 @@ pub struct ExampleView {
 
 /// Live metrics of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct LiveStep {
     /// `workflow/step`.
     pub name: String,
@@ -175,22 +182,24 @@ pub struct LiveStep {
     /// Latency since the job's start.
     pub latency_us: Latency,
     /// Outcomes that are not ok, with their counts.
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub failures: Vec<(String, u64)>,
 }
 
 /// The state of a threshold.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ThresholdView {
-    /// As written, or a sentence: see [`Self::is_about_load`].
+    /// The expression as written in the test, or a sentence if `is_about_load` is true.
     pub expression: String,
-    /// Set if this is not one of the test's thresholds, and `expression` is a sentence that
+    /// True if this is not one of the test's thresholds, and `expression` is a sentence that
     /// describes a problem with the load itself.
     #[serde(default)]
     pub is_about_load: bool,
     /// Scope, such as the step `shop/pay`; empty if it applies to the whole job.
     #[serde(default)]
     pub scope: String,
-    /// Set if it passes.
+    /// True if the threshold passes. Otherwise, it has failed or is inconclusive.
     pub passed: bool,
     /// The reason, if it neither passed nor failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -200,10 +209,11 @@ pub struct ThresholdView {
     pub warning: Option<String>,
     /// Measured value.
     pub value: Option<f64>,
-    /// The unit of the value.
+    /// Unit of the value, such as `seconds`; empty for plain numbers.
     #[serde(default)]
     pub unit: Unit,
-    /// The job time since which the threshold has been failing.
+    /// The time since which the threshold has been failing, in milliseconds from the start of the
+    /// job.
     pub broken_since_ms: Option<u64>,
 }
 

@@ -22,8 +22,9 @@ const fn unstated_format() -> u32 {
 
 /// A finished job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct JobResult {
-    /// The version of [`RESULT_FORMAT`].
+    /// Version of the result format.
     #[serde(default = "unstated_format")]
     pub format: u32,
     /// The release that ran the job, if it is known.
@@ -35,13 +36,14 @@ pub struct JobResult {
     #[serde(default)]
     pub client: Option<ClientId>,
     /// The plan that the job ran.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub plan: Plan,
-    /// Start time, if the job started.
+    /// Start of the job, in milliseconds since 1970-01-01 UTC.
     pub started: Option<WallTime>,
     /// The job time at which each of the plan's workflows first started.
     #[serde(default)]
     pub workflow_starts_ms: Vec<Option<u64>>,
-    /// The ranges in which the test's clock was stopped.
+    /// Times in which the job waited or was paused.
     #[serde(default)]
     pub idle: Vec<IdleView>,
     /// Metrics over time; each request counts at its end.
@@ -52,43 +54,51 @@ pub struct JobResult {
     pub events: Vec<EventRecord>,
     /// Metrics over time by datacenter, for charts.
     #[serde(default)]
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub charts: Charts,
     /// The target's own metrics, if the test has scraped any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_metrics: Option<TargetMetrics>,
-    /// What a script has saved with `screenshot({ path })` on a cluster.
+    /// Images that a script has saved with `screenshot({ path })` on a cluster. Each has a `path`,
+    /// and its `content` in Base64.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
     pub screenshots: Vec<Screenshot>,
     /// For a search for capacity, the trial at the lowest rate that failed. Only the client that ran
     /// the search has it; a gate has it as a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schemas", schemars(skip))]
     pub failing_trial: Option<Box<JobResult>>,
 }
 
 /// Metrics of a time range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct SeriesPoint {
-    /// Start of the range, in job time.
+    /// Start, in milliseconds since the start of the job.
     pub at_ms: u64,
-    /// Length of the range.
+    /// Length in milliseconds.
     pub length_ms: u64,
     /// Active VUs.
     pub vus: u32,
     /// Utilization of the busiest core, in thousandths.
     pub busiest_core: u16,
-    /// Metrics of the range.
+    /// Counts and sparse histograms by step.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub figures: Figures<SparseHistogram>,
     /// The causes of delay on the most strained core.
     #[serde(default)]
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub strain: Strain,
 }
 
 /// An entry in a job's event log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct EventRecord {
     /// Sequence number within the job, from 1.
     pub id: u64,
-    /// Job time of the event.
+    /// Milliseconds since the start of the job.
     pub at_ms: u64,
     /// Machine-readable kind, such as `accepted`.
     pub kind: String,

@@ -11,6 +11,8 @@ use crate::totals::{Latency, MetricSummary, Totals};
 
 /// The metrics of one step over the whole job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemas", schemars(!from))]
 #[serde(from = "Stored")]
 pub struct StepSummary {
     /// `workflow/step`.

@@ -27,8 +27,9 @@ pub const SUMMARY_SCHEMA: u32 = 1;
 
 /// Metrics of a job, as in the JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Summary {
-    /// [`SUMMARY_SCHEMA`].
+    /// Version of the summary format.
     pub schema: u32,
     /// ID of the job.
     pub job: JobId,
@@ -37,6 +38,10 @@ pub struct Summary {
     /// The job's labels.
     pub labels: BTreeMap<String, String>,
     /// Final status: `completed`, `failed`, `cancelled`, `timed_out`.
+    #[cfg_attr(
+        feature = "schemas",
+        schemars(extend("enum" = ["completed", "failed", "cancelled", "timed_out"]))
+    )]
     pub status: String,
     /// Human-readable cause, if the job did not complete.
     pub cause: Option<String>,
@@ -44,10 +49,11 @@ pub struct Summary {
     /// `context`, or `lost`.
     #[serde(default)]
     pub cause_kind: Option<String>,
-    /// Details, if the test aborted its own job.
+    /// The way in which the test stopped its job, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abort: Option<Abort>,
-    /// See [`crate::verdict`].
+    /// `broken` if a threshold failed; else `inconclusive` if the test did not take place as
+    /// written.
     pub verdict: Verdict,
     /// The reason, if the verdict is inconclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,7 +67,7 @@ pub struct Summary {
     /// Steps that never started a request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_ran: Vec<String>,
-    /// Set if load or metrics are missing.
+    /// True if load or metrics are missing.
     pub partial: bool,
     /// The load account of each workflow. Empty in results before 0.2.0.
     #[serde(default)]
@@ -73,7 +79,7 @@ pub struct Summary {
     pub rows: Vec<RowsView>,
     /// Requests that reached the gate too late to count.
     pub late_requests: u64,
-    /// Duration of the load.
+    /// Duration of the load in milliseconds.
     pub duration_ms: u64,
     /// Time before and between workflows, in which the job waited for cores and prepared.
     #[serde(default)]
@@ -134,6 +140,7 @@ pub struct Summary {
 
 /// The values of a metric that its thresholds prefer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum Better {
     /// It has an upper limit.
@@ -146,10 +153,12 @@ pub enum Better {
 
 /// A job's warm-up, and the metrics of all that was due after it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct AfterWarmup {
     /// The length of the warm-up, as the test has it.
     pub warmup_ms: u64,
     /// The job times at which the warm-up began and ended.
+    #[cfg_attr(feature = "schemas", schemars(with = "[u64; 2]"))]
     pub during_ms: (u64, u64),
     /// All steps together.
     pub totals: Totals,
@@ -163,6 +172,7 @@ pub struct AfterWarmup {
 
 /// Results of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct CheckSummary {
     /// The step that has the check, as `workflow/step`.
     pub step: String,

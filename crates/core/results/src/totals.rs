@@ -16,17 +16,18 @@ use crate::number::{nine_digits, whole_numbers};
 
 /// A metric with its aggregates, which have the names that thresholds use.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct MetricSummary {
     /// Name of the metric.
     pub name: String,
     /// The kind, which determines the aggregates.
     pub kind: MetricKind,
-    /// The unit of its values.
+    /// Unit of the values; empty for plain numbers.
     pub unit: Unit,
     /// The tags of the series; none if all series of the metric are merged.
     #[serde(default)]
     pub tags: BTreeMap<String, String>,
-    /// Aggregates by name.
+    /// Aggregates, by the names that thresholds use, such as `p95`.
     #[serde(serialize_with = "whole_numbers")]
     pub values: BTreeMap<String, f64>,
 }
@@ -182,6 +183,7 @@ impl MetricSummary {
 
 /// Request and iteration counts of a job or a step.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Totals {
     /// Requests that ended, with any outcome.
     pub requests: u64,
@@ -208,7 +210,7 @@ pub struct Totals {
     /// Finished iterations that sent no request, although their workflow has request steps.
     #[serde(default)]
     pub iterations_idle: u64,
-    /// Iterations of an arrival rate that a running worker did not start.
+    /// Number of dropped iterations: no VU was free, or the load generator was late.
     pub dropped: u64,
     /// Iterations dropped because the generator was too late.
     #[serde(default)]
@@ -221,12 +223,14 @@ pub struct Totals {
     pub bytes_out: u64,
     /// Number of requests by outcome.
     pub outcomes: BTreeMap<String, u64>,
-    /// Number of responses by status.
+    /// Number of responses by HTTP status code.
+    #[cfg_attr(feature = "schemas", schemars(with = "BTreeMap<String, u64>"))]
     pub statuses: BTreeMap<u16, u64>,
 }
 
 /// A distribution of times in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Latency {
     /// Number of samples.
     pub count: u64,

@@ -11,12 +11,13 @@ use crate::totals::Latency;
 
 /// Metrics of a datacenter.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct DatacenterFigures {
     /// Name of the datacenter.
     pub name: String,
     /// `running`, the final status of its part, or `left_out`.
     pub status: String,
-    /// Set if its part ended without a report, or if it was left out.
+    /// True if its part ended without a report, or if it was left out.
     pub missing: bool,
     /// Reason why it was left out, although the test asked for it.
     #[serde(default)]
@@ -34,7 +35,7 @@ pub struct DatacenterFigures {
     pub cancelled: u64,
     /// Time from the planned start of requests to their end.
     pub latency_us: Latency,
-    /// Age of the data, if the datacenter has not reported within the timeout.
+    /// Milliseconds since the last report, if the datacenter is silent.
     pub silent_for_ms: Option<u64>,
 }
 
@@ -90,20 +91,22 @@ impl DatacenterFigures {
 
 /// A gap in the load, prepared for display.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct GapView {
     /// Name of the workflow.
     pub workflow: String,
     /// Index of the shard within the workflow.
     pub shard: u16,
-    /// Start, in job time.
+    /// Start, in milliseconds since the start of the job.
     pub from_ms: u64,
-    /// End, in job time.
+    /// End, in milliseconds since the start of the job.
     pub to_ms: u64,
     /// Missing iterations, for arrival rates and fixed numbers of iterations.
     pub starts: u64,
     /// Planned VU-seconds in the gap, for other loads.
     pub vu_seconds: f64,
     /// Machine-readable cause.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Value"))]
     pub cause: LoadCause,
     /// Human-readable cause.
     #[serde(default)]
@@ -117,10 +120,11 @@ pub struct GapView {
 
 /// Row usage of a data source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct RowsView {
     /// Name of the data source.
     pub source: String,
-    /// Total number of rows.
+    /// Number of rows: `sent` + `left` + `possibly_sent`.
     pub rows: u64,
     /// Rows that iterations have drawn.
     pub sent: u64,

@@ -891,6 +891,7 @@ pub struct NodeStatus {
 
 /// The state of a node within its role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum NodeState {
     /// A gate or manager that is the leader.

@@ -93,6 +93,7 @@ pub struct PartShare {
 
 /// The reason that load which is ready to start has no cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum Lack {
     /// None is free.
@@ -106,26 +107,29 @@ pub enum Lack {
 
 /// The capacity that jobs need in a datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Demand {
     /// Cores that running and waiting jobs need together.
     pub cores_wanted: u32,
     /// The most workers that one of these jobs asks for; 0 if none does.
     pub workers_wanted: u32,
-    /// Workers that disappeared without draining, and are still tracked.
+    /// Workers that disappeared without draining, and are still tracked. They are not counted in
+    /// `workers`.
     pub workers_lost: u32,
-    /// The first jobs that wait for cores, in the order in which they are served.
+    /// The first 100 jobs that wait for cores, in the order in which they are served.
     pub waiting: Vec<WaitingJob>,
 }
 
 /// A job that waits for cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct WaitingJob {
     /// The queued job.
     pub job: JobId,
     /// Cores that it needs to start.
     pub cores: u32,
-    /// Estimated time until it gets them.
+    /// Estimated milliseconds until it gets them.
     pub wait_ms: Option<u64>,
     /// The missing resource.
     #[serde(default)]
@@ -137,23 +141,24 @@ pub struct WaitingJob {
 
 /// A node's health and load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NodeLoad {
     /// The three signals of its health.
     pub signals: Signals,
-    /// Set for a worker that disappeared without draining.
+    /// True for a worker that disappeared without draining. Its state is then `silent`.
     pub lost: bool,
-    /// Time since its last message.
+    /// Milliseconds since the last message of a worker.
     pub silent_ms: u64,
     /// The cores that jobs have on it.
     pub seats: Vec<SeatLoad>,
     /// VUs that are within an iteration.
     pub vus: u32,
-    /// The highest 99th percentile of iteration start delays among its attempts.
+    /// The highest 99th percentile of iteration start delays among its attempts, in microseconds.
     pub lag_us: Option<u32>,
-    /// Maximum remaining time of a draining worker.
+    /// Maximum remaining time of a draining worker, in milliseconds.
     pub leaves_in_ms: Option<u64>,
-    /// For a lost worker, the time until other workers had taken over all its load.
+    /// For a lost worker, the milliseconds until other workers had taken over all its load.
     pub moved_within_ms: Option<u64>,
 }
 
@@ -182,6 +187,7 @@ impl NodeLoad {
 
 /// Cores that a job has on a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct SeatLoad {
     /// Identifies a set of cores on the worker. Jobs that share a core have the same number.
     pub seat: u32,
