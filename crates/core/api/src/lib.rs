@@ -1,9 +1,12 @@
 //! The requests and responses of a gate's HTTP API, which clients and servers share.
 //!
 //! The field names of these types are the public API: add fields, but never rename or remove one.
+//! The doc comments of types that derive `JsonSchema`, here and in the crates below, become the
+//! descriptions in the OpenAPI document. `tests/schemas` generates that part of the document.
 
 mod blob;
 mod cluster;
+mod drafts;
 mod history;
 mod job;
 mod letters;
@@ -16,6 +19,7 @@ pub use cluster::{
     ClusterView, DatacenterView, GateView, LedDatacenterView, NodeView, OwnerView, QuorumView,
     Standing,
 };
+pub use drafts::{Checked, KnownTest, Mistake, Needed};
 pub use history::{Counts, Page, Query, Run, TestRuns};
 pub use job::JobView;
 pub use letters::{Letter, Letters};
