@@ -2,17 +2,24 @@
 //! and its load, so CI can compare them with recorded ones.
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::Context as _;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
+use crate::clock::{sleep, until};
 use crate::duel::Side;
-use crate::process::{Core, Target, run};
-use crate::{Effort, reading, scripts};
+use crate::process::{Core, Running, Target, free_port, hyperscale, run, spawn};
+use crate::{Effort, http, reading, scripts};
 
 /// The counts of a release build for x86-64, one `NAME COUNT` in each line.
 const RECORDED: &str = include_str!("../../../bench/instructions.txt");
 const RISE_MAX_PERCENT: u64 = 5;
+/// A program starts very slowly under valgrind.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) fn instructions(effort: Effort) -> anyhow::Result<()> {
     let directory = tempfile::tempdir().context("a directory for tests")?;
@@ -38,17 +45,76 @@ pub(crate) fn instructions(effort: Effort) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Runs a test on a worker under valgrind, which writes a file for each thread into `counts`.
+///
+/// The end of each window of metrics costs as much as ten requests, and valgrind's speed decides how
+/// many windows a test has. So the window is long, and the other roles run outside of valgrind.
+fn run_under_valgrind(side: &Side, counts: &Path) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir().context("a directory for certificates")?;
+    let command = |words: &str| {
+        let mut command = hyperscale()?;
+        command.current_dir(&directory).args(words.split(' ')).stdout(Stdio::null());
+        anyhow::Ok(command)
+    };
+    run(&mut command("cert init --out ca")?, Core::Any)?;
+    run(
+        &mut command(
+            "cert node --ca ca --out certs --roles gate,manager,worker --datacenter local",
+        )?,
+        Core::Any,
+    )?;
+
+    let api = format!("127.0.0.1:{}", free_port()?);
+    let link = format!("127.0.0.1:{}", free_port()?);
+    let settings = "--certs certs --datacenter local --window 60s --execution-lease 60s";
+    let mut control =
+        command(&format!("serve --roles gate,manager --listen {link} --api {api} {settings}"))?;
+    let _control = Running(spawn(&mut control, Core::Any)?);
+
+    let mut valgrind = Command::new("valgrind");
+    valgrind
+        .current_dir(&directory)
+        .stdout(Stdio::null())
+        .args([
+            "--tool=callgrind",
+            "--separate-threads=yes",
+            "--fair-sched=yes",
+            "--collect-systime=yes",
+            "--quiet",
+        ])
+        .arg(format!("--callgrind-out-file={}/thread", counts.display()))
+        .arg(side.command.get_program())
+        .args(["worker", "--cores", "1", "--log", "error", "--join", &link])
+        .args(settings.split(' '));
+    let mut worker = Running(spawn(&mut valgrind, Core::Any)?);
+    until("the gate sees the worker", START_TIMEOUT, || {
+        sleep(POLL_INTERVAL);
+        // Until the gate listens, the request fails.
+        Ok(http::get(&api, "/api/v1/datacenters").is_ok_and(|body| has_free_core(&body)))
+    })?;
+
+    let mut submit = command(&format!("submit --watch --gate {api}"))?;
+    submit.args(side.command.get_args().skip_while(|word| *word == "run"));
+    run(&mut submit, Core::Any)?;
+
+    // Valgrind writes its files only if the program ends by itself.
+    let process = Pid::from_raw(i32::try_from(worker.0.id()).context("a process ID")?);
+    kill(process, Signal::SIGTERM).context("stopping the worker")?;
+    worker.0.wait().context("waiting for valgrind")?;
+    Ok(())
+}
+
+fn has_free_core(datacenters_json: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(datacenters_json)
+        .is_ok_and(|datacenters| datacenters[0]["free_cores"] == 1)
+}
+
 /// Counts the thread that sends the load, which makes the most system calls. The work of the others
 /// depends on time.
 fn count(directory: &Path, side: &Side) -> anyhow::Result<u64> {
     let counts = tempfile::tempdir_in(directory).context("a directory for counts")?;
-    let mut command = Command::new("valgrind");
-    command.args(["--tool=callgrind", "--separate-threads=yes", "--fair-sched=yes", "--quiet"]);
-    command.arg("--collect-systime=yes");
-    command.arg(format!("--callgrind-out-file={}/thread", counts.path().display()));
-    command.arg(side.command.get_program()).args(side.command.get_args());
-    command.envs(side.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    run(&mut command, Core::Any)?;
+    run_under_valgrind(side, counts.path())?;
+
     let mut most = None;
     for file in std::fs::read_dir(counts.path())? {
         let text = std::fs::read_to_string(file?.path())?;

@@ -1,7 +1,7 @@
 //! CPU time of database queries and messages, compared with each protocol's usual tool.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use tempfile::TempDir;
 
 use crate::duel::{Side, duel};
-use crate::process::{Core, Running, Target, is_installed, run, spawn};
+use crate::process::{Core, Running, Target, free_port, is_installed, run, spawn};
 use crate::protocols::{k6, ours};
 use crate::{Effort, clock};
 
@@ -25,10 +25,6 @@ fn prepare(programs: &[&str]) -> anyhow::Result<Option<(TempDir, u16)>> {
         return Ok(None);
     }
     Ok(Some((tempfile::tempdir()?, free_port()?)))
-}
-
-fn free_port() -> std::io::Result<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
 /// Builds a command that runs in `directory`, by splitting `line` at whitespace.
