@@ -5,10 +5,10 @@
 //! `crates/cli/tests/golden` has data of each.
 
 mod additions;
-mod figures_1;
 mod later_additions;
 mod plan_1;
 mod result_1;
+mod stats_1;
 mod untyped;
 mod worker_release;
 

@@ -10,7 +10,7 @@ use hyperscale_results::{
 };
 use serde_json::{Value, json};
 
-use crate::figures_1::Point;
+use crate::stats_1::Point;
 use crate::{ReadError, plan_1, put, take, typed};
 
 /// Format 1 does not divide its metrics by datacenter.

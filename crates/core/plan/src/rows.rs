@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ir::{DataIndex, DataSource, OnEnd, Pick, Plan};
 use crate::slice::Slice;
-use crate::stock::{Batch, Supply};
 use crate::vu_rows::{Uses, seats};
+use crate::work_pool::{Batch, Supply};
 
 /// The draws that an attempt may make.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
