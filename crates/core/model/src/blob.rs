@@ -42,6 +42,7 @@ impl FromStr for BlobHash {
         if text.len() != 64 {
             return Err(ParseBlobHashError);
         }
+
         let digit = |c: u8| char::from(c).to_digit(16).and_then(|d| u8::try_from(d).ok());
         let mut hash = [0; 32];
         for (byte, pair) in hash.iter_mut().zip(text.as_bytes().chunks_exact(2)) {

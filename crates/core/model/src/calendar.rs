@@ -2,45 +2,81 @@
 
 use std::fmt::Write as _;
 
+/// The list starts with the weekday of 1970-01-01.
 const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 const DAY_MILLIS: i64 = 86_400_000;
+/// The first instant of the year 1.
+const MILLIS_MIN: i64 = -62_135_596_800_000;
+/// The last instant of the year 9999.
+const MILLIS_MAX: i64 = 253_402_300_799_999;
+/// The calendar repeats after an *era* of 400 years, which has this many days.
+const ERA_DAYS: i64 = 146_097;
+/// Days from 0000-03-01, when era 0 begins, to 1970-01-01.
+const DAYS_BEFORE_EPOCH: i64 = 719_468;
 
-/// Year, month (1–12), day (1–31) of a day counted from 1970-01-01.
-fn civil(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let moved = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * moved + 2) / 5 + 1;
-    let month = if moved < 10 { moved + 3 } else { moved - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+/// A calendar date, whose month and day count from 1.
+///
+/// The conversions let each year begin in March, which puts the leap day at its end. The lengths
+/// of the months then follow a pattern of 153 days in five months.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Date {
+    year: i64,
+    month: i64,
+    day: i64,
 }
 
-/// The inverse of [`civil`].
-fn days_of(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let of_era = year.rem_euclid(400);
-    let moved = if month > 2 { month - 3 } else { month + 9 };
-    let of_year = (153 * moved + 2) / 5 + day - 1;
-    era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
+impl Date {
+    /// Returns the date that is `days` days after 1970-01-01.
+    fn from_days(days: i64) -> Self {
+        let shifted = days + DAYS_BEFORE_EPOCH;
+        let era = shifted.div_euclid(ERA_DAYS);
+        let day_of_era = shifted.rem_euclid(ERA_DAYS);
+
+        // Every 4th year has a leap day, except every 100th, but including the 400th.
+        let leap_days = day_of_era / 1_460 - day_of_era / 36_524 + day_of_era / 146_096;
+        let year_of_era = (day_of_era - leap_days) / 365;
+        let day_of_year = day_of_era - days_before_year(year_of_era);
+
+        let months_since_march = (5 * day_of_year + 2) / 153;
+        let day = day_of_year - days_before_month(months_since_march) + 1;
+        let month =
+            if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
+        Self { year: year_of_era + era * 400 + i64::from(month <= 2), month, day }
+    }
+
+    /// The inverse of [`Self::from_days`].
+    fn to_days(self) -> i64 {
+        let year = if self.month <= 2 { self.year - 1 } else { self.year };
+        let months_since_march = if self.month > 2 { self.month - 3 } else { self.month + 9 };
+
+        let day_of_year = days_before_month(months_since_march) + self.day - 1;
+        let day_of_era = days_before_year(year.rem_euclid(400)) + day_of_year;
+        year.div_euclid(400) * ERA_DAYS + day_of_era - DAYS_BEFORE_EPOCH
+    }
 }
 
-/// Formats Unix milliseconds with a `strftime`-like format.
+const fn days_before_year(year_of_era: i64) -> i64 {
+    365 * year_of_era + year_of_era / 4 - year_of_era / 100
+}
+
+const fn days_before_month(months_since_march: i64) -> i64 {
+    (153 * months_since_march + 2) / 5
+}
+
+/// Formats Unix milliseconds with a `strftime`-like format. Unknown directives stay as they are.
 pub fn format(millis: i64, format: &str) -> String {
-    let millis = millis.clamp(-62_135_596_800_000, 253_402_300_799_999);
+    let millis = millis.clamp(MILLIS_MIN, MILLIS_MAX);
     let days = millis.div_euclid(DAY_MILLIS);
-    let of_day = millis.rem_euclid(DAY_MILLIS);
-    let (year, month, day) = civil(days);
-    let (hour, minute, second) = (of_day / 3_600_000, of_day / 60_000 % 60, of_day / 1_000 % 60);
-    let name = |names: &[&'static str], at: i64| {
-        usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or_default()
-    };
+    let Date { year, month, day } = Date::from_days(days);
+
+    let millis_of_day = millis.rem_euclid(DAY_MILLIS);
+    let hour = millis_of_day / 3_600_000;
+    let minute = millis_of_day / 60_000 % 60;
+    let second = millis_of_day / 1_000 % 60;
+
     let mut out = String::with_capacity(format.len() + 16);
     let mut chars = format.chars();
     while let Some(c) = chars.next() {
@@ -48,6 +84,7 @@ pub fn format(millis: i64, format: &str) -> String {
             out.push(c);
             continue;
         }
+
         let written = match chars.next() {
             Some('Y') => write!(out, "{year:04}"),
             Some('m') => write!(out, "{month:02}"),
@@ -55,20 +92,25 @@ pub fn format(millis: i64, format: &str) -> String {
             Some('H') => write!(out, "{hour:02}"),
             Some('M') => write!(out, "{minute:02}"),
             Some('S') => write!(out, "{second:02}"),
-            Some('L') => write!(out, "{:03}", of_day % 1_000),
+            Some('L') => write!(out, "{:03}", millis_of_day % 1_000),
             Some('s') => write!(out, "{}", millis.div_euclid(1_000)),
-            Some('j') => write!(out, "{:03}", days - days_of(year, 1, 1) + 1),
-            Some('a') => write!(out, "{}", name(&DAYS, days.rem_euclid(7))),
-            Some('b') => write!(out, "{}", name(&MONTHS, month - 1)),
+            Some('j') => write!(out, "{:03}", days - Date { year, month: 1, day: 1 }.to_days() + 1),
+            Some('a') => write!(out, "{}", name_at(&DAYS, days.rem_euclid(7))),
+            Some('b') => write!(out, "{}", name_at(&MONTHS, month - 1)),
             Some('F') => write!(out, "{year:04}-{month:02}-{day:02}"),
             Some('T') => write!(out, "{hour:02}:{minute:02}:{second:02}"),
             Some('%') => write!(out, "%"),
             Some(other) => write!(out, "%{other}"),
             None => write!(out, "%"),
         };
+        // Writing to a `String` cannot fail.
         written.unwrap_or_default();
     }
     out
+}
+
+fn name_at(names: &[&'static str], at: i64) -> &'static str {
+    usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or_default()
 }
 
 /// The first directive that [`format()`] does not support; a space for a trailing `%`.
@@ -85,36 +127,62 @@ pub fn unknown_directive(format: &str) -> Option<char> {
 
 /// Milliseconds since the epoch of an RFC 3339 instant such as `2026-05-01T12:00:00Z`.
 pub fn parse_instant(text: &str) -> Option<u64> {
-    let number = |from: usize, to: usize| {
-        let digits = text.get(from..to)?;
-        digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<i64>().ok())?
-    };
-    let sign = |at: usize| text.as_bytes().get(at).copied();
-    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
-    let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
-    let separators = [(4, b"-"), (7, b"-"), (13, b":"), (16, b":")];
-    let is_formed = separators.iter().all(|(at, wanted)| sign(*at) == Some(wanted[0]))
-        && matches!(sign(10), Some(b'T' | b't' | b' '));
-    let days = days_of(year, month, day);
-    if !is_formed || civil(days) != (year, month, day) || hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let rest = text.get(19..)?;
-    let zone_at = rest.find(|c: char| c != '.' && !c.is_ascii_digit())?;
-    let fraction = rest[..zone_at].strip_prefix('.').unwrap_or_default();
+    let (date, rest) = text.split_at_checked("YYYY-MM-DD".len())?;
+    let (time, rest) = rest.strip_prefix(['T', 't', ' '])?.split_at_checked("hh:mm:ss".len())?;
+    let zone_start = rest.find(|c: char| c != '.' && !c.is_ascii_digit())?;
+    let (fraction, zone) = rest.split_at(zone_start);
+
+    // The fraction of a second is padded or truncated to three digits.
+    let fraction = fraction.strip_prefix('.').unwrap_or_default();
     let millis = format!("{fraction:0<3}").get(..3)?.parse::<i64>().ok()?;
-    let zone = &rest[zone_at..];
-    let offset_minutes = match zone.as_bytes() {
-        [b'Z' | b'z'] => 0,
-        [sign @ (b'+' | b'-'), ..] if zone.len() == 6 && zone.as_bytes()[3] == b':' => {
-            let hours: i64 = zone.get(1..3)?.parse().ok()?;
-            let minutes: i64 = zone.get(4..6)?.parse().ok()?;
-            (hours * 60 + minutes) * if *sign == b'-' { -1 } else { 1 }
-        }
+
+    let local_seconds = parse_date(date)? * 86_400 + parse_time_of_day(time)?;
+    let seconds = local_seconds - parse_zone_minutes(zone)? * 60;
+    u64::try_from(seconds * 1_000 + millis).ok()
+}
+
+/// Parses `YYYY-MM-DD` into days since 1970-01-01.
+fn parse_date(text: &str) -> Option<i64> {
+    let (year, rest) = take_digits(text, 4)?;
+    let (month, rest) = take_digits(rest.strip_prefix('-')?, 2)?;
+    let (day, _) = take_digits(rest.strip_prefix('-')?, 2)?;
+
+    // A date that does not exist, such as February 30, converts back to a different one.
+    let date = Date { year, month, day };
+    let days = date.to_days();
+    (Date::from_days(days) == date).then_some(days)
+}
+
+/// Parses `hh:mm:ss` into seconds since midnight.
+fn parse_time_of_day(text: &str) -> Option<i64> {
+    let (hour, rest) = take_digits(text, 2)?;
+    let (minute, rest) = take_digits(rest.strip_prefix(':')?, 2)?;
+    let (second, _) = take_digits(rest.strip_prefix(':')?, 2)?;
+
+    (hour < 24 && minute < 60 && second < 60).then_some(hour * 3_600 + minute * 60 + second)
+}
+
+/// Parses `Z`, `+hh:mm`, or `-hh:mm` into minutes ahead of UTC.
+fn parse_zone_minutes(zone: &str) -> Option<i64> {
+    let sign = match zone.as_bytes() {
+        [b'Z' | b'z'] => return Some(0),
+        [b'+', _, _, b':', _, _] => 1,
+        [b'-', _, _, b':', _, _] => -1,
         _ => return None,
     };
-    let seconds = days * 86_400 + hour * 3_600 + (minute - offset_minutes) * 60 + second;
-    u64::try_from(seconds * 1_000 + millis).ok()
+
+    let hours: i64 = zone.get(1..3)?.parse().ok()?;
+    let minutes: i64 = zone.get(4..6)?.parse().ok()?;
+    Some(sign * (hours * 60 + minutes))
+}
+
+/// Returns the number in the first `count` bytes, which must be digits, and the remaining text.
+fn take_digits(text: &str, count: usize) -> Option<(i64, &str)> {
+    let (digits, rest) = text.split_at_checked(count)?;
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    Some((digits.parse().ok()?, rest))
 }
 
 #[cfg(test)]

@@ -56,9 +56,12 @@ impl WantedVoters {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ElectorateChange {
     /// Add a learner.
+    // RENAME: AddLearner
     Learn(NodeId),
     /// Remove a learner.
+    // RENAME: RemoveLearner
     Forget(NodeId),
     /// Replace the set of voters. Each node must already be a voter or a learner.
+    // RENAME: SetVoters
     Vote(BTreeSet<NodeId>),
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-const FIRST: Duration = Duration::from_secs(30);
+const FIRST_EXTENSION: Duration = Duration::from_secs(30);
 const GRANTS_MAX: u32 = 5;
 
 /// Preparatory work that may request a deadline extension.
@@ -22,7 +22,7 @@ pub enum SlowWork {
 /// The next extension after `earlier` ones: half the previous one, and none after the fifth.
 #[must_use]
 pub fn extension_after(earlier: u32) -> Option<Duration> {
-    (earlier < GRANTS_MAX).then(|| FIRST / (1 << earlier))
+    (earlier < GRANTS_MAX).then(|| FIRST_EXTENSION / (1 << earlier))
 }
 
 /// The sum of all extensions that one deadline can get.

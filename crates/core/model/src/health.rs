@@ -42,31 +42,15 @@ impl DatacenterHealth {
     /// Classifies a datacenter, with a reason unless it is healthy.
     #[must_use]
     pub fn of(counts: &DatacenterCounts) -> (Self, Option<String>) {
-        let DatacenterCounts { managers, managers_healthy, workers, workers_healthy, .. } = *counts;
-        let (health, reason) = if counts.managers_alive == 0 {
-            (Self::Unhealthy, "no manager is alive".to_owned())
-        } else if workers == 0 && counts.workers_lost > 0 {
-            (Self::Unhealthy, "all workers are lost".to_owned())
-        } else if workers == 0 {
-            (Self::Unhealthy, "no worker is registered".to_owned())
-        } else if !counts.has_quorum {
-            (Self::Unhealthy, "its managers have no majority".to_owned())
-        } else if most_are_lost(managers, managers_healthy) {
-            let lost = managers.saturating_sub(managers_healthy);
-            (Self::Degraded, format!("{lost} of {managers} managers are silent or overloaded"))
-        } else if most_are_lost(workers, workers_healthy) {
-            let lost = workers.saturating_sub(workers_healthy);
-            (Self::Degraded, format!("{lost} of {workers} workers are silent"))
-        } else if counts.workers_lost > 0 {
-            let (lost, all) = (counts.workers_lost, workers + counts.workers_lost);
-            let verb = if lost == 1 { "is" } else { "are" };
-            (Self::Degraded, format!("{lost} of {all} workers {verb} lost"))
+        if let Some(reason) = counts.outage_reason() {
+            (Self::Unhealthy, Some(reason.to_owned()))
+        } else if let Some(reason) = counts.degradation_reason() {
+            (Self::Degraded, Some(reason))
         } else if counts.free_cores == 0 {
-            (Self::Busy, "no core is free".to_owned())
+            (Self::Busy, Some("no core is free".to_owned()))
         } else {
-            return (Self::Healthy, None);
-        };
-        (health, Some(reason))
+            (Self::Healthy, None)
+        }
     }
 
     /// The name in logs and output.
@@ -81,8 +65,43 @@ impl DatacenterHealth {
     }
 }
 
-const fn most_are_lost(all: u32, healthy: u32) -> bool {
-    all.saturating_sub(healthy) > all / 2
+impl DatacenterCounts {
+    /// Returns why the datacenter cannot accept work, if it cannot.
+    const fn outage_reason(&self) -> Option<&'static str> {
+        if self.managers_alive == 0 {
+            Some("no manager is alive")
+        } else if self.workers == 0 && self.workers_lost > 0 {
+            Some("all workers are lost")
+        } else if self.workers == 0 {
+            Some("no worker is registered")
+        } else if !self.has_quorum {
+            Some("its managers have no majority")
+        } else {
+            None
+        }
+    }
+
+    /// Returns why a datacenter that can accept work is degraded, if it is.
+    fn degradation_reason(&self) -> Option<String> {
+        let Self { managers, workers, workers_lost, .. } = *self;
+
+        let unhealthy = managers.saturating_sub(self.managers_healthy);
+        if unhealthy > managers / 2 {
+            return Some(format!("{unhealthy} of {managers} managers are silent or overloaded"));
+        }
+
+        let silent = workers.saturating_sub(self.workers_healthy);
+        if silent > workers / 2 {
+            return Some(format!("{silent} of {workers} workers are silent"));
+        }
+
+        if workers_lost > 0 {
+            let all = workers + workers_lost;
+            let verb = if workers_lost == 1 { "is" } else { "are" };
+            return Some(format!("{workers_lost} of {all} workers {verb} lost"));
+        }
+        None
+    }
 }
 
 #[cfg(test)]

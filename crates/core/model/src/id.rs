@@ -31,6 +31,7 @@ impl JobId {
     /// The ID of a job accepted at `unix_millis`; `random` separates jobs of one millisecond.
     #[must_use]
     pub const fn from_parts(unix_millis: u64, random: u128) -> Self {
+        // From the top: 48 bits of time, 4 of version, 12 random bits, 2 of variant, 62 random bits.
         let time = (unix_millis as u128 & 0xffff_ffff_ffff) << 80;
         let version = 0x7 << 76;
         let variant = 0b10 << 62;
@@ -56,14 +57,16 @@ impl JobId {
     pub const fn from_u128(bits: u128) -> Self {
         Self(bits)
     }
-}
 
-impl JobId {
     /// Passes on its text without an allocation: most messages between nodes have a job ID.
     fn with_text<T>(self, read: impl FnOnce(&str) -> T) -> T {
-        let (mut text, mut bits) = (*b"job_00000000000000000000000000", self.0);
-        for digit in text[4..].iter_mut().rev() {
-            (*digit, bits) = (BASE_32[(bits & 31) as usize], bits >> 5);
+        let mut text = *b"job_00000000000000000000000000";
+        let mut bits = self.0;
+
+        // Each digit encodes five bits, and the last digit has the lowest ones.
+        for digit in text["job_".len()..].iter_mut().rev() {
+            *digit = BASE_32[(bits & 31) as usize];
+            bits >>= 5;
         }
         read(str::from_utf8(&text).unwrap_or_default()) // It is ASCII.
     }
@@ -88,11 +91,13 @@ impl FromStr for JobId {
         let refused =
             || ParseIdError { text: text.to_owned(), expected: "a job ID such as `job_01j…`" };
         let digits = text.strip_prefix("job_").filter(|d| d.len() == 26).ok_or_else(refused)?;
+
         let mut bits: u128 = 0;
         for (place, c) in digits.bytes().enumerate() {
             let digit = BASE_32.binary_search(&c).ok().ok_or_else(refused)?;
+            // 26 digits have room for 130 bits, so the first one may use only three of its five.
             if place == 0 && digit > 7 {
-                return Err(refused()); // 26 digits hold 130 bits.
+                return Err(refused());
             }
             bits = bits << 5 | digit as u128;
         }

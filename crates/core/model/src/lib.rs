@@ -4,6 +4,15 @@
 //! of a job ID with a node ID, or of local time with wall-clock time. The glossary in
 //! `docs/internals/architecture.md` explains the terms.
 //!
+//! - **IDs** follow the division of work. A job ([`JobId`]) has a part in each datacenter
+//!   ([`PartId`]), whose workflows have shards ([`ShardId`]), which run as attempts ([`AttemptId`]).
+//! - **Ordering numbers**, such as [`Fence`] and [`DeltaSeq`], reveal stale and repeated messages.
+//! - **Time** is an input. [`Time`] orders the events of one node, and [`WallTime`] is for display.
+//! - **Results** exist at three levels: a request has an [`Outcome`], a job ends with an
+//!   [`EndStatus`], and its thresholds give a [`Verdict`].
+//!
+//! This crate depends on no other crate of the workspace. It does no I/O and reads no clock.
+//!
 //! ```
 //! use hyperscale_model::{JobId, Time};
 //! use std::time::Duration;

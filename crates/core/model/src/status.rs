@@ -1,4 +1,14 @@
 //! Final statuses of jobs, parts, and workflows, and outcomes of requests.
+//!
+//! A gate derives the [`JobState`] from what it knows about a job. The first matching row applies:
+//!
+//! | State | Condition |
+//! |---|---|
+//! | `Ended` | The job has an [`EndStatus`]. |
+//! | `Stopping` | It was cancelled, was aborted by a threshold, or exceeded its deadline. |
+//! | `Queued` | It waits for cores. |
+//! | `Running` | It has started. |
+//! | `Accepted` | It is in the ledger. |
 
 use std::fmt;
 use std::ops::{AddAssign, Index, IndexMut};
@@ -88,9 +98,12 @@ impl fmt::Display for FailureCause {
         match self {
             Self::Threshold { expression } => write!(f, "threshold `{expression}` failed"),
             Self::Placement { reasons } => {
-                let is_new = |(at, reason): &(usize, &String)| !reasons[..*at].contains(reason);
-                let distinct = reasons.iter().enumerate().filter(is_new);
-                let distinct: Vec<&str> = distinct.map(|(_, reason)| reason.as_str()).collect();
+                let mut distinct: Vec<&str> = Vec::new();
+                for reason in reasons {
+                    if !distinct.contains(&reason.as_str()) {
+                        distinct.push(reason);
+                    }
+                }
                 write!(f, "no worker could run the load: {}", distinct.join("; "))
             }
             Self::Poison { workers } => write!(f, "it made {workers} workers fail"),
@@ -160,7 +173,9 @@ impl EndStatus {
                 combined = Some(end);
             }
         }
+
         match combined {
+            // Only a workflow can be skipped, but the combined status is that of a part or a job.
             Some(Self::Skipped { .. }) => Self::Completed,
             Some(end) => end.clone(),
             None => Self::Failed {
@@ -198,8 +213,12 @@ pub enum Verdict {
     /// All thresholds passed.
     Passed,
     /// At least one threshold failed.
+    #[serde(rename = "broken")]
+    // RENAME: Failed
     Broken,
     /// There were no thresholds, or nothing to evaluate.
+    #[serde(rename = "not_judged")]
+    // RENAME: NotEvaluated
     NotJudged,
     /// No threshold failed, but the test did not run as written.
     Inconclusive,

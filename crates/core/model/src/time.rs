@@ -111,9 +111,11 @@ impl Add<Duration> for WallTime {
         Self(self.0.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
     }
 }
+
 /// An estimate of the elapsed time of a job that runs on other nodes, based on their reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JobClock {
+    /// The local time at which the job's elapsed time is `job`.
     at: Time,
     job: Duration,
 }
@@ -138,6 +140,7 @@ impl JobClock {
     }
 
     /// Applies a report. Reports can only be late, so the most advanced is the most accurate.
+    // RENAME: apply_report
     pub fn hear(&mut self, now: Time, job: Duration) {
         if job > self.read(now) {
             *self = Self::new(now, job);
