@@ -6,8 +6,9 @@
 use hyperscale_plan::expr::{Expr, Function, Value, Var};
 use hyperscale_plan::{
     Action, CaptureFrom, DnsFamily, JsonTemplate, OnMax, Per, Plan, ProxyKind, RequestStep, Step,
-    walk,
 };
+
+use crate::first_match::first_match;
 
 /// The protocols of 0.1.0, each with the keys that 0.2.0 added to it.
 const PROTOCOLS: [(&str, &[&str]); 8] = [
@@ -23,11 +24,23 @@ const PROTOCOLS: [(&str, &[&str]); 8] = [
 
 /// Names a part of the test that workers of 0.1.0 do not know, if it has one.
 #[must_use]
+// RENAME: feature_added_in_0_2
 pub fn addition_in(plan: &Plan) -> Option<String> {
-    let (net, proxy) = (&plan.net, plan.net.proxy.as_ref());
+    if let Some(setting) = addition_in_settings(plan) {
+        return Some(setting.to_owned());
+    }
+    plan.workflows
+        .iter()
+        .find_map(|workflow| first_match(workflow, addition_in_step, addition_in_expr))
+}
+
+fn addition_in_settings(plan: &Plan) -> Option<&'static str> {
+    let net = &plan.net;
+    let proxy = net.proxy.as_ref();
     let traces = plan.protocols.get("http").and_then(|settings| settings.get("traces"));
+
     let settings = [
-        // Too much of their API has changed to tell scripts apart.
+        // The API for scripts has changed so much that every script counts as new.
         (!plan.scripts.is_empty(), "a script"),
         (plan.data.iter().any(|source| source.per != Per::Iteration), "`per: vu`"),
         (plan.workflows.iter().any(|workflow| workflow.ceiling.is_some()), "`ceiling`"),
@@ -35,32 +48,29 @@ pub fn addition_in(plan: &Plan) -> Option<String> {
         (net.tls.resume, "`tls.resume`"),
         (net.dns.prefer != DnsFamily::default(), "a preferred address family"),
         (net.renews_connections, "new connections for each iteration"),
-        (proxy.is_some_and(|it| it.kind != ProxyKind::default()), "a SOCKS proxy"),
-        (proxy.is_some_and(|it| it.credentials_secret.is_some()), "a proxy with credentials"),
+        (proxy.is_some_and(|proxy| proxy.kind != ProxyKind::default()), "a SOCKS proxy"),
+        (proxy.is_some_and(|proxy| proxy.credentials_secret.is_some()), "a proxy with credentials"),
     ];
-    let mut found = settings.iter().find(|(is_used, _)| *is_used).map(|it| it.1.to_owned());
-    for workflow in &plan.workflows {
-        walk::steps(workflow, &mut |step| found = found.take().or_else(|| of_step(step)));
-        walk::expressions(workflow, &mut |expr| found = found.take().or_else(|| of_expr(expr)));
-    }
-    found
+    settings.into_iter().find(|(is_used, _)| *is_used).map(|(_, name)| name)
 }
 
-fn of_step(step: &Step) -> Option<String> {
+fn addition_in_step(step: &Step) -> Option<String> {
     let key = match &step.action {
         Action::Assert(_) => "assert",
         Action::Fail(_) => "fail",
         Action::While { on_max, .. } if *on_max != OnMax::default() => "on_max",
-        Action::Request(request) => of_request(request)?,
+        Action::Request(request) => addition_in_request(request)?,
         _ => return None,
     };
     Some(format!("`{key}`"))
 }
 
-fn of_request(RequestStep { call, captures, .. }: &RequestStep) -> Option<&str> {
+/// Names the request's protocol if it is new, or else its first new key or kind of capture.
+fn addition_in_request(RequestStep { call, captures, .. }: &RequestStep) -> Option<&str> {
     let Some((_, added)) = PROTOCOLS.iter().find(|(name, _)| *name == call.protocol) else {
         return Some(&call.protocol);
     };
+
     let JsonTemplate::Object(keys) = &call.keys else { return None };
     let key = keys.iter().map(|(key, _)| key.as_str()).find(|key| added.contains(key));
     key.or_else(|| {
@@ -73,7 +83,7 @@ fn of_request(RequestStep { call, captures, .. }: &RequestStep) -> Option<&str> 
     })
 }
 
-fn of_expr(expr: &Expr) -> Option<String> {
+fn addition_in_expr(expr: &Expr) -> Option<String> {
     use Function::{
         Base64Decode, Cookie, Css, CssAll, Fake, HtmlDecode, HtmlEncode, JwtDecode, Replace, Split,
         UrlDecode, Xpath, XpathAll,

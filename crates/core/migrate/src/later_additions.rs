@@ -4,8 +4,11 @@
 //! This list is frozen. Later additions are capabilities, which the compilers derive.
 
 use hyperscale_plan::expr::{Expr, Function, Value};
-use hyperscale_plan::{Action, Call, CaptureFrom, JsonTemplate, Plan, Step, walk};
+use hyperscale_plan::{Action, Call, CaptureFrom, JsonTemplate, Plan, RequestStep, Step};
 
+use crate::first_match::first_match;
+
+/// The protocols that revision 2 added.
 const PROTOCOLS: [&str; 3] = ["socketio", "graphql_ws", "mcp"];
 
 /// Protocols with the keys that they have gained.
@@ -22,73 +25,106 @@ const KEYS: [(&str, &[&str]); 8] = [
 
 /// Names a part of the test that workers before revision 2 do not know, if it has one.
 #[must_use]
+// RENAME: feature_added_in_revision_2
 pub fn later_addition_in(plan: &Plan) -> Option<String> {
-    let mut found = None;
-    for workflow in &plan.workflows {
-        found = found.or_else(|| workflow.load.recording().map(|_| "replay".to_owned()));
-        walk::steps(workflow, &mut |step| found = found.take().or_else(|| of_step(step)));
-        walk::expressions(workflow, &mut |expr| found = found.take().or_else(|| of_expr(expr)));
-    }
-    found.map(|name| format!("`{name}`"))
+    let name = plan.workflows.iter().find_map(|workflow| {
+        if workflow.load.recording().is_some() {
+            return Some("replay".to_owned());
+        }
+        first_match(workflow, addition_in_step, addition_in_expr)
+    })?;
+    Some(format!("`{name}`"))
 }
 
-fn of_step(step: &Step) -> Option<String> {
+fn addition_in_step(step: &Step) -> Option<String> {
     let key = match &step.action {
         Action::PauseFor(_) => "pause",
         Action::ForEach { .. } => "for_each",
         Action::Clear(_) => "clear",
         Action::Retried { .. } => "retry",
-        Action::Request(it)
-            if it.retry.iter().flat_map(|it| &it.on).any(|on| is_error_code(on)) =>
-        {
-            "retry"
-        }
-        Action::Request(it) if it.checks.iter().any(|it| it.is_late) => "after_capture",
-        Action::Request(it) if it.captures.iter().any(|it| it.keeps) => "keep",
-        Action::Request(it)
-            if it.captures.iter().any(|it| matches!(it.from, CaptureFrom::Value(_))) =>
-        {
-            "value"
-        }
-        Action::Request(it) if it.retry.as_ref().is_some_and(|it| it.retry_after.is_some()) => {
-            "retry_after"
-        }
-        Action::Request(it) if it.captures.iter().any(|it| it.from == CaptureFrom::Bytes) => {
-            "bytes"
-        }
-        Action::Request(it) => of_call(&it.call)?,
+        Action::Request(request) => addition_in_request(request)?,
         _ => return None,
     };
     Some(key.to_owned())
 }
 
+/// Names the first new option of a request, by its key in test files.
+fn addition_in_request(request: &RequestStep) -> Option<&str> {
+    let RequestStep { call, checks, captures, retry, .. } = request;
+
+    if retry.iter().flat_map(|retry| &retry.on).any(|on| is_error_code(on)) {
+        Some("retry")
+    } else if checks.iter().any(|check| check.is_late) {
+        Some("after_capture")
+    } else if captures.iter().any(|capture| capture.keeps) {
+        Some("keep")
+    } else if captures.iter().any(|capture| matches!(capture.from, CaptureFrom::Value(_))) {
+        Some("value")
+    } else if retry.as_ref().is_some_and(|retry| retry.retry_after.is_some()) {
+        Some("retry_after")
+    } else if captures.iter().any(|capture| capture.from == CaptureFrom::Bytes) {
+        Some("bytes")
+    } else {
+        addition_in_call(call)
+    }
+}
+
 /// Whether a value of `on` is neither an outcome nor a status of HTTP.
 fn is_error_code(on: &str) -> bool {
+    // A status has three digits, and the name of an outcome has lowercase letters.
     on.len() > 3 && !on.contains(|c: char| c.is_ascii_lowercase())
 }
 
-fn of_call(call: &Call) -> Option<&str> {
+/// Names the call's protocol if it is new, or else the first new feature in its keys.
+fn addition_in_call(call: &Call) -> Option<&str> {
     if PROTOCOLS.contains(&&*call.protocol) {
         return Some(&call.protocol);
     }
+
     let (_, added) = KEYS.iter().find(|(name, _)| *name == call.protocol)?;
-    let of_part = |(_, part): &(String, JsonTemplate)| has(part, "file_from");
-    let has_chosen_part = matches!(&call.keys, JsonTemplate::Object(keys) if keys.iter().any(|(key, parts)| {
-        matches!(parts, JsonTemplate::Object(parts) if key == "multipart" && parts.iter().any(of_part))
-    }));
-    let key = added.iter().copied().find(|key| has(&call.keys, key));
-    let closes = matches!(&call.keys, JsonTemplate::Object(keys) if call.protocol == "http" && keys.iter().any(|(key, headers)| {
-        matches!(headers, JsonTemplate::Object(all) if key == "headers" && all.iter().any(|it| it.0.eq_ignore_ascii_case("connection")))
-    }));
-    let key = key.or(has_chosen_part.then_some("file")).or(closes.then_some("connection"))?;
-    Some(match key {
+    if let Some(key) = added.iter().find(|key| has_key(&call.keys, key)) {
+        return Some(name_in_test_file(key));
+    }
+
+    if nested_members(&call.keys, "multipart").any(|(_, part)| has_key(part, "file_from")) {
+        return Some("file");
+    }
+
+    let has_connection_header = call.protocol == "http"
+        && nested_members(&call.keys, "headers")
+            .any(|(name, _)| name.eq_ignore_ascii_case("connection"));
+    has_connection_header.then_some("connection")
+}
+
+/// Translates a key of a compiled call into what the user wrote.
+fn name_in_test_file(key: &str) -> &str {
+    match key {
+        // The outer backticks are added later, as for every name.
         "options" => "like`, `charset`, `cache` or `cookies",
         "url_files" => "sslrootcert",
         _ => key.trim_end_matches("_from"),
-    })
+    }
 }
 
-fn has(object: &JsonTemplate, key: &str) -> bool {
+/// Returns the members of the object that `object` has under `key`.
+fn nested_members<'t>(
+    object: &'t JsonTemplate,
+    key: &str,
+) -> impl Iterator<Item = &'t (String, JsonTemplate)> {
+    members(object)
+        .iter()
+        .filter(move |(name, _)| name == key)
+        .flat_map(|(_, inner)| members(inner))
+}
+
+fn members(template: &JsonTemplate) -> &[(String, JsonTemplate)] {
+    match template {
+        JsonTemplate::Object(members) => members,
+        _ => &[],
+    }
+}
+
+fn has_key(object: &JsonTemplate, key: &str) -> bool {
     match object {
         JsonTemplate::Object(keys) => keys.iter().any(|(known, _)| known == key),
         JsonTemplate::Constant(text) => {
@@ -98,7 +134,7 @@ fn has(object: &JsonTemplate, key: &str) -> bool {
     }
 }
 
-fn of_expr(expr: &Expr) -> Option<String> {
+fn addition_in_expr(expr: &Expr) -> Option<String> {
     use Function::{
         Base64Bytes, Base64Url, Bytes, Each, Find, GraphqlError, Groups, Gzip, Hash, HashBytes,
         Headers, Hex, HexBytes, Hmac, HmacBytes, Join, JsonDecode, JsonHas, JsonMatches, Max, Min,

@@ -1,10 +1,18 @@
-//! Reads plans and results of every release.
+//! Compatibility with earlier releases: reads their data, and knows what their workers can run.
+//!
+//! [`plan`], [`result_from_json`], and [`result_from_blob`] return today's types for data of any
+//! release, so that other crates need not know old formats. Format 1 is read as untyped JSON,
+//! reshaped, and then deserialized; the modules whose names end in `_1` do that.
+//!
+//! [`WorkerRelease`] and [`unknown_at_revision`] serve the other direction. During an upgrade, they
+//! keep a new test away from old workers, which would ignore the options that they do not know.
 //!
 //! Data of an earlier format is converted while it is read. The stored bytes stay as they are,
 //! because ledgers name them by their hashes. `docs/compatibility.md` lists the formats, and
 //! `crates/cli/tests/golden` has data of each.
 
 mod additions;
+mod first_match;
 mod later_additions;
 mod plan_1;
 mod result_1;
@@ -64,12 +72,14 @@ pub enum ReadError {
 /// If it does not have the shape of a known format.
 pub fn plan(json: &str) -> Result<Plan, ReadError> {
     let Stamp { format, .. } = serde_json::from_slice(json.as_bytes())?;
-    if format == 1 && json.len() > UNTYPED_BYTES_MAX {
-        return Err(ReadError::TooLarge);
-    }
     if format == 1 {
+        if json.len() > UNTYPED_BYTES_MAX {
+            return Err(ReadError::TooLarge);
+        }
         return plan_1::read(serde_json::from_slice(json.as_bytes())?);
     }
+
+    // If a plan of a later format cannot be read, its format is the more helpful error.
     serde_json::from_slice(json.as_bytes()).or_else(|error| {
         Plan::FORMAT.check(format, None)?;
         Err(error.into())
@@ -83,7 +93,7 @@ pub fn plan(json: &str) -> Result<Plan, ReadError> {
 /// If it is malformed, or of a later release.
 pub fn result_from_json(json: &[u8]) -> Result<JobResult, ReadError> {
     let current = serde_json::from_slice(json).map_err(ReadError::from);
-    result(current, || Ok(serde_json::from_slice(json)?))
+    migrate_result(current, || Ok(serde_json::from_slice(json)?))
 }
 
 /// Reads a result of any format from MessagePack, as gates store and exchange it.
@@ -93,11 +103,12 @@ pub fn result_from_json(json: &[u8]) -> Result<JobResult, ReadError> {
 /// If it is malformed, or of a later release.
 pub fn result_from_blob(blob: &[u8]) -> Result<JobResult, ReadError> {
     let current = decode_value(blob).map_err(ReadError::from);
-    result(current, || Ok(decode_value::<Untyped>(blob)?.0))
+    migrate_result(current, || Ok(decode_value::<Untyped>(blob)?.0))
 }
 
+/// Returns `current`, the attempt to read today's format, unless the data has another format.
 /// Most results have the current format, so the slower untyped reading comes second.
-fn result(
+fn migrate_result(
     current: Result<JobResult, ReadError>,
     untyped: impl FnOnce() -> Result<Value, ReadError>,
 ) -> Result<JobResult, ReadError> {
@@ -107,10 +118,12 @@ fn result(
         RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
         return current;
     }
+
     let json = untyped()?;
     if let Ok(Stamp { format, written_by }) = Stamp::deserialize(&json) {
         RESULT_FORMAT.check(format, written_by.as_deref())?;
     }
+
     // Results of format 1 have no version of their own.
     if json.pointer("/plan/format").and_then(Value::as_u64) == Some(1) {
         return result_1::read(json);
@@ -128,10 +141,10 @@ fn typed<T: DeserializeOwned>(json: &Value) -> serde_json::Result<T> {
 
 /// Removes a field of an object.
 fn take(object: &mut Value, name: &'static str) -> Result<Value, ReadError> {
-    take_if_there(object, name).ok_or(ReadError::Field(name))
+    take_optional(object, name).ok_or(ReadError::Field(name))
 }
 
-fn take_if_there(object: &mut Value, name: &str) -> Option<Value> {
+fn take_optional(object: &mut Value, name: &str) -> Option<Value> {
     object.as_object_mut()?.shift_remove(name)
 }
 

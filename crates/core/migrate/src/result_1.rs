@@ -16,23 +16,30 @@ use crate::{ReadError, plan_1, put, take, typed};
 /// Format 1 does not divide its metrics by datacenter.
 const DATACENTER: &str = "all datacenters";
 
+/// Converts a result of format 1 to the current format.
 pub(crate) fn read(mut json: Value) -> Result<JobResult, ReadError> {
     let plan = plan_1::read(take(&mut json, "plan")?)?;
     let points: Vec<Point> = typed(&take(&mut json, "series")?)?;
     let series = points.into_iter().map(|point| point.convert(&plan)).collect::<Result<_, _>>()?;
+
+    // The rest already has today's shape. The converted series bypass the JSON.
     put(&mut json, "plan", serde_json::from_slice(&plan.to_bytes())?)?;
     put(&mut json, "series", json!([]))?;
     let mut result = JobResult { series, ..typed(&json)? };
-    thresholds(&mut result);
-    metrics(&mut result);
+
+    convert_thresholds(&mut result);
+    derive_metrics(&mut result);
     result.count_vus();
-    result.charts = charts(&result);
+    result.charts = derive_charts(&result);
     Ok(result)
 }
 
-fn thresholds(JobResult { summary, plan, .. }: &mut JobResult) {
+/// Adds scopes and units, and converts the values of built-in times from milliseconds to seconds.
+fn convert_thresholds(JobResult { summary, plan, .. }: &mut JobResult) {
     for (view, threshold) in summary.thresholds.iter_mut().zip(&plan.thresholds) {
-        (view.scope, view.unit) = (threshold_scope(threshold), threshold.unit.clone());
+        view.scope = threshold_scope(threshold);
+        view.unit = threshold.unit.clone();
+
         let is_custom = plan.metrics.iter().any(|metric| metric.name == threshold.metric);
         if view.unit == Unit::SECONDS && !is_custom {
             view.value = view.value.map(|millis| millis / 1e3);
@@ -40,10 +47,12 @@ fn thresholds(JobResult { summary, plan, .. }: &mut JobResult) {
     }
 }
 
-fn metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
-    let over = Duration::from_millis(summary.duration_ms);
+/// Fills in the lists of metrics, which format 1 lacks, for each step and for the whole test.
+fn derive_metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
+    let duration = Duration::from_millis(summary.duration_ms);
     let mut figures = Figures::<Histogram>::default();
     series.iter().for_each(|point| figures.merge(&point.figures));
+
     for step in &mut summary.steps {
         count_failures(&mut step.totals);
         let times = [
@@ -53,24 +62,27 @@ fn metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
             step.connect_us,
             step.tls_us,
         ];
-        step.metrics = of_requests(times, &step.totals, over);
+        step.metrics = request_metrics(times, &step.totals, duration);
     }
+
     count_failures(&mut summary.totals);
     // The summary has these three times only for each step.
     let mut all = StepFigures::<Histogram>::default();
     figures.steps.iter().for_each(|(_, step)| all.merge(&step.to_sparse()));
     let [first_byte, connect, tls] = [&all.first_byte, &all.connect, &all.tls].map(Latency::of);
     let times = [summary.latency_us, summary.service_time_us, first_byte, connect, tls];
+
     let passed = summary.checks.iter().map(|check| check.passed).sum();
     let checked = summary.checks.iter().map(|check| check.passed + check.failed).sum();
-    summary.metrics = of_requests(times, &summary.totals, over);
+    summary.metrics = request_metrics(times, &summary.totals, duration);
     summary.metrics.extend([
         MetricSummary::of_share(BuiltIn::Checks, passed, checked),
-        MetricSummary::of_count(BuiltIn::Iterations, summary.totals.iterations, over),
-        MetricSummary::of_count(BuiltIn::Dropped, summary.totals.dropped, over),
+        MetricSummary::of_count(BuiltIn::Iterations, summary.totals.iterations, duration),
+        MetricSummary::of_count(BuiltIn::Dropped, summary.totals.dropped, duration),
         MetricSummary::of_times(BuiltIn::Lag, &summary.lag_us),
     ]);
-    for mut custom in MetricSummary::recorded(plan, &figures, over) {
+
+    for mut custom in MetricSummary::recorded(plan, &figures, duration) {
         // Format 1 does not store the last value of a gauge.
         custom.values.remove("last");
         summary.metrics.push(custom);
@@ -84,22 +96,24 @@ fn count_failures(totals: &mut Totals) {
     totals.failed_share = totals.failed as f64 / totals.requests.max(1) as f64;
 }
 
-fn of_requests(times: [Latency; 5], totals: &Totals, over: Duration) -> Vec<MetricSummary> {
+/// `times` are the latency, service time, time to first byte, connect time, and TLS time.
+fn request_metrics(times: [Latency; 5], totals: &Totals, duration: Duration) -> Vec<MetricSummary> {
     use BuiltIn::{Connect, FirstByte, ServiceTime, Tls};
     let names = [BuiltIn::Latency, ServiceTime, FirstByte, Connect, Tls];
     let times = names.into_iter().zip(&times);
     let times = times.map(|(metric, times)| MetricSummary::of_times(metric, times));
     let counts = [
-        MetricSummary::of_count(BuiltIn::Requests, totals.requests, over),
+        MetricSummary::of_count(BuiltIn::Requests, totals.requests, duration),
         MetricSummary::of_share(BuiltIn::Failed, totals.failed, totals.requests),
-        MetricSummary::of_count(BuiltIn::Retries, totals.retries, over),
-        MetricSummary::of_count(BuiltIn::BytesIn, totals.bytes_in, over),
-        MetricSummary::of_count(BuiltIn::BytesOut, totals.bytes_out, over),
+        MetricSummary::of_count(BuiltIn::Retries, totals.retries, duration),
+        MetricSummary::of_count(BuiltIn::BytesIn, totals.bytes_in, duration),
+        MetricSummary::of_count(BuiltIn::BytesOut, totals.bytes_out, duration),
     ];
     times.chain(counts).collect()
 }
 
-fn charts(result: &JobResult) -> Charts {
+/// Builds the charts as if the job had run in one datacenter, without pauses or scaling.
+fn derive_charts(result: &JobResult) -> Charts {
     let datacenters = vec![Share { name: DATACENTER.to_owned(), share: 1.0 }];
     let starts = result.workflow_starts_ms.iter().map(|start| start.map(Duration::from_millis));
     let schedule =

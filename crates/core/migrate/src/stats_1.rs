@@ -32,6 +32,7 @@ const OUTCOMES: [Outcome; 12] = [
 /// Billionths in a thousandth, in which format 1 counts custom metrics.
 const PER_MILLI: i128 = 1_000_000;
 
+/// One time window of a result.
 #[derive(Deserialize)]
 pub(crate) struct Point {
     at_ms: u64,
@@ -41,6 +42,7 @@ pub(crate) struct Point {
     figures: Counted,
 }
 
+/// All that was counted in a window.
 #[derive(Deserialize)]
 struct Counted {
     steps: Vec<(StepIndex, Step)>,
@@ -69,6 +71,7 @@ struct Step {
     tls: Times,
 }
 
+/// A custom metric of any kind, in thousandths.
 #[derive(Deserialize)]
 struct Custom {
     count: u64,
@@ -88,6 +91,7 @@ impl Times {
     /// The value that format 1 reports for each bucket, in nanoseconds, with its count.
     fn counts(&self) -> impl Iterator<Item = (i128, u64)> {
         self.0.iter().map(|&(bucket, count)| {
+            // The bucket is 2^shift µs wide, and is reported as the highest value in it.
             let shift = (bucket >> 10).saturating_sub(1);
             let highest_us = ((i128::from(bucket - (shift << 10)) + 1) << shift) - 1;
             (highest_us * 1_000, count)
@@ -95,15 +99,17 @@ impl Times {
     }
 
     fn histogram(&self) -> Result<SparseHistogram, ReadError> {
-        histogram(self.counts(), [self.1, self.2, self.3].map(i128::from))
+        let Self(_, sum, min, max) = *self;
+        histogram(self.counts(), [sum, min, max].map(i128::from))
     }
 }
 
+/// Builds a histogram from values in billionths, each with its count.
 fn histogram(
     counts: impl Iterator<Item = (i128, u64)>,
-    extremes: [i128; 3],
+    sum_min_max: [i128; 3],
 ) -> Result<SparseHistogram, ReadError> {
-    let [sum, min, max] = extremes.map(Fixed::from_billionths);
+    let [sum, min, max] = sum_min_max.map(Fixed::from_billionths);
     let counts = counts.map(|(value, count)| (Fixed::from_billionths(value), count));
     SparseHistogram::from_counts(counts, sum, min, max)
         .map_err(|_invalid| ReadError::Field("series"))
@@ -129,19 +135,21 @@ impl Step {
 
 impl Custom {
     fn convert(self, kind: MetricKind, at: Duration) -> Result<Values<SparseHistogram>, ReadError> {
-        let extremes = [self.sum_milli, self.min_milli, self.max_milli];
-        let extremes = extremes.map(|milli| i128::from(milli) * PER_MILLI);
-        let [sum, min, max] = extremes.map(Fixed::from_billionths);
+        let sum_min_max = [self.sum_milli, self.min_milli, self.max_milli];
+        let sum_min_max = sum_min_max.map(|milli| i128::from(milli) * PER_MILLI);
+        let [sum, min, max] = sum_min_max.map(Fixed::from_billionths);
+
         Ok(match kind {
             MetricKind::Counter => Values::Counter(sum),
             MetricKind::Gauge => Values::Gauge(Gauge::of_window(at, self.count, sum, min, max)),
             MetricKind::Rate => {
+                // Each hit has added 1 to the sum, and each miss 0.
                 let hits = u64::try_from(self.sum_milli / 1_000).unwrap_or(0).min(self.count);
                 Values::Rate { hits, total: self.count }
             }
             MetricKind::Distribution => {
                 let counts = self.values.counts().map(|(milli, count)| (milli * PER_MILLI, count));
-                Values::Distribution(histogram(counts, extremes)?)
+                Values::Distribution(histogram(counts, sum_min_max)?)
             }
         })
     }
@@ -159,16 +167,22 @@ impl Point {
             lag: counted.lag.histogram()?,
             ..Figures::default()
         };
+
         for (index, step) in counted.steps {
             figures.steps.push((index, step.convert()?));
         }
+
         for (index, custom) in counted.metrics {
             let metric = plan.metrics.get(index).ok_or(ReadError::Field("metrics"))?;
-            let (name, unit) = (metric.name.clone(), metric.unit.clone());
-            let key = Arc::new(SeriesKey { metric: name, tags: Tags::default(), unit });
+            let key = Arc::new(SeriesKey {
+                metric: metric.name.clone(),
+                tags: Tags::default(),
+                unit: metric.unit.clone(),
+            });
             figures.series.push((key, custom.convert(metric.kind, Duration::from_millis(at_ms))?));
         }
         figures.series.sort_by(|(one, _), (other, _)| one.cmp(other));
+
         Ok(SeriesPoint { at_ms, length_ms, vus, busiest_core, figures, strain: Default::default() })
     }
 }
