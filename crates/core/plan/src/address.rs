@@ -9,15 +9,20 @@ pub fn redact_credentials(address: &str) -> String {
         Some((_, host)) => format!("{scheme}://***@{host}"),
         None => address.to_owned(),
     };
+
     let Some((path, query)) = address.split_once('?') else { return address };
     let pairs = query.split('&').map(|pair| {
         let name = pair.split('=').next().unwrap_or_default();
-        let is_in = |word: &&str| name.to_ascii_lowercase().contains(word);
-        // `p` is the password of InfluxDB.
-        let is_secret = name == "p"
-            || name.starts_with("header.")
-            || ["pass", "token", "secret", "key", "sig"].iter().any(is_in);
-        if is_secret { format!("{name}=***") } else { pair.to_owned() }
+        if is_secret_parameter(name) { format!("{name}=***") } else { pair.to_owned() }
     });
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
+}
+
+fn is_secret_parameter(name: &str) -> bool {
+    const SECRET_WORDS: [&str; 5] = ["pass", "token", "secret", "key", "sig"];
+
+    // `p` is the password of InfluxDB.
+    name == "p"
+        || name.starts_with("header.")
+        || SECRET_WORDS.iter().any(|word| name.to_ascii_lowercase().contains(word))
 }

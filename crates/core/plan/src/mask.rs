@@ -22,30 +22,34 @@ impl Secrets {
     /// Replaces every secret in `text`, in clear and encoded.
     #[must_use]
     pub fn mask(&self, text: &str) -> String {
-        self.mask_view(text, false)
+        self.mask_text(text, false)
     }
 
     /// Truncates `bytes` to text of at most `max` bytes and masks secrets, including the prefix of
     /// one that the truncation splits.
     #[must_use]
+    // RENAME: mask_truncated
     pub fn mask_cut(&self, bytes: &[u8], max: usize) -> String {
-        let is_cut = bytes.len() > max;
+        let is_truncated = bytes.len() > max;
         let mut kept = &bytes[..bytes.len().min(max)];
-        if is_cut
+        if is_truncated
             && let Err(error) = std::str::from_utf8(kept)
             && error.error_len().is_none()
         {
             kept = &kept[..error.valid_up_to()]; // The cut goes through a character.
         }
-        let mut masked = self.mask_view(&String::from_utf8_lossy(kept), is_cut);
+
+        let mut masked = self.mask_text(&String::from_utf8_lossy(kept), is_truncated);
         masked.truncate(masked.floor_char_boundary(max));
         masked
     }
 
-    fn mask_view(&self, text: &str, is_cut: bool) -> String {
+    /// If the text is truncated, the beginning of a secret at its end is masked too.
+    fn mask_text(&self, text: &str, is_truncated: bool) -> String {
         if self.is_empty() {
             return text.to_owned();
         }
+
         let in_urls: Vec<String> = self.0.values().map(|secret| in_url(secret)).collect();
         let in_urls = in_urls.iter().filter(|secret| secret.len() >= LONG_BYTES);
         let mut secrets: Vec<&[u8]> = (self.0.values().chain(in_urls))
@@ -53,32 +57,44 @@ impl Secrets {
             .filter(|secret| !secret.is_empty())
             .collect();
         secrets.sort_unstable();
+
         let mut found = Vec::new();
-        DecodedText::of(text.as_bytes(), is_cut).search(&secrets, LAYERS, &mut found);
-        found.sort_unstable_by_key(|range| range.start);
-        let mut masked = String::with_capacity(text.len());
-        let mut done = 0;
-        for Range { start, end } in found {
-            if end <= done {
-                continue;
-            }
-            // Secrets that overlap or touch share one mask, so that their boundaries do not show.
-            if start > done || done == 0 {
-                masked.push_str(&text[done..text.floor_char_boundary(start).max(done)]);
-                masked.push_str(MASK);
-            }
-            done = text.ceil_char_boundary(end);
-        }
-        masked.push_str(&text[done..]);
-        masked
+        DecodedText::of(text.as_bytes(), is_truncated).search(&secrets, LAYERS, &mut found);
+        replace_with_masks(text, found)
     }
+}
+
+/// Replaces byte ranges, which may overlap and may split characters.
+fn replace_with_masks(text: &str, mut found: Vec<Range<usize>>) -> String {
+    found.sort_unstable_by_key(|range| range.start);
+
+    let mut masked = String::with_capacity(text.len());
+    let mut done = 0;
+    for Range { start, end } in found {
+        if end <= done {
+            continue;
+        }
+        // Secrets that overlap or touch share one mask, so that their boundaries do not show.
+        if start > done || done == 0 {
+            masked.push_str(&text[done..text.floor_char_boundary(start).max(done)]);
+            masked.push_str(MASK);
+        }
+        done = text.ceil_char_boundary(end);
+    }
+
+    masked.push_str(&text[done..]);
+    masked
 }
 
 /// A value as it was sent, and as it reads if it was encoded for a URL, a form, or JSON.
 pub(crate) fn decodings(value: &str) -> Vec<String> {
     let sent = DecodedText::of(value.as_bytes(), false);
-    let all =
-        [sent.without_percents(false), sent.without_percents(true), sent.without_escapes(), sent];
+    let all = [
+        sent.without_percents(Plus::Literal),
+        sent.without_percents(Plus::Space),
+        sent.without_escapes(),
+        sent,
+    ];
     all.iter().map(|decoded| String::from_utf8_lossy(&decoded.bytes).into_owned()).collect()
 }
 
@@ -90,6 +106,8 @@ fn in_url(secret: &str) -> String {
 
 /// The length of the longest of some sorted secrets with which a text begins.
 fn longest_prefix(secrets: &[&[u8]], mut text: &[u8]) -> Option<usize> {
+    // A prefix never sorts after its text, so the best candidate is the last secret up to the text.
+    // If that is not a prefix, any other match lies within the bytes that the two have in common.
     loop {
         let before = secrets[..secrets.partition_point(|secret| *secret <= text)].last()?;
         let shared = before.iter().zip(text).take_while(|(a, b)| a == b).count();
@@ -100,28 +118,37 @@ fn longest_prefix(secrets: &[&[u8]], mut text: &[u8]) -> Option<usize> {
     }
 }
 
+/// The meaning of `+` in percent-encoded text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Plus {
+    /// A plus sign, as in the path of a URL.
+    Literal,
+    /// A space, as in a form.
+    Space,
+}
+
 /// Text after some layers of decoding.
 struct DecodedText {
     bytes: Vec<u8>,
     /// For each byte, its source range in the original text.
-    from: Vec<Range<usize>>,
+    sources: Vec<Range<usize>>,
     /// The length of the original text, if it was truncated.
-    cut_at: Option<usize>,
+    truncated_at: Option<usize>,
 }
 
 impl DecodedText {
-    fn of(text: &[u8], is_cut: bool) -> Self {
-        let from = (0..text.len()).map(|at| at..at + 1).collect();
-        Self { bytes: text.to_vec(), from, cut_at: is_cut.then_some(text.len()) }
+    fn of(text: &[u8], is_truncated: bool) -> Self {
+        let sources = (0..text.len()).map(|at| at..at + 1).collect();
+        Self { bytes: text.to_vec(), sources, truncated_at: is_truncated.then_some(text.len()) }
     }
 
     fn empty(&self) -> Self {
-        Self { bytes: Vec::new(), from: Vec::new(), cut_at: self.cut_at }
+        Self { bytes: Vec::new(), sources: Vec::new(), truncated_at: self.truncated_at }
     }
 
     fn push(&mut self, byte: u8, from: Range<usize>) {
         self.bytes.push(byte);
-        self.from.push(from);
+        self.sources.push(from);
     }
 
     /// Collects the source ranges of sorted secrets, decoding up to `layers` more layers.
@@ -131,154 +158,169 @@ impl DecodedText {
         if layers == 0 {
             return;
         }
-        let is_there = |byte: u8| self.bytes.contains(&byte);
-        if is_there(b'%') {
-            self.without_percents(false).search(secrets, layers - 1, found);
+
+        let contains = |byte: u8| self.bytes.contains(&byte);
+        if contains(b'%') {
+            self.without_percents(Plus::Literal).search(secrets, layers - 1, found);
         }
-        if is_there(b'+') {
-            self.without_percents(true).search(secrets, layers - 1, found);
+        if contains(b'+') {
+            self.without_percents(Plus::Space).search(secrets, layers - 1, found);
         }
-        if is_there(b'\\') {
+        if contains(b'\\') {
             self.without_escapes().search(secrets, layers - 1, found);
         }
-        if is_there(b'&') && is_there(b';') {
+        if contains(b'&') && contains(b';') {
             self.without_entities().search(secrets, layers - 1, found);
         }
+
+        // Base64 has groups of four characters, and it is unknown where the first one begins.
         for skipped in 0..4 {
             self.without_base64(skipped).search(secrets, layers - 1, found);
         }
     }
 
+    /// Collects the source ranges of sorted, nonempty secrets in this layer only.
     fn find(&self, secrets: &[&[u8]], found: &mut Vec<Range<usize>>) {
         let mut is_start = [false; 256];
-        secrets.iter().for_each(|secret| is_start[usize::from(secret[0])] = true);
-        for (at, _) in self.bytes.iter().enumerate().filter(|it| is_start[usize::from(*it.1)]) {
+        for secret in secrets {
+            is_start[usize::from(secret[0])] = true;
+        }
+
+        for (at, &byte) in self.bytes.iter().enumerate() {
+            if !is_start[usize::from(byte)] {
+                continue;
+            }
+
             let rest = &self.bytes[at..];
             if let Some(length) = longest_prefix(secrets, rest) {
-                found.push(self.from[at].start..self.from[at + length - 1].end);
+                found.push(self.sources[at].start..self.sources[at + length - 1].end);
             }
-            // The cut may go through a secret.
-            if let Some(cut_at) = self.cut_at
-                && let Some(next) = secrets.get(secrets.partition_point(|it| *it <= rest))
+
+            // The truncation may split a secret, which then sorts right after the remaining text.
+            if let Some(truncated_at) = self.truncated_at
+                && let Some(next) = secrets.get(secrets.partition_point(|secret| *secret <= rest))
                 && next.starts_with(rest)
             {
-                found.push(self.from[at].start..cut_at);
+                found.push(self.sources[at].start..truncated_at);
             }
         }
     }
 
-    /// Decodes percent-encoding; for forms, also `+` as a space.
-    fn without_percents(&self, is_form: bool) -> Self {
-        let mut view = self.empty();
+    /// Decodes percent-encoding.
+    fn without_percents(&self, plus: Plus) -> Self {
+        let mut decoded = self.empty();
         let mut at = 0;
         while let Some(&byte) = self.bytes.get(at) {
             let digits = self.bytes.get(at + 1..at + 3);
-            if byte == b'%' && digits.is_none() && self.cut_at.is_some() {
+            if byte == b'%' && digits.is_none() && self.truncated_at.is_some() {
                 break; // The cut goes through a character.
             }
-            match digits.and_then(hex).filter(|_| byte == b'%') {
-                Some(decoded) => {
-                    let [decoded, ..] = decoded.to_le_bytes();
-                    view.push(decoded, self.from[at].start..self.from[at + 2].end);
-                    at += 3;
-                }
-                None => {
-                    let byte = if is_form && byte == b'+' { b' ' } else { byte };
-                    view.push(byte, self.from[at].clone());
-                    at += 1;
-                }
+
+            if byte == b'%'
+                && let Some(code) = digits.and_then(parse_hex)
+            {
+                let [byte, ..] = code.to_le_bytes();
+                decoded.push(byte, self.sources[at].start..self.sources[at + 2].end);
+                at += 3;
+            } else {
+                let byte = if plus == Plus::Space && byte == b'+' { b' ' } else { byte };
+                decoded.push(byte, self.sources[at].clone());
+                at += 1;
             }
         }
-        view
+        decoded
     }
 
     /// Decodes the character references with which servers escape text in HTML and XML.
     fn without_entities(&self) -> Self {
-        let mut view = self.empty();
+        let mut decoded = self.empty();
         let mut at = 0;
         while let Some(&byte) = self.bytes.get(at) {
             let Some((character, length)) = entity(&self.bytes[at..]) else {
-                view.push(byte, self.from[at].clone());
+                decoded.push(byte, self.sources[at].clone());
                 at += 1;
                 continue;
             };
             for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-                view.push(byte, self.from[at].start..self.from[at + length - 1].end);
+                decoded.push(byte, self.sources[at].start..self.sources[at + length - 1].end);
             }
             at += length;
         }
-        view
+        decoded
     }
 
     /// Undoes the escapes of JSON strings.
     fn without_escapes(&self) -> Self {
-        let mut view = self.empty();
+        let mut decoded = self.empty();
         let mut at = 0;
         while let Some(&byte) = self.bytes.get(at) {
-            let escaped = if byte == b'\\' { self.escaped(at) } else { Escaped::Nothing };
+            let escaped = if byte == b'\\' { self.escaped(at) } else { Escaped::Invalid };
             match escaped {
                 Escaped::Character(character, length) => {
-                    let from = self.from[at].start..self.from[at + length - 1].end;
+                    let from = self.sources[at].start..self.sources[at + length - 1].end;
                     for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-                        view.push(byte, from.clone());
+                        decoded.push(byte, from.clone());
                     }
                     at += length;
                 }
-                Escaped::Cut if self.cut_at.is_some() => break,
-                Escaped::Cut | Escaped::Nothing => {
-                    view.push(byte, self.from[at].clone());
+                Escaped::Truncated if self.truncated_at.is_some() => break,
+                Escaped::Truncated | Escaped::Invalid => {
+                    decoded.push(byte, self.sources[at].clone());
                     at += 1;
                 }
             }
         }
-        view
+        decoded
     }
 
     /// Decodes the escape at this offset.
     fn escaped(&self, at: usize) -> Escaped {
-        let unit = |at: usize| self.bytes.get(at..at + 4).map(hex);
         let character = match self.bytes.get(at + 1) {
-            None => return Escaped::Cut,
+            None => return Escaped::Truncated,
             Some(b'n') => '\n',
             Some(b'r') => '\r',
             Some(b't') => '\t',
             Some(b'b') => '\u{8}',
             Some(b'f') => '\u{c}',
             Some(&same @ (b'"' | b'\\' | b'/')) => char::from(same),
-            Some(b'u') => {
-                let first = match unit(at + 2) {
-                    None => return Escaped::Cut,
-                    Some(None) => return Escaped::Nothing,
-                    Some(Some(first)) => first,
-                };
-                if let Some(character) = char::from_u32(first) {
-                    return Escaped::Character(character, 6);
-                }
-                // A high surrogate: the low one follows.
-                let second = match unit(at + 8) {
-                    None => return Escaped::Cut,
-                    Some(None) => return Escaped::Nothing,
-                    Some(Some(second)) => second,
-                };
-                let code = 0x1_0000 + ((first & 0x3ff) << 10 | second & 0x3ff);
-                return match char::from_u32(code) {
-                    Some(character) => Escaped::Character(character, 12),
-                    None => Escaped::Nothing,
-                };
-            }
-            Some(_) => return Escaped::Nothing,
+            Some(b'u') => return self.unicode_escape(at),
+            Some(_) => return Escaped::Invalid,
         };
         Escaped::Character(character, 2)
+    }
+
+    /// Decodes `\uXXXX` at this offset, or two such escapes that form a UTF-16 surrogate pair.
+    fn unicode_escape(&self, at: usize) -> Escaped {
+        const LENGTH: usize = r"\uXXXX".len();
+        let digits_of = |start: usize| self.bytes.get(start + r"\u".len()..start + LENGTH);
+
+        let Some(digits) = digits_of(at) else { return Escaped::Truncated };
+        let Some(first) = parse_hex(digits) else { return Escaped::Invalid };
+        if let Some(character) = char::from_u32(first) {
+            return Escaped::Character(character, LENGTH);
+        }
+
+        // Each surrogate carries ten bits of the character's offset from U+10000.
+        let Some(digits) = digits_of(at + LENGTH) else { return Escaped::Truncated };
+        let Some(second) = parse_hex(digits) else { return Escaped::Invalid };
+        let code = 0x1_0000 + ((first & 0x3ff) << 10 | second & 0x3ff);
+        match char::from_u32(code) {
+            Some(character) => Escaped::Character(character, 2 * LENGTH),
+            None => Escaped::Invalid,
+        }
     }
 
     /// Decodes every run of base64 characters (RFC 4648, both alphabets). An encoded secret may
     /// follow other bytes, so `skipped` characters at the start of each run set the alignment.
     fn without_base64(&self, skipped: usize) -> Self {
-        let mut view = self.empty();
+        let mut decoded = self.empty();
         let mut at = 0;
         while at < self.bytes.len() {
             let run = self.bytes[at..].iter().take_while(|&&byte| sextet(byte).is_some()).count();
-            let (mut bits, mut held) = (0u32, 0u32);
+
+            // Each character adds six bits. The lowest `held` bits are not yet part of a byte.
+            let mut bits = 0u32;
+            let mut held = 0u32;
             for at in at + skipped.min(run)..at + run {
                 bits = bits << 6 | sextet(self.bytes[at]).unwrap_or_default();
                 held += 6;
@@ -286,26 +328,29 @@ impl DecodedText {
                     held -= 8;
                     let [byte, ..] = (bits >> held).to_le_bytes();
                     // Its bits come from this character and from the one before.
-                    view.push(byte, self.from[at - 1].start..self.from[at].end);
+                    decoded.push(byte, self.sources[at - 1].start..self.sources[at].end);
                 }
             }
+
             at += run;
             if at < self.bytes.len() {
                 // A separator, so that no match spans two runs.
-                view.push(0, self.from[at].clone());
+                decoded.push(0, self.sources[at].clone());
                 at += 1;
             }
         }
-        view
+        decoded
     }
 }
 
+/// The result of decoding an escape of a JSON string.
 enum Escaped {
     /// A character, and the length of the escape.
     Character(char, usize),
     /// The text ends within the escape.
-    Cut,
-    Nothing,
+    Truncated,
+    /// No valid escape begins here.
+    Invalid,
 }
 
 /// The character and the length of the reference, such as `&amp;`, with which a text begins.
@@ -318,14 +363,14 @@ fn entity(text: &[u8]) -> Option<(char, usize)> {
         b"gt" => '>',
         b"quot" => '"',
         b"apos" => '\'',
-        [b'#', b'x' | b'X', digits @ ..] => char::from_u32(hex(digits)?)?,
+        [b'#', b'x' | b'X', digits @ ..] => char::from_u32(parse_hex(digits)?)?,
         [b'#', digits @ ..] => char::from_u32(str::from_utf8(digits).ok()?.parse().ok()?)?,
         _ => return None,
     };
     Some((character, end + "&;".len()))
 }
 
-fn hex(digits: &[u8]) -> Option<u32> {
+fn parse_hex(digits: &[u8]) -> Option<u32> {
     digits.iter().try_fold(0, |sum, &digit| Some(sum << 4 | char::from(digit).to_digit(16)?))
 }
 

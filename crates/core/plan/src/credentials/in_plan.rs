@@ -93,10 +93,12 @@ fn visit_plan(plan: &mut Value, visitor: Visitor<'_>) {
     }
 }
 
-/// Visits the literals of steps, templates, and expressions.
+/// Visits the literals of steps, templates, and expressions. `field` is the name under which the
+/// literals are sent, such as that of a header, or empty if there is none.
 fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
     match code {
         Value::Array(items) => match &mut items[..] {
+            // Object members and function calls are both serialized as `[name, value]`.
             [Value::String(name), value] if is_content(name) => visit_code(value, field, visitor),
             [Value::String(name), value] => visit_code(value, name, visitor),
             items => items.iter_mut().for_each(|item| visit_code(item, field, visitor)),
@@ -108,6 +110,7 @@ fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
                     ("literal", value) | ("text", value @ Value::String(_)) => {
                         visit_data(value, field, visitor)
                     }
+                    // These variants only wrap their content, which thus belongs to the same field.
                     ("text" | "placeholder" | "object" | "call", value) => {
                         visit_code(value, field, visitor)
                     }
@@ -119,6 +122,7 @@ fn visit_code(code: &mut Value, field: &str, visitor: Visitor<'_>) {
     }
 }
 
+/// Visits a constant, which a plan stores as JSON text within a string.
 fn visit_constant(json: &mut String, field: &str, visitor: Visitor<'_>) {
     let Ok(original) = serde_json::from_slice::<Value>(json.as_bytes()) else { return };
 

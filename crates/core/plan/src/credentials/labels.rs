@@ -115,21 +115,24 @@ struct Word<'t> {
 impl<'t> Word<'t> {
     /// Returns the label and the value, if this word is a credential or introduces one.
     fn credential(&self, syntax: Syntax) -> Option<(&'t str, &'t str)> {
-        if let Some(value) = self.by_form() {
+        if let Some(value) = self.unlabeled_credential() {
+            // The value has no label, so it gets one that is always masked.
             return Some(("secret", value));
         }
 
-        let is_label = self.name.len() <= NAME_BYTES_MAX
+        let precedes_delimiter = self.name.len() <= NAME_BYTES_MAX
             && self
                 .after
                 .trim_start_matches(' ')
-                .starts_with(['=', ':', '"', '\'', '\\', '&', ']', '>'])
-            || self.before.ends_with(['<', ':']);
+                .starts_with(['=', ':', '"', '\'', '\\', '&', ']', '>']);
+        // The name of an XML element follows `<` or a namespace prefix.
+        let is_label = precedes_delimiter || self.before.ends_with(['<', ':']);
         // Forms write `user[password]` as `user%5Bpassword%5D`.
         let label = self.name.trim_end_matches("%5D").trim_end_matches("%5d");
         if !(is_label && is_masked(label)) {
             return None;
         }
+
         let value = self
             .element_text()
             .or_else(|| self.form_control_value())
@@ -139,21 +142,30 @@ impl<'t> Word<'t> {
     }
 
     /// A JWT, the password of a URL, the token after a scheme, or the body of a private key.
-    fn by_form(&self) -> Option<&'t str> {
+    fn unlabeled_credential(&self) -> Option<&'t str> {
+        // A JWT has at least three parts, and `eyJ` is how a JSON object begins in base64.
         if self.name.starts_with("eyJ") && self.name.matches('.').count() >= 2 {
             return Some(self.name);
         }
+
         if let Some(rest) = self.after.strip_prefix("://") {
             let authority = until(lookahead(rest), |character| {
                 character.is_whitespace() || "/?#\"'".contains(character)
             });
-            return Some(authority.rsplit_once('@')?.0.split_once(':')?.1);
+            let (user_info, _host) = authority.rsplit_once('@')?;
+            let (_user, password) = user_info.split_once(':')?;
+            return Some(password);
         }
+
         if self.name == "KEY-----" && self.before.ends_with("PRIVATE ") {
             let is_start =
                 self.before.rsplit("-----").next().is_some_and(|line| line.starts_with("BEGIN"));
-            return self.after.split("-----END").next().map(str::trim).filter(|_| is_start);
+            if !is_start {
+                return None;
+            }
+            return self.after.split("-----END").next().map(str::trim);
         }
+
         if is_one_of(self.name, &["bearer", "basic"]) {
             let token = until(self.after.strip_prefix(' ')?, |character| {
                 !is_in_name(character) && !"+/~=".contains(character)
@@ -191,6 +203,7 @@ impl<'t> Word<'t> {
             .map_or(self.before, |outer| outer.trim_end_matches(is_in_name));
         let attribute = attribute.strip_suffix(" name=\"")?;
 
+        // After `form-data; name="…"`, the value lies between an empty line and the next boundary.
         if attribute.ends_with(';') {
             let start = lookahead(self.after).find("\r\n\r\n")? + 4;
             return self.after[start..].split("\r\n--").next();
@@ -207,6 +220,7 @@ impl<'t> Word<'t> {
 
     /// The value of `name=value`, `"name": "value"`, or a header.
     fn assigned_value(&self, syntax: Syntax) -> Option<&'t str> {
+        // Skip what closes the name, as in `user[password]` or `"password"`.
         let after = self.after.strip_prefix(']').unwrap_or(self.after);
         let quote = opening_quote(after).unwrap_or_default();
         let after = &after[quote.len()..];
@@ -214,15 +228,19 @@ impl<'t> Word<'t> {
         let assignment = after.trim_start_matches(' ');
         let rest = assignment.strip_prefix("=>").or_else(|| assignment.strip_prefix(['=', ':']))?;
         let value = rest.trim_start_matches(' ');
-        // Echo services list the values of a header or a field.
-        let listed =
-            value.strip_prefix('[').filter(|_| syntax == Syntax::Message).map(str::trim_start);
+
         let is_pair = after.starts_with('=');
         // In `"/login?token="`, the quote ends the URL.
         if is_pair && self.before.ends_with(['?', '&']) {
             // A parameter called `cookie` asks the server to set one, and is not the client's session.
             return (self.name != "cookie").then(|| form_value(rest));
         }
+
+        // Echo services list the values of a header or a field, as in `"token": ["…"]`.
+        let listed = match syntax {
+            Syntax::Message => value.strip_prefix('[').map(str::trim_start),
+            Syntax::StepName | Syntax::TestFile => None,
+        };
         if let Some(text) = quoted(listed.unwrap_or(value)) {
             // Frameworks also list what is wrong with a field, such as "This field is required."
             let is_complaint =
@@ -231,24 +249,34 @@ impl<'t> Word<'t> {
         }
 
         if value.starts_with(['=', '{', '[', '|', '>']) {
+            // This is a comparison, a nested structure, or a YAML block.
             None
         } else if is_pair {
             Some(form_value(rest))
         } else if !assignment.starts_with(':') {
+            // After ` => ` or ` = `, only a quoted value counts.
             None
         } else if syntax == Syntax::TestFile {
-            let is_flow = self.before.trim_end().ends_with(['{', ',']);
-            let line = until(value, |character| {
-                "\r\n".contains(character) || (is_flow && ",}".contains(character))
-            });
-            rest.starts_with(' ').then(|| line.trim_end())
+            self.plain_yaml_value(rest)
         } else if !quote.is_empty() {
+            // In JSON, only a number can be a credential without quotes.
             Some(until(value, |character| !character.is_ascii_digit()))
+        } else if self.before.ends_with('\n') {
+            // A header's value extends to the end of its line.
+            Some(until(value, |character| "\r\n".contains(character)))
         } else {
-            self.before
-                .ends_with('\n')
-                .then(|| until(value, |character| "\r\n".contains(character)))
+            None
         }
+    }
+
+    /// Returns the unquoted value of a YAML key, given the text after the colon.
+    fn plain_yaml_value(&self, after_colon: &'t str) -> Option<&'t str> {
+        let value = after_colon.strip_prefix(' ')?.trim_start_matches(' ');
+        let is_flow = self.before.trim_end().ends_with(['{', ',']);
+        let line = until(value, |character| {
+            "\r\n".contains(character) || (is_flow && ",}".contains(character))
+        });
+        Some(line.trim_end())
     }
 }
 

@@ -1,5 +1,36 @@
 //! Recognizes the names of fields that hold credentials.
 
+/// A name is secret if it ends with one of these, ignoring case, separators, and trailing digits.
+const SECRET_SUFFIXES: [&str; 20] = [
+    "password",
+    "passwd",
+    "passphrase",
+    "passcode",
+    "secret",
+    "token",
+    "apikey",
+    "accesskey",
+    "authkey",
+    "appkey",
+    "clientkey",
+    "consumerkey",
+    "functionskey",
+    "licensekey",
+    "secretkey",
+    "privatekey",
+    "subscriptionkey",
+    "credentials",
+    "authorization",
+    "sessionid",
+];
+
+/// These count only as the whole last word of a name, so that `bypass` is not secret.
+const SECRET_WORDS: [&str; 9] =
+    ["bearer", "pass", "pwd", "pw", "pin", "otp", "jwt", "auth", "cookie"];
+
+/// Words that mark another password field of a form, as in `password_confirmation`.
+const PASSWORD_QUALIFIERS: [&str; 6] = ["confirm", "repeat", "again", "new", "old", "check"];
+
 /// The words of a name such as `X-Api-Key` or `accessToken`, in lower case.
 #[must_use]
 pub fn words(name: &str) -> Vec<String> {
@@ -18,41 +49,19 @@ pub fn words(name: &str) -> Vec<String> {
 /// Whether a field of this name holds a password, a key, or a token.
 #[must_use]
 pub fn is_secret(name: &str) -> bool {
-    const ENDS: [&str; 20] = [
-        "password",
-        "passwd",
-        "passphrase",
-        "passcode",
-        "secret",
-        "token",
-        "apikey",
-        "accesskey",
-        "authkey",
-        "appkey",
-        "clientkey",
-        "consumerkey",
-        "functionskey",
-        "licensekey",
-        "secretkey",
-        "privatekey",
-        "subscriptionkey",
-        "credentials",
-        "authorization",
-        "sessionid",
-    ];
-    const WORDS: [&str; 9] = ["bearer", "pass", "pwd", "pw", "pin", "otp", "jwt", "auth", "cookie"];
     let words = words(name);
     let joined = words.concat();
-    let joined = joined.trim_end_matches(|c: char| c.is_ascii_digit());
-    let is_repeated = joined.contains("password")
-        && ["confirm", "repeat", "again", "new", "old", "check"]
-            .iter()
-            .any(|it| joined.contains(it));
-    is_repeated
-        || ENDS.iter().any(|end| joined.ends_with(end))
-        || words.last().is_some_and(|last| {
-            WORDS.contains(&last.trim_end_matches(|c: char| c.is_ascii_digit()))
-        })
+    let joined = without_trailing_digits(&joined);
+
+    let is_qualified_password =
+        joined.contains("password") && PASSWORD_QUALIFIERS.iter().any(|word| joined.contains(word));
+    is_qualified_password
+        || SECRET_SUFFIXES.iter().any(|suffix| joined.ends_with(suffix))
+        || words.last().is_some_and(|last| SECRET_WORDS.contains(&without_trailing_digits(last)))
+}
+
+fn without_trailing_digits(name: &str) -> &str {
+    name.trim_end_matches(|c: char| c.is_ascii_digit())
 }
 
 /// Whether reports hide the value of a field with this name.
