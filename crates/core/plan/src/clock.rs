@@ -2,6 +2,14 @@
 //!
 //! Managers start workflows and gates evaluate thresholds in test time, so waiting for cores
 //! changes neither the load nor the verdict.
+//!
+//! *Job time* never stops. Test time is job time minus the idle intervals before it:
+//!
+//! ```text
+//!             | waiting |  running  | paused |  running  |
+//! job time    0         2           7        10          14
+//! test time   0         0           5        5           9
+//! ```
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +26,7 @@ pub struct WorkflowTimes {
     pub started: Option<Duration>,
     /// Its end, even if it never started.
     pub ended: Option<Duration>,
-    /// Its end as history by dependent workflows. It is later if other datacenters take longer.
+    /// Its end as dependent workflows see it, which is later if other datacenters take longer.
     pub settled: Option<Duration>,
 }
 
@@ -49,8 +57,17 @@ pub struct Idle {
 pub struct TestClock {
     /// In order, without overlaps.
     idle: Vec<Idle>,
-    /// Per workflow: the job time when its dependencies ended, and the test time of its start.
-    due: Vec<Option<(Duration, Duration)>>,
+    /// One entry for each workflow; `None` while the workflow waits for its dependencies.
+    starts: Vec<Option<PlannedStart>>,
+}
+
+/// The start of a workflow whose dependencies have ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct PlannedStart {
+    /// The job time at which the dependencies ended.
+    unblocked_at: Duration,
+    /// The test time at which the workflow should start.
+    due: Duration,
 }
 
 impl TestClock {
@@ -58,36 +75,56 @@ impl TestClock {
     #[must_use]
     pub fn of(plan: &Plan, times: &[WorkflowTimes], pauses: &Pauses) -> Self {
         let indices = (0..).map(WorkflowIndex).take(times.len());
-        let releases: Vec<_> = indices.map(|index| Release::of(plan, times, index)).collect();
-        let transitions = times.iter().flat_map(|it| [it.started, it.ended, it.settled]);
-        let transitions = transitions.chain(pauses.iter().flat_map(|(from, to)| [Some(from), to]));
-        let transitions: BTreeSet<_> =
-            transitions.flatten().chain([Duration::ZERO, Duration::MAX]).collect();
-        let mut clock = Self { idle: Vec::new(), due: vec![None; times.len()] };
+        let unblocked: Vec<_> = indices.map(|index| Unblocked::of(plan, times, index)).collect();
+        let transitions = transition_times(times, pauses);
+
+        // Planned starts and idle intervals depend on each other, so the job is replayed in order.
+        // In each round, `clock` is complete up to `from`.
+        let mut clock = Self { idle: Vec::new(), starts: vec![None; times.len()] };
         for (&from, &to) in transitions.iter().zip(transitions.iter().skip(1)) {
-            for (index, release) in releases.iter().enumerate() {
-                if let Some(release) = release.as_ref().filter(|it| it.at == from) {
-                    clock.due[index] = Some((from, clock.at(release.delay_from) + release.delay));
+            for (index, workflow) in unblocked.iter().enumerate() {
+                if let Some(workflow) = workflow
+                    && workflow.at == from
+                {
+                    let due = clock.at(workflow.delay_from) + workflow.delay;
+                    clock.starts[index] = Some(PlannedStart { unblocked_at: from, due });
                 }
             }
-            let is_past = |at: Option<Duration>| at.is_some_and(|at| at <= from);
-            let open = || times.iter().zip(&clock.due).filter(|(it, _)| !is_past(it.ended));
+
             if pauses.is_paused(from) {
                 clock.push_idle(Idle { from, to, cause: IdleCause::Paused });
-            } else if !open().any(|(it, _)| is_past(it.started))
-                && let Some(due) = open().filter_map(|(_, due)| Some((*due)?.1)).min()
-            {
-                let from = from + due.saturating_sub(clock.at(from));
-                clock.push_idle(Idle { from, to, cause: IdleCause::Waiting });
+            } else if let Some(due) = clock.awaited_start(times, from) {
+                // A planned delay is part of the test, so the clock runs until the start is due.
+                let due_at = from + due.saturating_sub(clock.at(from));
+                clock.push_idle(Idle { from: due_at, to, cause: IdleCause::Waiting });
             }
         }
         clock
     }
 
+    /// Returns the test time of the next planned start, if no workflow runs at the job time `now`.
+    fn awaited_start(&self, times: &[WorkflowTimes], now: Duration) -> Option<Duration> {
+        let is_past = |time: Option<Duration>| time.is_some_and(|time| time <= now);
+        if times.iter().any(|workflow| is_past(workflow.started) && !is_past(workflow.ended)) {
+            return None;
+        }
+
+        times
+            .iter()
+            .zip(&self.starts)
+            .filter(|(workflow, _)| !is_past(workflow.ended))
+            .filter_map(|(_, start)| start.map(|start| start.due))
+            .min()
+    }
+
+    /// Appends an interval, or extends the last one if it is adjacent and has the same cause.
     fn push_idle(&mut self, idle: Idle) {
+        if idle.from >= idle.to {
+            return;
+        }
+
         match self.idle.last_mut() {
-            _ if idle.from >= idle.to => {}
-            Some(last) if (last.to, last.cause) == (idle.from, idle.cause) => last.to = idle.to,
+            Some(last) if last.to == idle.from && last.cause == idle.cause => last.to = idle.to,
             Some(_) | None => self.idle.push(idle),
         }
     }
@@ -108,29 +145,40 @@ impl TestClock {
 
     /// Whether the clock is stopped at a job time.
     #[must_use]
+    // RENAME: is_stopped
     pub fn stands(&self, at: Duration) -> bool {
         self.idle.iter().any(|idle| (idle.from..idle.to).contains(&at))
     }
 
     /// Converts job time to test time.
     #[must_use]
+    // RENAME: test_time
     pub fn at(&self, at: Duration) -> Duration {
-        at.saturating_sub(self.idle.iter().map(|it| it.to.min(at).saturating_sub(it.from)).sum())
+        let idle_time =
+            self.idle.iter().map(|idle| idle.to.min(at).saturating_sub(idle.from)).sum();
+        at.saturating_sub(idle_time)
     }
 
     /// Converts test time to job time. The offset is rounded to whole metric windows.
     #[must_use]
+    // RENAME: job_time
     pub fn in_job(&self, time: Duration, window: Duration) -> Duration {
-        let shift = self.idle.iter().fold(Duration::ZERO, |shift, idle| {
-            let is_before = idle.from <= time.saturating_add(shift);
-            if is_before { shift + idle.to.saturating_sub(idle.from) } else { shift }
-        });
+        let mut shift = Duration::ZERO;
+        for idle in &self.idle {
+            if idle.from <= time.saturating_add(shift) {
+                shift += idle.to.saturating_sub(idle.from);
+            }
+        }
+
+        // Adding half a window before truncating rounds to the nearest window.
         let shift = shift.saturating_add(window / 2);
         time.saturating_add(shift.saturating_sub(remainder(shift, window)))
     }
 
     /// The first job time, from `at` on, at which a stopped clock is behind by whole windows.
+    /// If the clock resumes then, the metric windows of job time and test time line up.
     #[must_use]
+    // RENAME: next_aligned_time
     pub fn next_in_step(&self, at: Duration, window: Duration) -> Duration {
         let over = remainder(at.saturating_sub(self.at(at)), window);
         at + remainder(window.saturating_sub(over), window)
@@ -139,21 +187,33 @@ impl TestClock {
     /// The test time at which a workflow should start; `None` while it waits for other workflows.
     #[must_use]
     pub fn due(&self, workflow: WorkflowIndex) -> Option<Duration> {
-        Some((*self.due.get(usize::from(workflow.0))?)?.1)
+        self.planned_start(workflow).map(|start| start.due)
     }
 
     /// The remaining delay of a workflow at a job time; `None` while it waits for other workflows.
     #[must_use]
     pub fn due_in(&self, workflow: WorkflowIndex, at: Duration) -> Option<Duration> {
-        let (released, due) = (*self.due.get(usize::from(workflow.0))?)?;
-        (released <= at).then(|| due.saturating_sub(self.at(at)))
+        let start = self.planned_start(workflow)?;
+        (start.unblocked_at <= at).then(|| start.due.saturating_sub(self.at(at)))
+    }
+
+    fn planned_start(&self, workflow: WorkflowIndex) -> Option<PlannedStart> {
+        *self.starts.get(usize::from(workflow.0))?
     }
 }
 
 impl FromIterator<Idle> for TestClock {
     fn from_iter<T: IntoIterator<Item = Idle>>(idle: T) -> Self {
-        Self { idle: idle.into_iter().collect(), due: Vec::new() }
+        Self { idle: idle.into_iter().collect(), starts: Vec::new() }
     }
+}
+
+/// Returns the job times at which a workflow or a pause starts or ends, and both ends of time.
+fn transition_times(times: &[WorkflowTimes], pauses: &Pauses) -> BTreeSet<Duration> {
+    let of_workflows =
+        times.iter().flat_map(|workflow| [workflow.started, workflow.ended, workflow.settled]);
+    let of_pauses = pauses.iter().flat_map(|(from, to)| [Some(from), to]);
+    of_workflows.chain(of_pauses).flatten().chain([Duration::ZERO, Duration::MAX]).collect()
 }
 
 fn remainder(time: Duration, window: Duration) -> Duration {
@@ -161,23 +221,33 @@ fn remainder(time: Duration, window: Duration) -> Duration {
 }
 
 /// The end of a workflow's wait for its dependencies.
-struct Release {
+struct Unblocked {
+    /// The job time at which the wait ended.
     at: Duration,
+    /// The job time at which the last direct dependency ended.
     delay_from: Duration,
+    /// The workflow's `start_after`.
     delay: Duration,
 }
 
-impl Release {
+impl Unblocked {
+    /// Returns `None` while the workflow still waits.
     fn of(plan: &Plan, times: &[WorkflowTimes], index: WorkflowIndex) -> Option<Self> {
         let workflow = plan.workflow(index)?;
         let latest = |at: Duration, other: &WorkflowIndex| {
             Some(at.max(times.get(usize::from(other.0))?.settled?))
         };
         let delay_from = workflow.after.workflows.iter().try_fold(Duration::ZERO, latest)?;
-        // A skipped or cancelled workflow ends before its dependencies, whose values we read.
-        let mut sources = if workflow.after.any_end { plan.before(index) } else { BTreeSet::new() };
-        sources.retain(|other| plan.workflow(*other).is_some_and(|it| !it.publish.is_empty()));
-        let at = sources.iter().try_fold(delay_from, latest)?;
+
+        // A skipped or cancelled dependency can end before its own dependencies. This workflow may
+        // read the values that those publish, so it must wait for them too.
+        let mut publishers =
+            if workflow.after.any_end { plan.before(index) } else { BTreeSet::new() };
+        publishers.retain(|index| {
+            plan.workflow(*index).is_some_and(|dependency| !dependency.publish.is_empty())
+        });
+        let at = publishers.iter().try_fold(delay_from, latest)?;
+
         Some(Self { at, delay_from, delay: workflow.start_after })
     }
 }

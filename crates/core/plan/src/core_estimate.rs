@@ -11,17 +11,17 @@ pub const CORE_RATE: f64 = 10_000.0;
 /// Assumed number of VUs that one core can run.
 pub const CORE_VUS: f64 = 20_000.0;
 
-/// Minimum and maximum cost of a script call, in requests of a test file.
-const SCRIPT_COST: (f64, f64) = (2.0, 20.0);
-/// The same for a task of a locustfile.
-const TASK_COST: (f64, f64) = (4.0, 40.0);
-/// The time of a request in seconds, with a slow and with a fast target.
-const LATENCY: (f64, f64) = (0.02, 0.001);
+/// The cheapest case: light code, and a slow target that keeps looping VUs waiting.
+const LOWER_BOUND: Assumptions = Assumptions { latency_s: 0.02, script_cost: 2.0, task_cost: 4.0 };
+/// The most expensive case: heavy code and a fast target.
+const UPPER_BOUND: Assumptions =
+    Assumptions { latency_s: 0.001, script_cost: 20.0, task_cost: 40.0 };
 /// A core is planned half full, so that bursts do not queue.
 const HEADROOM: f64 = 2.0;
 
 /// The cores that a slice of a load needs, in thousandths of a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: CoreEstimate
 pub struct Need {
     /// Lower bound.
     pub least: u32,
@@ -36,23 +36,43 @@ impl Need {
     #[must_use]
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
     pub fn of(workflow: &Workflow, slice: &Slice) -> Self {
-        let (load, pass) = (&workflow.load, Pass::of(&workflow.steps));
-        let vus = f64::from(load.vus_max());
-        let cores = |latency: f64, script_cost: f64| {
-            let seconds = (pass.pause_s + pass.requests() * latency).max(latency);
-            let iterations = load.peak_rate().unwrap_or(vus / seconds);
-            let cost = (pass.requests() + pass.scripted * (script_cost - 1.0)).max(1.0);
-            // An arrival rate has only the VUs that it needs.
-            let held = vus.min(iterations * seconds);
-            (iterations * cost / CORE_RATE).max(held / CORE_VUS)
-        };
-        let cost = if workflow.locust().is_some() { TASK_COST } else { SCRIPT_COST };
+        let iteration = Pass::of(&workflow.steps);
+        let is_paced = workflow.load.peak_rate().is_some() || iteration.pause_s > 0.0;
         let thousandths = |cores: f64| (cores * slice.share() * 1e3).ceil() as u32;
-        let is_paced = load.peak_rate().is_some() || pass.pause_s > 0.0;
+
         Self {
-            least: thousandths(cores(LATENCY.0, cost.0)),
-            most: thousandths(cores(LATENCY.1, cost.1) * HEADROOM),
-            is_known: is_paced && pass.scripted <= 0.0,
+            least: thousandths(LOWER_BOUND.cores_for(workflow, &iteration)),
+            most: thousandths(UPPER_BOUND.cores_for(workflow, &iteration) * HEADROOM),
+            is_known: is_paced && iteration.scripted <= 0.0,
         }
+    }
+}
+
+/// Guesses for the values that a plan does not state.
+struct Assumptions {
+    /// The duration of a request, in seconds.
+    latency_s: f64,
+    /// The CPU cost of a script call, in requests of a YAML test.
+    script_cost: f64,
+    /// The same for a task of a locustfile.
+    task_cost: f64,
+}
+
+impl Assumptions {
+    /// Returns the cores that a whole workflow needs for its requests or its VUs, whichever is more.
+    fn cores_for(&self, workflow: &Workflow, iteration: &Pass) -> f64 {
+        let vus = f64::from(workflow.load.vus_max());
+        let iteration_s =
+            (iteration.pause_s + iteration.requests() * self.latency_s).max(self.latency_s);
+        let iteration_rate = workflow.load.peak_rate().unwrap_or(vus / iteration_s);
+
+        // `requests` already counts each script call once.
+        let call_cost = if workflow.locust().is_some() { self.task_cost } else { self.script_cost };
+        let iteration_cost =
+            (iteration.requests() + iteration.scripted * (call_cost - 1.0)).max(1.0);
+
+        // An arrival rate has only the VUs that it needs.
+        let active_vus = vus.min(iteration_rate * iteration_s);
+        (iteration_rate * iteration_cost / CORE_RATE).max(active_vus / CORE_VUS)
     }
 }

@@ -1,6 +1,7 @@
 //! The planned amount of a load, in iterations, or in VU-microseconds if VUs loop for a duration.
 //! Amounts add up exactly over slices and over consecutive intervals.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::{Load, LoadKind, Rounding, Slice, Stage};
@@ -20,6 +21,7 @@ impl Load {
 
     /// The total amount planned for a slice.
     #[must_use]
+    // RENAME: total_due
     pub fn due_in_all(&self, slice: &Slice) -> u64 {
         self.iterations_of(slice).unwrap_or_else(|| self.due_before(slice, self.duration()))
     }
@@ -41,56 +43,65 @@ impl Load {
         if self.kind() != LoadKind::Looping {
             return 0;
         }
-        let within = (from.as_micros(), to.as_micros());
+
+        let interval = from.as_micros()..to.as_micros();
         let time = match self {
             Self::RampingVus { start_vus, stages, rounding, .. } => {
-                vu_time(*start_vus, stages, *rounding, slice, within)
+                vu_time(*start_vus, stages, *rounding, slice, interval)
             }
             _ => {
                 let vus = self.vus_at(Duration::ZERO).unwrap_or(0);
-                vu_time(
-                    vus,
-                    &[Stage { to: vus, over: self.duration() }],
-                    Rounding::Nearest,
-                    slice,
-                    within,
-                )
+                let flat_stage = Stage { to: vus, over: self.duration() };
+                vu_time(vus, &[flat_stage], Rounding::Nearest, slice, interval)
             }
         };
         u64::try_from(time).unwrap_or(u64::MAX)
     }
 }
 
-/// The area under a ramp that is rounded to a whole number of VUs.
+/// Returns a slice's VU-microseconds within `interval`, which is in microseconds too.
+///
+/// The number of VUs is an integer, so each stage is a staircase. *Level* `n` is the period after
+/// the stage has added or removed `n` VUs. The result is the area under all levels.
 fn vu_time(
-    start: u32,
+    start_vus: u32,
     stages: &[Stage<u32>],
     rounding: Rounding,
     slice: &Slice,
-    (from, to): (u128, u128),
+    interval: Range<u128>,
 ) -> u128 {
-    let (mut time, mut begin, mut first) = (0, 0, start);
+    let mut area = 0;
+    let mut stage_start = 0;
+    let mut initial_vus = start_vus;
+
     for stage in stages {
-        let (length, changes) = (stage.over.as_micros(), stage.to.abs_diff(first));
-        let end = begin + length;
-        let level_begins = |level: u32| match level {
-            0 => begin,
-            _ if level > changes => end,
-            _ => begin + rounding.time_of(level, changes, stage.over).as_micros(),
+        let length = stage.over.as_micros();
+        let stage_end = stage_start + length;
+        let changes = stage.to.abs_diff(initial_vus);
+        let level_start = |level: u32| match level {
+            0 => stage_start,
+            _ if level > changes => stage_end,
+            _ => stage_start + rounding.time_of(level, changes, stage.over).as_micros(),
         };
-        if from < end && begin < to && length > 0 {
-            let passed = from.saturating_sub(begin) * u128::from(changes) / length;
-            let levels = u32::try_from(passed).unwrap_or(changes)..=changes;
-            for level in levels.take_while(|level| level_begins(*level) < to) {
-                let vus = if stage.to > first { first + level } else { first - level };
-                let lasts =
-                    level_begins(level + 1).min(to).saturating_sub(level_begins(level).max(from));
-                time += u128::from(slice.count(u64::from(vus))) * lasts;
+
+        if interval.start < stage_end && stage_start < interval.end && length > 0 {
+            // A stage can have millions of levels, so skip those before the interval.
+            let skipped = interval.start.saturating_sub(stage_start) * u128::from(changes) / length;
+            let levels = u32::try_from(skipped).unwrap_or(changes)..=changes;
+
+            for level in levels.take_while(|level| level_start(*level) < interval.end) {
+                let vus =
+                    if stage.to > initial_vus { initial_vus + level } else { initial_vus - level };
+                let from = level_start(level).max(interval.start);
+                let to = level_start(level + 1).min(interval.end);
+                area += u128::from(slice.count(u64::from(vus))) * to.saturating_sub(from);
             }
         }
-        (begin, first) = (end, stage.to);
+
+        stage_start = stage_end;
+        initial_vus = stage.to;
     }
-    time
+    area
 }
 
 #[cfg(test)]

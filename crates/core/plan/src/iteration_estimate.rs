@@ -7,10 +7,11 @@ use crate::ir::{Action, Pause, Step};
 
 /// The average requests and pauses of one iteration.
 #[derive(Debug, Clone, PartialEq)]
+// RENAME: IterationEstimate
 pub struct Pass {
     /// Requests by the index of their step.
     pub by_step: BTreeMap<usize, f64>,
-    /// Requests of scripts.
+    /// Calls of scripts and Locust tasks, each of which is assumed to send one request.
     pub scripted: f64,
     /// Total pause time, in seconds.
     pub pause_s: f64,
@@ -19,17 +20,19 @@ pub struct Pass {
 }
 
 impl Pass {
-    const NOTHING: Self =
+    const EMPTY: Self =
         Self { by_step: BTreeMap::new(), scripted: 0.0, pause_s: 0.0, is_exact: true };
 
     /// Estimates one iteration of these steps.
     #[must_use]
     pub fn of(steps: &[Step]) -> Self {
-        steps.iter().fold(Self::NOTHING, |sum, step| {
-            let one = Self::of_step(step);
-            let is_exact = sum.is_exact && one.is_exact;
-            Self { is_exact, ..sum.plus(&one, 1.0) }
-        })
+        let mut total = Self::EMPTY;
+        for step in steps {
+            let estimate = Self::of_step(step);
+            total = total.plus(&estimate, 1.0);
+            total.is_exact &= estimate.is_exact;
+        }
+        total
     }
 
     /// Total number of requests.
@@ -39,30 +42,26 @@ impl Pass {
     }
 
     fn of_step(step: &Step) -> Self {
-        let mut pass = match &step.action {
+        let mut estimate = match &step.action {
             Action::Request(request) => Self {
                 by_step: BTreeMap::from([(request.step.get(), 1.0)]),
                 is_exact: request.retry.is_none(),
-                ..Self::NOTHING
+                ..Self::EMPTY
             },
-            Action::Pause(pause) => Self { pause_s: mean_pause(*pause), ..Self::NOTHING },
+            Action::Pause(pause) => Self { pause_s: mean_pause(*pause), ..Self::EMPTY },
             Action::Group(steps) | Action::Parallel(steps) => Self::of(steps),
             Action::Retried { steps, .. } => Self { is_exact: false, ..Self::of(steps) },
-            Action::Repeat { times, steps } => {
-                let one = Self::of(steps);
-                #[expect(clippy::cast_precision_loss, reason = "an estimate")]
-                match times {
-                    Expr::Literal(Value::Int(times)) => {
-                        let is_exact = one.is_exact;
-                        Self { is_exact, ..Self::NOTHING.plus(&one, (*times).max(0) as f64) }
-                    }
-                    _ => Self { is_exact: one.requests() <= 0.0, ..one },
-                }
+            Action::Repeat { times: Expr::Literal(Value::Int(times)), steps } => {
+                Self::of(steps).repeated(*times)
             }
-            Action::While { steps, .. } | Action::ForEach { steps, .. } => {
-                let one = Self::of(steps);
-                Self { is_exact: one.requests() <= 0.0, ..one }
+            // The number of repetitions is unknown, so the body counts once.
+            Action::Repeat { steps, .. }
+            | Action::While { steps, .. }
+            | Action::ForEach { steps, .. } => {
+                let body = Self::of(steps);
+                Self { is_exact: body.requests() <= 0.0, ..body }
             }
+            // Both branches are assumed to be equally likely.
             Action::If { then, otherwise, .. } => {
                 Self::weighted_mean(&[(1.0, Self::of(then)), (1.0, Self::of(otherwise))])
             }
@@ -74,21 +73,28 @@ impl Pass {
             }
             // A script's requests cannot be derived from the plan.
             Action::Script(_) | Action::Locust(_) => {
-                Self { scripted: 1.0, is_exact: false, ..Self::NOTHING }
+                Self { scripted: 1.0, is_exact: false, ..Self::EMPTY }
             }
-            Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::NOTHING },
+            Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::EMPTY },
             Action::Assert(_)
             | Action::Clear(_)
             | Action::PauseFor(_)
             | Action::Log(_)
             | Action::Set { .. }
-            | Action::Record { .. } => Self::NOTHING,
+            | Action::Record { .. } => Self::EMPTY,
         };
-        pass.is_exact &= step.when.is_none() || pass.requests() <= 0.0;
-        pass
+
+        // A step with a condition counts in full, but may be skipped.
+        estimate.is_exact &= step.when.is_none() || estimate.requests() <= 0.0;
+        estimate
     }
 
-    /// `self + other * times`.
+    #[expect(clippy::cast_precision_loss, reason = "an estimate")]
+    fn repeated(&self, times: i64) -> Self {
+        Self { is_exact: self.is_exact, ..Self::EMPTY.plus(self, times.max(0) as f64) }
+    }
+
+    /// Returns `self + other * times`, with the `is_exact` of `self`.
     fn plus(mut self, other: &Self, times: f64) -> Self {
         for (&step, requests) in &other.by_step {
             *self.by_step.entry(step).or_default() += requests * times;
@@ -98,12 +104,16 @@ impl Pass {
         self
     }
 
+    /// Averages alternatives by their weights. The mean is exact if all send equally many requests.
     fn weighted_mean(branches: &[(f64, Self)]) -> Self {
-        let all: f64 = branches.iter().map(|(weight, _)| weight).sum();
-        let all = if all > 0.0 { all } else { 1.0 };
-        let mean = branches
-            .iter()
-            .fold(Self::NOTHING, |sum, (weight, branch)| sum.plus(branch, weight / all));
+        let total_weight: f64 = branches.iter().map(|(weight, _)| weight).sum();
+        let total_weight = if total_weight > 0.0 { total_weight } else { 1.0 };
+
+        let mut mean = Self::EMPTY;
+        for (weight, branch) in branches {
+            mean = mean.plus(branch, weight / total_weight);
+        }
+
         let requests = mean.requests();
         let is_same =
             |branch: &Self| (branch.requests() - requests).abs() < 1e-9 && branch.is_exact;

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Slice;
 
+/// Keeps a rounding error in an area from adding an iteration.
+const AREA_TOLERANCE: f64 = 1e-6;
+
 /// A workflow's load. Rates are iterations per second over the whole workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "executor", rename_all = "kebab-case")]
@@ -119,6 +122,7 @@ impl Rounding {
     /// The time within a stage of `steps` changes at which change number `step`, from 1, happens.
     #[must_use]
     pub fn time_of(self, step: u32, steps: u32, over: Duration) -> Duration {
+        // Rounding to the nearest number makes each change happen half a step earlier.
         let halves = 2 * u128::from(step) - u128::from(self.is_nearest());
         let micros = over.as_micros() * halves / (2 * u128::from(steps));
         Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
@@ -274,6 +278,7 @@ impl Load {
     }
 }
 
+/// Interpolates the number of VUs of a ramp at `at`. After the last stage, there are none.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -306,18 +311,22 @@ pub struct Arrivals {
     area: f64,
 }
 
+/// A stage of nonzero length, in which the rate changes linearly.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Segment {
     /// Seconds since the load's start.
     begin: f64,
     seconds: f64,
+    /// Iterations per second at the segment's start.
     from: f64,
+    /// Iterations per second at its end.
     to: f64,
     /// Area before this segment.
     before: f64,
 }
 
 impl Segment {
+    /// Returns the area from the load's start until `t` seconds into this segment.
     fn area_until(&self, t: f64) -> f64 {
         let slope = (self.to - self.from) / self.seconds;
         self.before + self.from * t + slope * t * t / 2.0
@@ -337,9 +346,13 @@ impl Segment {
 impl Arrivals {
     fn new(start_rate: f64, stages: &[Stage<f64>]) -> Self {
         let mut segments = Vec::with_capacity(stages.len());
-        let (mut begin, mut from, mut area) = (0.0, start_rate, 0.0);
+        let mut begin = 0.0;
+        let mut from = start_rate;
+        let mut area = 0.0;
+
         for stage in stages {
             let seconds = stage.over.as_secs_f64();
+            // A stage without a duration only makes the rate jump.
             if seconds > 0.0 {
                 segments.push(Segment { begin, seconds, from, to: stage.to, before: area });
                 area += (from + stage.to) / 2.0 * seconds;
@@ -358,8 +371,8 @@ impl Arrivals {
         reason = "areas are positive and far below 2^53"
     )]
     pub fn total(&self) -> u64 {
-        // 10/s for 3 s gives 30 starts, at 0, 0.1, … 2.9. The epsilon absorbs rounding errors.
-        (self.area - 1e-6).ceil().max(0.0) as u64
+        // 10/s for 3 s gives 30 starts, at 0, 0.1, … 2.9.
+        (self.area - AREA_TOLERANCE).ceil().max(0.0) as u64
     }
 
     /// The time at which iteration `k` (from 0) is due, after the load's start.
@@ -392,7 +405,7 @@ impl Arrivals {
     )]
     pub fn due_before(&self, at: Duration) -> u64 {
         let area = self.area_at(at);
-        ((area - 1e-6).ceil().max(0.0) as u64).min(self.total())
+        ((area - AREA_TOLERANCE).ceil().max(0.0) as u64).min(self.total())
     }
 
     /// The area under the rate up to `at`.
@@ -410,10 +423,14 @@ impl Arrivals {
     #[must_use]
     pub fn rate_at(&self, at: Duration) -> f64 {
         let at = at.as_secs_f64();
-        self.segments
-            .iter()
-            .find(|segment| at < segment.begin + segment.seconds)
-            .map_or(0.0, |s| s.from + (s.to - s.from) * (at - s.begin).max(0.0) / s.seconds)
+        let Some(segment) =
+            self.segments.iter().find(|segment| at < segment.begin + segment.seconds)
+        else {
+            return 0.0;
+        };
+
+        let elapsed = (at - segment.begin).max(0.0);
+        segment.from + (segment.to - segment.from) * elapsed / segment.seconds
     }
 }
 

@@ -13,16 +13,21 @@ impl Load {
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     pub fn recorded(recording: Recording, starts: &[RecordedStart], max_vus: u32) -> Self {
         let seconds = starts.last().map_or(0, |last| last.after.as_secs()) + 1;
+        // Each period takes two stages: one jumps to its rate, and the other keeps that rate.
         let period = seconds.div_ceil(STAGES_MAX as u64 / 2);
-        let (mut stages, mut before) = (Vec::new(), 0);
+
+        let mut stages = Vec::new();
+        let mut starts_before = 0;
         for begin in (0..seconds.div_ceil(period)).map(|number| number * period) {
             let end = (begin + period).min(seconds);
-            let until = starts.partition_point(|start| start.after.as_secs() < end);
-            let to = (until - before) as f64 / (end - begin) as f64;
-            stages
-                .extend([0, end - begin].map(|over| Stage { to, over: Duration::from_secs(over) }));
-            before = until;
+            let starts_until_end = starts.partition_point(|start| start.after.as_secs() < end);
+            let rate = (starts_until_end - starts_before) as f64 / (end - begin) as f64;
+
+            stages.push(Stage { to: rate, over: Duration::ZERO });
+            stages.push(Stage { to: rate, over: Duration::from_secs(end - begin) });
+            starts_before = starts_until_end;
         }
+
         let distribution = Distribution::Recorded(recording);
         Self::RampingArrivalRate { start_rate: 0.0, stages, max_vus, distribution }
     }
@@ -31,7 +36,9 @@ impl Load {
     #[must_use]
     pub const fn recording(&self) -> Option<Recording> {
         match self {
-            Self::RampingArrivalRate { distribution: Distribution::Recorded(it), .. } => Some(*it),
+            Self::RampingArrivalRate {
+                distribution: Distribution::Recorded(recording), ..
+            } => Some(*recording),
             _ => None,
         }
     }

@@ -1,7 +1,7 @@
 //! Loads whose starts come from a file.
 //!
 //! Only workers read the starts, from a blob. The plan has their rate over time as the stages of an
-//! arrival rate, which is all that placement, charts, and the account of load need.
+//! arrival rate, which is enough for placement, for charts, and to compare planned and actual load.
 
 use std::time::Duration;
 

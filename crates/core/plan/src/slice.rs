@@ -3,10 +3,22 @@
 //! VUs and iterations are numbered over the whole workflow. A slice owns the numbers with certain
 //! remainders, so the slices of one split are disjoint and complete: at any instant, they add up to
 //! the plan exactly. (k6 calls the same idea execution segments and striped offsets.)
+//!
+//! For example, the weights 2 and 1 give the slices A and B these numbers:
+//!
+//! ```text
+//! number   0 1 2   3 4 5   6 7 8
+//! slice    A B A   A B A   A B A
+//! ```
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+/// Maximum number of nested splits in a slice from another node.
+const CUTS_MAX: usize = 8;
+/// Maximum block size of each of those splits.
+const BLOCK_SIZE_MAX: u32 = 1 << 20;
 
 /// A fixed share of a workflow's load.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -26,9 +38,11 @@ struct Cut {
 /// The parts of one weight in [`Slice::split`].
 struct EqualParts {
     weight: i64,
+    /// Indices of the parts, ascending.
     parts: Vec<usize>,
-    /// The position of the part whose turn it is, and its credit.
+    /// The position in `parts` of the part whose turn it is.
     next: usize,
+    /// The credit of that part.
     credit: i64,
 }
 
@@ -45,30 +59,17 @@ impl Slice {
     /// divided as evenly as whole numbers allow.
     #[must_use]
     pub fn split(&self, weights: &[u32]) -> Vec<Self> {
+        // The sum of the weights is the block size, so reducing them keeps the cuts small.
         let divisor = weights.iter().copied().fold(0, gcd).max(1);
         let weights: Vec<i64> = weights.iter().map(|w| i64::from(w / divisor)).collect();
         let total: i64 = weights.iter().sum();
-        let mut keep = vec![Vec::new(); weights.len()];
-        // Parts of equal weight take turns, so only the next one of each weight can be the best.
-        let mut by_weight = BTreeMap::<i64, Vec<usize>>::new();
-        weights.iter().enumerate().for_each(|(at, w)| by_weight.entry(*w).or_default().push(at));
-        let mut groups: Vec<_> = (by_weight.into_iter())
-            .map(|(weight, parts)| EqualParts { weight, parts, next: 0, credit: 0 })
-            .collect();
-        for offset in 0..total {
-            groups.iter_mut().for_each(|group| group.credit += group.weight);
-            let best = groups.iter_mut().min_by_key(|it| (-it.credit, it.parts[it.next]));
-            let Some(best) = best else { break };
-            keep[best.parts[best.next]].push(u32::try_from(offset).unwrap_or(u32::MAX));
-            best.next = (best.next + 1) % best.parts.len();
-            if best.next == 0 {
-                best.credit -= total;
-            }
-        }
         let of = u32::try_from(total).unwrap_or(u32::MAX);
-        keep.into_iter()
+
+        assign_offsets(&weights, total)
+            .into_iter()
             .map(|keep| {
                 let mut cuts = self.cuts.clone();
+                // A cut that keeps every number would change nothing.
                 if of != 1 || keep.is_empty() {
                     cuts.push(Cut { of, keep });
                 }
@@ -94,8 +95,9 @@ impl Slice {
     pub fn count(&self, total: u64) -> u64 {
         self.cuts.iter().fold(total, |total, cut| {
             let of = u64::from(cut.of.max(1));
-            let whole = (total / of).saturating_mul(cut.keep.len() as u64);
-            whole + cut.keep.partition_point(|&offset| u64::from(offset) < total % of) as u64
+            let in_full_blocks = (total / of).saturating_mul(cut.keep.len() as u64);
+            let in_last_block = cut.keep.partition_point(|&offset| u64::from(offset) < total % of);
+            in_full_blocks + in_last_block as u64
         })
     }
 
@@ -131,13 +133,48 @@ impl Slice {
     /// Checks the invariants of a slice, which may come from another node.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        self.cuts.len() <= 8
+        self.cuts.len() <= CUTS_MAX
             && self.cuts.iter().all(|cut| {
-                cut.of <= 1 << 20
+                cut.of <= BLOCK_SIZE_MAX
                     && cut.keep.is_sorted_by(|a, b| a < b)
                     && cut.keep.last().is_none_or(|&last| last < cut.of)
             })
     }
+}
+
+/// Returns the offsets of each part within a block of `total` numbers, the sum of the weights.
+///
+/// For each offset, every part earns its weight as credit. The first part with the most credit gets
+/// the offset and pays `total`. Nodes of different versions must agree on the result.
+fn assign_offsets(weights: &[i64], total: i64) -> Vec<Vec<u32>> {
+    // Parts of equal weight take turns, so only the next one of each weight can win. Grouping them
+    // avoids a pass over all parts for each offset.
+    let mut by_weight = BTreeMap::<i64, Vec<usize>>::new();
+    for (part, weight) in weights.iter().enumerate() {
+        by_weight.entry(*weight).or_default().push(part);
+    }
+    let mut groups: Vec<_> = by_weight
+        .into_iter()
+        .map(|(weight, parts)| EqualParts { weight, parts, next: 0, credit: 0 })
+        .collect();
+
+    let mut offsets = vec![Vec::new(); weights.len()];
+    for offset in 0..total {
+        for group in &mut groups {
+            group.credit += group.weight;
+        }
+
+        let winner = groups.iter_mut().min_by_key(|group| (-group.credit, group.parts[group.next]));
+        let Some(winner) = winner else { break };
+        offsets[winner.parts[winner.next]].push(u32::try_from(offset).unwrap_or(u32::MAX));
+
+        // The group's credit falls only when the turn returns to a part that has already paid.
+        winner.next = (winner.next + 1) % winner.parts.len();
+        if winner.next == 0 {
+            winner.credit -= total;
+        }
+    }
+    offsets
 }
 
 const fn gcd(mut a: u32, mut b: u32) -> u32 {
