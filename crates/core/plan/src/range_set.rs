@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A set of numbers. Its ranges are ascending, and neither empty nor adjacent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
+// RENAME: RangeSet
 pub struct Numbers(Vec<(u64, u64)>);
 
 impl From<Range<u64>> for Numbers {
@@ -35,11 +36,16 @@ impl Numbers {
         if range.is_empty() {
             return;
         }
+
+        // The ranges `first..last` overlap or touch the new one, and are merged with it.
         let first = self.0.partition_point(|(_, to)| *to < range.start);
         let last = self.0.partition_point(|(from, _)| *from <= range.end);
-        let touched = self.0[first..last].iter();
-        let joined = touched.fold((range.start, range.end), |a, b| (a.0.min(b.0), a.1.max(b.1)));
-        self.0.splice(first..last, [joined]);
+        let mut merged = range;
+        for &(from, to) in &self.0[first..last] {
+            merged = merged.start.min(from)..merged.end.max(to);
+        }
+
+        self.0.splice(first..last, [(merged.start, merged.end)]);
     }
 
     /// Adds all numbers of another set.

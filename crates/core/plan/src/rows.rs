@@ -1,5 +1,5 @@
 //! Fixed shares of `unique` rows. They apply to sources with `on_end: recycle`, and to jobs without
-//! [stocks](crate::Stock): those of one process, and those on nodes of 0.2.0 or older.
+//! [work pools](crate::WorkPool): those of one process, and those on nodes of 0.2.0 or older.
 //!
 //! An iteration that reads `unique` sources makes one *draw*, which gives it a row of each of them.
 //! A workflow's draws are numbered over the whole run and cut into [`Slice`]s as its load is, so no
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ir::{DataIndex, DataSource, OnEnd, Pick, Plan};
 use crate::slice::Slice;
-use crate::vu_rows::{Uses, seats};
+use crate::vu_rows::{DataUse, iteration_readers, vu_row_count};
 use crate::work_pool::{Batch, Supply};
 
 /// The draws that an attempt may make.
@@ -26,10 +26,10 @@ pub struct RowLease {
     pub from: u64,
     /// The exclusive end of the leased draws.
     pub until: u64,
-    /// The leased numbers, if the workflow draws from stocks.
+    /// The leased numbers, if the workflow draws from work pools.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batches: Option<Vec<Batch>>,
-    /// What is left of those stocks.
+    /// What is left in those pools.
     #[serde(default)]
     pub supply: Supply,
 }
@@ -38,6 +38,7 @@ pub struct RowLease {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct UniqueRows(Vec<SourceShare>);
 
+/// A workflow's rows of one source. The workflows that read the source take its rows in turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct SourceShare {
     source: DataIndex,
@@ -48,6 +49,7 @@ struct SourceShare {
     on_end: OnEnd,
     /// Index of this workflow among those that read the source.
     reader_index: u64,
+    /// Number of workflows whose iterations read the source.
     readers: u64,
 }
 
@@ -58,20 +60,27 @@ impl UniqueRows {
         if !plan.data.iter().any(is_unique) {
             return Self::default();
         }
-        let read = Uses::of_all(plan);
-        let this = usize::from(workflow.0);
-        let sources = (plan.data.iter().zip(0..)).filter(|(source, _)| is_unique(source));
-        let drawn = sources.filter_map(|(source, index)| {
-            let index = DataIndex(index);
-            let reads = |read: &Uses| read.of_iterations.contains(&index);
-            read.get(this).filter(|read| reads(read))?;
-            let reader_index = read.iter().take(this).filter(|read| reads(read)).count() as u64;
-            let readers = read.iter().filter(|read| reads(read)).count() as u64;
-            let first = seats(plan, &read, index);
-            let (rows, on_end) = (source.rows.saturating_sub(first), source.on_end);
-            Some(SourceShare { source: index, first, rows, on_end, reader_index, readers })
-        });
-        Self(drawn.collect())
+
+        let uses = DataUse::of_all(plan);
+        let mut shares = Vec::new();
+        for (index, source) in plan.sources().filter(|(_, source)| is_unique(source)) {
+            let Some(reader_index) =
+                iteration_readers(&uses, index).position(|reader| reader == workflow)
+            else {
+                continue;
+            };
+
+            let first = vu_row_count(plan, &uses, index);
+            shares.push(SourceShare {
+                source: index,
+                first,
+                rows: source.rows.saturating_sub(first),
+                on_end: source.on_end,
+                reader_index: reader_index as u64,
+                readers: iteration_readers(&uses, index).count() as u64,
+            });
+        }
+        Self(shares)
     }
 
     /// Whether the workflow draws nothing.
@@ -101,6 +110,7 @@ impl UniqueRows {
     }
 
     /// The sources with `on_end: stop`, each with the number of its rows in a slice of the draws.
+    // RENAME: finite_sources
     pub fn ending(&self, slice: &Slice) -> impl Iterator<Item = (DataIndex, u64)> {
         let stopping = self.0.iter().filter(|drawn| drawn.on_end == OnEnd::Stop);
         stopping.map(move |drawn| (drawn.source, slice.count(drawn.own_rows())))

@@ -1,9 +1,16 @@
 //! Rows that belong to VUs.
 //!
 //! The VUs of all workflows and datacenters that own rows of a source are numbered without gaps:
-//! first VU 1 of each, then VU 2 of each, and so on. That number, the *seat*, follows from the plan
-//! alone, so a VU has the same row on any core, and its replacement has it too. Iterations draw the
-//! `unique` rows that follow all seats.
+//! first VU 1 of each, then VU 2 of each, and so on. That *row number* follows from the plan alone,
+//! so a VU has the same row on any core, and its replacement has it too. Iterations draw the
+//! `unique` rows that follow those of all VUs.
+//!
+//! For example, if workflow A has three VUs and workflow B has one:
+//!
+//! ```text
+//! row     0    1    2    3    4 and above
+//! owner   A1   B1   A2   A3   iterations
+//! ```
 
 use std::collections::BTreeSet;
 
@@ -16,22 +23,25 @@ use crate::walk::data_of;
 
 /// The sources that a workflow reads, by the owner of the rows.
 #[derive(Debug)]
-pub(crate) struct Uses {
+pub(crate) struct DataUse {
     pub(crate) of_vus: BTreeSet<DataIndex>,
     pub(crate) of_iterations: BTreeSet<DataIndex>,
 }
 
-impl Uses {
+impl DataUse {
     fn of(plan: &Plan, workflow: &Workflow) -> Self {
         let is_per_vu = |index: &DataIndex| {
             plan.data.get(index.get()).is_some_and(|source| source.per == Per::Vu)
         };
+
         let mut of_vus = data_of(&workflow.vu_setup);
         of_vus.extend(workflow.data().into_iter().filter(is_per_vu));
+
         let mut of_iterations = &data_of(&workflow.steps) | &data_of(&workflow.finally);
         // A teardown without a row of the VU sees that of its last iteration.
         of_iterations.extend(data_of(&workflow.vu_teardown).difference(&of_vus));
         of_iterations.retain(|index| !is_per_vu(index));
+
         Self { of_vus, of_iterations }
     }
 
@@ -44,15 +54,31 @@ impl Uses {
 /// The workflows whose VUs own rows of a source, with their indices.
 fn owners<'p>(
     plan: &'p Plan,
-    uses: &'p [Uses],
+    uses: &'p [DataUse],
     source: DataIndex,
 ) -> impl Iterator<Item = (usize, &'p Workflow)> {
     let all = plan.workflows.iter().enumerate().zip(uses);
     all.filter(move |(_, uses)| uses.of_vus.contains(&source)).map(|(owner, _)| owner)
 }
 
+/// The workflows whose iterations draw rows of a source, in plan order.
+pub(crate) fn iteration_readers(
+    uses: &[DataUse],
+    source: DataIndex,
+) -> impl Iterator<Item = WorkflowIndex> {
+    uses.iter()
+        .zip((0..).map(WorkflowIndex))
+        .filter(move |(uses, _)| uses.of_iterations.contains(&source))
+        .map(|(_, workflow)| workflow)
+}
+
+/// Whether the iterations of any workflow draw rows of a source.
+fn is_drawn(uses: &[DataUse], source: DataIndex) -> bool {
+    iteration_readers(uses, source).next().is_some()
+}
+
 /// The number of VUs that own a row of a source, in one copy of the load.
-pub(crate) fn seats(plan: &Plan, uses: &[Uses], source: DataIndex) -> u64 {
+pub(crate) fn vu_row_count(plan: &Plan, uses: &[DataUse], source: DataIndex) -> u64 {
     owners(plan, uses, source).map(|(_, workflow)| u64::from(workflow.load.vus_max())).sum()
 }
 
@@ -69,7 +95,7 @@ pub struct RowsError {
 }
 
 impl Plan {
-    fn sources(&self) -> impl Iterator<Item = (DataIndex, &DataSource)> {
+    pub(crate) fn sources(&self) -> impl Iterator<Item = (DataIndex, &DataSource)> {
         (0..).map(DataIndex).zip(&self.data)
     }
 
@@ -80,13 +106,13 @@ impl Plan {
             self.data.get(index.get()).is_some_and(|source| source.pick == Pick::Unique)
         };
         self.workflow(workflow)
-            .is_some_and(|workflow| Uses::of(self, workflow).of_vus.iter().any(is_unique))
+            .is_some_and(|workflow| DataUse::of(self, workflow).of_vus.iter().any(is_unique))
     }
 
     /// The workflows whose iterations read a source, each with whether its VUs also own rows of it.
     #[must_use]
     pub fn iterations_reading(&self, source: DataIndex) -> Vec<(WorkflowIndex, bool)> {
-        let all = (0..).map(WorkflowIndex).zip(Uses::of_all(self));
+        let all = (0..).map(WorkflowIndex).zip(DataUse::of_all(self));
         let readers = all.filter(|(_, uses)| uses.of_iterations.contains(&source));
         readers.map(|(index, uses)| (index, uses.of_vus.contains(&source))).collect()
     }
@@ -94,10 +120,12 @@ impl Plan {
     /// Rows of a `unique` source that iterations can draw; `None` if only VUs read it.
     #[must_use]
     pub fn rows_to_draw(&self, source: DataIndex) -> Option<u64> {
-        let uses = Uses::of_all(self);
-        let seats = seats(self, &uses, source);
-        let is_drawn = uses.iter().any(|uses| uses.of_iterations.contains(&source));
-        (is_drawn || seats == 0).then_some(self.data.get(source.get())?.rows.saturating_sub(seats))
+        let uses = DataUse::of_all(self);
+        let vu_rows = vu_row_count(self, &uses, source);
+        if vu_rows > 0 && !is_drawn(&uses, source) {
+            return None;
+        }
+        Some(self.data.get(source.get())?.rows.saturating_sub(vu_rows))
     }
 
     /// Checks that each VU that needs a `unique` row gets one, for the given number of datacenters.
@@ -106,49 +134,65 @@ impl Plan {
     ///
     /// The first source that has too few.
     pub fn check_vu_rows(&self, datacenters: u64) -> Result<(), RowsError> {
-        let uses = Uses::of_all(self);
-        let is_each = self.run.split == Split::Each;
-        let copies = if is_each { datacenters.max(1) } else { 1 };
+        let uses = DataUse::of_all(self);
+        let copies = if self.run.split == Split::Each { datacenters.max(1) } else { 1 };
+
         for (index, source) in self.sources().filter(|(_, source)| source.pick == Pick::Unique) {
-            let (name, rows, vus) = (&source.name, source.rows, seats(self, &uses, index));
-            let refuse =
-                |problem, advice| Err(RowsError { source_name: name.clone(), problem, advice });
-            let is_drawn = uses.iter().any(|uses| uses.of_iterations.contains(&index));
-            let needed = vus.saturating_mul(copies);
-            if needed > rows {
-                let each = match copies {
-                    1 => String::new(),
-                    _ => format!(" ({vus} in each of {copies} datacenters)"),
-                };
-                let problem =
-                    format!("`{name}` has too few unique rows: {rows} for {needed} VUs{each}");
-                let has_rate = |(_, owner): (_, &Workflow)| owner.load.kind() == LoadKind::Arrivals;
-                return match owners(self, &uses, index).any(has_rate) {
-                    true => refuse(
-                        problem,
-                        "an arrival rate can use up to `max_vus` VUs: set `max_vus`, or add rows",
-                    ),
-                    false => refuse(problem, "add rows, or run fewer VUs"),
-                };
-            }
-            if vus > 0 && is_drawn && is_each {
-                let problem = format!(
-                    "with `each: true`, VUs and iterations cannot both take unique rows of `{name}`"
-                );
-                return refuse(
-                    problem,
-                    "set `per: vu`, or give the iterations a data source of their own",
-                );
-            }
-            if vus > 0 && is_drawn && needed == rows {
-                let problem = format!(
-                    "VUs own all {rows} unique rows of `{name}`, so none is left for iterations"
-                );
-                return refuse(
-                    problem,
-                    "set `per: vu` to give iterations the row of their VU, or add rows",
-                );
-            }
+            self.check_unique_source(&uses, index, source, copies)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a source has rows for the VUs of `copies` whole loads, and for any iterations.
+    fn check_unique_source(
+        &self,
+        uses: &[DataUse],
+        index: DataIndex,
+        source: &DataSource,
+        copies: u64,
+    ) -> Result<(), RowsError> {
+        let DataSource { name, rows, .. } = source;
+        let error = |problem, advice| RowsError { source_name: name.clone(), problem, advice };
+
+        let vus = vu_row_count(self, uses, index);
+        let needed = vus.saturating_mul(copies);
+        if needed > *rows {
+            let each = match copies {
+                1 => String::new(),
+                _ => format!(" ({vus} in each of {copies} datacenters)"),
+            };
+            let problem =
+                format!("`{name}` has too few unique rows: {rows} for {needed} VUs{each}");
+            let has_arrival_rate =
+                owners(self, uses, index).any(|(_, owner)| owner.load.kind() == LoadKind::Arrivals);
+            let advice = if has_arrival_rate {
+                "an arrival rate can use up to `max_vus` VUs: set `max_vus`, or add rows"
+            } else {
+                "add rows, or run fewer VUs"
+            };
+            return Err(error(problem, advice));
+        }
+
+        // The other rules apply only if VUs and iterations share the source.
+        if vus == 0 || !is_drawn(uses, index) {
+            return Ok(());
+        }
+
+        // Iterations skip the VUs' rows of only one copy, so they would reuse those of the others.
+        if self.run.split == Split::Each {
+            let problem = format!(
+                "with `each: true`, VUs and iterations cannot both take unique rows of `{name}`"
+            );
+            let advice = "set `per: vu`, or give the iterations a data source of their own";
+            return Err(error(problem, advice));
+        }
+
+        if needed == *rows {
+            let problem = format!(
+                "VUs own all {rows} unique rows of `{name}`, so none is left for iterations"
+            );
+            let advice = "set `per: vu` to give iterations the row of their VU, or add rows";
+            return Err(error(problem, advice));
         }
         Ok(())
     }
@@ -158,11 +202,10 @@ impl Plan {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VuRows {
     sources: Vec<OwnedSource>,
-    /// Number of datacenters that each run the whole load; `copy` is this one's index.
-    copies: u64,
-    copy: u64,
+    copy: LoadCopy,
 }
 
+/// A source of which the workflow's VUs own rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct OwnedSource {
     source: DataIndex,
@@ -170,7 +213,7 @@ struct OwnedSource {
     /// The planned VUs of each workflow that owns rows; `owner_index` is this workflow's entry.
     vus: Vec<u64>,
     owner_index: usize,
-    /// The first seat without a row, if rows cannot be shared.
+    /// The first row number that VUs cannot have; `None` if rows can be shared.
     end: Option<u64>,
 }
 
@@ -178,18 +221,24 @@ impl VuRows {
     /// The rows of a shard, given its slices of the load and of the unique rows.
     #[must_use]
     pub fn of(plan: &Plan, workflow: WorkflowIndex, (load, rows): (&Slice, &Slice)) -> Self {
-        let uses = if plan.data.is_empty() { Vec::new() } else { Uses::of_all(plan) };
+        let uses = if plan.data.is_empty() { Vec::new() } else { DataUse::of_all(plan) };
         let sources = plan.sources().filter_map(|(index, source)| {
             let owners = || owners(plan, &uses, index);
             let owner_index = owners().position(|(at, _)| at == usize::from(workflow.0))?;
             let vus: Vec<u64> = owners().map(|(_, owner)| owner.load.vus_max().into()).collect();
-            let is_drawn = uses.iter().any(|uses| uses.of_iterations.contains(&index));
-            let end = if is_drawn { source.rows.min(vus.iter().sum()) } else { source.rows };
+
+            // VUs beyond the plan may take spare rows, unless those belong to iterations.
+            let end = if is_drawn(&uses, index) {
+                source.rows.min(vus.iter().sum())
+            } else {
+                source.rows
+            };
             let end = (source.pick == Pick::Unique).then_some(end);
             Some(OwnedSource { source: index, per: source.per, vus, owner_index, end })
         });
-        let (copies, copy) = copy_of(load, rows).unwrap_or((1, 0));
-        Self { sources: sources.collect(), copies, copy }
+
+        let copy = LoadCopy::of(load, rows).unwrap_or(LoadCopy::ONLY);
+        Self { sources: sources.collect(), copy }
     }
 
     fn find(&self, source: DataIndex) -> Option<&OwnedSource> {
@@ -202,31 +251,51 @@ impl VuRows {
         self.find(source).is_some_and(|owned| owned.per == Per::Vu || !is_in_iteration)
     }
 
-    /// The seat of a VU, by its number over the load; `None` if no unique row is left for it. Only
-    /// a VU beyond the planned ones can lack one.
+    /// Returns the row number of a VU, given its number within the whole load. Only a VU beyond the
+    /// planned ones can get `None`, which means that no unique row is left for it.
     #[must_use]
+    // RENAME: row_number
     pub fn seat(&self, source: DataIndex, vu: u64) -> Option<u64> {
         let OwnedSource { vus, owner_index, end, .. } = self.find(source)?;
-        let seat = match vu.checked_sub(vus[*owner_index]) {
-            None => (vus.iter().enumerate())
-                .map(|(at, all)| (vu + u64::from(at < *owner_index)).min(*all))
+
+        let row_in_copy = match vu.checked_sub(vus[*owner_index]) {
+            // Count the VUs before this one: all with lower numbers, and those with the same number
+            // in earlier workflows.
+            None => vus
+                .iter()
+                .enumerate()
+                .map(|(owner, planned)| (vu + u64::from(owner < *owner_index)).min(*planned))
                 .sum(),
+            // After all planned VUs, the workflows take rows in turn.
             Some(beyond) => {
                 vus.iter().sum::<u64>() + beyond * vus.len() as u64 + *owner_index as u64
             }
         };
-        let seat = seat * self.copies + self.copy;
-        end.is_none_or(|end| seat < end).then_some(seat)
+
+        let row = row_in_copy * self.copy.count + self.copy.index;
+        end.is_none_or(|end| row < end).then_some(row)
     }
 }
 
-/// If each of `n` datacenters runs the whole load, the `k`-th has the row `i * n + k` for the
-/// number `i` of its load. Recovers `(n, k)` from the first two numbers of a shard.
-fn copy_of(load: &Slice, rows: &Slice) -> Option<(u64, u64)> {
-    let step = |slice: &Slice| Some(slice.global(1)? - slice.global(0)?);
-    let copies = step(rows)? / step(load)?;
-    let copy = rows.global(0)?.checked_sub(load.global(0)? * copies)?;
-    (copy < copies).then_some((copies, copy))
+/// The position of a datacenter among those that each run the whole load. Such datacenters take
+/// rows in turn: number `i` of the load has the row `i * count + index`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct LoadCopy {
+    count: u64,
+    index: u64,
+}
+
+impl LoadCopy {
+    /// The load runs only once, even if it is divided among datacenters.
+    const ONLY: Self = Self { count: 1, index: 0 };
+
+    /// Recovers the position from the first two numbers of a shard's load and of its rows.
+    fn of(load: &Slice, rows: &Slice) -> Option<Self> {
+        let step = |slice: &Slice| Some(slice.global(1)? - slice.global(0)?);
+        let count = step(rows)? / step(load)?;
+        let index = rows.global(0)?.checked_sub(load.global(0)? * count)?;
+        (index < count).then_some(Self { count, index })
+    }
 }
 
 #[cfg(test)]
