@@ -39,7 +39,7 @@ pub enum Value {
     /// A number that keeps its text. The order matters to `untagged`: it must be tried after lists,
     /// which would deserialize as it, and before maps, which would capture it.
     Written(Written),
-    /// Bytes. It has the same place in the order.
+    /// Bytes. Like `Written`, this variant must come after lists and before maps.
     Binary(Binary),
     /// Named values, sorted by name.
     Map(Arc<BTreeMap<String, Value>>),

@@ -41,21 +41,22 @@ impl Plan {
     /// Whether it has `assert`, `fail` or `on_max: fail`, or tasks that can raise an exception.
     #[must_use]
     pub fn can_fail_iterations(&self) -> bool {
-        let mut can = false;
+        let mut can_fail = false;
         for workflow in &self.workflows {
-            walk::steps(workflow, &mut |step| can |= step.fails_iterations());
+            walk::steps(workflow, &mut |step| can_fail |= step.fails_iterations());
         }
-        can
+        can_fail
     }
 
     /// Whether the plan records this metric, and no script or custom metric uses its name.
     #[must_use]
     pub fn records(&self, metric: FlowMetric) -> bool {
         if self.policies().records_own_metrics
-            || self.metrics.iter().any(|own| own.name == metric.name())
+            || self.metrics.iter().any(|custom| custom.name == metric.name())
         {
             return false;
         }
+
         let has_threshold =
             self.thresholds.iter().any(|threshold| threshold.metric == metric.name());
         let is_one_request = |workflow: &Workflow| {

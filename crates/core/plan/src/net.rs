@@ -69,10 +69,12 @@ impl NetSettings {
         if self.resolve.is_empty() {
             return None;
         }
+
         let entry = |name: &str| {
             self.resolve.get(&format!("{name}:{port}")).or_else(|| self.resolve.get(name))
         };
         let found = if host.contains(':') {
+            // An IPv6 address may be listed with or without brackets.
             entry(&format!("[{host}]")).or_else(|| self.resolve.get(host))
         } else {
             let mut parents = host.match_indices('.').map(|(dot, _)| format!("*{}", &host[dot..]));

@@ -83,7 +83,7 @@ enum Hosts {
     /// One name, in lower case.
     Name(String),
     /// All subdomains: the suffix in lower case, with its leading dot.
-    Below(String),
+    Subdomains(String),
     Network {
         address: IpAddr,
         bits: u8,
@@ -106,45 +106,56 @@ impl FromStr for TargetRule {
     }
 }
 
+/// Parses `host[/prefix length][:port]`.
 fn parse(text: &str) -> Option<TargetRule> {
     // An IPv6 address without brackets has colons of its own and no port.
-    let is_bare = !text.starts_with('[') && text.matches(':').count() > 1;
+    let is_bare_ipv6 = !text.starts_with('[') && text.matches(':').count() > 1;
     let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) if !is_bare && !port.contains(']') => (host, Some(port.parse().ok()?)),
+        Some((host, port)) if !is_bare_ipv6 && !port.contains(']') => {
+            (host, Some(port.parse().ok()?))
+        }
         _ => (text, None),
     };
     let (host, bits) = match host.split_once('/') {
         Some((host, bits)) => (host, Some(bits.parse::<u8>().ok()?)),
         None => (host, None),
     };
+
     let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let hosts = match (address.parse::<IpAddr>(), bits) {
-        (Ok(address), bits) => {
-            let all = if address.is_ipv4() { 32 } else { 128 };
-            let bits = bits.unwrap_or(all);
-            (bits <= all).then_some(Hosts::Network { address, bits })?
-        }
-        (Err(_), Some(_)) => return None,
-        (Err(_), None) if host == "*" => Hosts::All,
-        (Err(_), None) => {
-            let name = host.trim_end_matches('.').to_ascii_lowercase();
-            let below = name.strip_prefix('*');
-            let is_name = |name: &str| {
-                !name.is_empty()
-                    && name
-                        .chars()
-                        .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
-            };
-            match below {
-                Some(below) if below.starts_with('.') && is_name(&below[1..]) => {
-                    Hosts::Below(below.to_owned())
-                }
-                None if is_name(&name) => Hosts::Name(name),
-                Some(_) | None => return None,
-            }
-        }
+    let hosts = if let Ok(address) = address.parse::<IpAddr>() {
+        parse_network(address, bits)?
+    } else if bits.is_none() {
+        parse_name_pattern(host)?
+    } else {
+        return None;
     };
     Some(TargetRule { hosts, port })
+}
+
+/// Without a prefix length, the network is the single address.
+fn parse_network(address: IpAddr, bits: Option<u8>) -> Option<Hosts> {
+    let address_bits = if address.is_ipv4() { 32 } else { 128 };
+    let bits = bits.unwrap_or(address_bits);
+    (bits <= address_bits).then_some(Hosts::Network { address, bits })
+}
+
+/// Parses `*`, `*.example.com`, or `example.com`.
+fn parse_name_pattern(pattern: &str) -> Option<Hosts> {
+    if pattern == "*" {
+        return Some(Hosts::All);
+    }
+
+    let name = pattern.trim_end_matches('.').to_ascii_lowercase();
+    match name.strip_prefix("*.") {
+        Some(parent) if is_host_name(parent) => Some(Hosts::Subdomains(format!(".{parent}"))),
+        None if is_host_name(&name) => Some(Hosts::Name(name)),
+        Some(_) | None => None,
+    }
+}
+
+fn is_host_name(name: &str) -> bool {
+    !name.is_empty()
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
 }
 
 impl fmt::Display for TargetRule {
@@ -152,7 +163,7 @@ impl fmt::Display for TargetRule {
         match &self.hosts {
             Hosts::All => f.write_str("*")?,
             Hosts::Name(name) => f.write_str(name)?,
-            Hosts::Below(below) => write!(f, "*{below}")?,
+            Hosts::Subdomains(suffix) => write!(f, "*{suffix}")?,
             Hosts::Network { address: IpAddr::V4(address), bits } => write!(f, "{address}/{bits}")?,
             Hosts::Network { address: IpAddr::V6(address), bits } => {
                 write!(f, "[{address}]/{bits}")?;
@@ -179,12 +190,13 @@ impl From<TargetRule> for String {
 impl TargetRule {
     /// Whether the rule matches a host. A network matches only if `address` is known.
     #[must_use]
+    // RENAME: matches
     pub fn fits(&self, host: &str, address: Option<IpAddr>, port: u16) -> bool {
         let name = || host.trim_end_matches('.').to_ascii_lowercase();
         let is_host = match &self.hosts {
             Hosts::All => true,
             Hosts::Name(known) => name() == *known,
-            Hosts::Below(below) => name().ends_with(below.as_str()),
+            Hosts::Subdomains(suffix) => name().ends_with(suffix.as_str()),
             Hosts::Network { address: network, bits } => {
                 address.is_some_and(|address| is_within(address, *network, *bits))
             }
@@ -199,7 +211,9 @@ impl TargetRule {
     }
 }
 
+/// Whether an address has the same family and the same first `bits` bits as a network.
 fn is_within(address: IpAddr, network: IpAddr, bits: u8) -> bool {
+    // IPv4 addresses move to the top of 128 bits, so that one comparison serves both families.
     let of_v4 = |address: Ipv4Addr| u128::from(address.to_bits()) << 96;
     let (address, network) = match (address, network) {
         (IpAddr::V4(address), IpAddr::V4(network)) => (of_v4(address), of_v4(network)),

@@ -69,6 +69,7 @@ pub const SIZE_UNITS: [(&str, f64); 7] = [
     ("GB", 1e9),
 ];
 
+/// Splits text into its leading unsigned number, which may contain `_`, and the rest.
 fn split_number(text: &str) -> Option<(f64, &str)> {
     let end =
         text.find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '_')).unwrap_or(text.len());
@@ -79,51 +80,54 @@ fn split_number(text: &str) -> Option<(f64, &str)> {
     number.parse::<f64>().ok().filter(|n| n.is_finite()).map(|n| (n, &text[end..]))
 }
 
-fn shown(text: &str) -> String {
-    shorten(text)
-}
-
 /// Parses a duration such as `250ms` or `1m30s`; zero needs no unit.
 ///
 /// # Errors
 ///
 /// If it is malformed, or exceeds [`DURATION_MAX`].
 pub fn duration(text: &str) -> Result<Duration, UnitError> {
-    let malformed = || UnitError::Malformed {
-        text: shown(text),
-        expected: "a duration such as `250ms` or `1m30s`",
-    };
-    let mut rest = text.trim();
-    let mut nanos = 0.0;
-    let mut last_unit = f64::INFINITY;
-    if let Some((number, "")) = split_number(rest) {
+    if let Some((number, "")) = split_number(text.trim()) {
         if number == 0.0 {
             return Ok(Duration::ZERO);
         }
-        let number = shown(text);
+        let number = shorten(text);
         return Err(UnitError::BareNumber { number, form: "`500ms`, `30s` or `1m30s`" });
     }
-    while !rest.is_empty() {
-        let (number, after) = split_number(rest).ok_or_else(malformed)?;
-        let end = after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len());
-        let unit = &after[..end];
-        let (_, factor) =
-            TIME_UNITS.into_iter().find(|(name, _)| *name == unit).ok_or_else(malformed)?;
-        if factor >= last_unit {
-            return Err(malformed());
-        }
-        last_unit = factor;
-        nanos += number * factor;
-        rest = &after[end..];
-    }
-    if last_unit.is_infinite() {
-        return Err(malformed());
-    }
+
+    let nanos = sum_time_components(text.trim()).ok_or_else(|| UnitError::Malformed {
+        text: shorten(text),
+        expected: "a duration such as `250ms` or `1m30s`",
+    })?;
+
     let duration = Duration::try_from_secs_f64((nanos / 1e9).min(1e12)).unwrap_or(Duration::MAX);
     if duration > DURATION_MAX {
-        return Err(UnitError::TooMuch { text: shown(text), limit: "365 days" });
+        return Err(UnitError::TooMuch { text: shorten(text), limit: "365 days" });
     }
     Ok(whole_nanos(nanos))
+}
+
+/// Adds up components such as `1m` and `30s`, in nanoseconds. Their units must be descending.
+fn sum_time_components(mut rest: &str) -> Option<f64> {
+    if rest.is_empty() {
+        return None;
+    }
+
+    let mut nanos = 0.0;
+    let mut previous_unit_nanos = f64::INFINITY;
+    while !rest.is_empty() {
+        let (number, after) = split_number(rest)?;
+        let unit_end = after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len());
+        let (unit, remainder) = after.split_at(unit_end);
+        let (_, unit_nanos) = TIME_UNITS.into_iter().find(|(name, _)| *name == unit)?;
+        if unit_nanos >= previous_unit_nanos {
+            return None;
+        }
+
+        nanos += number * unit_nanos;
+        previous_unit_nanos = unit_nanos;
+        rest = remainder;
+    }
+    Some(nanos)
 }
 
 #[expect(
@@ -141,21 +145,24 @@ fn whole_nanos(nanos: f64) -> Duration {
 ///
 /// If it is malformed or too large.
 pub fn size(text: &str) -> Result<u64, UnitError> {
-    let malformed =
-        || UnitError::Malformed { text: shown(text), expected: "a size such as `10KiB` or `5MB`" };
+    let malformed = || UnitError::Malformed {
+        text: shorten(text),
+        expected: "a size such as `10KiB` or `5MB`",
+    };
     let (number, unit) = split_number(text.trim()).ok_or_else(malformed)?;
     if unit.is_empty() && number != 0.0 {
         return Err(UnitError::BareNumber {
-            number: shown(text),
+            number: shorten(text),
             form: "`512B`, `10KiB` or `5MB`",
         });
     }
+
     let unit = if unit.is_empty() { "B" } else { unit.trim_start() };
     let (_, factor) =
         SIZE_UNITS.into_iter().find(|(name, _)| *name == unit).ok_or_else(malformed)?;
     let bytes = number * factor;
     if bytes > 1e15 {
-        return Err(UnitError::TooMuch { text: shown(text), limit: "1000000 GB" });
+        return Err(UnitError::TooMuch { text: shorten(text), limit: "1000000 GB" });
     }
     Ok(whole(bytes))
 }
@@ -175,23 +182,27 @@ fn whole(number: f64) -> u64 {
 ///
 /// If it is malformed.
 pub fn rate(text: &str) -> Result<f64, UnitError> {
-    let malformed =
-        || UnitError::Malformed { text: shown(text), expected: "a rate such as `500/s` or `30/m`" };
+    let malformed = || UnitError::Malformed {
+        text: shorten(text),
+        expected: "a rate such as `500/s` or `30/m`",
+    };
     let (number, unit) = split_number(text.trim()).ok_or_else(malformed)?;
+
     let per = match unit.trim() {
         "/s" => 1.0,
         "/m" => 60.0,
         "/h" => 3_600.0,
         "" if number == 0.0 => 1.0,
         "" => {
-            let number = shown(text);
+            let number = shorten(text);
             return Err(UnitError::BareNumber { number, form: "`500/s` or `30/m`" });
         }
         _ => return Err(malformed()),
     };
+
     let rate = number / per;
     if rate > 1e9 {
-        return Err(UnitError::TooMuch { text: shown(text), limit: "1000000000/s" });
+        return Err(UnitError::TooMuch { text: shorten(text), limit: "1000000000/s" });
     }
     Ok(rate)
 }
@@ -204,7 +215,7 @@ pub fn rate(text: &str) -> Result<f64, UnitError> {
 pub fn share(text: &str) -> Result<f64, UnitError> {
     match multiple(text)? {
         share if share <= 1.0 => Ok(share),
-        _ => Err(UnitError::TooMuch { text: shown(text), limit: "100%" }),
+        _ => Err(UnitError::TooMuch { text: shorten(text), limit: "100%" }),
     }
 }
 
@@ -215,29 +226,35 @@ pub fn share(text: &str) -> Result<f64, UnitError> {
 /// If it is not a percentage.
 pub fn multiple(text: &str) -> Result<f64, UnitError> {
     let malformed =
-        || UnitError::Malformed { text: shown(text), expected: "a percentage such as `1%`" };
+        || UnitError::Malformed { text: shorten(text), expected: "a percentage such as `1%`" };
     let (number, unit) = split_number(text.trim()).ok_or_else(malformed)?;
     match unit.trim() {
         "%" => Ok(number / 100.0),
         "" if number == 0.0 => Ok(0.0),
-        "" => Err(UnitError::BareNumber { number: shown(text), form: "a percentage such as `1%`" }),
+        "" => {
+            Err(UnitError::BareNumber { number: shorten(text), form: "a percentage such as `1%`" })
+        }
         _ => Err(malformed()),
     }
 }
 
 /// A duration as a person would write it.
 pub fn show_duration(duration: Duration) -> String {
-    let millis = duration.as_millis();
-    match millis {
-        _ if !duration.subsec_nanos().is_multiple_of(1_000_000) => format!("{duration:?}"),
-        0 => "0s".to_owned(),
-        _ if !millis.is_multiple_of(1_000) => format!("{millis}ms"),
-        _ => {
-            let seconds = millis / 1_000;
-            let parts = [(seconds / 3_600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s")];
-            parts.iter().filter(|(n, _)| *n > 0).map(|(n, unit)| format!("{n}{unit}")).collect()
-        }
+    if !duration.subsec_nanos().is_multiple_of(1_000_000) {
+        return format!("{duration:?}");
     }
+
+    let millis = duration.as_millis();
+    if millis == 0 {
+        return "0s".to_owned();
+    }
+    if !millis.is_multiple_of(1_000) {
+        return format!("{millis}ms");
+    }
+
+    let seconds = millis / 1_000;
+    let parts = [(seconds / 3_600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s")];
+    parts.iter().filter(|(n, _)| *n > 0).map(|(n, unit)| format!("{n}{unit}")).collect()
 }
 
 /// Truncates text to 60 characters, for messages.

@@ -10,6 +10,7 @@ use crate::ir::{
 };
 
 /// Visits these steps and all nested ones, in pre-order.
+// RENAME: nested_steps
 pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
     for step in steps {
         visit(step);
@@ -55,11 +56,12 @@ pub fn steps<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Step)) {
 pub fn steps_mut(workflow: &mut Workflow, visit: &mut dyn FnMut(&mut Step)) {
     let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
     for steps in [steps, vu_setup, vu_teardown, finally] {
-        below_mut(steps, visit);
+        nested_steps_mut(steps, visit);
     }
 }
 
-fn below_mut(steps: &mut [Step], visit: &mut dyn FnMut(&mut Step)) {
+/// Like [`nested_steps`], for a visitor that changes the steps.
+fn nested_steps_mut(steps: &mut [Step], visit: &mut dyn FnMut(&mut Step)) {
     for step in steps {
         visit(step);
         match &mut step.action {
@@ -68,13 +70,13 @@ fn below_mut(steps: &mut [Step], visit: &mut dyn FnMut(&mut Step)) {
             | Action::Retried { steps, .. }
             | Action::Repeat { steps, .. }
             | Action::ForEach { steps, .. }
-            | Action::While { steps, .. } => below_mut(steps, visit),
+            | Action::While { steps, .. } => nested_steps_mut(steps, visit),
             Action::If { then, otherwise, .. } => {
-                below_mut(then, visit);
-                below_mut(otherwise, visit);
+                nested_steps_mut(then, visit);
+                nested_steps_mut(otherwise, visit);
             }
             Action::Choose(choices) => {
-                choices.iter_mut().for_each(|choice| below_mut(&mut choice.steps, visit));
+                choices.iter_mut().for_each(|choice| nested_steps_mut(&mut choice.steps, visit));
             }
             Action::Request(_)
             | Action::Script(_)
@@ -94,7 +96,7 @@ fn below_mut(steps: &mut [Step], visit: &mut dyn FnMut(&mut Step)) {
 
 /// Visits every expression of a workflow, including subexpressions.
 pub fn expressions<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Expr)) {
-    roots(workflow, &mut |expr| of_expr(expr, visit));
+    roots(workflow, &mut |expr| visit_subexpressions(expr, visit));
 }
 
 impl Expr {
@@ -127,8 +129,9 @@ impl RequestStep {
     pub fn checks_status(&self) -> bool {
         let mut checks = false;
         for check in self.checks.iter().filter(|check| !check.warn) {
-            of_expr(&check.condition, &mut |expr| {
+            visit_subexpressions(&check.condition, &mut |expr| {
                 checks |= match expr {
+                    // The status of an SQL statement is read as `header("sqlstate")`.
                     Expr::Call(Function::Header, name) => {
                         self.call.protocol == "sql" && *name == [Expr::Literal("sqlstate".into())]
                     }
@@ -172,7 +175,7 @@ impl Workflow {
 
 /// Visits every top-level expression of a workflow.
 pub fn roots<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Expr)) {
-    steps(workflow, &mut |step| roots_of(step, visit));
+    steps(workflow, &mut |step| visit_step_roots(step, visit));
 }
 
 /// The data sources whose rows some steps read.
@@ -183,16 +186,20 @@ pub(crate) fn data_of(steps: &[Step]) -> BTreeSet<DataIndex> {
             read.insert(*source);
         }
     };
-    below(steps, &mut |step| roots_of(step, &mut |root| of_expr(root, &mut note)));
+    below(steps, &mut |step| {
+        visit_step_roots(step, &mut |root| visit_subexpressions(root, &mut note))
+    });
     read
 }
 
-fn roots_of<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
+/// Visits the top-level expressions of one step, but not those of its nested steps.
+fn visit_step_roots<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
     step.when.iter().for_each(&mut *visit);
+
     match &step.action {
-        Action::Request(request) => of_request(request, visit),
+        Action::Request(request) => visit_request_roots(request, visit),
         Action::Script(script) => {
-            script.argument.iter().for_each(|argument| of_json(argument, visit));
+            script.argument.iter().for_each(|argument| visit_placeholders(argument, visit));
         }
         Action::Log(template) | Action::Fail(template) | Action::PauseFor(template) => {
             template.placeholders().for_each(&mut *visit)
@@ -215,8 +222,8 @@ fn roots_of<'p>(step: &'p Step, visit: &mut impl FnMut(&'p Expr)) {
     }
 }
 
-fn of_request<'p>(request: &'p RequestStep, visit: &mut impl FnMut(&'p Expr)) {
-    of_json(&request.call.keys, visit);
+fn visit_request_roots<'p>(request: &'p RequestStep, visit: &mut impl FnMut(&'p Expr)) {
+    visit_placeholders(&request.call.keys, visit);
     request.checks.iter().for_each(|check| visit(&check.condition));
     for capture in &request.captures {
         if let CaptureFrom::Value(expr) = &capture.from {
@@ -225,21 +232,21 @@ fn of_request<'p>(request: &'p RequestStep, visit: &mut impl FnMut(&'p Expr)) {
     }
 }
 
-fn of_json<'p>(json: &'p JsonTemplate, visit: &mut impl FnMut(&'p Expr)) {
+fn visit_placeholders<'p>(json: &'p JsonTemplate, visit: &mut impl FnMut(&'p Expr)) {
     match json {
         JsonTemplate::Constant(_) => {}
         JsonTemplate::Text(template) => template.placeholders().for_each(&mut *visit),
         JsonTemplate::Placeholder(expr) => visit(expr),
-        JsonTemplate::List(items) => items.iter().for_each(|item| of_json(item, visit)),
+        JsonTemplate::List(items) => items.iter().for_each(|item| visit_placeholders(item, visit)),
         JsonTemplate::Object(entries) => {
-            entries.iter().for_each(|(_, value)| of_json(value, visit));
+            entries.iter().for_each(|(_, value)| visit_placeholders(value, visit));
         }
     }
 }
 
-fn of_expr<'p>(expr: &'p Expr, visit: &mut impl FnMut(&'p Expr)) {
+fn visit_subexpressions<'p>(expr: &'p Expr, visit: &mut impl FnMut(&'p Expr)) {
     visit(expr);
-    expr.children().into_iter().for_each(|child| of_expr(child, visit));
+    expr.children().into_iter().for_each(|child| visit_subexpressions(child, visit));
 }
 
 impl Plan {
@@ -249,9 +256,12 @@ impl Plan {
         let mut found: BTreeSet<BlobHash> = self.data.iter().map(|source| source.blob).collect();
         found.extend(self.scripts.iter().flat_map(|script| &script.files));
         found.extend(self.scripts.iter().map(|script| script.bundle));
+
         for workflow in &self.workflows {
-            let locust = workflow.locust().into_iter();
-            found.extend(locust.flat_map(|it| it.archive.into_iter().chain([it.launch])));
+            if let Some(task) = workflow.locust() {
+                found.extend(task.archive);
+                found.insert(task.launch);
+            }
             found.extend(workflow.load.recording().map(|recording| recording.starts));
             steps(workflow, &mut |step| {
                 if let Action::Request(request) = &step.action {

@@ -28,6 +28,8 @@ pub enum Ty {
 }
 
 impl Ty {
+    /// Describes the type for error messages.
+    // RENAME: description
     pub const fn words(self) -> &'static str {
         match self {
             Self::Any => "any value",

@@ -11,6 +11,7 @@ use super::Value;
 /// `0x1F`, or an ID of twenty digits. It is output as that text, and compared by value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+// RENAME: VerbatimNumber
 pub struct Written {
     #[serde(rename = "$written_number")]
     text: Arc<str>,
@@ -53,6 +54,7 @@ fn prints_as(float: f64, text: &str) -> bool {
         && is_digits(fraction)
         && !fraction.ends_with('0')
         && (whole == "0" || !whole.starts_with('0'));
+
     // An `f64` keeps any fifteen digits. JSON has an exponent outside this range.
     is_shortest
         && (1e-5..1e15).contains(&float.abs())
@@ -98,9 +100,13 @@ impl Written {
         if self.is_code() {
             return super::value::quote(&self.text, out);
         }
-        let (is_negative, whole, fraction, exponent) = self.parts();
-        let whole = Some(whole.trim_start_matches('0')).filter(|digits| !digits.is_empty());
-        out.extend([if is_negative { "-" } else { "" }, whole.unwrap_or("0")]);
+
+        let Notation { is_negative, whole, fraction, exponent } = self.notation();
+        let whole = whole.trim_start_matches('0');
+        out.extend([
+            if is_negative { "-" } else { "" },
+            if whole.is_empty() { "0" } else { whole },
+        ]);
         match fraction {
             Some("") => out.push_str(".0"),
             Some(digits) => out.extend([".", digits]),
@@ -109,39 +115,71 @@ impl Written {
         out.push_str(exponent);
     }
 
-    /// Whether it is negative, the digits before and after the point, and the exponent with `e`.
-    fn parts(&self) -> (bool, &str, Option<&str>, &str) {
+    fn notation(&self) -> Notation<'_> {
         let unsigned = self.text.trim_start_matches(['+', '-']);
         let (digits, exponent) =
             unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
-        let (whole, fraction) =
-            digits.split_once('.').map_or((digits, None), |(a, b)| (a, Some(b)));
-        (self.text.starts_with('-'), whole, fraction, exponent)
+        let (whole, fraction) = match digits.split_once('.') {
+            Some((whole, fraction)) => (whole, Some(fraction)),
+            None => (digits, None),
+        };
+        Notation { is_negative: self.text.starts_with('-'), whole, fraction, exponent }
     }
 
-    /// The sign, the power of ten of the first digit, and the digits without zeros around them.
-    fn scientific(&self) -> (i8, i64, String) {
-        if let Some(whole) = self.whole().filter(|_| self.text.starts_with("0x")) {
+    fn scientific(&self) -> Scientific {
+        if self.text.starts_with("0x")
+            && let Some(whole) = self.whole()
+        {
             return Self::from(whole).scientific();
         }
-        let (is_negative, whole, fraction, exponent) = self.parts();
+
+        let Notation { is_negative, whole, fraction, exponent } = self.notation();
         let all = [whole, fraction.unwrap_or_default()].concat();
         let digits = all.trim_start_matches('0');
         if digits.is_empty() {
-            return (0, 0, String::new());
+            return Scientific { sign: 0, power: 0, digits: String::new() };
         }
+
         let length = |text: &str| i64::try_from(text.len()).unwrap_or(i64::MAX);
         let exponent = exponent.get(1..).and_then(|digits| digits.parse().ok()).unwrap_or(0);
-        let power = (length(whole) - length(&all) + length(digits)).saturating_add(exponent);
-        (if is_negative { -1 } else { 1 }, power, digits.trim_end_matches('0').to_owned())
+        let leading_zeros = length(&all) - length(digits);
+        Scientific {
+            sign: if is_negative { -1 } else { 1 },
+            power: (length(whole) - leading_zeros).saturating_add(exponent),
+            digits: digits.trim_end_matches('0').to_owned(),
+        }
     }
 
     /// Compares by value, with all digits.
     #[must_use]
     pub fn order(&self, other: &Self) -> Ordering {
-        let (ours, theirs) = (self.scientific(), other.scientific());
-        if ours.0 < 0 && theirs.0 < 0 { theirs.cmp(&ours) } else { ours.cmp(&theirs) }
+        let ours = self.scientific();
+        let theirs = other.scientific();
+
+        // Of two negative numbers, the one with the larger magnitude is smaller.
+        if ours.sign < 0 && theirs.sign < 0 { theirs.cmp(&ours) } else { ours.cmp(&theirs) }
     }
+}
+
+/// The parts of a decimal number's text.
+struct Notation<'t> {
+    is_negative: bool,
+    /// The digits before the point.
+    whole: &'t str,
+    /// The digits after the point, if there is one.
+    fraction: Option<&'t str>,
+    /// The exponent including its `e`, or an empty string.
+    exponent: &'t str,
+}
+
+/// A number as `sign × 0.digits × 10^power`. The derived order is by sign, then by magnitude.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Scientific {
+    /// -1, 0, or 1.
+    sign: i8,
+    power: i64,
+    /// Without leading or trailing zeros.
+    digits: String,
 }
 
 impl From<i128> for Written {

@@ -121,36 +121,11 @@ impl Value {
     /// The value, unless it is too large or too deep to traverse.
     #[must_use]
     pub fn bounded(self) -> Option<Self> {
-        fn walk(value: &Value, depth: usize, nodes: &mut usize, text: &mut usize) -> bool {
-            let Some(left) = nodes.checked_sub(1) else { return false };
-            *nodes = left;
-            let mut take = |bytes: usize| match text.checked_sub(bytes) {
-                Some(left) => {
-                    *text = left;
-                    true
-                }
-                None => false,
-            };
-            match value {
-                Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => true,
-                Value::Written(number) => take(number.as_str().len()),
-                Value::Text(text) => take(text.len()),
-                Value::Binary(bytes) => take(bytes.0.len()),
-                Value::List(items) => {
-                    depth > 0 && items.iter().all(|item| walk(item, depth - 1, nodes, text))
-                }
-                Value::Map(entries) => {
-                    depth > 0
-                        && entries.keys().all(|key| take(key.len()))
-                        && entries.values().all(|item| walk(item, depth - 1, nodes, text))
-                }
-            }
-        }
-        let (mut nodes, mut text) = (NODES_MAX, TEXT_BYTES_MAX);
-        walk(&self, DEPTH_MAX, &mut nodes, &mut text).then_some(self)
+        let mut budget = SizeBudget { nodes: NODES_MAX, text_bytes: TEXT_BYTES_MAX };
+        budget.take_value(&self, DEPTH_MAX).then_some(self)
     }
 
-    /// Its approximate size in a plan, in bytes.
+    /// Returns the approximate size in a plan, in bytes. The constants allow for JSON syntax.
     pub fn weight(&self) -> usize {
         match self {
             Self::Null | Self::Bool(_) | Self::Int(_) | Self::Float(_) => 8,
@@ -165,12 +140,50 @@ impl Value {
     }
 }
 
+/// What is left of the size limits while a value is traversed.
+struct SizeBudget {
+    nodes: usize,
+    text_bytes: usize,
+}
+
+impl SizeBudget {
+    /// Deducts a value that may nest `depth` levels. Returns false as soon as it exceeds a limit.
+    fn take_value(&mut self, value: &Value, depth: usize) -> bool {
+        let Some(nodes) = self.nodes.checked_sub(1) else { return false };
+        self.nodes = nodes;
+
+        match value {
+            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => true,
+            Value::Written(number) => self.take_bytes(number.as_str().len()),
+            Value::Text(text) => self.take_bytes(text.len()),
+            Value::Binary(bytes) => self.take_bytes(bytes.0.len()),
+            Value::List(items) => {
+                depth > 0 && items.iter().all(|item| self.take_value(item, depth - 1))
+            }
+            Value::Map(entries) => {
+                depth > 0
+                    && entries.keys().all(|key| self.take_bytes(key.len()))
+                    && entries.values().all(|item| self.take_value(item, depth - 1))
+            }
+        }
+    }
+
+    fn take_bytes(&mut self, bytes: usize) -> bool {
+        let Some(left) = self.text_bytes.checked_sub(bytes) else { return false };
+        self.text_bytes = left;
+        true
+    }
+}
+
 /// Appends `text` as a JSON string.
 pub fn quote(text: &str, out: &mut String) {
     out.push('"');
+
+    // Most strings need no escape, so everything before the first one is copied at once.
     let plain = text.bytes().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\'));
     let (plain, rest) = text.split_at(plain.unwrap_or(text.len()));
     out.push_str(plain);
+
     for c in rest.chars() {
         match c {
             '"' => out.push_str("\\\""),
