@@ -35,6 +35,6 @@ impl ObserveArgs {
             let (url, every) = (url.clone(), Scrape::EVERY_MIN);
             observe.scrape.push(Scrape { url, metrics: Vec::new(), every, bearer: None });
         }
-        observe.check()
+        observe.check().map_err(|error| error.to_string())
     }
 }

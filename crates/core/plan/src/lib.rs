@@ -1,7 +1,23 @@
 //! The definition of a test: requests, load schedule, and thresholds.
 //!
-//! A [`Plan`] is a compiled test that nodes exchange. [`Load`] gives the planned load at each
-//! instant, and [`Slice`] divides it exactly. This crate does no I/O and has no notion of nodes.
+//! The compiler of each test language produces a [`Plan`]. The client submits the plan, and every
+//! node that receives it checks it with [`Plan::from_bytes`]. Gates, managers, and workers then use
+//! the pure functions of this crate, so they agree on what must run without asking each other.
+//!
+//! | Question | Start with |
+//! |---|---|
+//! | What does a VU do? | [`Workflow`], [`Step`], [`expr`], [`walk`] |
+//! | How much load is due at a time? | [`Load`], [`TestClock`], [`Steering`] |
+//! | Which part belongs to a datacenter, worker, or core? | [`Slice`] |
+//! | Which VU or iteration gets a data row? | [`VuRows`], [`WorkPool`], [`UniqueRows`] |
+//! | Which workers can run the test? | [`Capabilities`], [`CoreEstimate`] |
+//! | Which rate does a capacity search try next? | [`Search`] |
+//! | What must reports hide? | [`Secrets`], [`credentials`] |
+//!
+//! This crate does no I/O and has no notion of nodes. The keys of a [`Call`] are opaque to it,
+//! because only their protocol interprets them.
+//!
+//! A [`Slice`] divides a load exactly, so that its parts always add up to the whole:
 //!
 //! ```
 //! use hyperscale_plan::{Load, Slice};
@@ -23,11 +39,13 @@ mod context;
 mod core_estimate;
 pub mod credentials;
 mod data;
+mod dependencies;
 mod due;
 pub mod expr;
 mod flow;
 mod implied_policies;
 mod index;
+mod invalid;
 mod ir;
 mod iteration_estimate;
 pub mod limits;
@@ -37,6 +55,7 @@ mod net;
 mod observe;
 mod omit;
 pub mod packed_rows;
+mod pauses;
 mod policies;
 mod range_set;
 mod recorded_load;
@@ -46,6 +65,7 @@ mod runtime_name;
 mod search;
 mod slice;
 mod steering;
+mod step;
 mod target;
 mod threshold_cost;
 mod transcript;
@@ -62,11 +82,13 @@ pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
 pub use core_estimate::{CORE_RATE, CORE_VUS, Need};
 pub use flow::failed_step_reason;
+pub use invalid::{InvalidPlan, WorkflowProblem};
 pub use ir::*;
 pub use iteration_estimate::Pass;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
 pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
-pub use observe::{Observe, Scrape};
+pub use observe::{Observe, ObserveError, Scrape};
+pub use pauses::Pauses;
 pub use policies::{CoreSpread, Policies, TimeBase};
 pub use range_set::Numbers;
 pub use recording::{RecordedStart, Recording};
@@ -77,9 +99,10 @@ pub use search::{
     Trial, TrialKind, TrialOutcome, Usual, UsualStep,
 };
 pub use slice::Slice;
-pub use steering::{Amount, CEILING_MAX, LoadSteering, Pauses, ScaleError, Steering};
+pub use steering::{Amount, CEILING_MAX, LoadSteering, ScaleError, Steering};
 pub use target::{Address, ParseAddressError, ParseTargetRuleError, TargetRule};
-pub use transcript::{RequestEntry, Transcript, TranscriptEntry, WholeExchange};
+pub use transcript::{FileDropped, RequestEntry, Transcript, TranscriptEntry, WholeExchange};
 pub use units::{UnitError, duration as parse_duration, size as parse_size};
 pub use vu_rows::{RowsError, VuRows};
+pub use warmup::WarmupTooLong;
 pub use work_pool::{Batch, Holding, Stock, StockShare, Supply};

@@ -38,6 +38,20 @@ impl Scrape {
     pub const EVERY_MAX: Duration = Duration::from_secs(300);
 }
 
+/// The reason that [`Observe`] settings are invalid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ObserveError {
+    /// There are more than [`Observe::SCRAPES_MAX`] endpoints.
+    #[error("a test can scrape up to {} endpoints", Observe::SCRAPES_MAX)]
+    TooManyEndpoints,
+    /// An endpoint would be scraped too often or too rarely.
+    #[error("the time between two scrapes must be from 1s to 5m")]
+    ScrapeInterval,
+    /// The trace link would be the same for all traces.
+    #[error("the link to a trace must contain `{}`", Observe::TRACE_ID)]
+    MissingTraceId,
+}
+
 impl Observe {
     /// The placeholder in [`Self::trace_link`].
     pub const TRACE_ID: &str = "{trace_id}";
@@ -48,15 +62,16 @@ impl Observe {
     ///
     /// # Errors
     ///
-    /// A message about the first violated limit.
-    pub fn check(&self) -> Result<(), String> {
-        let is_paced = |it: &Scrape| (Scrape::EVERY_MIN..=Scrape::EVERY_MAX).contains(&it.every);
+    /// The first violated limit.
+    pub fn check(&self) -> Result<(), ObserveError> {
+        let allowed_intervals = Scrape::EVERY_MIN..=Scrape::EVERY_MAX;
+
         if self.scrape.len() > Self::SCRAPES_MAX {
-            Err(format!("a test can scrape up to {} endpoints", Self::SCRAPES_MAX))
-        } else if !self.scrape.iter().all(is_paced) {
-            Err("the time between two scrapes must be from 1s to 5m".to_owned())
+            Err(ObserveError::TooManyEndpoints)
+        } else if !self.scrape.iter().all(|scrape| allowed_intervals.contains(&scrape.every)) {
+            Err(ObserveError::ScrapeInterval)
         } else if self.trace_link.as_ref().is_some_and(|link| !link.contains(Self::TRACE_ID)) {
-            Err(format!("the link to a trace must contain `{}`", Self::TRACE_ID))
+            Err(ObserveError::MissingTraceId)
         } else {
             Ok(())
         }

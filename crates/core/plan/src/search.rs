@@ -2,8 +2,22 @@
 //!
 //! Each trial is a job whose plan carries the search so far. So the gate of the last trial can
 //! report the result, and the next step is a pure function of the trials.
+//!
+//! A search has no stored phase, but its trials pass through these:
+//!
+//! | Phase | Trials | Next phase |
+//! |---|---|---|
+//! | Ramp-up | Short, each at twice the rate | Bisection if one fails; confirmation at `max_rate` |
+//! | Bisection | Between the passing and the failing rate | Confirmation once the two are close |
+//! | Confirmation run | Extra long, at the best rate | Final trial if it passes; else bisection |
+//! | Final trial | Long, a safety margin lower | The end if it passes; else bisection |
+//!
+//! Once a long trial has failed, bisection uses confirmation runs instead of short trials. After a
+//! trial that did not pass, recovery trials at a low rate wait until the target is healthy again.
 
+mod bounds;
 mod next;
+mod rate;
 mod trial_plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,11 +25,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use hyperscale_model::JobId;
 use serde::{Deserialize, Serialize};
 
-pub use self::next::{Bound, Bounds};
+pub use self::bounds::{Bound, Bounds};
 pub use self::trial_plan::{SearchSetupError, Template};
 
 /// Maximum number of trials in a search.
 const TRIALS_MAX: usize = 1_000;
+/// Upper bound for the rates and seconds that a client reports, far above any real value.
+const PLAUSIBLE_MAX: f64 = 1e10;
 
 /// A search: its settings, and its trials so far. Rates are iterations per second.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -34,24 +50,26 @@ pub struct Search {
     pub left_s: f64,
     /// Finished trials, in order.
     pub trials: Vec<Trial>,
-    /// The target in the trial that [`Search::normal`] returns.
+    /// The target's statistics in the trial that [`Search::healthiest_trial`] returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usual: Option<Usual>,
 }
 
-/// What a target is like when it is well.
+/// The statistics of a target that is not overloaded.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+// RENAME: HealthyStats
 pub struct Usual {
     /// The steps with the most requests, by name.
     pub steps: BTreeMap<String, UsualStep>,
     /// The lowest and the highest value of the target's metrics. One that is constant is not reported.
     pub metrics: BTreeMap<String, (f64, f64)>,
-    /// Those of them that always grow.
+    /// The names of the metrics that always grow.
     pub growing: BTreeSet<String>,
 }
 
 /// The latency of a step, in microseconds.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+// RENAME: HealthyStepStats
 pub struct UsualStep {
     /// The median.
     pub p50_us: f64,
@@ -190,17 +208,93 @@ pub enum SearchEnd {
 
 impl Search {
     /// Whether all rates and times are in a plausible range, since they come from a client.
-    pub(crate) fn is_sane(&self, next: &Order) -> bool {
-        let orders = self.trials.iter().map(|trial| &trial.order).chain([next]);
-        let numbers = orders.flat_map(|order| [order.rate, order.warm_up_s, order.measured_s]);
-        let latencies = self.trials.iter().flat_map(|it| [it.p50_us, it.p95_us, it.p99_us]);
-        let usual = self.usual.iter().flat_map(|it| it.steps.values());
-        let usual = usual.flat_map(|it| it.server_us.values().chain([&it.p50_us, &it.mean_us]));
-        let times = latencies.chain(usual.copied()).map(|us| us / 1e6);
-        let times = times.chain(self.trials.iter().map(|it| it.took_s));
-        let excess = self.trials.iter().filter_map(|it| it.excess);
-        let numbers = numbers.chain(excess.flat_map(|it| [it.climb, it.failures, it.step_rate]));
-        let mut numbers = numbers.chain(times).chain([self.max_rate]);
-        self.trials.len() <= TRIALS_MAX && numbers.all(|number| (0.0..1e10).contains(&number))
+    pub(crate) fn is_plausible(&self, next: &Order) -> bool {
+        let mut healthy_steps = self.usual.iter().flat_map(|stats| stats.steps.values());
+
+        self.trials.len() <= TRIALS_MAX
+            && is_plausible(self.max_rate)
+            && next.is_plausible()
+            && self.trials.iter().all(Trial::is_plausible)
+            && healthy_steps.all(UsualStep::is_plausible)
     }
+}
+
+impl Order {
+    /// Returns the seconds of load, including the warm-up.
+    fn total_s(&self) -> f64 {
+        self.warm_up_s + self.measured_s
+    }
+
+    fn is_plausible(&self) -> bool {
+        [self.rate, self.warm_up_s, self.measured_s].into_iter().all(is_plausible)
+    }
+}
+
+impl Trial {
+    const fn rate(&self) -> f64 {
+        self.order.rate
+    }
+
+    fn is_at(&self, rate: f64) -> bool {
+        self.rate().total_cmp(&rate).is_eq()
+    }
+
+    fn is_short(&self) -> bool {
+        self.order.kind == TrialKind::Short
+    }
+
+    /// Confirmation runs are long trials too.
+    fn is_long(&self) -> bool {
+        self.order.kind == TrialKind::Long
+    }
+
+    fn is_recovery(&self) -> bool {
+        self.order.kind == TrialKind::Recovery
+    }
+
+    fn has_passed(&self) -> bool {
+        self.outcome == TrialOutcome::Holds
+    }
+
+    /// An inconclusive trial has neither passed nor failed.
+    fn has_failed(&self) -> bool {
+        self.outcome == TrialOutcome::Fails
+    }
+
+    /// Whether the trial failed in a step whose requests come at random.
+    fn has_irregular_step(&self) -> bool {
+        self.excess.is_some_and(|excess| excess.is_irregular)
+    }
+
+    /// Whether the p95 latency is more than three times that of another trial.
+    fn is_much_slower_than(&self, other: &Self) -> bool {
+        self.p95_us > 3.0 * other.p95_us
+    }
+
+    fn is_plausible(&self) -> bool {
+        self.order.is_plausible()
+            && is_plausible(self.took_s)
+            && [self.p50_us, self.p95_us, self.p99_us].into_iter().all(is_plausible_latency)
+            && self.excess.is_none_or(|excess| {
+                [excess.climb, excess.failures, excess.step_rate].into_iter().all(is_plausible)
+            })
+    }
+}
+
+impl UsualStep {
+    fn is_plausible(&self) -> bool {
+        self.server_us
+            .values()
+            .copied()
+            .chain([self.p50_us, self.mean_us])
+            .all(is_plausible_latency)
+    }
+}
+
+fn is_plausible(number: f64) -> bool {
+    (0.0..PLAUSIBLE_MAX).contains(&number)
+}
+
+fn is_plausible_latency(micros: f64) -> bool {
+    is_plausible(micros / 1e6)
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 use serde::{Deserialize, Serialize};
 
-use crate::{Load, LoadKind, Slice, Workflow, units};
+use crate::{Load, LoadKind, Pauses, Slice, Workflow, units};
 
 /// Shares are counted in millionths.
 const MILLION: u32 = 1_000_000;
@@ -21,6 +21,7 @@ pub const CEILING_MAX: u32 = 10_000;
 /// The level to which a user has scaled a workflow's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+// RENAME: ScaleLevel
 pub enum Amount {
     /// A number of VUs; for a ramp, a cap on the planned number.
     Users(u32),
@@ -75,65 +76,21 @@ impl Amount {
     ///
     /// If it is malformed, does not fit the load, or is more than the plan allows.
     pub fn parse(text: &str, load: &Load, ceiling: Option<u32>) -> Result<Self, ScaleError> {
-        let text = text.trim();
-        let (executor, shown) = (load.executor(), || units::shorten(text));
-        let wrong = |expected| ScaleError::WrongKind { text: shown(), executor, expected };
-        let ceiling = ceiling.unwrap_or(100).clamp(100, CEILING_MAX);
-        let factor = f64::from(ceiling) / 100.0;
-        let too_much = |planned: String| {
-            let most = match (load, ceiling) {
-                (Load::ExternallyControlled { .. }, _) => planned,
-                (_, 100) => format!("{planned}; `ceiling` in a test file allows more"),
-                _ if text.ends_with('%') => format!("its `ceiling` of {ceiling}%"),
-                _ => format!("{ceiling}% of {planned}, which is its `ceiling`"),
-            };
-            ScaleError::TooMuch { text: shown(), most }
-        };
         if load.kind() == LoadKind::Iterations {
-            return Err(ScaleError::Fixed { executor });
+            return Err(ScaleError::Fixed { executor: load.executor() });
         }
+
+        let text = text.trim();
+        let ceiling = ceiling.unwrap_or(100).clamp(100, CEILING_MAX);
+        let request = ScaleRequest { text, load, ceiling };
+
         if text.ends_with('%') {
-            let share =
-                units::multiple(text).map_err(|_error| ScaleError::Malformed { text: shown() })?;
-            return match load {
-                Load::ExternallyControlled { .. } => Err(wrong("a number of users such as `50`")),
-                _ if share > factor => Err(too_much("100%".to_owned())),
-                _ => Ok(Self::share_of(share)),
-            };
+            request.parse_percentage()
+        } else if text.contains('/') {
+            request.parse_rate()
+        } else {
+            request.parse_vus()
         }
-        if text.contains('/') {
-            let rate =
-                units::rate(text).map_err(|_error| ScaleError::Malformed { text: shown() })?;
-            return match load {
-                Load::ConstantArrivalRate { rate: planned, .. } if rate <= planned * factor => {
-                    Ok(Self::share_of(rate / planned))
-                }
-                Load::ConstantArrivalRate { rate: planned, .. } => {
-                    Err(too_much(format!("its rate {planned}/s")))
-                }
-                Load::RampingArrivalRate { .. } => Err(wrong("a share of its line such as `40%`")),
-                _ => Err(wrong("a number of users such as `50`")),
-            };
-        }
-        let users: u32 = text.parse().map_err(|_error| ScaleError::Malformed { text: shown() })?;
-        if load.kind() == LoadKind::Arrivals {
-            return Err(wrong("a rate such as `200/s` or a share such as `40%`"));
-        }
-        let planned = u64::from(load.vus_max());
-        let can_exceed = !matches!(load, Load::ExternallyControlled { .. })
-            && u64::from(users) * 100 <= planned * u64::from(ceiling);
-        if u64::from(users) > planned && can_exceed {
-            let share = (u64::from(users) * u64::from(MILLION)).div_ceil(planned);
-            return Ok(Self::Share(u32::try_from(share).unwrap_or(MILLION)));
-        }
-        if users > load.vus_max() {
-            let name = match load {
-                Load::ExternallyControlled { .. } => "`max_vus`",
-                _ => "users",
-            };
-            return Err(too_much(format!("its {} {name}", load.vus_max())));
-        }
-        Ok(Self::Users(users))
     }
 
     #[expect(
@@ -166,7 +123,9 @@ impl Amount {
         match self {
             Self::Users(_) => local,
             Self::Share(share) => {
-                let (share, whole) = (u128::from(share), u128::from(MILLION));
+                let share = u128::from(share);
+                let whole = u128::from(MILLION);
+                // Each slice begins with another remainder, so not all skip the same iterations.
                 let offset = u128::from(slice.global(0).unwrap_or(0)) * share % whole;
                 u64::try_from((u128::from(local) * share + offset) / whole).unwrap_or(local)
             }
@@ -185,9 +144,13 @@ impl Amount {
             Self::Share(share) => (u128::from(share).max(1), u128::from(MILLION)),
             Self::Users(_) => (1, 1),
         };
+
+        // Each planned iteration advances a counter by `share`, and a scaled iteration starts at
+        // each multiple of `whole`. This interval covers the values `from..from + share`.
         let offset = u128::from(slice.global(0).unwrap_or(0)) * share % whole;
         let from = u128::from(local) * share + offset;
         let first = from.div_ceil(whole) * whole - from;
+
         let places = std::iter::successors(Some(first), move |place| Some(place + whole));
         places.take_while(move |place| *place < share).map(move |place| place as f64 / share as f64)
     }
@@ -212,6 +175,107 @@ impl fmt::Display for Amount {
     }
 }
 
+/// A user's request to scale a load, with all that is needed to check it.
+struct ScaleRequest<'a> {
+    text: &'a str,
+    load: &'a Load,
+    /// The highest allowed level, in percent of the plan.
+    ceiling: u32,
+}
+
+impl ScaleRequest<'_> {
+    const EXPECTED_VUS: &'static str = "a number of users such as `50`";
+
+    fn parse_percentage(&self) -> Result<Amount, ScaleError> {
+        let share = units::multiple(self.text).map_err(|_error| self.malformed())?;
+
+        if self.is_externally_controlled() {
+            return Err(self.wrong_kind(Self::EXPECTED_VUS));
+        }
+        if share > self.ceiling_factor() {
+            return Err(self.too_much("100%".to_owned()));
+        }
+        Ok(Amount::share_of(share))
+    }
+
+    fn parse_rate(&self) -> Result<Amount, ScaleError> {
+        let rate = units::rate(self.text).map_err(|_error| self.malformed())?;
+
+        match self.load {
+            Load::ConstantArrivalRate { rate: planned, .. } => {
+                if rate <= planned * self.ceiling_factor() {
+                    Ok(Amount::share_of(rate / planned))
+                } else {
+                    Err(self.too_much(format!("its rate {planned}/s")))
+                }
+            }
+            Load::RampingArrivalRate { .. } => {
+                Err(self.wrong_kind("a share of its line such as `40%`"))
+            }
+            _ => Err(self.wrong_kind(Self::EXPECTED_VUS)),
+        }
+    }
+
+    fn parse_vus(&self) -> Result<Amount, ScaleError> {
+        let users: u32 = self.text.parse().map_err(|_error| self.malformed())?;
+        if self.load.kind() == LoadKind::Arrivals {
+            return Err(self.wrong_kind("a rate such as `200/s` or a share such as `40%`"));
+        }
+
+        let requested = u64::from(users);
+        let planned = u64::from(self.load.vus_max());
+        if requested <= planned {
+            return Ok(Amount::Users(users));
+        }
+        if self.is_externally_controlled() {
+            return Err(self.too_much(format!("its {planned} `max_vus`")));
+        }
+        if requested * 100 > planned * u64::from(self.ceiling) {
+            return Err(self.too_much(format!("its {planned} users")));
+        }
+
+        // `Users` can only cap a load, so more VUs than planned become a share. The share is rounded
+        // up because `scale_vus` rounds down.
+        let share = (requested * u64::from(MILLION)).div_ceil(planned);
+        Ok(Amount::Share(u32::try_from(share).unwrap_or(MILLION)))
+    }
+
+    const fn is_externally_controlled(&self) -> bool {
+        matches!(self.load, Load::ExternallyControlled { .. })
+    }
+
+    fn ceiling_factor(&self) -> f64 {
+        f64::from(self.ceiling) / 100.0
+    }
+
+    fn malformed(&self) -> ScaleError {
+        ScaleError::Malformed { text: units::shorten(self.text) }
+    }
+
+    fn wrong_kind(&self, expected: &'static str) -> ScaleError {
+        ScaleError::WrongKind {
+            text: units::shorten(self.text),
+            executor: self.load.executor(),
+            expected,
+        }
+    }
+
+    /// `planned` describes the planned load in the unit of the request.
+    fn too_much(&self, planned: String) -> ScaleError {
+        let ceiling = self.ceiling;
+        let most = if self.is_externally_controlled() {
+            planned
+        } else if ceiling == 100 {
+            format!("{planned}; `ceiling` in a test file allows more")
+        } else if self.text.ends_with('%') {
+            format!("its `ceiling` of {ceiling}%")
+        } else {
+            format!("{ceiling}% of {planned}, which is its `ceiling`")
+        };
+        ScaleError::TooMuch { text: units::shorten(self.text), most }
+    }
+}
+
 /// The complete pause and scaling state of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Steering {
@@ -221,92 +285,6 @@ pub struct Steering {
     pub is_paused: bool,
     /// Workflows whose load was scaled.
     pub amounts: BTreeMap<WorkflowIndex, Amount>,
-}
-
-/// The intervals of job time in which loads were paused.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Pauses(
-    /// Start and end, in order, without overlaps. The last may have no end yet.
-    Vec<(Duration, Option<Duration>)>,
-);
-
-impl Pauses {
-    /// Whether there is none.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Starts a pause at `at`.
-    pub fn pause(&mut self, at: Duration) {
-        match self.0.last_mut() {
-            Some((_, None)) => {}
-            // The previous pause has not ended by then: reopen it.
-            Some((_, to)) if to.is_some_and(|to| at <= to) => *to = None,
-            Some(_) | None => self.0.push((at, None)),
-        }
-    }
-
-    /// Ends the open pause at `at`.
-    pub fn resume(&mut self, at: Duration) {
-        if let Some((from, to @ None)) = self.0.last_mut() {
-            *to = Some(at.max(*from));
-        }
-    }
-
-    /// The start of each pause and, if it is known, its end.
-    pub fn iter(&self) -> impl Iterator<Item = (Duration, Option<Duration>)> + '_ {
-        self.0.iter().copied()
-    }
-
-    /// Whether loads are paused at a job time.
-    #[must_use]
-    pub fn is_paused(&self, at: Duration) -> bool {
-        self.iter().any(|(from, to)| from <= at && to.is_none_or(|to| at < to))
-    }
-
-    /// Whether the last pause has no end yet. On a node whose job time lags, it may not have begun;
-    /// a worker then waits for it instead of starting new work.
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        self.0.last().is_some_and(|(_, to)| to.is_none())
-    }
-
-    /// The next time after `at` at which a pause starts or ends.
-    #[must_use]
-    pub fn next_turn(&self, at: Duration) -> Option<Duration> {
-        self.iter().flat_map(|(from, to)| [Some(from), to]).flatten().find(|turn| *turn > at)
-    }
-
-    /// Total paused time between two job times.
-    #[must_use]
-    pub fn between(&self, from: Duration, to: Duration) -> Duration {
-        let within = |(begin, end): (Duration, Option<Duration>)| {
-            end.map_or(to, |end| end.min(to)).saturating_sub(begin.max(from))
-        };
-        self.iter().map(within).sum()
-    }
-
-    /// Converts the job time `at` to the running time of a load that started at `started`.
-    #[must_use]
-    pub fn load_time(&self, started: Duration, at: Duration) -> Duration {
-        at.saturating_sub(started).saturating_sub(self.between(started, at))
-    }
-
-    /// The inverse of [`Self::load_time`]; `None` if it depends on the end of an open pause.
-    #[must_use]
-    pub fn job_time(&self, started: Duration, load: Duration) -> Option<Duration> {
-        let mut at = started + load;
-        for (from, to) in self.iter().filter(|(_, to)| to.is_none_or(|to| to > started)) {
-            let from = from.max(started);
-            if at < from {
-                break;
-            }
-            at += to?.saturating_sub(from);
-        }
-        Some(at)
-    }
 }
 
 /// The pause and scaling state of one load.

@@ -2,6 +2,7 @@
 
 use hyperscale_metrics::{BuiltIn, Filter, SERIES_MAX, Source, Threshold};
 
+use crate::invalid::InvalidPlan;
 use crate::ir::Plan;
 use crate::limits::THRESHOLDS_MAX;
 
@@ -10,16 +11,12 @@ use crate::limits::THRESHOLDS_MAX;
 const THRESHOLD_COST_MAX: usize = 500_000;
 
 /// Checks the number of thresholds and the cost of evaluating them.
-pub(crate) fn check_thresholds(plan: &Plan) -> Result<(), String> {
-    if plan.thresholds.len() > THRESHOLDS_MAX {
-        return Err(format!("it has more than {THRESHOLDS_MAX} thresholds"));
-    }
+pub(crate) fn check_thresholds(plan: &Plan) -> Result<(), InvalidPlan> {
+    InvalidPlan::check_count("thresholds", plan.thresholds.len(), THRESHOLDS_MAX)?;
+
     let cost: usize = plan.thresholds.iter().map(|threshold| cost(threshold, plan)).sum();
     if cost > THRESHOLD_COST_MAX {
-        return Err(format!(
-            "its thresholds look at {cost} series in all, at most {THRESHOLD_COST_MAX} are allowed: \
-             use fewer thresholds, patterns or named requests"
-        ));
+        return Err(InvalidPlan::ThresholdCost { cost, max: THRESHOLD_COST_MAX });
     }
     Ok(())
 }
@@ -32,6 +29,7 @@ fn cost(threshold: &Threshold, plan: &Plan) -> usize {
         Some(Source::Load) => 1,
         None => SERIES_MAX,
     };
+
     let Filter { workflow, step, check, status, tags, datacenter: _ } = &threshold.filter;
     let tags: usize = tags.values().map(Vec::len).sum();
     let patterns = workflow.len() + step.len() + check.len() + status.len() + tags;

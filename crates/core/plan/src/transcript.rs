@@ -79,8 +79,8 @@ pub struct RequestEntry {
     pub whole: Option<WholeExchange>,
 }
 
-/// A request with the response after its redirects. It is neither cut nor masked, so it must not be
-/// shown.
+/// A request with the response after its redirects. It is neither truncated nor masked, so it must
+/// not be shown.
 #[derive(Debug, Clone, Default)]
 pub struct WholeExchange {
     /// Head and body, in the form of HTTP/1.1.
@@ -93,13 +93,18 @@ pub struct WholeExchange {
     pub body: Vec<u8>,
 }
 
+/// A file was dropped because the reader of the transcript is behind, or has stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the file was not written, because too much is logged")]
+pub struct FileDropped;
+
 impl Transcript {
     /// Tells the reader to stop. It cannot wait until all senders are gone: a hung core keeps one.
     pub fn end(&self) {
         drop(self.entries.send(TranscriptEntry::End)); // The reader may have stopped by itself.
     }
 
-    /// As [`Self::end`], after warnings for which it waits for the reader.
+    /// Sends warnings and then ends the transcript. It waits for the reader, so that none is lost.
     pub fn end_with(&self, warnings: &[String]) {
         for text in warnings {
             drop(self.entries.send(TranscriptEntry::Warning(WorkflowIndex(0), text.clone())));
@@ -124,9 +129,9 @@ impl Transcript {
     /// # Errors
     ///
     /// If the reader is behind, or has stopped.
-    pub fn file(&self, path: String, content: Vec<u8>) -> Result<(), String> {
+    pub fn file(&self, path: String, content: Vec<u8>) -> Result<(), FileDropped> {
         let sent = self.entries.try_send(TranscriptEntry::File(path, content));
-        sent.map_err(|_full| "the file was not written, because too much is logged".to_owned())
+        sent.map_err(|_full| FileDropped)
     }
 
     /// Adds the result of `setup()`.

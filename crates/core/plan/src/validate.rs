@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use hyperscale_model::WorkflowIndex;
+
 use crate::Plan;
 use crate::expr::{EXPR_DEPTH_MAX, Expr, Function, Value, Var};
+use crate::invalid::{InvalidPlan, WorkflowProblem};
 use crate::ir::{Action, CaptureFrom, Pause, RequestStep, Step, Workflow};
 use crate::limits::{
     CHECKS_MAX, COLLECT_MAX, COLUMNS_MAX, JSON_PATHS_MAX, LOCALS_MAX, METRICS_MAX, NAMED_STEPS_MAX,
     REGEXES_MAX, REPEAT_MAX, RETRIES_MAX, SAMPLES_MAX, SCRIPTS_MAX, SOURCES_MAX, STAGES_MAX,
     STEPS_MAX, VUS_MAX, WEIGHT_MAX, WHILE_MAX, WORKFLOWS_MAX, is_name,
 };
-use crate::load::Load;
+use crate::load::{Load, LoadKind};
 use crate::threshold_cost::check_thresholds;
 use crate::units::DURATION_MAX;
 use crate::walk;
@@ -23,76 +26,87 @@ impl Plan {
     ///
     /// # Errors
     ///
-    /// A message about the first violated rule.
-    pub fn validate(&self) -> Result<(), String> {
+    /// The first violated rule.
+    pub fn validate(&self) -> Result<(), InvalidPlan> {
         self.check_sizes()?;
         self.check_names()?;
-        if self.run.samples > SAMPLES_MAX {
-            return Err(format!("it keeps more than {SAMPLES_MAX} examples of a failure"));
-        }
-        if self.run.max_missing.is_some_and(|share| !(0.0..=1.0).contains(&share)) {
-            return Err("its share of load that may be missing is not from 0 to 1".to_owned());
-        }
-        if !are_bounded(settings_of(self)) {
-            return Err("a duration in its settings is longer than 365 days".to_owned());
-        }
-        self.run.observe.check()?;
-        if self.run.searching.as_ref().is_some_and(|it| !it.search.is_sane(&it.order)) {
-            return Err("its search for capacity has an invalid rate or time".to_owned());
-        }
-        match (self.run.cores, self.run.workers) {
-            (Some(0), _) | (_, Some(0)) => return Err("it asks for no core or worker".to_owned()),
-            (Some(cores), Some(workers)) if cores < workers => {
-                return Err(format!("its {cores} cores are too few for {workers} workers"));
-            }
-            _ => {}
-        }
+        self.check_settings()?;
+
         let mut patterns = Patterns::default();
         for (workflow, index) in self.workflows.iter().zip(0..) {
-            if let Some(problem) = self.ceiling_problem(hyperscale_model::WorkflowIndex(index)) {
-                return Err(format!("workflow `{}`: {problem}", workflow.name));
+            if let Some(problem) = self.ceiling_problem(WorkflowIndex(index)) {
+                return Err(InvalidPlan::Ceiling { workflow: workflow.name.clone(), problem });
             }
-            self.check_workflow(workflow, &mut patterns)
-                .map_err(|problem| format!("workflow `{}` {problem}", workflow.name))?;
+            if let Err(problem) = self.check_workflow(workflow) {
+                return Err(InvalidPlan::Workflow { workflow: workflow.name.clone(), problem });
+            }
+            patterns.note_workflow(workflow);
         }
         patterns.check()?;
+
         check_thresholds(self)?;
         match self.start_order() {
             Some(_) => Ok(()),
-            None => Err("its workflows depend on each other in a cycle".to_owned()),
+            None => Err(InvalidPlan::DependencyCycle),
+        }
+    }
+
+    fn check_settings(&self) -> Result<(), InvalidPlan> {
+        if self.run.samples > SAMPLES_MAX {
+            return Err(InvalidPlan::TooManySamples);
+        }
+        if self.run.max_missing.is_some_and(|share| !(0.0..=1.0).contains(&share)) {
+            return Err(InvalidPlan::MaxMissingOutOfRange);
+        }
+        if !are_bounded(setting_durations(self)) {
+            return Err(InvalidPlan::DurationTooLong);
+        }
+
+        self.run.observe.check()?;
+        if let Some(trial) = &self.run.searching
+            && !trial.search.is_plausible(&trial.order)
+        {
+            return Err(InvalidPlan::ImplausibleSearch);
+        }
+
+        match (self.run.cores, self.run.workers) {
+            (Some(0), _) | (_, Some(0)) => Err(InvalidPlan::NoCoreOrWorker),
+            (Some(cores), Some(workers)) if cores < workers => {
+                Err(InvalidPlan::TooFewCores { cores, workers })
+            }
+            _ => Ok(()),
         }
     }
 
     /// The reason that a workflow's `ceiling` is invalid, if it is.
     #[must_use]
-    pub fn ceiling_problem(&self, index: hyperscale_model::WorkflowIndex) -> Option<&'static str> {
+    pub fn ceiling_problem(&self, index: WorkflowIndex) -> Option<&'static str> {
         let workflow = self.workflow(index)?;
         let ceiling = workflow.ceiling?;
-        Some(match (&workflow.load, workflow.load.kind()) {
-            _ if !(100..=crate::CEILING_MAX).contains(&ceiling) => {
-                "`ceiling` must be from 100% to 10000%"
-            }
-            (_, crate::LoadKind::Iterations) => {
-                "a fixed number of iterations cannot be scaled, so it takes no `ceiling`"
-            }
-            (load, _) if load.recording().is_some() => {
-                "a replay has no more starts than rows, so it takes no `ceiling`"
-            }
-            (crate::Load::ExternallyControlled { .. }, _) => {
-                "the ceiling of an `externally-controlled` load is its `max_vus`"
-            }
-            (_, crate::LoadKind::Looping) if self.vus_own_unique_rows(index) => {
-                "VUs beyond the plan would have no unique rows of their own; use an \
-                 `externally-controlled` load with `max_vus` instead of a `ceiling`"
-            }
-            _ => return None,
-        })
+        let load = &workflow.load;
+
+        let problem = if !(100..=crate::CEILING_MAX).contains(&ceiling) {
+            "`ceiling` must be from 100% to 10000%"
+        } else if load.kind() == LoadKind::Iterations {
+            "a fixed number of iterations cannot be scaled, so it takes no `ceiling`"
+        } else if load.recording().is_some() {
+            "a replay has no more starts than rows, so it takes no `ceiling`"
+        } else if matches!(load, Load::ExternallyControlled { .. }) {
+            "the ceiling of an `externally-controlled` load is its `max_vus`"
+        } else if load.kind() == LoadKind::Looping && self.vus_own_unique_rows(index) {
+            "VUs beyond the plan would have no unique rows of their own; use an \
+             `externally-controlled` load with `max_vus` instead of a `ceiling`"
+        } else {
+            return None;
+        };
+        Some(problem)
     }
 
-    fn check_sizes(&self) -> Result<(), String> {
+    fn check_sizes(&self) -> Result<(), InvalidPlan> {
         if self.workflows.is_empty() {
-            return Err("it has no workflow".to_owned());
+            return Err(InvalidPlan::NoWorkflow);
         }
+
         let mut steps = 0;
         for workflow in &self.workflows {
             // Each entry of a file's `set` or `record` becomes a step, so these do not count.
@@ -100,8 +114,9 @@ impl Plan {
                 |step: &Step| matches!(step.action, Action::Set { .. } | Action::Record { .. });
             walk::steps(workflow, &mut |step| steps += usize::from(!is_part(step)));
         }
+
         let columns = self.data.iter().map(|data| data.columns.as_ref().map_or(0, Vec::len));
-        let rows = [
+        let limits = [
             ("steps", steps, STEPS_MAX),
             ("workflows", self.workflows.len(), WORKFLOWS_MAX),
             ("named requests", self.steps.len(), NAMED_STEPS_MAX),
@@ -111,91 +126,65 @@ impl Plan {
             ("scripts", self.scripts.len(), SCRIPTS_MAX),
             ("columns in its data", columns.max().unwrap_or(0), COLUMNS_MAX),
         ];
-        match rows.into_iter().find(|(_, count, max)| count > max) {
-            Some((what, _, max)) => Err(format!("it has more than {max} {what}")),
-            None => Ok(()),
+        for (what, count, max) in limits {
+            InvalidPlan::check_count(what, count, max)?;
         }
+        Ok(())
     }
 
     /// Names reach terminals and reports, so they must not contain control characters.
-    fn check_names(&self) -> Result<(), String> {
-        let own = [&self.name].into_iter().chain(self.checks.iter().map(|check| &check.name));
-        let joined = (self.workflows.iter().map(|workflow| &workflow.name))
-            .chain(self.steps.iter().map(|step| &step.name))
-            .chain(self.metrics.iter().map(|metric| &metric.name));
-        let is_good = own.into_iter().all(|name| is_name(name))
-            && joined.into_iter().all(|name| !name.chars().any(char::is_control));
-        if is_good { Ok(()) } else { Err("it contains a name that cannot be printed".to_owned()) }
+    fn check_names(&self) -> Result<(), InvalidPlan> {
+        let is_printable = |name: &str| !name.chars().any(char::is_control);
+
+        // Only the names of the test and its checks are limited in length. Others can be composed
+        // of several names, as when a step has the prefix of its group.
+        let are_valid = is_name(&self.name)
+            && self.checks.iter().all(|check| is_name(&check.name))
+            && self.workflows.iter().all(|workflow| is_printable(&workflow.name))
+            && self.steps.iter().all(|step| is_printable(&step.name))
+            && self.metrics.iter().all(|metric| is_printable(&metric.name));
+        if are_valid { Ok(()) } else { Err(InvalidPlan::UnprintableName) }
     }
 
-    fn check_workflow<'p>(
-        &self,
-        workflow: &'p Workflow,
-        patterns: &mut Patterns<'p>,
-    ) -> Result<(), String> {
-        if !are_bounded(times_of(workflow)) {
-            return Err("has a duration longer than 365 days".to_owned());
+    fn check_workflow(&self, workflow: &Workflow) -> Result<(), WorkflowProblem> {
+        if !are_bounded(workflow_durations(workflow)) {
+            return Err(WorkflowProblem::DurationTooLong);
         }
         if let Some(missing) =
             workflow.after.workflows.iter().find(|index| self.workflow(**index).is_none())
         {
-            return Err(format!("waits for workflow number {missing}, which does not exist"));
+            return Err(WorkflowProblem::UnknownDependency(*missing));
         }
+
         if !(1..=VUS_MAX).contains(&workflow.load.vus_max()) {
-            return Err(format!("must have 1 to {VUS_MAX} VUs"));
+            return Err(WorkflowProblem::VusOutOfRange);
         }
-        if !is_sane(&workflow.load) {
-            return Err("has an invalid rate".to_owned());
+        if !has_valid_rates(&workflow.load) {
+            return Err(WorkflowProblem::InvalidRate);
         }
-        if stages(&workflow.load) > STAGES_MAX {
-            return Err(format!("has more than {STAGES_MAX} stages"));
+        if stage_count(&workflow.load) > STAGES_MAX {
+            return Err(WorkflowProblem::TooManyStages);
         }
+
         if workflow.locals.len() > LOCALS_MAX {
-            return Err(format!("has more than {LOCALS_MAX} variables"));
+            return Err(WorkflowProblem::TooManyVariables);
         }
         if workflow.publish.iter().any(|publish| publish.collect > Some(COLLECT_MAX)) {
-            return Err(format!("collects more than {COLLECT_MAX} values"));
+            return Err(WorkflowProblem::TooManyCollectedValues);
         }
         if !has_valid_references(self, workflow) {
-            return Err("contains an invalid reference".to_owned());
+            return Err(WorkflowProblem::InvalidReference);
         }
-        walk::expressions(workflow, &mut |expr| patterns.note_expression(expr));
+
         let mut problem = None;
         walk::steps(workflow, &mut |step| {
-            if let Action::Request(request) = &step.action {
-                patterns.note_captures(request);
-            }
             if step.name.as_deref().is_some_and(|name| !is_name(name)) {
-                problem = Some("contains a name that cannot be printed".to_owned());
+                problem = Some(WorkflowProblem::UnprintableName);
+            } else if problem.is_none() {
+                problem = action_problem(&step.action);
             }
-            problem = problem.take().or_else(|| problem_of(&step.action));
         });
         problem.map_or(Ok(()), Err)
-    }
-
-    /// Indices of the workflows in topological order; `None` if there is a cycle.
-    #[must_use]
-    pub fn start_order(&self) -> Option<Vec<usize>> {
-        let mut order: Vec<usize> = Vec::with_capacity(self.workflows.len());
-        let mut placed = vec![false; self.workflows.len()];
-        while order.len() < self.workflows.len() {
-            let before = order.len();
-            for (index, workflow) in self.workflows.iter().enumerate() {
-                let is_ready = workflow
-                    .after
-                    .workflows
-                    .iter()
-                    .all(|needed| placed.get(usize::from(needed.0)).copied().unwrap_or(false));
-                if !placed[index] && is_ready {
-                    placed[index] = true;
-                    order.push(index);
-                }
-            }
-            if order.len() == before {
-                return None;
-            }
-        }
-        Some(order)
     }
 }
 
@@ -210,6 +199,16 @@ struct Patterns<'p> {
 }
 
 impl<'p> Patterns<'p> {
+    fn note_workflow(&mut self, workflow: &'p Workflow) {
+        walk::expressions(workflow, &mut |expr| self.note_expression(expr));
+        walk::steps(workflow, &mut |step| {
+            if let Action::Request(request) = &step.action {
+                self.note_captures(request);
+            }
+        });
+    }
+
+    /// Notes the patterns that a function call has as literal arguments.
     fn note_expression(&mut self, expr: &'p Expr) {
         let Expr::Call(function, args) = expr else { return };
         let text = |at: usize| match args.get(at) {
@@ -249,42 +248,39 @@ impl<'p> Patterns<'p> {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
-        if self.regexes.len() > REGEXES_MAX {
-            return Err(format!("it has more than {REGEXES_MAX} regular expressions"));
-        }
-        let paths = [
-            (&self.json_paths, "JSONPaths"),
-            (&self.selectors, "CSS selectors"),
-            (&self.xpaths, "XPaths"),
-        ];
-        if let Some((_, what)) = paths.iter().find(|(all, _)| all.len() > JSON_PATHS_MAX) {
-            return Err(format!("it has more than {JSON_PATHS_MAX} {what}"));
-        }
-        Ok(())
+    fn check(&self) -> Result<(), InvalidPlan> {
+        InvalidPlan::check_count("regular expressions", self.regexes.len(), REGEXES_MAX)?;
+        InvalidPlan::check_count("JSONPaths", self.json_paths.len(), JSON_PATHS_MAX)?;
+        InvalidPlan::check_count("CSS selectors", self.selectors.len(), JSON_PATHS_MAX)?;
+        InvalidPlan::check_count("XPaths", self.xpaths.len(), JSON_PATHS_MAX)
     }
 }
 
 /// Validates an action, without its nested steps.
-fn problem_of(action: &Action) -> Option<String> {
+fn action_problem(action: &Action) -> Option<WorkflowProblem> {
     match action {
-        Action::Request(request) => (request.retry.as_ref())
-            .filter(|retry| retry.times > RETRIES_MAX)
-            .map(|_| format!("retries a request more than {RETRIES_MAX} times")),
-        Action::Retried { retry, .. } => (retry.times > RETRIES_MAX)
-            .then(|| format!("retries a group more than {RETRIES_MAX} times")),
+        Action::Request(request) => {
+            let retry = request.retry.as_ref()?;
+            (retry.times > RETRIES_MAX).then_some(WorkflowProblem::TooManyRequestRetries)
+        }
+        Action::Retried { retry, .. } => {
+            (retry.times > RETRIES_MAX).then_some(WorkflowProblem::TooManyGroupRetries)
+        }
         Action::Repeat { times: Expr::Literal(times), .. }
             if !matches!(times, Value::Int(0..=REPEAT_MAX)) =>
         {
-            Some(format!("repeats steps {times} times, not 0 to {REPEAT_MAX}"))
+            Some(WorkflowProblem::InvalidRepeatCount(times.clone()))
         }
         Action::While { max, .. } if !(1..=WHILE_MAX).contains(max) => {
-            Some(format!("has a `while` loop whose maximum is not 1 to {WHILE_MAX}"))
+            Some(WorkflowProblem::InvalidLoopMaximum)
         }
         Action::Choose(choices) => {
-            let weights = || choices.iter().map(|choice| choice.weight);
-            let is_good = weights().any(|weight| weight > 0) && weights().all(|w| w <= WEIGHT_MAX);
-            (!is_good).then(|| format!("has a choice without weights from 1 to {WEIGHT_MAX}"))
+            let heaviest = choices.iter().map(|choice| choice.weight).max().unwrap_or(0);
+            if (1..=WEIGHT_MAX).contains(&heaviest) {
+                None
+            } else {
+                Some(WorkflowProblem::InvalidWeights)
+            }
         }
         Action::Repeat { .. }
         | Action::Script(_)
@@ -310,43 +306,52 @@ fn problem_of(action: &Action) -> Option<String> {
 fn has_valid_references(plan: &Plan, workflow: &Workflow) -> bool {
     let locals = workflow.locals.len();
     let mut is_valid = workflow.publish.iter().all(|publish| publish.local.get() < locals);
+
+    // The depth is checked first, because the walk below recurses through whole expressions.
     walk::roots(workflow, &mut |expr| is_valid &= expr.is_shallow(EXPR_DEPTH_MAX));
     if !is_valid {
         return false;
     }
-    walk::expressions(workflow, &mut |expr| {
-        is_valid &= match expr {
-            Expr::Var(Var::Secret(at)) => usize::from(*at) < plan.secrets.len(),
-            Expr::Var(Var::Row(at)) => at.get() < plan.data.len(),
-            Expr::Var(Var::Local(at)) => at.get() < locals,
-            Expr::Var(Var::Published(workflow, _)) => plan.workflow(*workflow).is_some(),
-            Expr::Call(function, args) => args.len() == function.arity(),
-            Expr::Literal(Value::Float(number)) => number.is_finite(),
-            _ => true,
-        };
-    });
-    walk::steps(workflow, &mut |step| {
-        is_valid &= match &step.action {
-            Action::Request(request) => {
-                request.step.get() < plan.steps.len()
-                    && request.checks.iter().all(|check| check.check.get() < plan.checks.len())
-                    && request.captures.iter().all(|capture| capture.local.get() < locals)
-            }
-            Action::Locust(task) => task.step.get() < plan.steps.len(),
-            Action::Script(script) => {
-                script.step.get() < plan.steps.len()
-                    && script.script.get() < plan.scripts.len()
-                    && script.result.is_none_or(|local| local.get() < locals)
-            }
-            Action::Set { local, .. } => local.get() < locals,
-            Action::ForEach { item, index, .. } => {
-                index.iter().chain([item]).all(|local| local.get() < locals)
-            }
-            Action::Record { metric, .. } => metric.get() < plan.metrics.len(),
-            _ => true,
-        };
-    });
+
+    walk::expressions(workflow, &mut |expr| is_valid &= is_valid_expression(plan, locals, expr));
+    walk::steps(workflow, &mut |step| is_valid &= has_valid_indices(plan, locals, &step.action));
     is_valid
+}
+
+/// Checks one node of an expression, in a workflow that has `locals` variables.
+fn is_valid_expression(plan: &Plan, locals: usize, expr: &Expr) -> bool {
+    match expr {
+        Expr::Var(Var::Secret(at)) => usize::from(*at) < plan.secrets.len(),
+        Expr::Var(Var::Row(at)) => at.get() < plan.data.len(),
+        Expr::Var(Var::Local(at)) => at.get() < locals,
+        Expr::Var(Var::Published(workflow, _)) => plan.workflow(*workflow).is_some(),
+        Expr::Call(function, args) => args.len() == function.arity(),
+        Expr::Literal(Value::Float(number)) => number.is_finite(),
+        _ => true,
+    }
+}
+
+/// Checks the indices that an action itself contains, in a workflow that has `locals` variables.
+fn has_valid_indices(plan: &Plan, locals: usize, action: &Action) -> bool {
+    match action {
+        Action::Request(request) => {
+            request.step.get() < plan.steps.len()
+                && request.checks.iter().all(|check| check.check.get() < plan.checks.len())
+                && request.captures.iter().all(|capture| capture.local.get() < locals)
+        }
+        Action::Locust(task) => task.step.get() < plan.steps.len(),
+        Action::Script(script) => {
+            script.step.get() < plan.steps.len()
+                && script.script.get() < plan.scripts.len()
+                && script.result.is_none_or(|local| local.get() < locals)
+        }
+        Action::Set { local, .. } => local.get() < locals,
+        Action::ForEach { item, index, .. } => {
+            index.iter().chain([item]).all(|local| local.get() < locals)
+        }
+        Action::Record { metric, .. } => metric.get() < plan.metrics.len(),
+        _ => true,
+    }
 }
 
 /// Whether the times can be added without overflow: each is within the limit of test files, and the
@@ -355,7 +360,7 @@ fn are_bounded(mut times: impl Iterator<Item = Duration>) -> bool {
     times.all(|time| time <= DURATION_MAX)
 }
 
-fn settings_of(plan: &Plan) -> impl Iterator<Item = Duration> {
+fn setting_durations(plan: &Plan) -> impl Iterator<Item = Duration> {
     let net = &plan.net;
     let always = [plan.run.deadline, plan.run.warmup, net.connect_timeout, net.tls_timeout];
     let maybe = [
@@ -365,13 +370,15 @@ fn settings_of(plan: &Plan) -> impl Iterator<Item = Duration> {
         plan.run.best_effort.map(|effort| effort.deadline),
     ];
     let thresholds = plan.thresholds.iter().flat_map(|threshold| {
-        let during = threshold.during.unwrap_or_default();
-        [threshold.after, threshold.for_at_least, during.0, during.1]
+        let (from, to) = threshold.during.unwrap_or_default();
+        [threshold.after, threshold.for_at_least, from, to]
     });
     always.into_iter().chain(maybe.into_iter().flatten()).chain(thresholds)
 }
 
-fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
+/// Lists every duration in a workflow's load and steps. Stages are listed one by one, because their
+/// sum could overflow before they are checked.
+fn workflow_durations(workflow: &Workflow) -> impl Iterator<Item = Duration> {
     let mut times = vec![workflow.start_after, workflow.graceful_stop];
     match &workflow.load {
         Load::ConstantVus { duration, .. }
@@ -388,6 +395,7 @@ fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
             times.extend(stages.iter().map(|stage| stage.over));
         }
     }
+
     walk::steps(workflow, &mut |step| match &step.action {
         Action::Request(request) => {
             times.push(request.timeout);
@@ -424,7 +432,7 @@ fn times_of(workflow: &Workflow) -> impl Iterator<Item = Duration> {
     times.into_iter()
 }
 
-const fn stages(load: &Load) -> usize {
+const fn stage_count(load: &Load) -> usize {
     match load {
         Load::RampingVus { stages, .. } => stages.len(),
         Load::RampingArrivalRate { stages, .. } => stages.len(),
@@ -437,7 +445,7 @@ const fn stages(load: &Load) -> usize {
     }
 }
 
-fn is_sane(load: &Load) -> bool {
+fn has_valid_rates(load: &Load) -> bool {
     let is_rate = |rate: f64| rate.is_finite() && (0.0..=1e9).contains(&rate);
     match load {
         Load::ConstantArrivalRate { rate, .. } => is_rate(*rate) && *rate > 0.0,

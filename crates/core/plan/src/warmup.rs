@@ -1,8 +1,20 @@
-//! The warm-up: the start of the load, which is reported but not judged.
+//! The warm-up: the start of the load, which is reported, but which thresholds leave out.
 
 use std::time::Duration;
 
 use crate::{Aggregate, BuiltIn, Comparison, Load, Plan, Threshold, units};
+
+/// The warm-up lasts at least as long as the load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a warm-up of {} leaves nothing to judge: the load takes {}",
+    units::show_duration(self.warmup),
+    units::show_duration(self.planned)
+)]
+pub struct WarmupTooLong {
+    warmup: Duration,
+    planned: Duration,
+}
 
 impl Plan {
     /// The start and the end of the warm-up in test time, once it has begun. It begins with the
@@ -13,7 +25,7 @@ impl Plan {
         started: impl Fn(usize) -> Option<Duration>,
     ) -> Option<(Duration, Duration)> {
         let loads = self.workflows.iter().enumerate();
-        let loads = loads.filter(|(_, it)| !matches!(it.load, Load::Once { .. }));
+        let loads = loads.filter(|(_, workflow)| !matches!(workflow.load, Load::Once { .. }));
         let from = loads.filter_map(|(index, _)| started(index)).min()?;
         (!self.run.warmup.is_zero()).then(|| (from, from.saturating_add(self.run.warmup)))
     }
@@ -35,18 +47,21 @@ impl Plan {
     ///
     /// # Errors
     ///
-    /// A sentence, if none is.
-    pub fn check_warmup(&self) -> Result<(), String> {
-        let once = |load: &Load| matches!(load, Load::Once { .. });
-        let mut loads = self.clone();
-        for workflow in loads.workflows.iter_mut().filter(|it| once(&it.load)) {
-            workflow.load = Load::Once { max_duration: Duration::ZERO };
+    /// If the warm-up covers the whole load.
+    pub fn check_warmup(&self) -> Result<(), WarmupTooLong> {
+        // Workflows that run once, such as a setup, are not load, so their time does not count.
+        let mut only_loads = self.clone();
+        for workflow in &mut only_loads.workflows {
+            if let Load::Once { max_duration } = &mut workflow.load {
+                *max_duration = Duration::ZERO;
+            }
         }
-        let (warmup, planned) = (self.run.warmup, loads.planned_duration());
+
+        let warmup = self.run.warmup;
+        let planned = only_loads.planned_duration();
         if warmup.is_zero() || warmup < planned {
             return Ok(());
         }
-        let [warmup, planned] = [warmup, planned].map(units::show_duration);
-        Err(format!("a warm-up of {warmup} leaves nothing to judge: the load takes {planned}"))
+        Err(WarmupTooLong { warmup, planned })
     }
 }

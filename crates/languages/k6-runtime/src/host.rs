@@ -300,7 +300,7 @@ impl Host for VuHost {
 
     fn save(&self, path: String, content: Vec<u8>) -> Result<(), String> {
         if let Some(transcript) = self.run.transcript().filter(|it| it.takes_files) {
-            return transcript.file(path, content);
+            return transcript.file(path, content).map_err(|error| error.to_string());
         }
         if path.len() > Screenshot::PATH_BYTES_MAX {
             return Err("the path of the screenshot is too long".to_owned());

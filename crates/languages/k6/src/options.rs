@@ -287,7 +287,7 @@ pub fn compile(
     let is_new = |name: &&String| !plan.secrets.contains(name);
     let names: Vec<String> = secrets.0.keys().filter(is_new).cloned().collect();
     plan.secrets.extend(names);
-    plan.validate()?;
+    plan.validate().map_err(|error| error.to_string())?;
     let compiled = Compiled {
         plan,
         secrets,

@@ -98,7 +98,8 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
         plan.secrets.push(name.clone());
         secrets.0.insert(name, value);
     }
-    plan.validate().map(|()| compiled)
+    plan.validate().map_err(|error| error.to_string())?;
+    Ok(compiled)
 }
 
 /// Returns the rules that spread and count users as Locust does.

@@ -15,13 +15,17 @@ const VUS_DEFAULT: u32 = 10_000;
 const ITERATIONS_MIN: f64 = 400.0;
 /// Values that must lie beyond a percentile.
 const TAIL_MIN: f64 = 10.0;
+/// Characters kept of the test's name, so that the suffix fits into the limit for names.
+const NAME_CHARS_KEPT: usize = 180;
 
 /// A test that is prepared for a capacity search.
 #[derive(Debug, Clone)]
+// RENAME: TrialTemplate
 pub struct Template {
     plan: Plan,
     /// The share of the rate that each workflow gets; 0 for those that run once.
     shares: Vec<f64>,
+    /// The user's limit for the VUs of each workflow.
     vus: Option<u32>,
     /// Thresholds that are left out, because a low rate or a short trial would fail them.
     pub left_out: Vec<Threshold>,
@@ -56,6 +60,7 @@ pub enum SearchSetupError {
     Multiplied,
 }
 
+/// Whether the search sets the rate of a workflow. Setups and teardowns run once, and are kept.
 const fn is_load(workflow: &Workflow) -> bool {
     !matches!(workflow.load, Load::Once { .. })
 }
@@ -68,6 +73,51 @@ fn asks_for_load(threshold: &Threshold) -> bool {
         && (is_least || threshold.op == Comparison::Equal && threshold.value > 0.0)
 }
 
+/// Returns the fraction of a trial's rate that each workflow gets.
+fn rate_shares(plan: &Plan) -> Result<Vec<f64>, SearchSetupError> {
+    let loads: Vec<(WorkflowIndex, &Workflow)> = (0..)
+        .map(WorkflowIndex)
+        .zip(&plan.workflows)
+        .filter(|(_, workflow)| is_load(workflow))
+        .collect();
+    let (_, first) = loads.first().ok_or(SearchSetupError::NoLoad)?;
+    if loads.len() == 1 {
+        let share = |workflow| if is_load(workflow) { 1.0 } else { 0.0 };
+        return Ok(plan.workflows.iter().map(share).collect());
+    }
+
+    // Several loads add up to one rate only if each has a rate, and all run at the same time.
+    for &(index, workflow) in &loads {
+        if workflow.load.peak_rate().is_none_or(|rate| rate <= 0.0) {
+            return Err(SearchSetupError::NoRatio(workflow.name.clone()));
+        }
+
+        let dependencies = plan.before(index);
+        let follows_a_load = loads.iter().any(|(other, _)| dependencies.contains(other));
+        if workflow.start_after != first.start_after || follows_a_load {
+            return Err(SearchSetupError::Sequence(workflow.name.clone()));
+        }
+    }
+
+    let rates = plan.workflows.iter().map(|workflow| workflow.load.peak_rate().unwrap_or_default());
+    let total_rate: f64 = rates.clone().sum();
+    Ok(rates.map(|rate| rate / total_rate).collect())
+}
+
+/// Returns the spacing of iteration starts in a trial that replaces this load.
+const fn trial_distribution(load: &Load) -> Distribution {
+    // A replay sends its rows in their order, but at the trial's rate instead of at their times.
+    if load.recording().is_some() {
+        return Distribution::Poisson;
+    }
+
+    match load {
+        Load::ConstantArrivalRate { distribution, .. }
+        | Load::RampingArrivalRate { distribution, .. } => *distribution,
+        _ => Distribution::Even,
+    }
+}
+
 impl Template {
     /// Prepares a test; `vus` limits the VUs of each workflow.
     ///
@@ -75,39 +125,25 @@ impl Template {
     ///
     /// If it has no single rate, or no applicable threshold.
     pub fn of(mut plan: Plan, vus: Option<u32>) -> Result<Self, SearchSetupError> {
-        let loads =
-            || plan.workflows.iter().zip((0..).map(WorkflowIndex)).filter(|it| is_load(it.0));
-        let (first, _) = loads().next().ok_or(SearchSetupError::NoLoad)?;
-        let is_alone = loads().count() == 1;
-        for (workflow, index) in loads().filter(|_| !is_alone) {
-            if workflow.load.peak_rate().is_none_or(|rate| rate <= 0.0) {
-                return Err(SearchSetupError::NoRatio(workflow.name.clone()));
-            }
-            let before = plan.before(index);
-            if workflow.start_after != first.start_after
-                || loads().any(|(_, other)| before.contains(&other))
-            {
-                return Err(SearchSetupError::Sequence(workflow.name.clone()));
-            }
-        }
+        let shares = rate_shares(&plan)?;
         if plan.run.split == Split::Each {
             return Err(SearchSetupError::Multiplied);
         }
-        let weight = |workflow: &Workflow| match (is_load(workflow), is_alone) {
-            (false, _) => 0.0,
-            (true, true) => 1.0,
-            (true, false) => workflow.load.peak_rate().unwrap_or_default(),
-        };
-        let sum: f64 = plan.workflows.iter().map(weight).sum();
-        let shares = plan.workflows.iter().map(|workflow| weight(workflow) / sum).collect();
-        let left_out = plan.thresholds.extract_if(.., |it| asks_for_load(it)).collect();
+
+        let left_out =
+            plan.thresholds.extract_if(.., |threshold| asks_for_load(threshold)).collect();
         if plan.thresholds.is_empty() {
             return Err(SearchSetupError::NoThreshold);
         }
+
+        // The test's times refer to its own load. A trial starts now and counts as a whole.
         for threshold in &mut plan.thresholds {
-            (threshold.abort, threshold.after, threshold.during) = (false, Duration::ZERO, None);
+            threshold.abort = false;
+            threshold.after = Duration::ZERO;
+            threshold.during = None;
         }
         plan.run.start_at = None;
+
         Ok(Self { plan, shares, vus, left_out })
     }
 
@@ -132,36 +168,41 @@ impl Template {
 
     /// The plan of a trial. Its name sets it apart from the ordinary runs of the test.
     #[must_use]
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
     pub fn plan(&self, search: &Search, order: Order) -> Plan {
         let mut plan = self.plan.clone();
-        let seconds = order.warm_up_s + order.measured_s;
+        let seconds = order.total_s();
         let duration = Duration::from_secs_f64(seconds);
+
         for ((workflow, share), index) in plan.workflows.iter_mut().zip(&self.shares).zip(0..) {
             if !is_load(workflow) {
                 continue;
             }
-            let (rate, own) = (order.rate * share, workflow.load.vus_max());
-            let most = match self.plan.vus_own_unique_rows(WorkflowIndex(index)) {
-                true => own,
-                false => own.max(VUS_DEFAULT),
-            };
-            let max_vus = self.vus.unwrap_or(most).min(((rate * seconds).ceil() as u32).max(1));
-            let distribution = match workflow.load {
-                // Its rows are sent in their order, at the rate of the trial.
-                _ if workflow.load.recording().is_some() => Distribution::Poisson,
-                Load::ConstantArrivalRate { distribution, .. }
-                | Load::RampingArrivalRate { distribution, .. } => distribution,
-                _ => Distribution::Even,
-            };
+
+            let rate = order.rate * share;
+            let max_vus = self.max_vus(WorkflowIndex(index), &workflow.load, rate * seconds);
+            let distribution = trial_distribution(&workflow.load);
             workflow.load = Load::ConstantArrivalRate { rate, duration, max_vus, distribution };
-            (workflow.start_after, workflow.ceiling) = (Duration::ZERO, None);
+            workflow.start_after = Duration::ZERO;
+            workflow.ceiling = None;
         }
+
         plan.run.warmup = Duration::from_secs_f64(order.warm_up_s);
         plan.run.deadline = plan.run.deadline.max(DEADLINE_DEFAULT + duration);
-        plan.name = format!("{}{}", plan.name.chars().take(180).collect::<String>(), Self::SUFFIX);
+        plan.name = plan.name.chars().take(NAME_CHARS_KEPT).collect::<String>() + Self::SUFFIX;
         plan.run.searching = Some(Box::new(SearchState { search: search.clone(), order }));
         plan
+    }
+
+    /// Returns a workflow's VU limit in a trial, which is at most one VU for each iteration.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
+    fn max_vus(&self, workflow: WorkflowIndex, original: &Load, iterations: f64) -> u32 {
+        let default = if self.plan.vus_own_unique_rows(workflow) {
+            // Additional VUs might not get a row.
+            original.vus_max()
+        } else {
+            original.vus_max().max(VUS_DEFAULT)
+        };
+        self.vus.unwrap_or(default).min((iterations.ceil() as u32).max(1))
     }
 
     /// Appended to the test's name to name a search.

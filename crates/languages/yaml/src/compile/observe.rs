@@ -34,7 +34,8 @@ impl<'n> Compiler<'n> {
         let endpoints = fields.get("scrape").map(items_or_one).unwrap_or_default();
         let scrape = endpoints.iter().filter_map(|node| self.scrape(node, plan)).collect();
         let observe = Observe { trace_link, scrape };
-        self.checked(key, observe.check()).map(|()| observe).unwrap_or_default()
+        let validity = observe.check().map_err(|error| error.to_string());
+        self.checked(key, validity).map(|()| observe).unwrap_or_default()
     }
 
     fn scrape(&mut self, node: &'n Node, plan: &Plan) -> Option<Scrape> {

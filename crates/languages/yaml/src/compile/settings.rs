@@ -226,7 +226,7 @@ impl<'n> Compiler<'n> {
         };
         let unlimited = Plan { run: settings.clone(), ..plan.clone() };
         if let (Some(node), Err(why)) = (file.get("warmup"), unlimited.check_warmup()) {
-            self.error(node.span, why);
+            self.error(node.span, why.to_string());
         }
         let planned = unlimited.planned_duration();
         let stop = plan.workflows.iter().map(|workflow| workflow.graceful_stop).max();

@@ -1,0 +1,106 @@
+//! The dependency graph of a plan's workflows, and the durations that follow from it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hyperscale_model::WorkflowIndex;
+
+use crate::ir::{Plan, Workflow};
+
+impl Plan {
+    /// Indices of the workflows in topological order; `None` if there is a cycle.
+    #[must_use]
+    pub fn start_order(&self) -> Option<Vec<usize>> {
+        let mut order: Vec<usize> = Vec::with_capacity(self.workflows.len());
+        let mut placed = vec![false; self.workflows.len()];
+
+        while order.len() < self.workflows.len() {
+            let placed_before = order.len();
+            for (index, workflow) in self.workflows.iter().enumerate() {
+                let is_ready = workflow
+                    .after
+                    .workflows
+                    .iter()
+                    .all(|needed| placed.get(usize::from(needed.0)).copied().unwrap_or(false));
+                if !placed[index] && is_ready {
+                    placed[index] = true;
+                    order.push(index);
+                }
+            }
+
+            // If a whole round places no workflow, the remaining ones wait for each other.
+            if order.len() == placed_before {
+                return None;
+            }
+        }
+        Some(order)
+    }
+
+    /// All direct and indirect dependencies of a workflow, whose values it can read.
+    #[must_use]
+    // RENAME: dependencies_of
+    pub fn before(&self, workflow: WorkflowIndex) -> BTreeSet<WorkflowIndex> {
+        let mut dependencies = BTreeSet::new();
+        let mut unvisited = vec![workflow];
+
+        while let Some(dependent) = unvisited.pop().and_then(|index| self.workflow(index)) {
+            for &dependency in &dependent.after.workflows {
+                if dependencies.insert(dependency) {
+                    unvisited.push(dependency);
+                }
+            }
+        }
+        dependencies
+    }
+
+    /// The planned duration of the test, along its longest chain of workflows. Loads with a fixed
+    /// number of iterations count with their `max_duration`.
+    #[must_use]
+    pub fn planned_duration(&self) -> Duration {
+        let mut ends = vec![Duration::ZERO; self.workflows.len()];
+        for index in self.start_order().unwrap_or_default() {
+            let workflow = &self.workflows[index];
+            ends[index] = planned_start(workflow, &ends) + workflow.load.duration();
+        }
+        ends.into_iter().max().unwrap_or_default().min(self.run.deadline)
+    }
+
+    /// The expected end of the time-based loads, given each workflow's start and end so far; `None`
+    /// if only fixed numbers of iterations are left, whose duration is unknown. The deadline may
+    /// end them earlier.
+    #[must_use]
+    pub fn expected_end(
+        &self,
+        times: impl Fn(usize) -> (Option<Duration>, Option<Duration>),
+    ) -> Option<Duration> {
+        let mut ends = vec![Duration::ZERO; self.workflows.len()];
+        let mut has_timed_load = false;
+
+        for index in self.start_order().unwrap_or_default() {
+            let workflow = &self.workflows[index];
+            let (started, ended) = times(index);
+            let start = started.unwrap_or(planned_start(workflow, &ends));
+            ends[index] = match (ended, workflow.load.iterations()) {
+                (Some(ended), _) => ended,
+                // The duration of a fixed number of iterations is unknown, and counts as zero.
+                (None, Some(_)) => start,
+                (None, None) => {
+                    has_timed_load = true;
+                    start + workflow.load.duration()
+                }
+            };
+        }
+
+        has_timed_load.then(|| ends.into_iter().max().unwrap_or_default())
+    }
+}
+
+/// Returns when a workflow should start, given the ends of all workflows by index.
+fn planned_start(workflow: &Workflow, ends: &[Duration]) -> Duration {
+    let dependency_ends = workflow
+        .after
+        .workflows
+        .iter()
+        .filter_map(|dependency| ends.get(usize::from(dependency.0)));
+    dependency_ends.max().copied().unwrap_or_default() + workflow.start_after
+}
