@@ -1,9 +1,17 @@
 //! Load accounting for one workflow: planned = done + cut + missing.
 //!
-//! The plan defines the load that was due. Each attempt reports the range of its shard that it has
-//! covered, and the leader reports why attempts were closed early. Load between the end of one
-//! range and the start of the next is missing for that cause. Any remainder is attributed to the
-//! cause that ended the workflow, which for a completed one is [`LoadCause::Unexplained`].
+//! A workflow's load is divided into shards, and each shard runs in one attempt after another. Each
+//! attempt reports the range of the shard's planned load that it has covered, and the leading
+//! manager reports why attempts were closed early:
+//!
+//! ```text
+//! 0           20            50            90          100   planned iterations
+//! | attempt 1 | worker lost |  attempt 2  | remainder |
+//! ```
+//!
+//! Load between two ranges is missing because of the interruption. If the ranges overlap instead,
+//! the overlap counts once as done, and is also reported as repeated. The remainder is attributed
+//! to the cause that ended the workflow, or to [`LoadCause::Unexplained`] if it completed.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +23,7 @@ use crate::{Leftover, LoadCause, LoadCounts, OwnLimit, WindowFigures};
 /// A shard's index, and the number of one of its attempts.
 pub type AttemptKey = (u16, u32);
 
-/// The load balance of a workflow. Amounts are in the unit of [`LoadCounts`].
+/// The planned and actual load of a workflow. Amounts are in the unit of its [`LoadMeasure`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Account {
     /// Load that the plan requires.
@@ -39,11 +47,13 @@ pub struct Account {
 #[serde(default)]
 pub struct AttemptTotals {
     counts: LoadCounts,
+    /// Iterations that ran to their end.
     finished: u64,
+    /// Iterations that a stop interrupted.
     cut: u64,
-    /// Set if all its windows had counts. Nodes before 0.2.0 send none.
+    /// Whether all windows had [`LoadCounts`]. Nodes before 0.2.0 send none.
     is_exact: bool,
-    /// Set if its load was paused for lack of a lease in its newest window.
+    /// Whether the load was paused for lack of a lease in the newest window.
     lacks_lease: bool,
 }
 
@@ -64,24 +74,41 @@ impl AttemptTotals {
 
     /// Adds the next window, which lasted `micros`.
     pub fn add(&mut self, window: &WindowFigures, is_first: bool, micros: u64) {
-        let figures = &window.figures;
-        self.finished += figures.iterations;
-        self.cut += figures.iterations_cut;
+        let stats = &window.figures;
+        self.finished += stats.iterations;
+        self.cut += stats.iterations_cut;
         self.is_exact = window.load.is_some() && (is_first || self.is_exact);
+
         match &window.load {
             Some(counts) => {
                 self.counts.join(counts, false);
-                let is_empty = counts.due == 0 && window.is_last;
+
+                // A final window in which no load was due says nothing about the lease.
+                let is_empty_final_window = counts.due == 0 && window.is_last;
                 self.lacks_lease =
-                    !counts.without_lease.is_zero() || (self.lacks_lease && is_empty);
+                    !counts.without_lease.is_zero() || (self.lacks_lease && is_empty_final_window);
             }
             None => {
-                let busy = figures.dropped.saturating_sub(figures.dropped_late);
-                self.counts.miss(LoadCause::NoFreeVu, busy);
-                self.counts.miss(LoadCause::GeneratorLate, figures.dropped_late);
+                // The node is too old to count its load, so estimate it from the other metrics.
+                let without_free_vu = stats.dropped.saturating_sub(stats.dropped_late);
+                self.counts.miss(LoadCause::NoFreeVu, without_free_vu);
+                self.counts.miss(LoadCause::GeneratorLate, stats.dropped_late);
                 self.counts.vu_time += u64::from(window.vus).saturating_mul(micros);
             }
         }
+    }
+
+    /// The position in the shard's planned load up to which the attempt has reported.
+    const fn range_end(&self) -> u64 {
+        self.counts.begins_at + self.counts.due
+    }
+
+    /// Load that became due but has no reported outcome, such as iterations that were still
+    /// running at the attempt's last report.
+    fn unresolved_load(&self, measure: LoadMeasure) -> u64 {
+        let mut account = Account { planned: self.counts.due, ..Account::default() };
+        account.count_attempt(self, measure);
+        account.planned.saturating_sub(account.accounted())
     }
 }
 
@@ -92,11 +119,19 @@ pub struct Interruption {
     pub cause: LoadCause,
     /// The attempt, and the positions in the shard's planned load at which the attempt began and
     /// the interruption ended. Leaders before 0.2.0 do not report it.
+    // RENAME: range
     pub stretch: Option<(AttemptKey, u64, u64)>,
     /// The leader's estimate of the missing load.
     pub estimate: u64,
     /// The factor by which the user had scaled the planned load.
     pub scale: f64,
+}
+
+impl Interruption {
+    /// The attempt that was closed, if the leader reported it.
+    fn attempt(&self) -> Option<AttemptKey> {
+        self.stretch.map(|(attempt, ..)| attempt)
+    }
 }
 
 /// The unit in which a load is counted.
@@ -112,8 +147,10 @@ pub enum LoadMeasure {
 
 /// The inputs of the account of one workflow in one datacenter.
 #[derive(Debug)]
+// RENAME: AccountInputs
 pub struct Evidence<'a> {
     /// The unit of the load.
+    // RENAME: measure
     pub counting: LoadMeasure,
     /// The datacenter's share of the plan.
     pub planned: u64,
@@ -122,72 +159,93 @@ pub struct Evidence<'a> {
     /// Each attempt that was closed early.
     pub interruptions: Vec<Interruption>,
     /// The cause of any load that neither an attempt nor an interruption accounts for.
+    // RENAME: remainder_cause
     pub rest: LoadCause,
 }
 
 impl Account {
-    /// The account of one datacenter, with the true cause and missing load of each interruption.
+    /// Computes the account of one datacenter. Also returns the actual cause and the missing load
+    /// of each interruption, in the order of [`AccountInputs::interruptions`].
     #[must_use]
-    pub fn of(evidence: &Evidence<'_>) -> (Self, Vec<(LoadCause, u64)>) {
-        let mut account = Self { planned: evidence.planned, ..Self::default() };
-        evidence.attempts.values().for_each(|reported| account.count(reported, evidence.counting));
-        let is_exact = evidence.attempts.values().all(|reported| reported.is_exact)
-            && evidence.interruptions.iter().all(|gap| gap.stretch.is_some());
-        let gaps = (evidence.interruptions.iter())
-            .map(|gap| account.interrupt(evidence, gap, is_exact))
-            .collect();
-        account.attribute_to_losses(evidence);
-        let rest = account.planned.saturating_sub(account.accounted());
-        match (evidence.rest, evidence.counting) {
-            // Without exact counts, assume that VUs ran except during gaps.
-            (LoadCause::Unexplained, LoadMeasure::VuTime) if !is_exact => account.done += rest,
-            (LoadCause::Unexplained, _) if !is_exact => {
-                add_to(&mut account.missing, LoadCause::EarlierRelease, rest);
-            }
-            (cause, _) => add_to(&mut account.missing, cause, rest),
+    pub fn of(inputs: &Evidence<'_>) -> (Self, Vec<(LoadCause, u64)>) {
+        let is_exact = inputs.is_exact();
+        let mut account = Self { planned: inputs.planned, ..Self::default() };
+
+        for totals in inputs.attempts.values() {
+            account.count_attempt(totals, inputs.counting);
         }
+        let mut losses = Vec::with_capacity(inputs.interruptions.len());
+        for gap in &inputs.interruptions {
+            losses.push(if is_exact {
+                account.count_interruption(inputs, gap)
+            } else {
+                account.count_estimate(gap)
+            });
+        }
+        account.attribute_overruns_to_losses(inputs);
+
+        // Balance the account. If the reports add up to less than the plan, assign the remainder.
+        let remainder = account.planned.saturating_sub(account.accounted());
+        match (inputs.rest, inputs.counting) {
+            // Without exact counts, assume that VUs ran except during gaps.
+            (LoadCause::Unexplained, LoadMeasure::VuTime) if !is_exact => account.done += remainder,
+            (LoadCause::Unexplained, _) if !is_exact => {
+                add_to(&mut account.missing, LoadCause::EarlierRelease, remainder);
+            }
+            (cause, _) => add_to(&mut account.missing, cause, remainder),
+        }
+
+        // If they add up to more, then some load ran twice, or an estimate was too high.
         let excess = account.accounted().saturating_sub(account.planned);
-        let repeated = account.remove_double_count(excess);
-        account.repeated += if is_exact { repeated } else { 0 };
+        let double_counted = account.remove_double_count(excess);
+        if is_exact {
+            account.repeated += double_counted;
+        }
         // Only an estimate can exceed the plan by more than what was done.
-        account.planned += excess - repeated;
-        (account, gaps)
+        account.planned += excess - double_counted;
+
+        (account, losses)
     }
 
-    /// The load that attempts and interruptions account for, whatever was planned.
+    /// The load that attempts and interruptions account for, regardless of the planned amount.
     #[must_use]
-    pub fn explained(evidence: &Evidence<'_>) -> u64 {
+    pub fn explained(inputs: &Evidence<'_>) -> u64 {
         let mut account = Self::default();
-        evidence.attempts.values().for_each(|reported| account.count(reported, evidence.counting));
-        for gap in &evidence.interruptions {
-            account.interrupt(evidence, gap, true);
+        for totals in inputs.attempts.values() {
+            account.count_attempt(totals, inputs.counting);
+        }
+        for gap in &inputs.interruptions {
+            account.count_interruption(inputs, gap);
         }
         account.accounted()
     }
 
-    /// Gives up to `amount` of the load that is missing for one cause another. Returns how much.
+    /// Moves up to `amount` of missing load from one cause to another. Returns the amount moved.
     pub fn reassign(&mut self, from: LoadCause, to: LoadCause, amount: u64) -> u64 {
         let amount = self.remove_missing(from, amount);
         add_to(&mut self.missing, to, amount);
         amount
     }
 
-    /// Takes up to `amount` of the load that is missing for a cause out of the plan. Returns how
-    /// much.
+    /// Removes up to `amount` of a cause's missing load, as if it had never been planned. Returns
+    /// the amount removed.
+    // RENAME: remove_from_plan
     pub fn unplan(&mut self, from: LoadCause, amount: u64) -> u64 {
         let amount = self.remove_missing(from, amount);
         self.planned -= amount;
         amount
     }
 
+    /// Removes up to `amount` of a cause's missing load. Returns the amount removed.
     fn remove_missing(&mut self, from: LoadCause, amount: u64) -> u64 {
-        let Some((_, known)) = self.missing.iter_mut().find(|(cause, _)| *cause == from) else {
+        let Some((_, missing)) = self.missing.iter_mut().find(|(cause, _)| *cause == from) else {
             return 0;
         };
-        let amount = amount.min(*known);
-        *known -= amount;
+
+        let removed = amount.min(*missing);
+        *missing -= removed;
         self.missing.retain(|(_, amount)| *amount > 0);
-        amount
+        removed
     }
 
     /// The account of a load that is missing entirely.
@@ -205,30 +263,45 @@ impl Account {
         self.cut += other.cut;
         self.repeated += other.repeated;
         self.iterations += other.iterations;
-        other.missing.iter().for_each(|&(cause, n)| add_to(&mut self.missing, cause, n));
-        other.limited.iter().for_each(|&(limit, n)| add_to(&mut self.limited, limit, n));
+
+        for &(cause, amount) in &other.missing {
+            add_to(&mut self.missing, cause, amount);
+        }
+        for &(limit, iterations) in &other.limited {
+            add_to(&mut self.limited, limit, iterations);
+        }
     }
 
+    /// The load with a known outcome. In a finished account, this equals `planned`.
     fn accounted(&self) -> u64 {
         self.done + self.cut + total(&self.missing)
     }
 
-    fn count(&mut self, reported: &AttemptTotals, counting: LoadMeasure) {
-        let AttemptTotals { counts, finished, cut, .. } = reported;
+    /// Adds the load that one attempt has reported.
+    fn count_attempt(&mut self, totals: &AttemptTotals, measure: LoadMeasure) {
+        let AttemptTotals { counts, finished, cut, .. } = totals;
+
+        // Iterations that ended at a limit of Hyperscale are reported as finished, but they did
+        // not do all their work.
         let limited = total(&counts.limited).min(*finished);
-        let (mut done, cut_short) = match counting {
+        let (mut done, interrupted) = match measure {
             LoadMeasure::VuTime => (counts.vu_time, 0),
             LoadMeasure::Iterations | LoadMeasure::Once => (finished - limited, cut + limited),
         };
+
+        // Some causes are detected only after their load was counted as done.
         let mut missing = counts.missing.clone();
-        for (_, amount) in missing.iter_mut().filter(|(cause, _)| cause.is_taken_from_done()) {
-            *amount = done.min(*amount);
-            done -= *amount;
+        for (cause, amount) in &mut missing {
+            if cause.is_taken_from_done() {
+                *amount = done.min(*amount);
+                done -= *amount;
+            }
         }
+
         self.planned = self.planned.saturating_add_signed(counts.surplus);
         self.add(&Self {
             done,
-            cut: cut_short,
+            cut: interrupted,
             missing,
             iterations: finished + cut,
             limited: counts.limited.clone(),
@@ -236,101 +309,146 @@ impl Account {
         });
     }
 
-    /// Attributes iterations that missed `max_duration` to an earlier loss in their shard.
-    fn attribute_to_losses(&mut self, evidence: &Evidence<'_>) {
-        for (&(shard, number), reported) in &evidence.attempts {
-            let precedes = |gap: &&Interruption| {
-                // A handover stops no VU.
-                !matches!(gap.cause, LoadCause::Moved | LoadCause::WorkerDrained)
-                    && gap.stretch.is_some_and(|(key, ..)| key.0 == shard && key.1 < number)
-            };
-            let Some(loss) = evidence.interruptions.iter().find(precedes) else { continue };
-            let amount = reported.counts.missing_for(LoadCause::MaxDuration);
-            let late =
-                self.missing.iter_mut().filter(|(cause, _)| *cause == LoadCause::MaxDuration);
-            late.for_each(|(_, all)| *all -= amount);
+    /// Attributes iterations that missed `max_duration` to an earlier loss in their shard. The loss
+    /// used up some of their time, so the target should not get the blame.
+    fn attribute_overruns_to_losses(&mut self, inputs: &Evidence<'_>) {
+        for (&attempt, totals) in &inputs.attempts {
+            let Some(loss) = inputs.loss_before(attempt) else { continue };
+            let overrun = totals.counts.missing_for(LoadCause::MaxDuration);
+
+            for (cause, amount) in &mut self.missing {
+                if *cause == LoadCause::MaxDuration {
+                    *amount -= overrun;
+                }
+            }
             self.missing.retain(|(_, amount)| *amount > 0);
-            add_to(&mut self.missing, loss.cause, amount);
+            add_to(&mut self.missing, loss.cause, overrun);
         }
     }
 
     /// Removes double-counted load from `cut`, then from `done`. Returns the amount removed.
     fn remove_double_count(&mut self, amount: u64) -> u64 {
-        let cut = amount.min(self.cut);
-        let done = (amount - cut).min(self.done);
-        (self.cut, self.done) = (self.cut - cut, self.done - done);
-        cut + done
+        let from_cut = amount.min(self.cut);
+        let from_done = (amount - from_cut).min(self.done);
+        self.cut -= from_cut;
+        self.done -= from_done;
+        from_cut + from_done
     }
 
+    /// Counts the leader's estimate of a gap as missing. Returns its cause and its amount.
+    fn count_estimate(&mut self, gap: &Interruption) -> (LoadCause, u64) {
+        add_to(&mut self.missing, gap.cause, gap.estimate);
+        (gap.cause, gap.estimate)
+    }
+
+    /// Counts the load that was skipped or repeated between a closed attempt and its successor.
+    /// Returns the actual cause and the amount of the missing load.
+    fn count_interruption(
+        &mut self,
+        inputs: &Evidence<'_>,
+        gap: &Interruption,
+    ) -> (LoadCause, u64) {
+        let Some((attempt, attempt_start, gap_end)) = gap.stretch else {
+            return self.count_estimate(gap);
+        };
+        let totals = inputs.attempts.get(&attempt).copied();
+        let unresolved = totals.map_or(0, |totals| totals.unresolved_load(inputs.counting));
+
+        // The workers' reports give the exact ends of the gap. The leader's positions apply only
+        // where an attempt has never reported.
+        let stopped_at = totals.map_or(attempt_start, AttemptTotals::range_end);
+        let successor = inputs.successor_of(attempt);
+        let resumed_at = match successor {
+            Some(next) => inputs.attempts.get(&next).map_or(gap_end, |next| next.counts.begins_at),
+            None => gap_end.max(stopped_at),
+        };
+        let skipped = resumed_at.saturating_sub(stopped_at);
+        let overlap =
+            self.deduplicate_overlap(stopped_at.saturating_sub(resumed_at), totals, unresolved);
+
+        // A single iteration that starts over may have run before without being reported, unless
+        // no worker ever accepted it.
+        let may_have_run_twice = inputs.counting == LoadMeasure::Once
+            && successor.is_some()
+            && resumed_at == 0
+            && gap.cause != LoadCause::NotPlaced;
+        // VUs that paused slightly late for a move have not repeated any load.
+        let is_moved_time = gap.cause == LoadCause::Moved && inputs.counting == LoadMeasure::VuTime;
+        if !is_moved_time {
+            self.repeated += overlap.max(u64::from(may_have_run_twice));
+        }
+
+        // A worker that cannot reach a leader for long returns its load as if it were drained.
+        let lacked_lease = totals.is_some_and(|totals| totals.lacks_lease);
+        let cause = match gap.cause {
+            LoadCause::WorkerDrained if lacked_lease => LoadCause::NoLeader,
+            cause => cause,
+        };
+
+        // Unresolved load is missing too, except where the successor has covered it again.
+        let missing = self.apply_scale(skipped, gap.scale) + unresolved.saturating_sub(overlap);
+        add_to(&mut self.missing, cause, missing);
+        (cause, missing)
+    }
+
+    /// Makes a range count once although a closed attempt and its successor both cover it. Returns
+    /// how much of the range both may have run.
+    fn deduplicate_overlap(
+        &mut self,
+        overlap: u64,
+        closed_attempt: Option<&AttemptTotals>,
+        unresolved: u64,
+    ) -> u64 {
+        // An attempt gives up the end of its range when it gets no more rows. If the leader does
+        // not know that, the next attempt reports the same load again.
+        let given_up =
+            closed_attempt.map_or(0, |totals| totals.counts.missing_for(LoadCause::RowsUsedUp));
+        let ran_twice = overlap - self.remove_missing(LoadCause::RowsUsedUp, given_up.min(overlap));
+
+        // The closed attempt never counted its unresolved load, so that needs no correction.
+        self.remove_double_count(ran_twice.saturating_sub(unresolved));
+        ran_twice
+    }
+
+    /// Returns the load that the user wanted in place of `planned` after scaling the job, and
+    /// accounts for the difference: extra load counts as planned, and omitted load as scaled down.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "a share of an amount"
+        reason = "the scale is not negative, and the result is rounded anyway"
     )]
-    fn interrupt(
-        &mut self,
-        evidence: &Evidence<'_>,
-        gap: &Interruption,
-        is_exact: bool,
-    ) -> (LoadCause, u64) {
-        let Some((key, begins_at, until)) = gap.stretch.filter(|_| is_exact) else {
-            add_to(&mut self.missing, gap.cause, gap.estimate);
-            return (gap.cause, gap.estimate);
-        };
-        let reported = evidence.attempts.get(&key);
-        let (reached, open) = reported.map_or((begins_at, 0), |reported| {
-            let mut own = Self { planned: reported.counts.due, ..Self::default() };
-            own.count(reported, evidence.counting);
-            let reached = reported.counts.begins_at + reported.counts.due;
-            (reached, own.planned.saturating_sub(own.accounted()))
-        });
-        let next = evidence.next_after(key);
-        let resumes_at = match next.map(|next| evidence.attempts.get(&next)) {
-            Some(Some(next)) => next.counts.begins_at,
-            Some(None) => until,
-            None => until.max(reached),
-        };
-        let skipped = resumes_at.saturating_sub(reached);
-        let overlap = reached.saturating_sub(resumes_at);
-        // An attempt gives up the end of its range when it gets no more rows. If the leader does
-        // not know that, the next attempt reports the same load again.
-        let given_up = reported.map_or(0, |it| it.counts.missing_for(LoadCause::RowsUsedUp));
-        let overlap = overlap - self.remove_missing(LoadCause::RowsUsedUp, given_up.min(overlap));
-        self.remove_double_count(overlap.saturating_sub(open));
-        // The iteration may have started without being reported.
-        let runs_again = evidence.counting == LoadMeasure::Once
-            && next.is_some()
-            && resumes_at == 0
-            && gap.cause != LoadCause::NotPlaced;
-        // VUs that paused slightly late for a move have not repeated any load.
-        let is_moved_time =
-            gap.cause == LoadCause::Moved && evidence.counting == LoadMeasure::VuTime;
-        self.repeated += if is_moved_time { 0 } else { overlap.max(u64::from(runs_again)) };
-        let scaled = (skipped as f64 * gap.scale).round() as u64;
-        // Load that was scaled beyond the plan counts as planned.
-        self.planned += scaled.saturating_sub(skipped);
-        let missing = scaled + open.saturating_sub(overlap);
-        // A worker that cannot reach a leader for long returns its load as if it were drained.
-        let cause = match gap.cause {
-            LoadCause::WorkerDrained if reported.is_some_and(|it| it.lacks_lease) => {
-                LoadCause::NoLeader
-            }
-            cause => cause,
-        };
-        add_to(&mut self.missing, LoadCause::ScaledDown, skipped.saturating_sub(scaled));
-        add_to(&mut self.missing, cause, missing);
-        (cause, missing)
+    fn apply_scale(&mut self, planned: u64, scale: f64) -> u64 {
+        let wanted = (planned as f64 * scale).round() as u64;
+        self.planned += wanted.saturating_sub(planned);
+        add_to(&mut self.missing, LoadCause::ScaledDown, planned.saturating_sub(wanted));
+        wanted
     }
 }
 
 impl Evidence<'_> {
-    /// The next attempt of the same shard that has started.
-    fn next_after(&self, (shard, number): AttemptKey) -> Option<AttemptKey> {
+    /// Whether all attempts and interruptions have known positions in the planned load.
+    fn is_exact(&self) -> bool {
+        self.attempts.values().all(|totals| totals.is_exact)
+            && self.interruptions.iter().all(|gap| gap.stretch.is_some())
+    }
+
+    /// The next attempt of the same shard that has reported or was interrupted.
+    fn successor_of(&self, (shard, number): AttemptKey) -> Option<AttemptKey> {
         let later = (shard, number + 1)..=(shard, u32::MAX);
         let reported = self.attempts.range(later.clone()).next().map(|(key, _)| *key);
-        let interrupted = self.interruptions.iter().filter_map(|gap| Some(gap.stretch?.0));
+        let interrupted = self.interruptions.iter().filter_map(Interruption::attempt);
         interrupted.filter(|key| later.contains(key)).chain(reported).min()
+    }
+
+    /// The first interruption that stopped the VUs of an earlier attempt of the same shard.
+    fn loss_before(&self, (shard, number): AttemptKey) -> Option<&Interruption> {
+        let earlier = (shard, 0)..(shard, number);
+        self.interruptions.iter().find(|gap| {
+            // A handover stops no VU.
+            let is_handover = matches!(gap.cause, LoadCause::Moved | LoadCause::WorkerDrained);
+            !is_handover && gap.attempt().is_some_and(|attempt| earlier.contains(&attempt))
+        })
     }
 }
 

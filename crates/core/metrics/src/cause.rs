@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "`words` explains each")]
+#[expect(missing_docs, reason = "`description` explains each")]
 pub enum LoadCause {
     NoFreeVu,
     MaxDuration,
@@ -113,8 +113,10 @@ impl LoadCause {
 
     /// The responsible side, the description, and the advice.
     #[must_use]
+    // RENAME: description
     pub const fn words(self) -> CauseDescription {
         use Side::{Cluster, Generator, Target, Test, User};
+
         let (side, sentence, advice) = match self {
             Self::NoFreeVu => {
                 (Target, "all VUs were busy", "raise `max_vus`, or the target is too slow")
@@ -133,6 +135,7 @@ impl LoadCause {
             Self::TaskStuck => {
                 (Target, "tasks of a locustfile were stuck", "see what they wait for")
             }
+
             Self::TaskSkipped => (
                 Test,
                 "users stopped before their task sent a request",
@@ -148,6 +151,7 @@ impl LoadCause {
                 "a datacenter had a share of the iterations, but no VU",
                 "give the workflow more VUs, or use fewer datacenters",
             ),
+
             Self::GeneratorLate => {
                 (Generator, "the generator was too late", "give it more CPU, or add workers")
             }
@@ -170,6 +174,7 @@ impl LoadCause {
                 "a worker does not allow the target",
                 "see its `--deny-target` and `--allow-target`",
             ),
+
             Self::WorkerLost => (Cluster, "a worker was lost", "see the events of the job"),
             Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
             Self::WorkerDrained => {
@@ -213,11 +218,13 @@ impl LoadCause {
                 "a node of an earlier release did not account for it",
                 "finish the upgrade",
             ),
+
             Self::BestEffort => (User, "`best_effort` ended the job without a datacenter", ""),
             Self::ScaledDown => (User, "the load was scaled down", ""),
             Self::Cancelled => (User, "the load was cancelled", ""),
             Self::Unexplained => (Cluster, "the cause is unknown", "please report this as a bug"),
         };
+
         CauseDescription { side, sentence, advice }
     }
 
@@ -263,7 +270,7 @@ impl LoadCause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "`words` explains each")]
+#[expect(missing_docs, reason = "`description` explains each")]
 pub enum OwnLimit {
     ComputeTime,
     ScriptMemory,
@@ -280,6 +287,7 @@ impl OwnLimit {
 
     /// The description and the advice.
     #[must_use]
+    // RENAME: description
     pub const fn words(self) -> CauseDescription {
         let (sentence, advice) = match self {
             Self::ComputeTime => (
@@ -298,6 +306,7 @@ impl OwnLimit {
                 "give it more memory, or add workers",
             ),
         };
+
         CauseDescription { side: Side::Generator, sentence, advice }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{LoadCause, OwnLimit, SeriesKey};
 
 /// The planned load that an attempt has covered, and its outcome. Amounts are iterations, or
-/// VU-microseconds if VUs loop for a duration. Ended iterations are counted in [`crate::Figures`].
+/// VU-microseconds if VUs loop for a duration. Ended iterations are counted in [`crate::Stats`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoadCounts {
@@ -31,7 +31,8 @@ pub struct LoadCounts {
     pub missing_since: Option<Duration>,
     /// VU-microseconds for which VUs with a fixed number of iterations were paused. Their
     /// iterations run later, so they are not missing, but the target had less load.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "stood_still", skip_serializing_if = "Vec::is_empty")]
+    // RENAME: paused_vu_time
     pub stood_still: Vec<(LoadCause, u64)>,
     /// Set in the last window of an attempt that drew shared iterations and left some to others.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,6 +50,7 @@ pub struct Leftover {
 
 impl LoadCounts {
     /// Counts missing load.
+    // RENAME: count_missing
     pub fn miss(&mut self, cause: LoadCause, amount: u64) {
         add_to(&mut self.missing, cause, amount);
     }
@@ -59,11 +61,13 @@ impl LoadCounts {
     }
 
     /// Notes that missing load was due at this time of the job.
+    // RENAME: mark_missing_since
     pub fn miss_since(&mut self, due: Duration) {
         self.missing_since = Some(self.missing_since.map_or(due, |since| since.min(due)));
     }
 
     /// Counts an iteration that reached a limit.
+    // RENAME: count_limited
     pub fn limit(&mut self, limit: OwnLimit) {
         add_to(&mut self.limited, limit, 1);
     }
@@ -80,15 +84,30 @@ impl LoadCounts {
         self.due += other.due;
         self.surplus += other.surplus;
         self.vu_time += other.vu_time;
-        other.missing.iter().for_each(|&(cause, amount)| self.miss(cause, amount));
-        other.limited.iter().for_each(|&(limit, count)| add_to(&mut self.limited, limit, count));
-        other.stood_still.iter().for_each(|&(cause, n)| add_to(&mut self.stood_still, cause, n));
-        other.missing_since.into_iter().for_each(|due| self.miss_since(due));
-        self.leftover = self.leftover.take().or_else(|| other.leftover.clone());
-        self.without_lease = match same_window {
-            true => self.without_lease.max(other.without_lease),
-            false => self.without_lease + other.without_lease,
-        };
+
+        for &(cause, amount) in &other.missing {
+            self.miss(cause, amount);
+        }
+        for &(limit, iterations) in &other.limited {
+            add_to(&mut self.limited, limit, iterations);
+        }
+        for &(cause, vu_time) in &other.stood_still {
+            add_to(&mut self.stood_still, cause, vu_time);
+        }
+
+        if let Some(due) = other.missing_since {
+            self.miss_since(due);
+        }
+        if self.leftover.is_none() {
+            self.leftover = other.leftover.clone();
+        }
+
+        // The cores of a worker share its lease, so their pauses in one window overlap.
+        if same_window {
+            self.without_lease = self.without_lease.max(other.without_lease);
+        } else {
+            self.without_lease += other.without_lease;
+        }
     }
 }
 

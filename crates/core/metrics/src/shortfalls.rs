@@ -28,6 +28,7 @@ pub struct Shortfall {
 pub struct Shortfalls {
     /// Intervals begin and end at multiples of this, unless it is zero.
     grid: Duration,
+    /// The missing load by start, end, and cause.
     amounts: BTreeMap<(Duration, Duration, LoadCause), u64>,
 }
 
@@ -36,19 +37,30 @@ impl Shortfalls {
     pub fn add(&mut self, shortfall: Shortfall) {
         self.insert(shortfall);
         while self.amounts.len() > INTERVALS_MAX {
-            let all: Vec<Shortfall> = self.iter().collect();
-            self.grid = self.grid.saturating_mul(2).max(Duration::from_secs(1));
-            self.amounts.clear();
-            all.into_iter().for_each(|shortfall| self.insert(shortfall));
+            self.coarsen_grid();
         }
     }
 
-    fn insert(&mut self, Shortfall { mut from, mut to, cause, amount }: Shortfall) {
-        if let grid @ 1.. = self.grid.as_secs() {
-            let end = to.as_secs().saturating_add(u64::from(to.subsec_nanos() > 0));
-            from = Duration::from_secs(from.as_secs() / grid * grid);
-            to = Duration::from_secs(end.div_ceil(grid).saturating_mul(grid));
+    /// Doubles the spacing of the grid, so that neighboring intervals merge.
+    fn coarsen_grid(&mut self) {
+        let shortfalls: Vec<Shortfall> = self.iter().collect();
+        self.grid = self.grid.saturating_mul(2).max(Duration::from_secs(1));
+
+        self.amounts.clear();
+        for shortfall in shortfalls {
+            self.insert(shortfall);
         }
+    }
+
+    /// Widens the interval to the grid, and adds the amount to it.
+    fn insert(&mut self, Shortfall { mut from, mut to, cause, amount }: Shortfall) {
+        if self.grid.as_secs() > 0 {
+            let grid = self.grid.as_secs();
+            let end_rounded_up = to.as_secs().saturating_add(u64::from(to.subsec_nanos() > 0));
+            from = Duration::from_secs(from.as_secs() / grid * grid);
+            to = Duration::from_secs(end_rounded_up.div_ceil(grid).saturating_mul(grid));
+        }
+
         *self.amounts.entry((from, to, cause)).or_default() += amount;
     }
 
