@@ -12,14 +12,15 @@ use serde::de::value::SeqAccessDeserializer;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The bucket of the largest magnitude.
+/// The bucket of the largest magnitude that a histogram can count, which is 2¹²⁷.
 pub(crate) const BUCKET_MAX: i16 = 120 << 8;
 
 /// Buckets with their counts, in ascending order.
 #[derive(Clone)]
 pub(crate) enum Buckets {
+    /// Pairs of a bucket and its count.
     Listed(Vec<(i16, u64)>),
-    /// The valid binary form, and the number of buckets in it.
+    /// The validated binary form, and the number of buckets in it.
     Packed(Arc<[u8]>, usize),
 }
 
@@ -52,19 +53,21 @@ impl Buckets {
     }
 
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (i16, u64)> + '_ {
+        // One of the two sources is empty, so that a single iterator type serves both forms.
         let (list, mut bytes): (&[_], &[u8]) = match self {
             Self::Listed(list) => (list, &[]),
             Self::Packed(bytes, _) => (&[], bytes),
         };
+
         let mut bucket = i16::MIN;
         (0..self.len()).map(move |at| match list.get(at) {
             Some(listed) => *listed,
             // `packed` has read the same bytes, so the default is never used.
-            None => take_bucket(&mut bytes, &mut bucket).unwrap_or_default(),
+            None => read_bucket(&mut bytes, &mut bucket).unwrap_or_default(),
         })
     }
 
-    /// The list, to change it.
+    /// Returns the buckets as a mutable list, after unpacking them if necessary.
     pub(crate) fn list(&mut self) -> &mut Vec<(i16, u64)> {
         match self {
             Self::Listed(list) => list,
@@ -75,52 +78,81 @@ impl Buckets {
         }
     }
 
-    /// Whether they ascend, and none is empty or beyond the layout.
+    /// Whether the buckets ascend, and none is empty or beyond [`BUCKET_MAX`].
     pub(crate) fn is_valid(&self) -> bool {
         let Self::Listed(list) = self else { return true };
-        list.is_sorted_by(|a, b| a.0 < b.0) && list.iter().all(is_valid)
+        list.is_sorted_by(|(previous, _), (next, _)| previous < next)
+            && list.iter().all(is_valid_bucket)
     }
 
-    /// `None` unless the bytes are the binary form of valid buckets.
+    /// Validates and counts buckets in the binary form, without unpacking them. Returns `None` if
+    /// the bytes are malformed.
     fn packed(bytes: &[u8]) -> Option<Self> {
-        const EACH: u64 = u64::MAX / 0xff;
-        let (mut rest, mut bucket, mut len) = (bytes, i16::MIN, 0);
+        let mut rest = bytes;
+        let mut bucket = i16::MIN;
+        let mut len = 0;
+
         while !rest.is_empty() {
-            // Four buckets at once, if each of their eight numbers is one byte from 1 to 127.
-            if let Some((word, after)) = rest.split_first_chunk().filter(|_| len > 0)
-                && let word = u64::from_le_bytes(*word)
-                && (word | word.wrapping_sub(EACH)) & (EACH * 0x80) == 0
+            // The fast path skips four buckets at once, without checking their range. Buckets
+            // ascend, so it is enough to check the first on the slow path, and the last below.
+            if len > 0
+                && let Some((chunk, after)) = rest.split_first_chunk()
+                && let word = u64::from_le_bytes(*chunk)
+                && has_only_small_numbers(word)
             {
-                let distances = (word & 0x00ff_00ff_00ff_00ff).wrapping_mul(0x0001_0001_0001_0001);
-                bucket = bucket.checked_add(i16::try_from(distances >> 48).ok()?)?;
-                (rest, len) = (after, len + 4);
+                bucket = bucket.checked_add(i16::try_from(sum_of_distances(word)).ok()?)?;
+                rest = after;
+                len += 4;
             } else {
-                take_bucket(&mut rest, &mut bucket).filter(is_valid)?;
+                read_bucket(&mut rest, &mut bucket).filter(is_valid_bucket)?;
                 len += 1;
             }
         }
-        match len {
-            0 => Some(Self::default()),
-            _ => (bucket <= BUCKET_MAX).then(|| Self::Packed(bytes.into(), len)),
+
+        if len == 0 {
+            return Some(Self::default());
         }
+        (bucket <= BUCKET_MAX).then(|| Self::Packed(bytes.into(), len))
     }
 }
 
-fn is_valid(&(bucket, count): &(i16, u64)) -> bool {
+/// Whether each byte is from 1 to 127, and thus a complete and valid distance or count.
+#[inline(always)]
+const fn has_only_small_numbers(word: u64) -> bool {
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+
+    // A byte above 127 has its high bit set already, and a zero byte gets it by the subtraction.
+    (word | word.wrapping_sub(ONES)) & HIGH_BITS == 0
+}
+
+/// Sums the distances of four buckets that have one byte for the distance and one for the count.
+#[inline(always)]
+const fn sum_of_distances(word: u64) -> u64 {
+    let distances = word & 0x00ff_00ff_00ff_00ff;
+    // The multiplication adds all four 16-bit lanes into the highest lane.
+    distances.wrapping_mul(0x0001_0001_0001_0001) >> 48
+}
+
+fn is_valid_bucket(&(bucket, count): &(i16, u64)) -> bool {
     count > 0 && (-BUCKET_MAX..=BUCKET_MAX).contains(&bucket)
 }
 
+/// Encodes buckets in the binary form.
 fn pack(list: &[(i16, u64)]) -> Vec<u8> {
-    let (mut bytes, mut previous) = (Vec::with_capacity(2 * list.len() + 2), i16::MIN);
+    // The first distance is measured from `i16::MIN`, so it usually needs two extra bytes.
+    let mut bytes = Vec::with_capacity(2 * list.len() + 2);
+    let mut previous = i16::MIN;
+
     for &(bucket, count) in list {
-        put(&mut bytes, u64::from(bucket.abs_diff(previous)));
-        put(&mut bytes, count);
+        write_leb128(&mut bytes, u64::from(bucket.abs_diff(previous)));
+        write_leb128(&mut bytes, count);
         previous = bucket;
     }
     bytes
 }
 
-fn put(bytes: &mut Vec<u8>, mut number: u64) {
+fn write_leb128(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number.to_le_bytes()[0] | 0x80);
         number >>= 7;
@@ -128,17 +160,19 @@ fn put(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number.to_le_bytes()[0]);
 }
 
-/// Reads the bucket after `bucket`, and advances that.
+/// Reads the next bucket and its count. `bucket` holds the previous bucket, and is updated.
 #[inline]
-fn take_bucket(bytes: &mut &[u8], bucket: &mut i16) -> Option<(i16, u64)> {
-    let distance = u16::try_from(take(bytes)?).ok().filter(|distance| *distance > 0)?;
+fn read_bucket(bytes: &mut &[u8], bucket: &mut i16) -> Option<(i16, u64)> {
+    let distance = u16::try_from(read_leb128(bytes)?).ok().filter(|distance| *distance > 0)?;
     *bucket = bucket.checked_add_unsigned(distance)?;
-    Some((*bucket, take(bytes)?))
+    Some((*bucket, read_leb128(bytes)?))
 }
 
 #[inline(always)]
-fn take(bytes: &mut &[u8]) -> Option<u64> {
-    let (mut number, mut shift) = (0, 0);
+fn read_leb128(bytes: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    let mut shift = 0;
+
     loop {
         let byte = *bytes.split_off_first()?;
         number |= u64::from(byte & 0x7f).checked_shl(shift)?;

@@ -31,7 +31,9 @@ impl Fixed {
     #[expect(clippy::cast_possible_truncation, reason = "saturates")]
     pub fn new(value: f64) -> Self {
         let billionths = value * BILLION;
-        // Converting to 64 bits is one instruction; rounding and 128 bits are library calls.
+
+        // Converting to 64 bits is one instruction, whereas `round` and a conversion to 128 bits
+        // are library calls. Below 10¹⁵, an `f64` is precise enough to round by adding one half.
         if billionths.abs() < 1e15 {
             return Self(i128::from((billionths + 0.5_f64.copysign(billionths)) as i64));
         }
@@ -77,6 +79,7 @@ impl From<Duration> for Fixed {
     }
 }
 
+/// MessagePack has no 128-bit integers, so a number is serialized as its high and low halves.
 impl From<(i64, u64)> for Fixed {
     fn from((high, low): (i64, u64)) -> Self {
         Self((i128::from(high) << 64) | i128::from(low))

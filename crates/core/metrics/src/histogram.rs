@@ -5,6 +5,7 @@
 //! ones. Buckets live in pages of one power of two, which are allocated when the first value falls
 //! into them. `benches/histogram.rs` compares it with the `hdrhistogram` crate.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,20 +14,21 @@ use crate::buckets::{BUCKET_MAX, Buckets};
 use crate::{Aggregate, Fixed};
 
 /// Buckets in a page.
-const PAGE: usize = 256;
-/// Buckets that a search skips together.
-const RUN: usize = 16;
+const PAGE_LEN: usize = 256;
+/// Buckets in a run, which is the part of a page that a search skips at once.
+const RUN_LEN: usize = 16;
 /// Bits of a bucket's index within its page.
-const PAGE_BITS: u32 = PAGE.ilog2();
+const PAGE_BITS: u32 = PAGE_LEN.ilog2();
 const _: () = assert!(bucket_of(i128::MIN) == -BUCKET_MAX);
 
 /// A dense histogram, for recording and percentiles.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(from = "SparseHistogram", into = "SparseHistogram")]
 pub struct Histogram {
-    /// The number of the first page; those of negative values are negative.
-    first: i16,
-    pages: Vec<Option<Box<[u64; PAGE]>>>,
+    /// The page number of `pages[0]`. Negative values have negative page numbers.
+    first_page: i16,
+    /// Consecutive pages; `None` where no value has been recorded yet.
+    pages: Vec<Option<Box<[u64; PAGE_LEN]>>>,
     count: u64,
     sum: Fixed,
     min: Fixed,
@@ -79,10 +81,14 @@ impl From<SparseHistogram> for SparseParts {
 pub struct InvalidHistogram;
 
 /// The bucket of a value. Magnitudes below 512 are exact; larger ones keep nine significant bits.
+///
+/// As in a floating-point number, the count of dropped bits selects the page, and the significant
+/// bits select the bucket in it. For example, 1,000 drops one bit, so its bucket is 256 + 500.
 #[expect(clippy::cast_possible_truncation, reason = "there are fewer than 2^15 buckets")]
 const fn bucket_of(value: i128) -> i16 {
     let magnitude = value.unsigned_abs();
     let bits = u128::BITS - magnitude.leading_zeros();
+
     let bucket = if bits <= PAGE_BITS + 1 {
         magnitude as i16
     } else {
@@ -105,21 +111,29 @@ const fn bucket_of_ns(ns: u64) -> i16 {
 }
 
 /// The largest value that falls into the bucket.
-const fn highest_of(bucket: i16) -> i128 {
+const fn upper_bound(bucket: i16) -> i128 {
     let magnitude = bucket.unsigned_abs() as u128;
     let shift = (magnitude >> PAGE_BITS).saturating_sub(1);
-    let top = magnitude - (shift << PAGE_BITS);
-    // Of negative values the one with the smallest magnitude is the largest.
+    let significand = magnitude - (shift << PAGE_BITS);
+
+    // Among negative values, the one with the smallest magnitude is the largest.
     if bucket < 0 {
-        ((top << shift) as i128).wrapping_neg()
+        ((significand << shift) as i128).wrapping_neg()
     } else {
-        (((top + 1) << shift) - 1) as i128
+        (((significand + 1) << shift) - 1) as i128
     }
 }
 
+/// Divides a page into runs. Yields the counts and the first bucket of each run.
+#[inline]
+fn runs(page: &[u64; PAGE_LEN], page_start: i16) -> impl Iterator<Item = (&[u64; RUN_LEN], i16)> {
+    let (runs, _) = page.as_chunks::<RUN_LEN>();
+    runs.iter().zip((page_start..).step_by(RUN_LEN))
+}
+
 #[cold]
-fn empty_page() -> Box<[u64; PAGE]> {
-    Box::new([0; PAGE])
+fn empty_page() -> Box<[u64; PAGE_LEN]> {
+    Box::new([0; PAGE_LEN])
 }
 
 impl Histogram {
@@ -142,48 +156,55 @@ impl Histogram {
     /// Counts one value of any metric.
     pub fn record_value(&mut self, value: Fixed) {
         match u64::try_from(value.billionths()) {
-            Ok(usual) => self.record_ns(usual),
+            Ok(billionths) => self.record_ns(billionths),
             Err(_) => self.count(bucket_of(value.billionths()), value),
         }
     }
 
     fn count(&mut self, bucket: i16, value: Fixed) {
-        *self.slot(bucket) += 1;
-        self.extend(value, value);
+        *self.counter_mut(bucket) += 1;
+        self.update_extremes(value, value);
         self.sum += value;
         self.count += 1;
     }
 
     /// Updates `min` and `max`. Must be called before `count` is increased.
-    fn extend(&mut self, min: Fixed, max: Fixed) {
+    fn update_extremes(&mut self, min: Fixed, max: Fixed) {
         let is_first = self.count == 0;
         self.min = if is_first { min } else { self.min.min(min) };
         self.max = if is_first { max } else { self.max.max(max) };
     }
 
+    /// Returns the counter of a bucket, after allocating its page if necessary.
     #[inline(always)]
-    fn slot(&mut self, bucket: i16) -> &mut u64 {
-        let number = bucket >> PAGE_BITS;
-        let at = usize::from((number - self.first).cast_unsigned());
-        let at = if at < self.pages.len() { at } else { self.make_room(number) };
-        let page = self.pages[at].get_or_insert_with(empty_page);
-        &mut page[usize::from(bucket.cast_unsigned()) % PAGE]
+    fn counter_mut(&mut self, bucket: i16) -> &mut u64 {
+        let page_number = bucket >> PAGE_BITS;
+
+        // A negative offset wraps to a large one, so one comparison checks both ends of the table.
+        let offset = usize::from((page_number - self.first_page).cast_unsigned());
+        let index =
+            if offset < self.pages.len() { offset } else { self.grow_page_table(page_number) };
+
+        let page = self.pages[index].get_or_insert_with(empty_page);
+        &mut page[usize::from(bucket.cast_unsigned()) % PAGE_LEN]
     }
 
-    /// Extends the page table to cover a page; returns the page's index.
+    /// Extends the page table at either end to cover a page. Returns the page's index.
     #[cold]
-    fn make_room(&mut self, number: i16) -> usize {
+    fn grow_page_table(&mut self, page_number: i16) -> usize {
         if self.pages.is_empty() {
-            self.first = number;
+            self.first_page = page_number;
         }
-        let missing = usize::try_from(self.first - number).unwrap_or(0);
-        self.pages.splice(..0, std::iter::repeat_with(|| None).take(missing));
-        self.first = self.first.min(number);
-        let at = usize::try_from(number - self.first).unwrap_or(0);
-        if at >= self.pages.len() {
-            self.pages.resize_with(at + 1, || None);
+
+        let missing_in_front = usize::try_from(self.first_page - page_number).unwrap_or(0);
+        self.pages.splice(..0, std::iter::repeat_with(|| None).take(missing_in_front));
+        self.first_page = self.first_page.min(page_number);
+
+        let index = usize::try_from(page_number - self.first_page).unwrap_or(0);
+        if index >= self.pages.len() {
+            self.pages.resize_with(index + 1, || None);
         }
-        at
+        index
     }
 
     /// Adds the values of `other`.
@@ -191,9 +212,10 @@ impl Histogram {
         if other.is_empty() {
             return;
         }
-        self.extend(other.min, other.max);
+
+        self.update_extremes(other.min, other.max);
         for (bucket, count) in other.buckets() {
-            *self.slot(bucket) += count;
+            *self.counter_mut(bucket) += count;
             self.count += count;
         }
         self.sum += other.sum;
@@ -207,8 +229,8 @@ impl Histogram {
     /// The non-empty buckets.
     #[must_use]
     pub fn to_sparse(&self) -> SparseHistogram {
-        let (sum, min, max) = (self.sum, self.min, self.max);
-        SparseHistogram { buckets: Buckets::Listed(self.buckets()), sum, min, max }
+        let buckets = Buckets::Listed(self.buckets());
+        SparseHistogram { buckets, sum: self.sum, min: self.min, max: self.max }
     }
 
     /// Returns the counts and resets them, keeping the pages allocated.
@@ -216,26 +238,33 @@ impl Histogram {
         if self.count == 0 {
             return SparseHistogram::default();
         }
+
         let taken = self.to_sparse();
-        taken.buckets().for_each(|(bucket, _)| *self.slot(bucket) = 0);
-        (self.count, self.sum) = (0, Fixed::default());
-        (self.min, self.max) = (Fixed::default(), Fixed::default());
+        for (bucket, _) in taken.buckets() {
+            *self.counter_mut(bucket) = 0;
+        }
+        self.count = 0;
+        self.sum = Fixed::default();
+        self.min = Fixed::default();
+        self.max = Fixed::default();
         taken
     }
 
     /// The allocated pages, each with its first bucket.
-    fn pages(&self) -> impl Iterator<Item = (i16, &[u64; PAGE])> {
-        let pages = (self.first..).zip(&self.pages);
+    fn pages(&self) -> impl Iterator<Item = (i16, &[u64; PAGE_LEN])> {
+        let pages = (self.first_page..).zip(&self.pages);
         pages.filter_map(|(number, page)| Some((number << PAGE_BITS, page.as_deref()?)))
     }
 
+    /// The non-empty buckets with their counts, in ascending order.
     fn buckets(&self) -> Vec<(i16, u64)> {
         let mut buckets = Vec::new();
-        for (first, page) in self.pages() {
-            // Most buckets are empty, and vector instructions test a run of them at once.
-            for (counts, first) in page.as_chunks::<RUN>().0.iter().zip((first..).step_by(RUN)) {
-                if counts.iter().fold(0, |any, count| any | count) != 0 {
-                    buckets.extend((first..).zip(*counts).filter(|(_, count)| *count > 0));
+        for (page_start, page) in self.pages() {
+            for (counts, run_start) in runs(page, page_start) {
+                // Most buckets are empty, and vector instructions test a run of them at once.
+                let has_values = counts.iter().fold(0, |bits, count| bits | count) != 0;
+                if has_values {
+                    buckets.extend((run_start..).zip(*counts).filter(|(_, count)| *count > 0));
                 }
             }
         }
@@ -287,14 +316,15 @@ impl Histogram {
     fn deviation(&self) -> f64 {
         let mean = self.exact_mean().get();
         let squares = self.buckets().into_iter().map(|(bucket, count)| {
-            let off = self.within(highest_of(bucket)).get() - mean;
-            off * off * count as f64
+            let difference = self.bucket_value(bucket).get() - mean;
+            difference * difference * count as f64
         });
         (squares.sum::<f64>() / self.count.max(1) as f64).sqrt()
     }
 
-    fn within(&self, billionths: i128) -> Fixed {
-        Fixed::from_billionths(billionths).clamp(self.min, self.max)
+    /// The value that represents a bucket: its upper bound, limited to the recorded range.
+    fn bucket_value(&self, bucket: i16) -> Fixed {
+        Fixed::from_billionths(upper_bound(bucket)).clamp(self.min, self.max)
     }
 
     /// The nearest-rank percentile, exact to the bucket and capped at the maximum; zero if empty.
@@ -310,8 +340,8 @@ impl Histogram {
         reason = "ranks are positive, and 53 bits of them suffice"
     )]
     fn value_at(&self, percent: f64) -> Fixed {
-        let share = (percent / 100.0).clamp(0.0, 1.0);
-        self.value_of((self.count as f64 * share).ceil() as u64)
+        let fraction = (percent / 100.0).clamp(0.0, 1.0);
+        self.value_at_rank((self.count as f64 * fraction).ceil() as u64)
     }
 
     /// A percentile with linear interpolation between adjacent values, as in k6.
@@ -323,31 +353,45 @@ impl Histogram {
         reason = "ranks are positive, and 53 bits of them suffice"
     )]
     pub fn interpolated(&self, percent: f64) -> Option<f64> {
-        let at = (percent / 100.0).clamp(0.0, 1.0) * self.count.saturating_sub(1) as f64;
-        let value = |rank: f64| match rank as u64 {
+        if self.is_empty() {
+            return None;
+        }
+
+        // The position is a fractional index into the sorted values. The first is known exactly.
+        let position = (percent / 100.0).clamp(0.0, 1.0) * self.count.saturating_sub(1) as f64;
+        let value_at_index = |index: f64| match index as u64 {
             0 => self.min.get(),
-            rank => self.value_of(rank + 1).get(),
+            index => self.value_at_rank(index + 1).get(),
         };
-        let (below, above) = (value(at.floor()), value(at.ceil()));
-        (!self.is_empty()).then_some(below + (above - below) * at.fract())
+
+        let below = value_at_index(position.floor());
+        let above = value_at_index(position.ceil());
+        Some(below + (above - below) * position.fract())
     }
 
-    /// The value of a rank, from 1.
-    fn value_of(&self, rank: u64) -> Fixed {
-        let rank = rank.clamp(1, self.count.max(1));
-        let mut left = rank;
-        let mut has_rank = |counts: &[u64]| {
+    /// The value with this rank, where 1 is the smallest value; zero if empty.
+    fn value_at_rank(&self, rank: u64) -> Fixed {
+        let bucket = self.bucket_at_rank(rank.clamp(1, self.count.max(1)));
+        bucket.map_or(Fixed::default(), |bucket| self.bucket_value(bucket))
+    }
+
+    /// Finds the page that contains a rank, then the run in that page, and then the bucket.
+    fn bucket_at_rank(&self, rank: u64) -> Option<i16> {
+        // The rank is reduced by the values in all buckets that the search has passed.
+        let mut remaining = rank;
+        let mut reaches_rank = |counts: &[u64]| {
             let count: u64 = counts.iter().sum();
-            let has_rank = count >= left;
-            left -= if has_rank { 0 } else { count };
-            has_rank
+            if count >= remaining {
+                return true;
+            }
+            remaining -= count;
+            false
         };
-        let found = self.pages().find(|(_, page)| has_rank(*page)).and_then(|(first, page)| {
-            let mut runs = page.as_chunks::<RUN>().0.iter().zip((first..).step_by(RUN));
-            let (run, first) = runs.find(|(run, _)| has_rank(*run))?;
-            (first..).zip(run).find(|(_, count)| has_rank(&[**count]))
-        });
-        found.map_or(Fixed::default(), |(bucket, _)| self.within(highest_of(bucket)))
+
+        let (page_start, page) = self.pages().find(|(_, page)| reaches_rank(*page))?;
+        let (run, run_start) = runs(page, page_start).find(|(run, _)| reaches_rank(*run))?;
+        let (bucket, _) = (run_start..).zip(run).find(|(_, count)| reaches_rank(&[**count]))?;
+        Some(bucket)
     }
 
     /// An aggregate in the values' unit; `None` if empty, or if histograms do not have it.
@@ -409,6 +453,7 @@ impl SparseHistogram {
 
     /// The exact sum, smallest and largest value.
     #[must_use]
+    // RENAME: sum_min_max
     pub const fn extremes(&self) -> (Fixed, Fixed, Fixed) {
         (self.sum, self.min, self.max)
     }
@@ -434,23 +479,8 @@ impl SparseHistogram {
             self.clone_from(other);
             return;
         }
-        let mine = std::mem::take(&mut self.buckets);
-        let mut merged = Vec::with_capacity(mine.len().max(other.buckets.len()));
-        let (mut a, mut b) = (mine.iter().peekable(), other.buckets().peekable());
-        while let (Some(&(left, left_count)), Some(&(right, right_count))) = (a.peek(), b.peek()) {
-            match left.cmp(&right) {
-                std::cmp::Ordering::Less => merged.extend(a.next()),
-                std::cmp::Ordering::Greater => merged.extend(b.next()),
-                std::cmp::Ordering::Equal => {
-                    merged.push((left, left_count + right_count));
-                    a.next();
-                    b.next();
-                }
-            }
-        }
-        merged.extend(a);
-        merged.extend(b);
-        self.buckets = Buckets::Listed(merged);
+
+        self.buckets = merge_buckets(&self.buckets, &other.buckets);
         self.sum += other.sum;
         self.min = self.min.min(other.min);
         self.max = self.max.max(other.max);
@@ -461,10 +491,12 @@ impl SparseHistogram {
         if times == 0 {
             return;
         }
+
         let is_first = self.is_empty();
         self.min = if is_first { value } else { self.min.min(value) };
         self.max = if is_first { value } else { self.max.max(value) };
         self.sum += Fixed::from_billionths(value.billionths().saturating_mul(i128::from(times)));
+
         let bucket = bucket_of(value.billionths());
         let buckets = self.buckets.list();
         match buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
@@ -474,18 +506,20 @@ impl SparseHistogram {
     }
 
     /// Removes a subset of the values. A new minimum or maximum is only exact to the bucket.
-    pub fn subtract(&mut self, part: &Self) {
-        if part.is_empty() {
+    pub fn subtract(&mut self, subset: &Self) {
+        if subset.is_empty() {
             return;
         }
+
         let buckets = self.buckets.list();
-        for (bucket, count) in part.buckets() {
+        for (bucket, count) in subset.buckets() {
             if let Ok(at) = buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
                 buckets[at].1 = buckets[at].1.saturating_sub(count);
             }
         }
         buckets.retain(|(_, count)| *count > 0);
-        self.sum -= part.sum;
+
+        self.sum -= subset.sum;
         self.fit_extremes();
     }
 
@@ -495,22 +529,26 @@ impl SparseHistogram {
         if self.min > limit {
             return self.clone();
         }
-        let (mut above, last) = (Self::default(), bucket_of(limit.billionths()));
-        for (bucket, count) in self.buckets().filter(|(bucket, _)| *bucket > last) {
-            above.record_many(Fixed::from_billionths(highest_of(bucket)).min(self.max), count);
+
+        let limit_bucket = bucket_of(limit.billionths());
+        let mut above = Self::default();
+        for (bucket, count) in self.buckets().filter(|(bucket, _)| *bucket > limit_bucket) {
+            above.record_many(Fixed::from_billionths(upper_bound(bucket)).min(self.max), count);
         }
         above
     }
 
+    /// Moves `min` and `max` into the buckets that remain after a subtraction.
     fn fit_extremes(&mut self) {
         let buckets = self.buckets.list();
         let (Some(&(first, _)), Some(&(last, _))) = (buckets.first(), buckets.last()) else {
             *self = Self::default();
             return;
         };
-        self.max = self.max.min(Fixed::from_billionths(highest_of(last)));
+
+        self.max = self.max.min(Fixed::from_billionths(upper_bound(last)));
         if bucket_of(self.min.billionths()) != first {
-            self.min = Fixed::from_billionths(highest_of(first)).min(self.max);
+            self.min = Fixed::from_billionths(upper_bound(first)).min(self.max);
         }
     }
 
@@ -521,6 +559,31 @@ impl SparseHistogram {
         dense.merge(self);
         dense
     }
+}
+
+/// Merges two ascending lists of buckets, and adds the counts of buckets that are in both.
+fn merge_buckets(left: &Buckets, right: &Buckets) -> Buckets {
+    let mut merged = Vec::with_capacity(left.len().max(right.len()));
+    let mut left = left.iter().peekable();
+    let mut right = right.iter().peekable();
+
+    while let Some(&(left_bucket, left_count)) = left.peek()
+        && let Some(&(right_bucket, right_count)) = right.peek()
+    {
+        match left_bucket.cmp(&right_bucket) {
+            Ordering::Less => merged.extend(left.next()),
+            Ordering::Greater => merged.extend(right.next()),
+            Ordering::Equal => {
+                merged.push((left_bucket, left_count + right_count));
+                left.next();
+                right.next();
+            }
+        }
+    }
+
+    merged.extend(left);
+    merged.extend(right);
+    Buckets::Listed(merged)
 }
 
 #[cfg(test)]
@@ -543,11 +606,11 @@ mod tests {
     proptest! {
         #[test]
         fn buckets_are_narrow_and_ascend(one in value(), other in value()) {
-            let highest = highest_of(bucket_of(one));
+            let highest = upper_bound(bucket_of(one));
 
             prop_assert!(highest >= one);
             prop_assert!((highest - one).unsigned_abs() <= one.unsigned_abs() / 256, "{one} became {highest}");
-            prop_assert_eq!(bucket_of(one) < bucket_of(other), highest < highest_of(bucket_of(other)));
+            prop_assert_eq!(bucket_of(one) < bucket_of(other), highest < upper_bound(bucket_of(other)));
         }
 
         #[test]
