@@ -1,9 +1,11 @@
 //! Classifies the requests and iterations that a stop has interrupted ("cut").
 //!
-//! A young one is ignored: it might have ended a moment later. One that is older than its step
-//! ordinarily takes is *overdue*: its outcome is unknown, and its age is a lower bound of its
-//! duration. The ordinary duration follows only from the metrics of the whole job, so cores report
-//! ages and the gate classifies them.
+//! A request that had only just started is ignored, because it might have ended a moment later. A
+//! request that is older than its step ordinarily takes is *overdue*: its outcome is unknown, and
+//! its age is a lower bound of its latency. Ignoring it would make a hanging target look fast.
+//!
+//! The ordinary duration follows only from the metrics of the whole job, so cores report the ages,
+//! and the gate classifies them with an [`OverdueClassifier`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,28 +21,41 @@ use crate::{
     SparseHistogram, StepFigures, StepIndex, Threshold, Unit, Values,
 };
 
-/// The ordinary time is twice this percentile of the requests that succeeded, plus [`SLACK`].
+/// The percentile of the successful requests from which the ordinary duration is derived.
 const ORDINARY_PERCENTILE: f64 = 99.0;
-/// These apply instead if far more requests were cut above one than the slow successes explain.
+/// Lower percentiles that apply instead if the target appears to hang.
 const TYPICAL_PERCENTILES: [f64; 2] = [50.0, 90.0];
 /// A busy machine occasionally delays any request by this much.
 const SLACK: Duration = Duration::from_millis(250);
 /// One or two requests below this age are ignored as stragglers, however fast the others were.
 const STRAGGLER: Duration = Duration::from_millis(750);
-/// Minimum ordinary time of a step without a successful request.
+/// Minimum ordinary duration of a step without a successful request.
 const ORDINARY_WITHOUT_SUCCESS: Duration = Duration::from_secs(1);
 
-/// The progress of a request when it was cut.
+/// Within this margin, old interrupted requests are stragglers.
+const STRAGGLER_MARGIN: Margin = Margin { factor: 2.0, extra: 2.0 };
+/// Beyond this margin, the target hangs. It is wide because the load may have peaked at its end.
+const HANG_MARGIN: Margin = Margin { factor: 10.0, extra: 5.0 };
+
+/// Tolerates a count of up to `factor` times the expected count, plus `extra`.
+#[derive(Debug, Clone, Copy)]
+struct Margin {
+    factor: f64,
+    extra: f64,
+}
+
+/// The progress of a request when it was interrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+// RENAME: RequestProgress
 pub enum Progress {
-    /// No byte had been sent or received, as while a connection opens.
+    /// No byte had been sent or received, for example because the connection was still opening.
     Unwritten,
-    /// No byte had arrived.
+    /// No byte of the response had arrived.
     Silent,
-    /// It was a stream that still delivered.
+    /// The request was a stream that was still delivering data.
     Flowing,
-    /// It was a connection that a script deliberately held open.
+    /// The request was a connection that a script deliberately held open.
     Held,
     /// The response had begun. Also any variant that only a later release knows.
     #[serde(other)]
@@ -56,6 +71,7 @@ impl Progress {
 
     /// Whether it was a stream that showed no sign of trouble.
     #[must_use]
+    // RENAME: is_healthy_stream
     pub const fn is_alive(self) -> bool {
         matches!(self, Self::Flowing | Self::Held)
     }
@@ -64,7 +80,7 @@ impl Progress {
 /// Values that are missing from series because iterations did not finish.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Unfinished<H> {
-    /// Ages of cut iterations and groups, until [`Overdue::settle`] classifies them.
+    /// Ages of interrupted iterations and groups, until [`OverdueClassifier::classify`] classifies them.
     pub cut: AllSeries<H>,
     /// Ages of the overdue ones. Their series include them.
     pub overdue: AllSeries<H>,
@@ -92,45 +108,64 @@ impl<H: Merge> Unfinished<H> {
 
 impl Unfinished<Histogram> {
     pub(crate) fn to_sparse(&self) -> Unfinished<SparseHistogram> {
-        let [cut, overdue, unrecorded] =
-            [&self.cut, &self.overdue, &self.unrecorded].map(sparse_series);
-        Unfinished { cut, overdue, unrecorded }
+        Unfinished {
+            cut: sparse_series(&self.cut),
+            overdue: sparse_series(&self.overdue),
+            unrecorded: sparse_series(&self.unrecorded),
+        }
     }
 }
 
 impl Unfinished<SparseHistogram> {
-    pub(crate) fn subtract(&mut self, part: &Self) {
-        subtract_series(&mut self.cut, &part.cut);
-        subtract_series(&mut self.overdue, &part.overdue);
-        subtract_series(&mut self.unrecorded, &part.unrecorded);
+    pub(crate) fn subtract(&mut self, subset: &Self) {
+        subtract_series(&mut self.cut, &subset.cut);
+        subtract_series(&mut self.overdue, &subset.overdue);
+        subtract_series(&mut self.unrecorded, &subset.unrecorded);
     }
 }
 
-/// The ages above which a cut request or iteration counts.
+/// The ages above which an interrupted request or iteration counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct AgeLimits {
-    /// Above this, it is overdue.
+    /// Anything older is overdue.
     ordinary: Duration,
-    /// Above this, it exceeds a threshold's limit, so its age counts even if it is not overdue.
-    limit: Duration,
-    /// Set if `ordinary` was measured from successes.
+    /// Anything older exceeds a threshold's limit, so its age counts even if it is not overdue.
+    threshold: Duration,
+    /// Whether `ordinary` was measured from successes, and is not a fallback.
     is_measured: bool,
 }
 
+/// The ages that exceed [`AgeLimits`].
+#[derive(Debug)]
+struct ClassifiedAges {
+    /// Ages that count as latencies or durations.
+    counted: SparseHistogram,
+    /// The subset of `counted` that is overdue.
+    overdue: SparseHistogram,
+}
+
 impl AgeLimits {
-    /// The ages that count as times, and those of them that are overdue.
-    fn divide(self, ages: &SparseHistogram) -> (SparseHistogram, SparseHistogram) {
-        (ages.above(self.ordinary.min(self.limit).into()), ages.above(self.ordinary.into()))
+    fn new(measured: Option<Duration>, fallback: Duration, threshold: Duration) -> Self {
+        Self { ordinary: measured.unwrap_or(fallback), threshold, is_measured: measured.is_some() }
+    }
+
+    fn classify(self, ages: &SparseHistogram) -> ClassifiedAges {
+        ClassifiedAges {
+            counted: ages.above(self.ordinary.min(self.threshold).into()),
+            overdue: ages.above(self.ordinary.into()),
+        }
     }
 }
 
-/// The age limits for each step and series of a job in which something was cut.
+/// The age limits for each step, part, and series of a job in which something was interrupted.
 #[derive(Debug, Clone, Default)]
+// RENAME: OverdueClassifier
 pub struct Overdue {
     steps: BTreeMap<StepIndex, AgeLimits>,
     parts: BTreeMap<PartKey, AgeLimits>,
     series: BTreeMap<Arc<SeriesKey>, AgeLimits>,
-    checks: Vec<StepIndex>,
+    /// The step of each check, by [`CheckIndex`].
+    step_of_check: Vec<StepIndex>,
 }
 
 impl Overdue {
@@ -138,172 +173,260 @@ impl Overdue {
     #[must_use]
     pub fn of(
         totals: &Figures<SparseHistogram>,
-        lasted: Duration,
+        load_duration: Duration,
         thresholds: &[Threshold],
         names: Names<'_>,
     ) -> Self {
-        let of_requests = |step: &StepFigures<SparseHistogram>| {
-            let mut ages = SparseHistogram::default();
-            let unanswered = step.cut.iter().filter(|(progress, _)| !progress.is_alive());
-            unanswered.for_each(|(_, more)| ages.merge(more));
-            ordinary(&step.latency, step.outcomes[Outcome::Ok], &ages, lasted)
+        let fallback = ordinary_without_success(totals, load_duration);
+        let step_limits = |index: StepIndex, step: &StepFigures<SparseHistogram>| {
+            let measured = ordinary_latency(step, load_duration);
+            AgeLimits::new(measured, fallback, lowest_latency_limit(thresholds, names, index))
         };
-        let all = totals.steps.iter().map(|(_, step)| step);
-        let all = all.chain(totals.parts.iter().map(|(_, part)| part));
-        let typical = |step: &StepFigures<SparseHistogram>| {
-            let succeeded = step.outcomes[Outcome::Ok];
-            (succeeded > 0).then(|| padded_percentile(&step.latency, succeeded)(50.0))
-        };
-        // Without the cap, a slow step would hide one that never responds in a short test.
-        let without_success = all
-            .filter_map(typical)
-            .map(|it| it.min(lasted / 2))
-            .fold(ORDINARY_WITHOUT_SUCCESS, Duration::max);
-        let ages = |index: StepIndex, step: &StepFigures<SparseHistogram>| {
-            let is_time = |name: &str| {
-                use BuiltIn::{FirstByte, Latency, ServiceTime};
-                matches!(BuiltIn::named(name), Some(Latency | ServiceTime | FirstByte))
-            };
-            let name = names.steps.get(index.get());
-            let limit = lowest_limit(thresholds, |it| {
-                is_time(&it.metric) && name.is_some_and(|name| it.filter.chooses(name))
-            });
-            let own = of_requests(step);
-            AgeLimits {
-                ordinary: own.unwrap_or(without_success),
-                limit,
-                is_measured: own.is_some(),
-            }
-        };
+
         let steps = totals.steps.iter().filter(|(_, step)| !step.cut.is_empty());
         let parts = totals.parts.iter().filter(|(_, part)| !part.cut.is_empty());
-        let series = totals.unfinished.cut.iter().filter_map(|(key, cut)| {
-            let Values::Distribution(cut) = cut else { return None };
-            let ended = totals.series.iter().find_map(|(known, values)| match values {
-                Values::Distribution(times) if known == key => Some(times),
-                _ => None,
-            });
-            // If none ended, each may be meant to last until the end.
-            let ordinary = ended.and_then(|times| ordinary(times, times.len(), cut, lasted));
-            let limit = lowest_limit(thresholds, |it| {
-                it.metric == key.metric && it.filter.chooses_series(key)
-            });
-            let is_measured = ordinary.is_some();
-            let ordinary = ordinary.unwrap_or(Duration::MAX);
-            Some((Arc::clone(key), AgeLimits { ordinary, limit, is_measured }))
-        });
         Self {
-            steps: steps.map(|(index, step)| (*index, ages(*index, step))).collect(),
-            parts: parts.map(|(key, part)| (key.clone(), ages(key.step, part))).collect(),
-            series: series.collect(),
-            checks: names.checks.iter().map(|check| check.step).collect(),
+            steps: steps.map(|(index, step)| (*index, step_limits(*index, step))).collect(),
+            parts: parts.map(|(key, part)| (key.clone(), step_limits(key.step, part))).collect(),
+            series: series_limits(totals, load_duration, thresholds),
+            step_of_check: names.checks.iter().map(|check| check.step).collect(),
         }
     }
 
-    /// Adds the significant ages to the latencies, fails the checks of unanswered requests, and
-    /// discards the other ages. `figures` may be any subset of the job's metrics.
-    pub fn settle(&self, figures: &mut Figures<SparseHistogram>) {
-        let mut of_parts = BTreeMap::<StepIndex, StepFigures<SparseHistogram>>::new();
-        for (key, part) in figures.parts.iter_mut().filter(|(_, part)| !part.cut.is_empty()) {
-            let evidence = evidence(part, self.parts.get(key).or(self.steps.get(&key.step)));
-            part.merge(&evidence);
-            of_parts.entry(key.step).or_default().merge(&evidence);
+    /// Adds the ages that exceed their limits to the latencies, fails the checks of unanswered
+    /// requests, and discards the other ages. `stats` may be any subset of the job's metrics.
+    // RENAME: classify
+    pub fn settle(&self, stats: &mut Figures<SparseHistogram>) {
+        self.classify_requests(stats);
+        self.classify_series(stats);
+    }
+
+    fn classify_requests(&self, stats: &mut Figures<SparseHistogram>) {
+        let mut added_to_parts = BTreeMap::<StepIndex, StepFigures<SparseHistogram>>::new();
+        for (key, part) in stats.parts.iter_mut().filter(|(_, part)| !part.cut.is_empty()) {
+            let limits = self.parts.get(key).or(self.steps.get(&key.step));
+            let addition = take_interrupted_requests(part, limits);
+            part.merge(&addition);
+            added_to_parts.entry(key.step).or_default().merge(&addition);
         }
-        for (index, step) in figures.steps.iter_mut().filter(|(_, step)| !step.cut.is_empty()) {
-            // A step stays the sum of its parts, each of which has its own ordinary time.
-            let own = evidence(step, self.steps.get(index));
-            let evidence = of_parts.remove(index).unwrap_or(own);
-            step.merge(&evidence);
-            let checks = (0..).map(CheckIndex).zip(&self.checks);
-            for (check, _) in checks.filter(|(_, of)| *of == index && evidence.unanswered() > 0) {
-                entry(&mut figures.checks, check).failed += evidence.unanswered();
-            }
-        }
-        for (key, cut) in std::mem::take(&mut figures.unfinished.cut) {
-            let (Values::Distribution(cut), Some(ages)) = (cut, self.series.get(&key)) else {
-                continue;
-            };
-            let (times, overdue) = ages.divide(&cut);
-            for (all, more) in
-                [(&mut figures.series, times), (&mut figures.unfinished.overdue, overdue)]
-            {
-                if !more.is_empty() {
-                    merge_series(all, &vec![(Arc::clone(&key), Values::Distribution(more))]);
+
+        for (index, step) in stats.steps.iter_mut().filter(|(_, step)| !step.cut.is_empty()) {
+            // A step must stay the sum of its parts, each of which has its own limits. The step's
+            // ages are removed in any case, but its limits apply only if it has no such parts.
+            let by_step_limits = take_interrupted_requests(step, self.steps.get(index));
+            let addition = added_to_parts.remove(index).unwrap_or(by_step_limits);
+            step.merge(&addition);
+
+            let unanswered = addition.unanswered();
+            for (check, checked_step) in (0..).map(CheckIndex).zip(&self.step_of_check) {
+                if checked_step == index && unanswered > 0 {
+                    entry(&mut stats.checks, check).failed += unanswered;
                 }
             }
         }
     }
-}
 
-/// Removes the ages of a step's cut requests, and returns what they add to its metrics.
-fn evidence(
-    step: &mut StepFigures<SparseHistogram>,
-    ages: Option<&AgeLimits>,
-) -> StepFigures<SparseHistogram> {
-    let mut evidence = StepFigures::<SparseHistogram>::default();
-    for (progress, cut) in std::mem::take(&mut step.cut) {
-        let (times, overdue) = ages.map(|ages| ages.divide(&cut)).unwrap_or_default();
-        evidence.latency.merge(&times);
-        evidence.service_time.merge(&times);
-        if progress.is_silent() {
-            evidence.first_byte.merge(&times);
-        }
-        // A stream that far outlasts all others may never send what its step waits for.
-        let is_endless = progress == Progress::Flowing && ages.is_some_and(|it| it.is_measured);
-        let progress = if is_endless { Progress::Begun } else { progress };
-        if !overdue.is_empty() {
-            entry(&mut evidence.overdue, progress).merge(&overdue);
+    /// Classifies interrupted iterations and groups, whose durations are kept in series.
+    fn classify_series(&self, stats: &mut Figures<SparseHistogram>) {
+        for (key, values) in std::mem::take(&mut stats.unfinished.cut) {
+            let Values::Distribution(ages) = values else { continue };
+            let Some(limits) = self.series.get(&key) else { continue };
+
+            let ClassifiedAges { counted, overdue } = limits.classify(&ages);
+            add_to_series(&mut stats.series, &key, counted);
+            add_to_series(&mut stats.unfinished.overdue, &key, overdue);
         }
     }
-    evidence
 }
 
-/// The lowest upper time limit among the selected thresholds.
-fn lowest_limit(thresholds: &[Threshold], is_chosen: impl Fn(&Threshold) -> bool) -> Duration {
-    let is_limit = |it: &&Threshold| {
-        matches!(it.op, Comparison::Less | Comparison::LessEqual)
-            && it.unit == Unit::SECONDS
-            && it.aggregate != crate::Aggregate::Deviation
-    };
-    let limits = thresholds.iter().filter(is_limit).filter(|it| is_chosen(it));
-    limits.map(|it| Fixed::new(it.value).duration()).min().unwrap_or(Duration::MAX)
+fn add_to_series(
+    all: &mut AllSeries<SparseHistogram>,
+    key: &Arc<SeriesKey>,
+    ages: SparseHistogram,
+) {
+    if !ages.is_empty() {
+        merge_series(all, &vec![(Arc::clone(key), Values::Distribution(ages))]);
+    }
 }
 
-/// The ordinary duration; `None` without a success. Failures are assumed to be the slowest of
-/// `times`, so that timeouts do not make a hang look ordinary.
+/// Removes the ages of a step's interrupted requests, and returns what they add to its metrics.
+fn take_interrupted_requests(
+    step: &mut StepFigures<SparseHistogram>,
+    limits: Option<&AgeLimits>,
+) -> StepFigures<SparseHistogram> {
+    let interrupted = std::mem::take(&mut step.cut);
+    let mut addition = StepFigures::<SparseHistogram>::default();
+    let Some(limits) = limits else { return addition };
+
+    for (progress, ages) in interrupted {
+        let ClassifiedAges { counted, overdue } = limits.classify(&ages);
+        addition.latency.merge(&counted);
+        addition.service_time.merge(&counted);
+        if progress.is_silent() {
+            addition.first_byte.merge(&counted);
+        }
+
+        // A stream that far outlasts all others may never send what its step waits for, so it
+        // counts as an unfinished response instead of a healthy stream.
+        let is_endless = progress == Progress::Flowing && limits.is_measured;
+        let progress = if is_endless { Progress::Begun } else { progress };
+        if !overdue.is_empty() {
+            entry(&mut addition.overdue, progress).merge(&overdue);
+        }
+    }
+    addition
+}
+
+/// The limits for each series that has interrupted iterations or groups.
+fn series_limits(
+    totals: &Figures<SparseHistogram>,
+    load_duration: Duration,
+    thresholds: &[Threshold],
+) -> BTreeMap<Arc<SeriesKey>, AgeLimits> {
+    let mut limits = BTreeMap::new();
+    for (key, values) in &totals.unfinished.cut {
+        let Values::Distribution(ages) = values else { continue };
+
+        let finished = totals.series.iter().find_map(|(known, values)| match values {
+            Values::Distribution(times) if known == key => Some(times),
+            _ => None,
+        });
+        let measured =
+            finished.and_then(|times| ordinary_duration(times, times.len(), ages, load_duration));
+        let threshold_limit = lowest_limit(thresholds, |threshold| {
+            threshold.metric == key.metric && threshold.filter.chooses_series(key)
+        });
+
+        // If no iteration finished, each may be meant to last until the end, so none is overdue.
+        limits.insert(Arc::clone(key), AgeLimits::new(measured, Duration::MAX, threshold_limit));
+    }
+    limits
+}
+
+/// The lowest upper limit that a threshold puts on the response times of a step.
+fn lowest_latency_limit(thresholds: &[Threshold], names: Names<'_>, step: StepIndex) -> Duration {
+    use BuiltIn::{FirstByte, Latency, ServiceTime};
+
+    let Some(name) = names.steps.get(step.get()) else { return Duration::MAX };
+    lowest_limit(thresholds, |threshold| {
+        matches!(BuiltIn::named(&threshold.metric), Some(Latency | ServiceTime | FirstByte))
+            && threshold.filter.chooses(name)
+    })
+}
+
+/// The lowest upper time limit among the thresholds that apply, or else [`Duration::MAX`].
+fn lowest_limit(thresholds: &[Threshold], applies: impl Fn(&Threshold) -> bool) -> Duration {
+    let mut lowest = Duration::MAX;
+    for threshold in thresholds {
+        let is_upper_time_limit = matches!(threshold.op, Comparison::Less | Comparison::LessEqual)
+            && threshold.unit == Unit::SECONDS
+            && threshold.aggregate != crate::Aggregate::Deviation;
+        if is_upper_time_limit && applies(threshold) {
+            lowest = lowest.min(Fixed::new(threshold.value).duration());
+        }
+    }
+    lowest
+}
+
+/// The ordinary duration for steps without a success, which is borrowed from the slowest step.
+fn ordinary_without_success(
+    totals: &Figures<SparseHistogram>,
+    load_duration: Duration,
+) -> Duration {
+    let steps = totals.steps.iter().map(|(_, step)| step);
+    let parts = totals.parts.iter().map(|(_, part)| part);
+
+    let mut longest = ORDINARY_WITHOUT_SUCCESS;
+    for step in steps.chain(parts) {
+        let succeeded = step.outcomes[Outcome::Ok];
+        if succeeded > 0 {
+            let typical = SuccessTimes::new(&step.latency, succeeded).padded_percentile(50.0);
+            // Without the cap, a slow step would hide one that never responds in a short test.
+            longest = longest.max(typical.min(load_duration / 2));
+        }
+    }
+    longest
+}
+
+/// The ordinary duration of a step's requests; `None` without a success.
+fn ordinary_latency(
+    step: &StepFigures<SparseHistogram>,
+    load_duration: Duration,
+) -> Option<Duration> {
+    let mut unanswered = SparseHistogram::default();
+    for (progress, ages) in &step.cut {
+        if !progress.is_alive() {
+            unanswered.merge(ages);
+        }
+    }
+    ordinary_duration(&step.latency, step.outcomes[Outcome::Ok], &unanswered, load_duration)
+}
+
+/// The age above which an interrupted request is overdue; `None` without a success.
+///
+/// `times` has the durations of the requests that ended, and `interrupted` the ages of the others.
+/// The more old requests were interrupted, the less likely that is chance, and the lower the
+/// percentile of the successes that they are compared with.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn ordinary(
+fn ordinary_duration(
     times: &SparseHistogram,
     succeeded: u64,
-    cut: &SparseHistogram,
-    lasted: Duration,
+    interrupted: &SparseHistogram,
+    load_duration: Duration,
 ) -> Option<Duration> {
     if succeeded == 0 || times.is_empty() {
         return None;
     }
-    let padded = padded_percentile(times, succeeded);
-    let slowest = padded(100.0).saturating_sub(SLACK) / 2;
-    // A stop finds the slow ones in flight more often than the others, because they last longer.
-    let are_too_many = |above: Duration, spare: f64, factor: f64| {
-        let failed = times.len().saturating_sub(succeeded);
-        let slow = times.above(above.into()).len().saturating_sub(failed);
-        let expected = slow as f64 * slowest.div_duration_f64(lasted.max(SLACK));
-        cut.above(above.into()).len() as f64 > spare + factor * expected
+    let successes = SuccessTimes::new(times, succeeded);
+    let failed = times.len().saturating_sub(succeeded);
+
+    // Even a healthy target has slow requests in flight at a stop. The chance for each is the
+    // fraction of the test that it lasts, which is at most that of the slowest success.
+    let chance_in_flight = successes.percentile(100.0).div_duration_f64(load_duration.max(SLACK));
+    let too_many_older_than = |age: Duration, margin: Margin| {
+        let slow_successes = times.above(age.into()).len().saturating_sub(failed);
+        let expected = slow_successes as f64 * chance_in_flight;
+        interrupted.above(age.into()).len() as f64 > margin.extra + margin.factor * expected
     };
-    // Among few requests, one cold start is the p99, and must not make a hang look ordinary. The
-    // wide margin leaves room for a load that was highest at its end.
-    let lower = TYPICAL_PERCENTILES.map(|percent| padded(percent).max(STRAGGLER));
-    let hang = lower.into_iter().find(|above| are_too_many(*above, 5.0, 10.0));
-    let usual = padded(ORDINARY_PERCENTILE);
-    let usual = if are_too_many(usual, 2.0, 2.0) { usual } else { padded(100.0).max(STRAGGLER) };
-    Some(usual.min(hang.unwrap_or(usual)))
+
+    // A few stragglers are overdue only if they far outlast even the slowest success.
+    let mut ordinary = successes.padded_percentile(ORDINARY_PERCENTILE);
+    if !too_many_older_than(ordinary, STRAGGLER_MARGIN) {
+        ordinary = successes.padded_percentile(100.0).max(STRAGGLER);
+    }
+
+    // Among few requests, one cold start is the p99, and must not make a hang look ordinary.
+    for percent in TYPICAL_PERCENTILES {
+        let typical = successes.padded_percentile(percent).max(STRAGGLER);
+        if too_many_older_than(typical, HANG_MARGIN) {
+            return Some(ordinary.min(typical));
+        }
+    }
+    Some(ordinary)
 }
 
-/// Returns a function that computes twice a percentile of the successes, plus [`SLACK`].
-#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn padded_percentile(times: &SparseHistogram, succeeded: u64) -> impl Fn(f64) -> Duration {
-    let (dense, share) = (times.to_dense(), succeeded as f64 / times.len().max(1) as f64);
-    move |percent| dense.percentile(percent * share).saturating_mul(2) + SLACK
+/// The durations of successful requests, estimated from a histogram that includes failures.
+/// Failures are assumed to be the slowest, so that timeouts do not make a hang look ordinary.
+struct SuccessTimes {
+    all_times: Histogram,
+    success_rate: f64,
+}
+
+impl SuccessTimes {
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn new(times: &SparseHistogram, succeeded: u64) -> Self {
+        let success_rate = succeeded as f64 / times.len().max(1) as f64;
+        Self { all_times: times.to_dense(), success_rate }
+    }
+
+    fn percentile(&self, percent: f64) -> Duration {
+        self.all_times.percentile(percent * self.success_rate)
+    }
+
+    /// Twice the percentile plus [`SLACK`], which leaves room for normal variation.
+    fn padded_percentile(&self, percent: f64) -> Duration {
+        self.percentile(percent).saturating_mul(2) + SLACK
+    }
 }
 
 #[cfg(test)]
