@@ -7,9 +7,12 @@ use serde::{Serialize, Serializer};
 
 use crate::protobuf;
 
-/// A message whose encoding is still open: each field has its number, its name, and its value.
+/// A message that can be written in either encoding.
 #[derive(Debug, Clone)]
-pub struct Message(Vec<(u64, &'static str, Value)>);
+pub struct Message(Vec<Field>);
+
+/// A field's number in the binary encoding, its name in JSON, and its value.
+type Field = (u64, &'static str, Value);
 
 /// The variants are the types of Protocol Buffers.
 #[derive(Debug, Clone)]
@@ -22,7 +25,7 @@ enum Value {
     Fixed64(u64),
     Double(f64),
     Message(Message),
-    /// Of messages, or of numbers.
+    /// A list of messages or numbers.
     Repeated(Vec<Self>),
 }
 
@@ -53,15 +56,21 @@ impl Value {
             Self::Fixed64(number) => out.fixed(field, *number),
             Self::Double(number) => out.double(field, *number),
             Self::Message(message) => out.bytes(field, &message.to_protobuf()),
-            Self::Repeated(all) => match all.iter().map(Self::packed).collect::<Option<Vec<_>>>() {
-                Some(packed) if !packed.is_empty() => out.bytes(field, packed.as_flattened()),
-                _ => all.iter().for_each(|value| value.write(field, out)),
-            },
+            Self::Repeated(values) => Self::write_repeated(values, field, out),
         }
     }
 
-    /// The bytes of a number with a fixed width, of which a list shares one field.
-    const fn packed(&self) -> Option<[u8; 8]> {
+    /// Packs fixed-width numbers into one field, and repeats the field for any other values.
+    fn write_repeated(values: &[Self], field: u64, out: &mut protobuf::Message) {
+        let packed: Option<Vec<_>> = values.iter().map(Self::fixed_width_bytes).collect();
+        match packed {
+            Some(packed) if !packed.is_empty() => out.bytes(field, packed.as_flattened()),
+            _ => values.iter().for_each(|value| value.write(field, out)),
+        }
+    }
+
+    /// The encoding of a fixed-width number; `None` for any other value.
+    const fn fixed_width_bytes(&self) -> Option<[u8; 8]> {
         match self {
             Self::Fixed64(number) => Some(number.to_le_bytes()),
             Self::Double(number) => Some(number.to_le_bytes()),
@@ -83,7 +92,7 @@ impl Serialize for Value {
             Self::Bool(flag) => flag.serialize(serializer),
             Self::Enum(number) => number.serialize(serializer),
             Self::Sint32(number) => number.serialize(serializer),
-            // A JSON number would lose digits of 64 bits.
+            // 64-bit integers are strings, because a JSON number could lose digits.
             Self::Int64(number) => serializer.collect_str(number),
             Self::Fixed64(number) => serializer.collect_str(number),
             Self::Double(number) => number.serialize(serializer),
@@ -93,7 +102,7 @@ impl Serialize for Value {
     }
 }
 
-fn attribute(key: &str, value: (u64, &'static str, Value)) -> Message {
+fn attribute(key: &str, value: Field) -> Message {
     let value = Value::Message(Message(vec![value]));
     Message(vec![(1, "key", Value::String(key.to_owned())), (2, "value", value)])
 }
@@ -113,14 +122,15 @@ pub fn number_attribute(key: &str, number: i64) -> Message {
 /// The value of a data point.
 #[derive(Debug, Clone, Copy)]
 #[expect(missing_docs, reason = "the fields have OTLP's names")]
+// RENAME: PointValue
 pub enum Reading<'a> {
-    /// Of a sum or a gauge.
+    /// The integer value of a sum or a gauge.
     Count(u64),
-    /// Of a sum or a gauge.
+    /// The floating-point value of a sum or a gauge.
     Double(f64),
-    /// There is one more bucket than bounds.
+    /// A histogram with explicit bounds. It has one more bucket than bounds.
     Histogram { sum: f64, min: f64, max: f64, buckets: &'a [u64], bounds: &'a [f64] },
-    /// Of positive values only.
+    /// An exponential histogram of positive values.
     Exponential { sum: f64, scale: i32, offset: i32, buckets: &'a [u64] },
 }
 
@@ -131,45 +141,61 @@ pub fn point(
     [start_ns, end_ns]: [u64; 2],
     value: Reading<'_>,
 ) -> Message {
-    let count = |buckets: &[u64]| (4, "count", Value::Fixed64(buckets.iter().sum()));
-    let (attributes_field, own) = match value {
-        Reading::Count(count) => (7, vec![(6, "asInt", Value::Fixed64(count))]),
-        Reading::Double(value) => (7, vec![(4, "asDouble", Value::Double(value))]),
-        Reading::Histogram { sum, min, max, buckets, bounds } => {
-            let counts = buckets.iter().copied().map(Value::Fixed64).collect();
-            let bounds = bounds.iter().copied().map(Value::Double).collect();
-            let fields = vec![
-                count(buckets),
-                (5, "sum", Value::Double(sum)),
-                (6, "bucketCounts", Value::Repeated(counts)),
-                (7, "explicitBounds", Value::Repeated(bounds)),
-                (11, "min", Value::Double(min)),
-                (12, "max", Value::Double(max)),
-            ];
-            (9, fields)
-        }
-        Reading::Exponential { sum, scale, offset, buckets } => {
-            let counts = buckets.iter().map(|count| Value::Int64(count.cast_signed())).collect();
-            let positive = vec![
-                (1, "offset", Value::Sint32(offset)),
-                (2, "bucketCounts", Value::Repeated(counts)),
-            ];
-            let fields = vec![
-                count(buckets),
-                (5, "sum", Value::Double(sum)),
-                (6, "scale", Value::Sint32(scale)),
-                (7, "zeroCount", Value::Fixed64(0)),
-                (8, "positive", Value::Message(Message(positive))),
-            ];
-            (1, fields)
-        }
-    };
-    let common = vec![
+    let mut fields = vec![
         (2, "startTimeUnixNano", Value::Fixed64(start_ns)),
         (3, "timeUnixNano", Value::Fixed64(end_ns)),
-        (attributes_field, "attributes", Value::messages(attributes)),
+        (value.attributes_field_number(), "attributes", Value::messages(attributes)),
     ];
-    Message([common, own].concat())
+    fields.extend(value.fields());
+    Message(fields)
+}
+
+impl Reading<'_> {
+    /// OTLP has three message types for data points, and each numbers `attributes` differently.
+    const fn attributes_field_number(self) -> u64 {
+        match self {
+            Self::Count(_) | Self::Double(_) => 7,
+            Self::Histogram { .. } => 9,
+            Self::Exponential { .. } => 1,
+        }
+    }
+
+    /// The fields of a data point that hold this value.
+    fn fields(self) -> Vec<Field> {
+        match self {
+            Self::Count(count) => vec![(6, "asInt", Value::Fixed64(count))],
+            Self::Double(value) => vec![(4, "asDouble", Value::Double(value))],
+            Self::Histogram { sum, min, max, buckets, bounds } => {
+                let counts = buckets.iter().copied().map(Value::Fixed64).collect();
+                let bounds = bounds.iter().copied().map(Value::Double).collect();
+
+                vec![
+                    (4, "count", Value::Fixed64(buckets.iter().sum())),
+                    (5, "sum", Value::Double(sum)),
+                    (6, "bucketCounts", Value::Repeated(counts)),
+                    (7, "explicitBounds", Value::Repeated(bounds)),
+                    (11, "min", Value::Double(min)),
+                    (12, "max", Value::Double(max)),
+                ]
+            }
+            Self::Exponential { sum, scale, offset, buckets } => {
+                let counts =
+                    buckets.iter().map(|count| Value::Int64(count.cast_signed())).collect();
+                let positive = vec![
+                    (1, "offset", Value::Sint32(offset)),
+                    (2, "bucketCounts", Value::Repeated(counts)),
+                ];
+
+                vec![
+                    (4, "count", Value::Fixed64(buckets.iter().sum())),
+                    (5, "sum", Value::Double(sum)),
+                    (6, "scale", Value::Sint32(scale)),
+                    (7, "zeroCount", Value::Fixed64(0)),
+                    (8, "positive", Value::Message(Message(positive))),
+                ]
+            }
+        }
+    }
 }
 
 /// How successive values relate. The discriminants are OTLP's.
@@ -190,9 +216,9 @@ pub enum Kind {
     Counter,
     /// A sum that may fall.
     Sum,
-    /// Of [`Reading::Histogram`].
+    /// A metric whose points are [`PointValue::Histogram`].
     Histogram,
-    /// Of [`Reading::Exponential`].
+    /// A metric whose points are [`PointValue::Exponential`].
     Exponential,
 }
 
@@ -208,6 +234,7 @@ pub fn metric(
     if kind != Kind::Gauge {
         data.push((2, "aggregationTemporality", Value::Enum(temporality as u8)));
     }
+
     let (field, data_name) = match kind {
         Kind::Gauge => (5, "gauge"),
         Kind::Counter | Kind::Sum => {
@@ -217,6 +244,7 @@ pub fn metric(
         Kind::Histogram => (9, "histogram"),
         Kind::Exponential => (10, "exponentialHistogram"),
     };
+
     Message(vec![
         (1, "name", Value::String(name.to_owned())),
         (3, "unit", Value::String(unit.to_owned())),
@@ -230,10 +258,12 @@ pub fn metrics_request(resource: Vec<Message>, scope: &str, metrics: Vec<Message
     let scope = Message(vec![(1, "name", Value::String(scope.to_owned()))]);
     let scoped =
         vec![(1, "scope", Value::Message(scope)), (2, "metrics", Value::messages(metrics))];
+
     let resource = Message(vec![(1, "attributes", Value::messages(resource))]);
     let all = Message(vec![
         (1, "resource", Value::Message(resource)),
         (2, "scopeMetrics", Value::messages(vec![Message(scoped)])),
     ]);
+
     Message(vec![(1, "resourceMetrics", Value::messages(vec![all]))])
 }
