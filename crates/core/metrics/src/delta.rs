@@ -13,10 +13,13 @@ use crate::{
 
 /// The metrics of one attempt in one interval of job time.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+// RENAME: WindowStats
 pub struct WindowFigures {
     /// Counts and histograms.
+    #[serde(rename = "figures")]
+    // RENAME: stats
     pub figures: Figures<SparseHistogram>,
-    /// The subsets of `figures` that were due in other windows, sorted by window number.
+    /// The subsets of `stats` that were due in other windows, sorted by window number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub due_elsewhere: Vec<(u64, Figures<SparseHistogram>)>,
     /// Active VUs at the end of the window.
@@ -49,12 +52,12 @@ pub struct WindowFigures {
     /// Values scraped from the target's own metrics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readings: Vec<Reading>,
-    /// What scripts have saved. A worker sends each piece in a delta of its own.
+    /// Screenshots that scripts have saved. A worker sends each piece in a separate delta.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub screenshots: Vec<ScreenshotPiece>,
 }
 
-/// [`WindowFigures`] with its position in the attempt and in job time.
+/// [`WindowStats`] with its position in the attempt and in job time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Delta {
     /// The attempt that produced it.
@@ -66,6 +69,8 @@ pub struct Delta {
     /// Number of windows that it spans; more than 1 under backpressure.
     pub span: u32,
     /// The metrics of these windows.
+    #[serde(rename = "figures")]
+    // RENAME: stats
     pub figures: WindowFigures,
 }
 
@@ -80,38 +85,44 @@ impl WindowFigures {
             && self.load.is_none()
     }
 
-    /// Merges another core's or a later window's metrics of the same attempt.
-    pub fn join(&mut self, later: Self, same_window: bool) {
-        self.figures.merge(&later.figures);
-        for (window, figures) in &later.due_elsewhere {
-            entry(&mut self.due_elsewhere, *window).merge(figures);
+    /// Merges more metrics of the same attempt: those of another core if `same_window` is set, and
+    /// otherwise those of a later window.
+    pub fn join(&mut self, other: Self, same_window: bool) {
+        self.figures.merge(&other.figures);
+        for (window, stats) in &other.due_elsewhere {
+            entry(&mut self.due_elsewhere, *window).merge(stats);
         }
-        self.vus = if same_window { self.vus + later.vus } else { later.vus };
-        self.busiest_core = self.busiest_core.max(later.busiest_core);
-        self.strain.join(later.strain);
-        if let Some(load) = &later.load {
+        self.busiest_core = self.busiest_core.max(other.busiest_core);
+        self.strain.join(other.strain);
+        if let Some(load) = &other.load {
             self.load.get_or_insert_default().join(load, same_window);
         }
-        (self.in_flight, self.oldest, self.is_last) = match same_window {
-            true => (
-                self.in_flight + later.in_flight,
-                self.oldest.max(later.oldest),
-                self.is_last && later.is_last,
-            ),
-            false => (later.in_flight, later.oldest, later.is_last),
-        };
+
+        // These fields are a snapshot from the end of the window. The snapshots of cores add up,
+        // whereas a later snapshot replaces an earlier one.
         if same_window {
-            self.pending.merge(&later.pending);
+            self.vus += other.vus;
+            self.in_flight += other.in_flight;
+            self.oldest = self.oldest.max(other.oldest);
+            self.is_last &= other.is_last;
+            self.pending.merge(&other.pending);
         } else {
-            self.pending = later.pending;
+            self.vus = other.vus;
+            self.in_flight = other.in_flight;
+            self.oldest = other.oldest;
+            self.is_last = other.is_last;
+            self.pending = other.pending;
         }
-        self.exchanges.extend(later.exchanges);
+
+        self.exchanges.extend(other.exchanges);
+        self.slowest.extend(other.slowest);
+        self.readings.extend(other.readings);
+        self.screenshots.extend(other.screenshots);
+
+        // The merged window must still fit into one frame.
         Exchange::trim_to_limits(&mut self.exchanges);
-        self.slowest.extend(later.slowest);
         SlowRequest::trim_to_limits(&mut self.slowest, SlowRequest::PER_DELTA_MAX);
-        self.readings.extend(later.readings);
         Reading::limit(&mut self.readings);
-        self.screenshots.extend(later.screenshots);
     }
 }
 
@@ -152,8 +163,9 @@ impl Exchange {
     /// Screenshots per delta or result: with all texts, they must fit into one frame.
     pub const SCREENSHOTS_MAX: usize = 8;
 
-    /// Whether both are failures of one step with one outcome.
+    /// Whether both exchanges belong to the same step and have the same outcome.
     #[must_use]
+    // RENAME: is_same_failure
     pub fn is_like(&self, other: &Self) -> bool {
         (self.step, self.outcome) == (other.step, other.outcome)
     }
@@ -162,24 +174,33 @@ impl Exchange {
     /// the limit. Half of the limit is reserved for outcomes that have no screenshot yet.
     #[must_use]
     pub fn adds_screenshot(&self, others: &[Self]) -> bool {
-        let shown = || others.iter().filter(|other| !other.screenshot.is_empty());
-        let is_new = shown().all(|other| other.outcome != self.outcome);
-        let room = if is_new { Self::SCREENSHOTS_MAX } else { Self::SCREENSHOTS_MAX / 2 };
+        if !self.has_screenshot() {
+            return false;
+        }
+
+        let mut with_screenshot = others.iter().filter(|other| other.has_screenshot());
+        let is_new_outcome = with_screenshot.clone().all(|other| other.outcome != self.outcome);
+        let limit = if is_new_outcome { Self::SCREENSHOTS_MAX } else { Self::SCREENSHOTS_MAX / 2 };
+
+        with_screenshot.clone().count() < limit && !with_screenshot.any(|other| other.is_like(self))
+    }
+
+    const fn has_screenshot(&self) -> bool {
         !self.screenshot.is_empty()
-            && shown().count() < room
-            && !shown().any(|other| other.is_like(self))
     }
 
     /// Trims to the limits of one delta, preferring useful screenshots, then earlier exchanges.
-    pub fn trim_to_limits(all: &mut Vec<Self>) {
-        for at in 0..all.len() {
-            if !all[at].screenshot.is_empty() && !all[at].adds_screenshot(&all[..at]) {
-                all[at].screenshot = String::new();
+    pub fn trim_to_limits(exchanges: &mut Vec<Self>) {
+        for index in 0..exchanges.len() {
+            let exchange = &exchanges[index];
+            if exchange.has_screenshot() && !exchange.adds_screenshot(&exchanges[..index]) {
+                exchanges[index].screenshot = String::new();
             }
         }
-        while all.len() > Self::PER_DELTA_MAX {
-            let last = all.iter().rposition(|exchange| exchange.screenshot.is_empty());
-            all.remove(last.unwrap_or_default());
+
+        while exchanges.len() > Self::PER_DELTA_MAX {
+            let least_useful = exchanges.iter().rposition(|exchange| !exchange.has_screenshot());
+            exchanges.remove(least_useful.unwrap_or_default());
         }
     }
 }

@@ -1,4 +1,7 @@
 //! Counts and histograms that merge by addition.
+//!
+//! [`StepStats`] describes the requests of one step. [`Stats`] holds those of all steps, together
+//! with checks, iterations, and custom metrics. Its maps are vectors of pairs, sorted by key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +40,7 @@ pub struct Sample {
 
 /// The metrics of one step. `H` is [`Histogram`] for recording and [`SparseHistogram`] for sending.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+// RENAME: StepStats
 pub struct StepFigures<H> {
     /// Requests by outcome.
     pub outcomes: OutcomeCounts,
@@ -57,16 +61,16 @@ pub struct StepFigures<H> {
     /// Requests that the generator could not send; not among the outcomes.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unsent: u64,
-    /// Requests that timed out before they had sent a byte, as while a connection opens.
+    /// Requests that timed out before they had sent a byte, for example while connecting.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unwritten: u64,
-    /// Ages of cancelled requests, until [`crate::Overdue::settle`] classifies them.
+    /// Ages of cancelled requests, until [`crate::OverdueClassifier::classify`] classifies them.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub cut: Vec<(Progress, H)>,
     /// Ages of overdue requests. The histograms below include them.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub overdue: Vec<(Progress, H)>,
-    /// From the intended start to the end. Excludes unsent requests and young cancelled ones.
+    /// From the intended start to the end. Cancelled requests count only if they waited too long.
     pub latency: H,
     /// From the actual start to the end, for the same requests.
     pub service_time: H,
@@ -97,6 +101,7 @@ pub struct CheckCounts {
 
 /// A set of metrics: of one attempt in one window, or merged over any sources and times.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+// RENAME: Stats
 pub struct Figures<H> {
     /// Steps that had requests, ascending.
     pub steps: Vec<(StepIndex, StepFigures<H>)>,
@@ -133,7 +138,7 @@ pub struct Figures<H> {
 pub struct PartKey {
     /// The step that the part belongs to.
     pub step: StepIndex,
-    /// Name of the part.
+    /// Name of the subset.
     pub name: Arc<str>,
 }
 
@@ -160,6 +165,8 @@ impl<H: Merge> StepFigures<H> {
         if let Some(status) = sample.status {
             add_status(&mut self.statuses, status, 1);
         }
+
+        // A cancelled request has no latency. `record_cut` keeps its age instead.
         if sample.outcome != Outcome::Cancelled {
             self.latency.record(sample.latency);
             self.service_time.record(sample.service_time);
@@ -183,63 +190,74 @@ impl<H: Merge> StepFigures<H> {
 
 impl StepFigures<SparseHistogram> {
     /// Removes a subset of the counts.
-    fn subtract(&mut self, part: &Self) {
-        let less = |mine: &mut u64, part: u64| *mine = mine.saturating_sub(part);
-        part.outcomes.iter().for_each(|(outcome, count)| less(&mut self.outcomes[outcome], count));
-        subtract_all(&mut self.statuses, &part.statuses, |mine, part| less(mine, *part));
+    fn subtract(&mut self, subset: &Self) {
+        for (outcome, count) in subset.outcomes.iter() {
+            decrease(&mut self.outcomes[outcome], count);
+        }
+        subtract_all(&mut self.statuses, &subset.statuses, |total, subset| {
+            decrease(total, *subset)
+        });
         self.statuses.retain(|(_, count)| *count > 0);
-        less(&mut self.started, part.started);
-        less(&mut self.retries, part.retries);
-        less(&mut self.bytes_in, part.bytes_in);
-        less(&mut self.bytes_out, part.bytes_out);
-        less(&mut self.redirected, part.redirected);
-        less(&mut self.unsent, part.unsent);
-        less(&mut self.unwritten, part.unwritten);
-        subtract_all(&mut self.cut, &part.cut, SparseHistogram::subtract);
-        subtract_all(&mut self.overdue, &part.overdue, SparseHistogram::subtract);
-        self.latency.subtract(&part.latency);
-        self.service_time.subtract(&part.service_time);
-        self.first_byte.subtract(&part.first_byte);
-        self.connect.subtract(&part.connect);
-        self.tls.subtract(&part.tls);
-        self.spent.subtract(&part.spent);
+
+        decrease(&mut self.started, subset.started);
+        decrease(&mut self.retries, subset.retries);
+        decrease(&mut self.bytes_in, subset.bytes_in);
+        decrease(&mut self.bytes_out, subset.bytes_out);
+        decrease(&mut self.redirected, subset.redirected);
+        decrease(&mut self.unsent, subset.unsent);
+        decrease(&mut self.unwritten, subset.unwritten);
+
+        subtract_all(&mut self.cut, &subset.cut, SparseHistogram::subtract);
+        subtract_all(&mut self.overdue, &subset.overdue, SparseHistogram::subtract);
+        self.latency.subtract(&subset.latency);
+        self.service_time.subtract(&subset.service_time);
+        self.first_byte.subtract(&subset.first_byte);
+        self.connect.subtract(&subset.connect);
+        self.tls.subtract(&subset.tls);
+        self.spent.subtract(&subset.spent);
     }
 }
 
-/// Subtracts each value of `part` from that of the same key. Both are ascending.
-fn subtract_all<K: Ord, V>(all: &mut [(K, V)], part: &[(K, V)], subtract: impl Fn(&mut V, &V)) {
-    for (key, value) in part {
+/// Subtracts from a counter, stopping at zero.
+const fn decrease(counter: &mut u64, amount: u64) {
+    *counter = counter.saturating_sub(amount);
+}
+
+/// Subtracts each value of `subset` from the value with the same key in `all`, which is sorted.
+fn subtract_all<K: Ord, V>(all: &mut [(K, V)], subset: &[(K, V)], subtract: impl Fn(&mut V, &V)) {
+    for (key, value) in subset {
         if let Ok(at) = all.binary_search_by(|(known, _)| known.cmp(key)) {
-            subtract(&mut all[at].1, value);
+            let (_, total) = &mut all[at];
+            subtract(total, value);
         }
     }
 }
 
 impl Figures<SparseHistogram> {
     /// Removes a subset of the counts. Gauges are unchanged.
-    pub fn subtract(&mut self, part: &Self) {
-        let less = |mine: &mut u64, part: u64| *mine = mine.saturating_sub(part);
-        subtract_all(&mut self.steps, &part.steps, StepFigures::subtract);
-        subtract_all(&mut self.parts, &part.parts, StepFigures::subtract);
-        subtract_all(&mut self.checks, &part.checks, |mine, part| {
-            less(&mut mine.passed, part.passed);
-            less(&mut mine.failed, part.failed);
+    pub fn subtract(&mut self, subset: &Self) {
+        subtract_all(&mut self.steps, &subset.steps, StepFigures::subtract);
+        subtract_all(&mut self.parts, &subset.parts, StepFigures::subtract);
+        subtract_all(&mut self.checks, &subset.checks, |total, subset| {
+            decrease(&mut total.passed, subset.passed);
+            decrease(&mut total.failed, subset.failed);
         });
-        subtract_series(&mut self.series, &part.series);
-        self.unfinished.subtract(&part.unfinished);
-        less(&mut self.iterations, part.iterations);
-        less(&mut self.iterations_cut, part.iterations_cut);
-        less(&mut self.iterations_idle, part.iterations_idle);
-        less(&mut self.dropped, part.dropped);
-        less(&mut self.dropped_late, part.dropped_late);
-        self.lag.subtract(&part.lag);
+        subtract_series(&mut self.series, &subset.series);
+        self.unfinished.subtract(&subset.unfinished);
+
+        decrease(&mut self.iterations, subset.iterations);
+        decrease(&mut self.iterations_cut, subset.iterations_cut);
+        decrease(&mut self.iterations_idle, subset.iterations_idle);
+        decrease(&mut self.dropped, subset.dropped);
+        decrease(&mut self.dropped_late, subset.dropped_late);
+        self.lag.subtract(&subset.lag);
     }
 
     /// A copy without gauges, which cannot be subtracted.
     pub(crate) fn without_gauges(&self) -> Self {
-        let mut figures = self.clone();
-        figures.series.retain(|(_, values)| values.kind() != MetricKind::Gauge);
-        figures
+        let mut stats = self.clone();
+        stats.series.retain(|(_, values)| values.kind() != MetricKind::Gauge);
+        stats
     }
 }
 
@@ -319,7 +337,7 @@ fn sparse_ages(ages: &[(Progress, Histogram)]) -> Vec<(Progress, SparseHistogram
 }
 
 fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
-    // A handful of statuses at most: a scan beats a map.
+    // A step has only a few statuses, so a linear scan is faster than a map.
     match statuses.iter_mut().find(|(known, _)| *known == status) {
         Some((_, total)) => *total += count,
         None => {
@@ -336,6 +354,7 @@ impl<H: Merge> StepFigures<H> {
         for &(status, count) in &other.statuses {
             add_status(&mut self.statuses, status, count);
         }
+
         self.started += other.started;
         self.retries += other.retries;
         self.bytes_in += other.bytes_in;
@@ -343,9 +362,14 @@ impl<H: Merge> StepFigures<H> {
         self.redirected += other.redirected;
         self.unsent += other.unsent;
         self.unwritten += other.unwritten;
-        for (mine, theirs) in [(&mut self.cut, &other.cut), (&mut self.overdue, &other.overdue)] {
-            theirs.iter().for_each(|(progress, ages)| entry(mine, *progress).merge_sparse(ages));
+
+        for (progress, ages) in &other.cut {
+            entry(&mut self.cut, *progress).merge_sparse(ages);
         }
+        for (progress, ages) in &other.overdue {
+            entry(&mut self.overdue, *progress).merge_sparse(ages);
+        }
+
         self.latency.merge_sparse(&other.latency);
         self.service_time.merge_sparse(&other.service_time);
         self.first_byte.merge_sparse(&other.first_byte);
@@ -358,17 +382,18 @@ impl<H: Merge> StepFigures<H> {
 impl<H: Merge> Figures<H> {
     /// Adds the counts of `other`.
     pub fn merge(&mut self, other: &Figures<SparseHistogram>) {
-        for (step, figures) in &other.steps {
-            entry(&mut self.steps, *step).merge(figures);
+        for (step, stats) in &other.steps {
+            entry(&mut self.steps, *step).merge(stats);
         }
-        for (key, figures) in &other.parts {
-            part_entry(&mut self.parts, key).merge(figures);
+        for (key, stats) in &other.parts {
+            part_entry(&mut self.parts, key).merge(stats);
         }
         for (check, counts) in &other.checks {
-            let mine = entry(&mut self.checks, *check);
-            mine.passed += counts.passed;
-            mine.failed += counts.failed;
+            let total = entry(&mut self.checks, *check);
+            total.passed += counts.passed;
+            total.failed += counts.failed;
         }
+
         merge_series(&mut self.series, &other.series);
         self.unfinished.merge(&other.unfinished);
         self.iterations += other.iterations;
@@ -416,9 +441,11 @@ impl<H> Figures<H> {
         self.steps.iter().flat_map(|(index, step)| {
             let start = self.parts.partition_point(|(key, _)| key.step < *index);
             let parts = self.parts[start..].iter().take_while(|(key, _)| key.step == *index);
-            let whole = self.parts.get(start).is_none_or(|(key, _)| key.step != *index);
-            let whole = whole.then_some((*index, None, step));
-            parts.map(|(key, part)| (key.step, Some(&*key.name), part)).chain(whole)
+
+            // A step includes the requests of its parts, so listing both would count them twice.
+            let has_parts = self.parts.get(start).is_some_and(|(key, _)| key.step == *index);
+            let whole_step = if has_parts { None } else { Some((*index, None, step)) };
+            parts.map(|(key, part)| (key.step, Some(&*key.name), part)).chain(whole_step)
         })
     }
 
@@ -435,36 +462,42 @@ impl<H> Figures<H> {
     /// The metrics of one step, if it had requests.
     #[must_use]
     pub fn step(&self, step: StepIndex) -> Option<&StepFigures<H>> {
-        self.steps.iter().find(|(index, _)| *index == step).map(|(_, figures)| figures)
+        self.steps.iter().find(|(index, _)| *index == step).map(|(_, stats)| stats)
     }
 }
 
-/// The entry of a part, inserted if absent; beyond [`PartKey::MAX`], the overflow part.
+/// Finds or inserts the value of a subset. If the step already has [`PartKey::MAX`] other parts,
+/// returns the value of its overflow part instead.
 pub(crate) fn part_entry<'a, V: Default>(
     parts: &'a mut Vec<(PartKey, V)>,
     key: &PartKey,
 ) -> &'a mut V {
-    let find = |parts: &Vec<(PartKey, V)>, key: &PartKey| {
-        parts.binary_search_by(|(known, _)| known.cmp(key))
-    };
-    let (mut at, mut key) = (find(parts, key), key.clone());
-    if at.is_err()
-        && parts.iter().filter(|(known, _)| known.step == key.step).count() >= PartKey::MAX
-    {
-        key = PartKey::others(key.step);
-        at = find(parts, &key);
+    let mut key = key.clone();
+    let mut position = parts.binary_search_by(|(known, _)| known.cmp(&key));
+
+    if position.is_err() {
+        let parts_of_step = parts.iter().filter(|(known, _)| known.step == key.step).count();
+        if parts_of_step >= PartKey::MAX {
+            key = PartKey::others(key.step);
+            position = parts.binary_search_by(|(known, _)| known.cmp(&key));
+        }
     }
-    let at = at.unwrap_or_else(|at| {
-        parts.insert(at, (key, V::default()));
-        at
+
+    let index = position.unwrap_or_else(|index| {
+        parts.insert(index, (key, V::default()));
+        index
     });
-    &mut parts[at].1
+    let (_, value) = &mut parts[index];
+    value
 }
 
+/// Returns the value of a key in a sorted list, after inserting the default if the key is absent.
 pub(crate) fn entry<K: Ord + Copy, V: Default>(entries: &mut Vec<(K, V)>, key: K) -> &mut V {
     let at = entries.partition_point(|(known, _)| *known < key);
     if entries.get(at).is_none_or(|(known, _)| *known != key) {
         entries.insert(at, (key, V::default()));
     }
-    &mut entries[at].1
+
+    let (_, value) = &mut entries[at];
+    value
 }

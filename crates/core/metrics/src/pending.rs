@@ -9,7 +9,7 @@ use crate::{Figures, SparseHistogram, StepIndex};
 
 /// Ages are rounded down to this many binary digits, so by at most 6%.
 const SIGNIFICANT_BITS: u32 = 5;
-/// The limit keeps a window within one frame.
+/// Maximum number of distinct pairs of step and age. It keeps a window within one frame.
 const ENTRIES_MAX: usize = 4_096;
 
 /// The number of requests in flight, by step and by age in milliseconds.
@@ -28,7 +28,8 @@ impl PendingRequests {
     pub fn record(&mut self, step: StepIndex, age: Duration) {
         let millis = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
         let dropped_bits = (u32::BITS - millis.leading_zeros()).saturating_sub(SIGNIFICANT_BITS);
-        self.add((step, millis >> dropped_bits << dropped_bits), 1);
+        let rounded_millis = (millis >> dropped_bits) << dropped_bits;
+        self.add((step, rounded_millis), 1);
     }
 
     /// Adds the requests of another core.
@@ -45,13 +46,13 @@ impl PendingRequests {
     /// Records the selected ages as latencies, as if those requests ended now.
     pub fn add_to_latencies(
         &self,
-        figures: &mut Figures<SparseHistogram>,
+        stats: &mut Figures<SparseHistogram>,
         is_selected: impl Fn(Duration) -> bool,
     ) {
         for &((step, millis), count) in &self.0 {
             let age = Duration::from_millis(millis.into());
             if is_selected(age) {
-                entry(&mut figures.steps, step).latency.record_many(age.into(), count.into());
+                entry(&mut stats.steps, step).latency.record_many(age.into(), count.into());
             }
         }
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Fixed;
 
 /// Maximum number of distinct server timing names per step.
-const SERVER_PARTS_MAX: usize = 20;
+const SERVER_TIMINGS_MAX: usize = 20;
 
 /// The phases of a request. They add up to its latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -51,8 +51,9 @@ pub struct ServerTime {
     pub max: Fixed,
 }
 
-/// The time of many requests, in seconds. Nodes before 0.2.0 do not count it.
+/// The total time that requests spent in each phase, in seconds. Nodes before 0.2.0 omit it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+// RENAME: PhaseTotals
 pub struct Spent {
     /// Number of requests.
     pub requests: u64,
@@ -87,17 +88,23 @@ impl Spent {
     pub fn merge(&mut self, other: &Self) {
         self.responses += other.responses;
         self.add(other.requests, &other.phases);
-        other.server.iter().for_each(|part| self.add_server(&part.name, part.sum, part.max));
+        for timing in &other.server {
+            self.add_server(&timing.name, timing.sum, timing.max);
+        }
     }
 
     /// Removes a subset of the counts. The maxima of server timings are unchanged.
-    pub(crate) fn subtract(&mut self, part: &Self) {
-        self.requests = self.requests.saturating_sub(part.requests);
-        self.responses = self.responses.saturating_sub(part.responses);
-        self.add(0, &part.phases.map(|sum| Fixed::from_billionths(-sum.billionths())));
-        for mine in &mut self.server {
-            let same = part.server.iter().find(|other| other.name == mine.name);
-            same.into_iter().for_each(|other| mine.sum -= other.sum);
+    pub(crate) fn subtract(&mut self, subset: &Self) {
+        self.requests = self.requests.saturating_sub(subset.requests);
+        self.responses = self.responses.saturating_sub(subset.responses);
+
+        let negated_phases = subset.phases.map(|sum| Fixed::from_billionths(-sum.billionths()));
+        self.add(0, &negated_phases);
+
+        for timing in &mut self.server {
+            if let Some(removed) = subset.server.iter().find(|other| other.name == timing.name) {
+                timing.sum -= removed.sum;
+            }
         }
     }
 
@@ -117,8 +124,8 @@ impl Spent {
                 self.server[at].sum += sum;
                 self.server[at].max = self.server[at].max.max(max);
             }
-            Err(at) if at < SERVER_PARTS_MAX => {
-                self.server.truncate(SERVER_PARTS_MAX - 1);
+            Err(at) if at < SERVER_TIMINGS_MAX => {
+                self.server.truncate(SERVER_TIMINGS_MAX - 1);
                 self.server.insert(at, ServerTime { name: name.to_owned(), sum, max });
             }
             Err(_) => {}
@@ -150,7 +157,7 @@ mod tests {
             let mut merged = of(second);
             merged.merge(&of(first));
 
-            prop_assert!(merged.server.len() <= SERVER_PARTS_MAX);
+            prop_assert!(merged.server.len() <= SERVER_TIMINGS_MAX);
             prop_assert_eq!(merged, of(&times));
         }
     }

@@ -1,4 +1,11 @@
-//! Counting on one core: plain counters, nothing shared, nothing allocated per request.
+//! Records the metrics of one core, without locks and without an allocation per request.
+//!
+//! A request is counted in the window that is open when the request ends. If it was due in another
+//! window, it is also counted in a separate subset for that window, so that the gate can group
+//! metrics by either time.
+//!
+//! A *part* of a step is a name that a script gives to requests at run time. Such a request is
+//! counted in both its part and its step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +25,7 @@ pub struct SeriesIndex(usize);
 
 /// Index of a part of a step within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: StepPartIndex
 pub struct PartIndex(u32);
 
 impl PartIndex {
@@ -36,24 +44,36 @@ impl PartIndex {
 /// was due. This is a macro because the two have different histogram types, and closures cannot be
 /// generic.
 macro_rules! count {
-    ($recorder:ident, $step:expr, $part:expr, |$figures:ident| $count:expr) => {{
-        let (step, part): (StepIndex, Option<PartIndex>) = ($step, $part);
+    ($recorder:ident, $step:expr, $part:expr, |$stats:ident| $count:expr) => {{
+        let step: StepIndex = $step;
+        let part: Option<PartIndex> = $part;
         let part = part.map(|part| &mut $recorder.parts[part.get()]);
+
         if let Some(window) = $recorder.due_in {
             let due = entry(&mut $recorder.due_elsewhere, window);
-            let $figures = entry(&mut due.steps, step);
+            let $stats = entry(&mut due.steps, step);
             $count;
             if let Some((key, _)) = &part {
-                let $figures = part_entry(&mut due.parts, key);
+                let $stats = part_entry(&mut due.parts, key);
                 $count;
             }
         }
-        let $figures = &mut $recorder.steps[step.get()];
+
+        let $stats = &mut $recorder.steps[step.get()];
         $count;
-        if let Some((_, $figures)) = part {
+        if let Some((_, $stats)) = part {
             $count;
         }
     }};
+}
+
+/// A series with its values in the open window.
+#[derive(Debug)]
+struct RecordedSeries {
+    key: Arc<SeriesKey>,
+    values: Values<Histogram>,
+    /// Whether a value was recorded. `values` cannot tell, because a counter can add up to zero.
+    has_values: bool,
 }
 
 /// The metrics that one core has recorded for one attempt since its last window.
@@ -62,8 +82,7 @@ pub struct Recorder {
     steps: Vec<StepFigures<Histogram>>,
     parts: Vec<(PartKey, StepFigures<Histogram>)>,
     checks: Vec<CheckCounts>,
-    /// The flag marks series with a value in this window: a counter can add up to zero.
-    series: Vec<(Arc<SeriesKey>, Values<Histogram>, bool)>,
+    series: Vec<RecordedSeries>,
     iterations: u64,
     iterations_cut: u64,
     iterations_idle: u64,
@@ -93,7 +112,8 @@ impl Recorder {
         std::mem::replace(&mut self.due_in, window)
     }
 
-    fn elsewhere(&mut self) -> Option<&mut Figures<SparseHistogram>> {
+    /// The subset for the window in which the current values were due, unless that window is open.
+    fn due_subset(&mut self) -> Option<&mut Figures<SparseHistogram>> {
         Some(entry(&mut self.due_elsewhere, self.due_in?))
     }
 
@@ -101,16 +121,21 @@ impl Recorder {
     pub fn start(&mut self, step: StepIndex, part: Option<PartIndex>) {
         self.steps[step.get()].started += 1;
         if let Some(part) = part {
-            self.parts[part.get()].1.started += 1;
+            let (_, stats) = &mut self.parts[part.get()];
+            stats.started += 1;
         }
     }
 
     /// Undoes the start of a request that counts under another name.
+    // RENAME: undo_start
     pub fn unstart(&mut self, step: StepIndex, part: Option<PartIndex>) {
-        let part = part.map(|part| &mut self.parts[part.get()].1);
-        for figures in part.into_iter().chain([&mut self.steps[step.get()]]) {
-            figures.started = figures.started.saturating_sub(1);
+        if let Some(part) = part {
+            let (_, stats) = &mut self.parts[part.get()];
+            stats.started = stats.started.saturating_sub(1);
         }
+
+        let stats = &mut self.steps[step.get()];
+        stats.started = stats.started.saturating_sub(1);
     }
 
     /// Counts one request.
@@ -120,10 +145,11 @@ impl Recorder {
 
     /// Counts one request, also for its part if it has one.
     pub fn request_of_part(&mut self, step: StepIndex, part: Option<PartIndex>, sample: &Sample) {
-        count!(self, step, part, |figures| figures.record(sample));
+        count!(self, step, part, |stats| stats.record(sample));
     }
 
     /// Counts the age of a request that was cancelled.
+    // RENAME: interrupted_request
     pub fn cut(
         &mut self,
         step: StepIndex,
@@ -131,133 +157,168 @@ impl Recorder {
         progress: Progress,
         age: Duration,
     ) {
-        count!(self, step, part, |figures| figures.record_cut(progress, age));
+        count!(self, step, part, |stats| stats.record_cut(progress, age));
     }
 
     /// Counts a request that followed a redirect.
     pub fn redirected(&mut self, step: StepIndex, part: Option<PartIndex>) {
-        count!(self, step, part, |figures| figures.redirected += 1);
+        count!(self, step, part, |stats| stats.redirected += 1);
     }
 
     /// Undoes the start of a request that the generator could not send.
+    // RENAME: withdraw_unsent
     pub fn withdraw(&mut self, step: StepIndex, part: Option<PartIndex>) {
-        count!(self, step, part, |figures| {
-            figures.unsent += 1;
-            figures.started = figures.started.saturating_sub(1);
+        count!(self, step, part, |stats| {
+            stats.unsent += 1;
+            stats.started = stats.started.saturating_sub(1);
         });
     }
 
     /// Counts a request that failed before anything was sent, without recording a latency.
+    // RENAME: failed_before_sending
     pub fn unsent(&mut self, step: StepIndex, outcome: Outcome) {
         self.untimed(step, None, outcome);
     }
 
     /// Counts a request that has no latency.
     pub fn untimed(&mut self, step: StepIndex, part: Option<PartIndex>, outcome: Outcome) {
-        count!(self, step, part, |figures| figures.outcomes[outcome] += 1);
+        count!(self, step, part, |stats| stats.outcomes[outcome] += 1);
     }
 
     /// Finds or adds a part of a step. Parts beyond [`PartKey::MAX`] share one overflow part.
     pub fn part(&mut self, step: StepIndex, name: &str) -> PartIndex {
-        let is = |(key, _): &(PartKey, _), name: &str| key.step == step && *key.name == *name;
-        if let Some(at) = self.parts.iter().position(|part| is(part, name)) {
-            return PartIndex::at(at);
+        if let Some(index) = self.find_part(step, name) {
+            return index;
         }
-        let alike = self.parts.iter().filter(|(key, _)| key.step == step).count();
-        let key = match alike < PartKey::MAX {
-            true => PartKey { step, name: name.into() },
-            false => PartKey::others(step),
+
+        let parts_of_step = self.parts.iter().filter(|(key, _)| key.step == step).count();
+        let key = if parts_of_step < PartKey::MAX {
+            PartKey { step, name: name.into() }
+        } else {
+            PartKey::others(step)
         };
-        let at = self.parts.iter().position(|part| is(part, &key.name));
-        PartIndex::at(at.unwrap_or_else(|| {
+
+        // The overflow part may exist already.
+        self.find_part(step, &key.name).unwrap_or_else(|| {
             self.parts.push((key, StepFigures::default()));
-            self.parts.len() - 1
-        }))
+            PartIndex::at(self.parts.len() - 1)
+        })
+    }
+
+    #[inline]
+    fn find_part(&self, step: StepIndex, name: &str) -> Option<PartIndex> {
+        let position =
+            self.parts.iter().position(|(key, _)| key.step == step && *key.name == *name);
+        position.map(PartIndex::at)
     }
 
     /// Records the phases of a request, also for its part if it has one.
+    // RENAME: update_phases
     pub fn spend(&mut self, step: StepIndex, part: Option<PartIndex>, count: impl Fn(&mut Spent)) {
-        count!(self, step, part, |figures| count(&mut figures.spent));
+        count!(self, step, part, |stats| count(&mut stats.spent));
     }
 
     /// The name of a part.
     #[must_use]
     pub fn part_name(&self, part: PartIndex) -> Arc<str> {
-        Arc::clone(&self.parts[part.get()].0.name)
+        let (key, _) = &self.parts[part.get()];
+        Arc::clone(&key.name)
     }
 
     /// Counts a retry.
     pub fn retry(&mut self, step: StepIndex, part: Option<PartIndex>) {
-        count!(self, step, part, |figures| figures.retries += 1);
+        count!(self, step, part, |stats| stats.retries += 1);
     }
 
     /// Counts one evaluation of a check.
     pub fn check(&mut self, check: CheckIndex, passed: bool) {
         let count = |counts: &mut CheckCounts| {
-            *(if passed { &mut counts.passed } else { &mut counts.failed }) += 1;
+            let counter = if passed { &mut counts.passed } else { &mut counts.failed };
+            *counter += 1;
         };
+
         count(&mut self.checks[check.get()]);
-        if let Some(due) = self.elsewhere() {
+        if let Some(due) = self.due_subset() {
             count(entry(&mut due.checks, check));
         }
     }
 
     /// Finds or adds a series. Those of a metric beyond [`SERIES_MAX`] share one overflow series.
     pub fn series(&mut self, key: SeriesKey, kind: MetricKind) -> SeriesIndex {
-        let is = |wanted: &SeriesKey, (known, values, _): &(Arc<SeriesKey>, Values<_>, bool)| {
-            **known == *wanted && values.kind() == kind
-        };
-        if let Some(at) = self.series.iter().position(|series| is(&key, series)) {
-            return SeriesIndex(at);
+        if let Some(index) = self.find_series(&key, kind) {
+            return index;
         }
-        let alike = self.series.iter().filter(|(known, ..)| known.metric == key.metric).count();
-        let key = if alike < SERIES_MAX { key } else { SeriesKey { tags: Tags::others(), ..key } };
-        let at = self.series.iter().position(|series| is(&key, series));
-        SeriesIndex(at.unwrap_or_else(|| {
-            self.series.push((Arc::new(key), Values::new(kind), false));
-            self.series.len() - 1
-        }))
+
+        let of_metric = self.series.iter().filter(|series| series.key.metric == key.metric);
+        let has_room = of_metric.count() < SERIES_MAX;
+        let key = if has_room { key } else { SeriesKey { tags: Tags::others(), ..key } };
+
+        // The overflow series may exist already.
+        self.find_series(&key, kind).unwrap_or_else(|| {
+            let values = Values::new(kind);
+            self.series.push(RecordedSeries { key: Arc::new(key), values, has_values: false });
+            SeriesIndex(self.series.len() - 1)
+        })
+    }
+
+    #[inline]
+    fn find_series(&self, key: &SeriesKey, kind: MetricKind) -> Option<SeriesIndex> {
+        self.series
+            .iter()
+            .position(|series| *series.key == *key && series.values.kind() == kind)
+            .map(SeriesIndex)
     }
 
     /// The key and the kind of a series.
     #[must_use]
-    pub fn key(&self, SeriesIndex(at): SeriesIndex) -> (&SeriesKey, MetricKind) {
-        (&self.series[at].0, self.series[at].1.kind())
+    pub fn key(&self, SeriesIndex(index): SeriesIndex) -> (&SeriesKey, MetricKind) {
+        let series = &self.series[index];
+        (&series.key, series.values.kind())
     }
 
     /// Counts one value of a series, at a time of the job.
-    pub fn record(&mut self, SeriesIndex(at): SeriesIndex, job_time: Duration, value: f64) {
-        let (key, values, is_counted) = &mut self.series[at];
+    pub fn record(&mut self, SeriesIndex(index): SeriesIndex, job_time: Duration, value: f64) {
+        let RecordedSeries { key, values, has_values } = &mut self.series[index];
         values.record(job_time, value);
-        *is_counted = true;
-        if let Some(window) = self.due_in.filter(|_| values.kind() != MetricKind::Gauge) {
+        *has_values = true;
+
+        // Moving a value to another window needs a subtraction, which gauges do not support.
+        if let Some(window) = self.due_in
+            && values.kind() != MetricKind::Gauge
+        {
             let due = entry(&mut self.due_elsewhere, window);
             series_entry(&mut due.series, key, values.kind()).record(job_time, value);
         }
     }
 
-    /// Counts the age of an iteration or a group that was cut, for the series of its duration.
+    /// Counts the age of an interrupted iteration or group, for the series of its duration.
+    // RENAME: interrupted_duration
     pub fn cut_short(&mut self, series: SeriesIndex, age: Duration) {
-        let value = (MetricKind::Distribution, age.as_secs_f64());
-        self.count_unfinished(series, value, |unfinished| &mut unfinished.cut);
+        let kind = MetricKind::Distribution;
+        self.count_unfinished(series, kind, age.as_secs_f64(), |unfinished| &mut unfinished.cut);
     }
 
     /// Counts a value that was not recorded because a failed request ended its iteration.
     pub fn unrecorded(&mut self, series: SeriesIndex) {
-        let value = (MetricKind::Counter, 1.0);
-        self.count_unfinished(series, value, |unfinished| &mut unfinished.unrecorded);
+        let kind = MetricKind::Counter;
+        self.count_unfinished(series, kind, 1.0, |unfinished| &mut unfinished.unrecorded);
     }
 
+    /// Records a value under the key of a series, in one of the lists of [`Unfinished`].
     fn count_unfinished(
         &mut self,
-        SeriesIndex(at): SeriesIndex,
-        (kind, value): (MetricKind, f64),
-        list: fn(&mut Unfinished<SparseHistogram>) -> &mut AllSeries<SparseHistogram>,
+        SeriesIndex(index): SeriesIndex,
+        kind: MetricKind,
+        value: f64,
+        select_list: fn(&mut Unfinished<SparseHistogram>) -> &mut AllSeries<SparseHistogram>,
     ) {
-        let due = self.due_in.map(|window| &mut entry(&mut self.due_elsewhere, window).unfinished);
-        for unfinished in due.into_iter().chain([&mut self.unfinished]) {
-            series_entry(list(unfinished), &self.series[at].0, kind).record(Duration::ZERO, value);
+        let key = &self.series[index].key;
+
+        if let Some(window) = self.due_in {
+            let due = entry(&mut self.due_elsewhere, window);
+            series_entry(select_list(&mut due.unfinished), key, kind).record(Duration::ZERO, value);
         }
+        series_entry(select_list(&mut self.unfinished), key, kind).record(Duration::ZERO, value);
     }
 
     /// Records a delay that the generator caused.
@@ -267,9 +328,12 @@ impl Recorder {
 
     /// Counts the end of an iteration.
     pub fn iteration(&mut self, was_cut: bool) {
-        *(if was_cut { &mut self.iterations_cut } else { &mut self.iterations }) += 1;
-        if let Some(due) = self.elsewhere() {
-            *(if was_cut { &mut due.iterations_cut } else { &mut due.iterations }) += 1;
+        let counter = if was_cut { &mut self.iterations_cut } else { &mut self.iterations };
+        *counter += 1;
+
+        if let Some(due) = self.due_subset() {
+            let counter = if was_cut { &mut due.iterations_cut } else { &mut due.iterations };
+            *counter += 1;
         }
     }
 
@@ -281,14 +345,18 @@ impl Recorder {
     /// Counts dropped iterations of an arrival rate.
     pub fn count_dropped(&mut self, count: u64) {
         self.dropped += count;
-        self.elsewhere().into_iter().for_each(|due| due.dropped += count);
+        if let Some(due) = self.due_subset() {
+            due.dropped += count;
+        }
     }
 
     /// Counts an iteration that was dropped because the generator was `lag` late.
     pub fn count_dropped_late(&mut self, lag: Duration) {
         self.count_dropped(1);
         self.dropped_late += 1;
-        self.elsewhere().into_iter().for_each(|due| due.dropped_late += 1);
+        if let Some(due) = self.due_subset() {
+            due.dropped_late += 1;
+        }
         self.lag.record(lag);
     }
 
@@ -320,14 +388,21 @@ impl Recorder {
     /// windows. Values not attributed elsewhere were due in `open`, which is an earlier window if
     /// the core stalled.
     pub fn take_window(&mut self, open: u64, reported: u64) -> WindowFigures {
-        let (figures, mut due_elsewhere) = (self.take(), std::mem::take(&mut self.due_elsewhere));
+        let stats = self.take();
+        let mut due_elsewhere = std::mem::take(&mut self.due_elsewhere);
+
         if open != reported {
-            let mut own = figures.without_gauges();
-            due_elsewhere.iter().for_each(|(_, part)| own.subtract(part));
-            entry(&mut due_elsewhere, open).merge(&own);
+            let mut due_in_open = stats.without_gauges();
+            for (_, subset) in &due_elsewhere {
+                due_in_open.subtract(subset);
+            }
+            entry(&mut due_elsewhere, open).merge(&due_in_open);
         }
-        due_elsewhere.retain(|(window, part)| *window != reported && *part != Figures::default());
-        WindowFigures { figures, due_elsewhere, ..WindowFigures::default() }
+
+        // Values that were due in the reported window are already in the right place.
+        due_elsewhere
+            .retain(|(window, subset)| *window != reported && *subset != Figures::default());
+        WindowFigures { figures: stats, due_elsewhere, ..WindowFigures::default() }
     }
 
     fn take_parts(&mut self) -> Vec<(PartKey, StepFigures<SparseHistogram>)> {
@@ -338,11 +413,14 @@ impl Recorder {
         taken
     }
 
-    fn take_series(&mut self) -> Vec<(Arc<SeriesKey>, Values<SparseHistogram>)> {
-        let counted = self.series.iter_mut().filter_map(|(key, values, is_counted)| {
-            std::mem::take(is_counted).then(|| (Arc::clone(key), values.take_sparse()))
-        });
-        let mut taken: Vec<_> = counted.collect();
+    fn take_series(&mut self) -> AllSeries<SparseHistogram> {
+        let mut taken = Vec::new();
+        for series in &mut self.series {
+            if std::mem::take(&mut series.has_values) {
+                taken.push((Arc::clone(&series.key), series.values.take_sparse()));
+            }
+        }
+
         taken.sort_by(|(a, a_values), (b, b_values)| {
             (a, a_values.kind()).cmp(&(b, b_values.kind()))
         });

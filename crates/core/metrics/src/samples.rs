@@ -123,16 +123,32 @@ impl SampleBatch {
     /// A batch without samples.
     #[must_use]
     pub fn new(test: Arc<SampledTest>) -> Self {
-        let (metrics, tags, values) = (Vec::new(), Vec::new(), Vec::new());
-        Self { test, metrics, tags, values, vus_change: 0, vus_max: 0 }
+        Self {
+            test,
+            metrics: Vec::new(),
+            tags: Vec::new(),
+            values: Vec::new(),
+            vus_change: 0,
+            vus_max: 0,
+        }
     }
 
-    /// Its approximate memory.
+    /// The approximate size of the batch in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let tags = self.tags.iter().flat_map(|set| set.tags.iter().chain(set.metadata.iter()));
         tags.map(|(name, value)| name.len() + value.len() + TAG_BYTES).sum::<usize>()
             + self.values.capacity() * size_of::<SampleValue>()
+    }
+
+    /// Returns the index of a metric, after adding the metric if it is new.
+    #[inline]
+    fn metric_index(&mut self, SampleMetric { name, kind, unit }: SampleMetric<&str>) -> usize {
+        let index = self.metrics.iter().position(|known| known.name == name && known.kind == kind);
+        index.unwrap_or_else(|| {
+            self.metrics.push(SampleMetric { name: name.to_owned(), kind, unit });
+            self.metrics.len() - 1
+        })
     }
 }
 
@@ -144,6 +160,7 @@ pub struct TagWriter<'a>(TagTarget<'a>);
 enum TagTarget<'a> {
     /// Builds a lookup key, to find tags that the batch already has without allocating.
     Key(&'a mut Vec<u8>),
+    /// Builds the tags themselves.
     Tags(&'a mut SampleTags),
 }
 
@@ -158,17 +175,25 @@ impl TagWriter<'_> {
         self.write(b'm', name, value, |set| &mut set.metadata);
     }
 
-    fn write(&mut self, mark: u8, name: &str, value: &str, of: fn(&mut SampleTags) -> &mut Tags) {
+    /// Tags and metadata differ in their `key_prefix`, and in the field that stores them.
+    fn write(
+        &mut self,
+        key_prefix: u8,
+        name: &str,
+        value: &str,
+        select_field: fn(&mut SampleTags) -> &mut Tags,
+    ) {
         match &mut self.0 {
             TagTarget::Key(key) => {
-                key.push(mark);
+                key.push(key_prefix);
                 for text in [name, value] {
                     key.extend_from_slice(text.as_bytes());
-                    key.push(0xff); // UTF-8 never has this byte.
+                    // UTF-8 never contains this byte, so it is an unambiguous separator.
+                    key.push(0xff);
                 }
             }
             TagTarget::Tags(set) => {
-                let tags = of(set);
+                let tags = select_field(set);
                 if tags.get(name).is_none() {
                     tags.set(name, value);
                 }
@@ -183,8 +208,10 @@ pub struct SampleBuffer {
     sink: Arc<dyn SampleSink>,
     batch: SampleBatch,
     /// Indices of the batch's tags, by key. It is never iterated, so its order is irrelevant.
-    known: HashMap<Vec<u8>, usize>,
+    tag_indices: HashMap<Vec<u8>, usize>,
+    /// The lookup key of the most recent tags. The buffer is reused to avoid allocations.
     key: Vec<u8>,
+    /// The estimated size of the batch as text.
     text_bytes: usize,
 }
 
@@ -193,7 +220,7 @@ impl SampleBuffer {
     #[must_use]
     pub fn new(sink: Arc<dyn SampleSink>, test: Arc<SampledTest>) -> Self {
         let batch = SampleBatch::new(test);
-        Self { sink, batch, known: HashMap::new(), key: Vec::new(), text_bytes: 0 }
+        Self { sink, batch, tag_indices: HashMap::new(), key: Vec::new(), text_bytes: 0 }
     }
 
     /// Adds values that have the same time and tags. `mask` removes secrets from the tags.
@@ -204,41 +231,52 @@ impl SampleBuffer {
         write_tags: impl Fn(&mut TagWriter<'_>),
         mask: impl Fn(&str) -> String,
     ) {
-        self.key.clear();
-        write_tags(&mut TagWriter(TagTarget::Key(&mut self.key)));
-        let tags = self.known.get(&self.key).copied().unwrap_or_else(|| {
-            let mut set = SampleTags::default();
-            write_tags(&mut TagWriter(TagTarget::Tags(&mut set)));
-            let masked = |tags: &Tags| {
-                let mut masked = Tags::default();
-                tags.iter().for_each(|(name, value)| masked.set(mask(name), mask(value)));
-                masked
-            };
-            let set = SampleTags { tags: masked(&set.tags), metadata: masked(&set.metadata) };
-            self.known.insert(self.key.clone(), self.batch.tags.len());
-            self.batch.tags.push(set);
-            self.batch.tags.len() - 1
-        });
-        for (SampleMetric { name, kind, unit }, value) in values {
-            let metrics = &mut self.batch.metrics;
-            let known = metrics.iter().position(|known| known.name == name && known.kind == kind);
-            let metric = known.unwrap_or_else(|| {
-                metrics.push(SampleMetric { name: name.to_owned(), kind, unit });
-                metrics.len() - 1
-            });
+        let tags = self.tags_index(write_tags, mask);
+
+        for (metric, value) in values {
+            let metric = self.batch.metric_index(metric);
             self.batch.values.push(SampleValue { at_ns, value, metric, tags });
             self.text_bytes += self.key.len() + SAMPLE_TEXT_BYTES;
         }
+
         if self.text_bytes >= BATCH_TEXT_BYTES {
             self.hand_over(0, 0);
         }
     }
 
+    /// Returns the index of a set of tags in the batch. `write_tags` runs once to build the lookup
+    /// key, and a second time only if the set is new, so known tags are neither copied nor masked.
+    #[inline]
+    fn tags_index(
+        &mut self,
+        write_tags: impl Fn(&mut TagWriter<'_>),
+        mask: impl Fn(&str) -> String,
+    ) -> usize {
+        self.key.clear();
+        write_tags(&mut TagWriter(TagTarget::Key(&mut self.key)));
+        if let Some(&index) = self.tag_indices.get(&self.key) {
+            return index;
+        }
+
+        let mut unmasked = SampleTags::default();
+        write_tags(&mut TagWriter(TagTarget::Tags(&mut unmasked)));
+        let mask_all =
+            |tags: &Tags| tags.iter().map(|(name, value)| (mask(name), mask(value))).collect();
+        let masked =
+            SampleTags { tags: mask_all(&unmasked.tags), metadata: mask_all(&unmasked.metadata) };
+
+        let index = self.batch.tags.len();
+        self.tag_indices.insert(self.key.clone(), index);
+        self.batch.tags.push(masked);
+        index
+    }
+
     /// Passes the batch to the sink, with an update of the core's VU counts.
+    // RENAME: flush
     pub fn hand_over(&mut self, vus_change: i64, vus_max: u64) {
         let empty = SampleBatch::new(Arc::clone(&self.batch.test));
         let batch = std::mem::replace(&mut self.batch, empty);
-        self.known.clear();
+        self.tag_indices.clear();
         self.text_bytes = 0;
         self.sink.take(SampleBatch { vus_change, vus_max, ..batch });
     }

@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 const SERIES_MAX: usize = 200;
 /// Maximum number of values per series; beyond it, neighbors are merged.
 const SLOTS_MAX: u64 = 240;
+/// Maximum number of distinct problem messages per job.
 const PROBLEMS_MAX: usize = 20;
+/// Values of this magnitude or more are ignored, so that sums stay finite.
+const MAGNITUDE_MAX: f64 = 1e100;
 
 /// One result of a scrape.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -30,6 +33,7 @@ pub enum Reading {
 
 impl Reading {
     /// Truncates readings to the limit of one delta, and adds a problem if any were dropped.
+    // RENAME: trim_to_limit
     pub fn limit(all: &mut Vec<Self>) {
         const PER_DELTA_MAX: usize = 1_000;
         if all.len() > PER_DELTA_MAX {
@@ -46,9 +50,44 @@ impl Reading {
 pub struct Scraped {
     /// Number of times that slots were merged in pairs. Initially, a slot is one second.
     halvings: u32,
-    /// The sum and number of the values in each slot.
-    series: BTreeMap<String, Vec<(f64, u32)>>,
+    /// The slots of each series, from the start of the job.
+    series: BTreeMap<String, Vec<Slot>>,
     problems: BTreeSet<String>,
+}
+
+/// The values of one series in one interval. It is serialized as a pair.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[serde(from = "(f64, u32)", into = "(f64, u32)")]
+struct Slot {
+    sum: f64,
+    count: u32,
+}
+
+impl Slot {
+    fn merged(slots: &[Self]) -> Self {
+        let mut merged = Self::default();
+        for slot in slots {
+            merged.sum += slot.sum;
+            merged.count += slot.count;
+        }
+        merged
+    }
+
+    fn mean(&self) -> Option<f64> {
+        (self.count > 0).then(|| self.sum / f64::from(self.count))
+    }
+}
+
+impl From<(f64, u32)> for Slot {
+    fn from((sum, count): (f64, u32)) -> Self {
+        Self { sum, count }
+    }
+}
+
+impl From<Slot> for (f64, u32) {
+    fn from(slot: Slot) -> Self {
+        (slot.sum, slot.count)
+    }
 }
 
 /// The target's own metrics, as stored in a result.
@@ -65,45 +104,53 @@ impl Scraped {
     /// Adds a reading. Readings of several workers for the same time are averaged.
     pub fn add(&mut self, reading: &Reading) {
         match reading {
-            Reading::Problem(text) => self.note(text),
-            Reading::Value { series, .. }
-                if self.series.len() >= SERIES_MAX && !self.series.contains_key(series) =>
-            {
-                self.note(&format!(
-                    "only {SERIES_MAX} series are kept; choose some with `metrics`"
-                ));
-            }
-            Reading::Value { series, during: (from, to), value } if value.abs() < 1e100 => {
-                // Scrapes happen at whole seconds, a little late.
-                let second =
-                    |at: &Duration| at.saturating_add(Duration::from_millis(500)).as_secs();
-                let last = second(to).saturating_sub(1);
-                while last >> self.halvings >= SLOTS_MAX {
-                    self.halve();
-                }
-                let slot = |second: u64| usize::try_from(second >> self.halvings).unwrap_or(0);
-                let (first, last) = (slot(second(from).min(last)), slot(last));
-                let slots = self.series.entry(series.clone()).or_default();
-                slots.resize(slots.len().max(last + 1), (0.0, 0));
-                for slot in &mut slots[first..=last] {
-                    *slot = (slot.0 + value, slot.1 + 1);
+            Reading::Problem(text) => self.add_problem(text),
+            Reading::Value { series, during: (from, to), value } => {
+                if self.series.len() >= SERIES_MAX && !self.series.contains_key(series) {
+                    self.add_problem(&format!(
+                        "only {SERIES_MAX} series are kept; choose some with `metrics`"
+                    ));
+                } else if value.abs() < MAGNITUDE_MAX {
+                    self.add_value(series, *from, *to, *value);
                 }
             }
-            Reading::Value { .. } => {}
         }
     }
 
-    fn note(&mut self, problem: &str) {
+    /// Adds a value to each slot between two job times, and to at least one slot.
+    fn add_value(&mut self, series: &str, from: Duration, to: Duration, value: f64) {
+        // Scrapes are due at whole seconds, but happen a little late.
+        let last_second = nearest_second(to).saturating_sub(1);
+        let first_second = nearest_second(from).min(last_second);
+
+        while last_second >> self.halvings >= SLOTS_MAX {
+            self.halve_resolution();
+        }
+        let first = self.slot_index(first_second);
+        let last = self.slot_index(last_second);
+
+        let slots = self.series.entry(series.to_owned()).or_default();
+        slots.resize(slots.len().max(last + 1), Slot::default());
+        for slot in &mut slots[first..=last] {
+            slot.sum += value;
+            slot.count += 1;
+        }
+    }
+
+    fn slot_index(&self, second: u64) -> usize {
+        usize::try_from(second >> self.halvings).unwrap_or(0)
+    }
+
+    fn add_problem(&mut self, problem: &str) {
         if self.problems.len() < PROBLEMS_MAX {
             self.problems.insert(problem.to_owned());
         }
     }
 
-    fn halve(&mut self) {
+    fn halve_resolution(&mut self) {
         self.halvings += 1;
-        let both = |pair: &[(f64, u32)]| pair.iter().fold((0.0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
         for slots in self.series.values_mut() {
-            *slots = slots.chunks(2).map(both).collect();
+            *slots = slots.chunks(2).map(Slot::merged).collect();
         }
     }
 
@@ -115,14 +162,22 @@ impl Scraped {
     /// The values, if there are any.
     #[must_use]
     pub fn values(&self) -> Option<TargetMetrics> {
-        let mean = |(sum, count): &(f64, u32)| (*count > 0).then(|| sum / f64::from(*count));
+        if self.series.is_empty() {
+            return None;
+        }
+
         let series = self
             .series
             .iter()
-            .map(|(name, slots)| (name.clone(), slots.iter().map(mean).collect()));
+            .map(|(name, slots)| (name.clone(), slots.iter().map(Slot::mean).collect()))
+            .collect();
         let step_ms = 1_000u64.saturating_mul(1 << self.halvings);
-        (!self.series.is_empty()).then(|| TargetMetrics { step_ms, series: series.collect() })
+        Some(TargetMetrics { step_ms, series })
     }
+}
+
+const fn nearest_second(time: Duration) -> u64 {
+    time.saturating_add(Duration::from_millis(500)).as_secs()
 }
 
 #[cfg(test)]

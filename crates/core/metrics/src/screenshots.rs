@@ -1,7 +1,7 @@
 //! The screenshots that scripts save, on their way from a worker to the client.
 
 use hyperscale_model::AttemptId;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 /// An image that a script has saved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,13 +31,13 @@ impl Screenshot {
     /// Maximum length of a path, as on Linux.
     pub const PATH_BYTES_MAX: usize = 4_096;
 
-    /// Its share of the limit.
+    /// The size that counts against [`Self::BYTES_MAX`].
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.path.len() + self.content.len()
     }
 
-    /// Its pieces, in order.
+    /// Splits the screenshot into pieces. Base64 is ASCII, so no character is split.
     pub fn pieces(&self) -> impl Iterator<Item = ScreenshotPiece> {
         let chunks = self.content.as_bytes().chunks(Self::PIECE_BYTES).enumerate();
         chunks.map(|(at, chunk)| ScreenshotPiece {
@@ -49,50 +49,104 @@ impl Screenshot {
     }
 }
 
-/// The first whole screenshot of each path of a job.
+/// A screenshot whose pieces have begun to arrive. It is serialized as a tuple.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(from = "(AttemptId, usize, Screenshot)")]
+struct Upload {
+    sender: AttemptId,
+    /// The length of the content once all pieces have arrived.
+    total: usize,
+    screenshot: Screenshot,
+}
+
+impl Upload {
+    const fn is_complete(&self) -> bool {
+        self.screenshot.content.len() == self.total
+    }
+
+    /// The size that the complete screenshot will have.
+    const fn reserved_bytes(&self) -> usize {
+        self.screenshot.path.len() + self.total
+    }
+
+    /// Appends a piece, unless it is out of order or exceeds the announced length.
+    fn append(&mut self, piece: &ScreenshotPiece) {
+        let content = &mut self.screenshot.content;
+        if content.len() == piece.offset && piece.offset + piece.content.len() <= self.total {
+            content.push_str(&piece.content);
+        }
+    }
+}
+
+impl From<(AttemptId, usize, Screenshot)> for Upload {
+    fn from((sender, total, screenshot): (AttemptId, usize, Screenshot)) -> Self {
+        Self { sender, total, screenshot }
+    }
+}
+
+// Deriving this with `serde(into)` would clone the image.
+impl Serialize for Upload {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.sender, self.total, &self.screenshot).serialize(serializer)
+    }
+}
+
+/// Reassembles the screenshots of a job, and keeps the first complete one for each path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Screenshots {
-    /// Each with its sender, and with the length that it will have.
-    all: Vec<(AttemptId, usize, Screenshot)>,
+    /// At most one upload for each path.
+    #[serde(rename = "all")]
+    uploads: Vec<Upload>,
     is_over_limit: bool,
 }
 
 impl Screenshots {
     /// Adds the next piece that an attempt has sent.
-    pub fn add(&mut self, from: AttemptId, piece: &ScreenshotPiece) {
-        let ScreenshotPiece { path, total, offset, content } = piece;
-        if *offset == 0 {
-            // The sender of an unfinished one may be lost.
-            self.all.retain(|(_, total, it)| it.path != *path || it.content.len() == *total);
-            if self.all.iter().any(|(.., it)| it.path == *path) {
-                return;
-            }
-            let taken: usize = self.all.iter().map(|(_, total, it)| it.path.len() + total).sum();
-            if total.saturating_add(taken + path.len()) > Screenshot::BYTES_MAX {
-                self.is_over_limit = true;
-                return;
-            }
-            let empty = Screenshot { path: path.clone(), content: String::new() };
-            self.all.push((from, *total, empty));
+    pub fn add(&mut self, sender: AttemptId, piece: &ScreenshotPiece) {
+        if piece.offset == 0 {
+            self.start_upload(sender, piece);
+            return;
         }
-        let begun = self.all.iter_mut().find(|(sender, _, it)| *sender == from && it.path == *path);
-        if let Some((_, total, begun)) = begun
-            && begun.content.len() == *offset
-            && offset + content.len() <= *total
-        {
-            begun.content.push_str(content);
+
+        let upload = self
+            .uploads
+            .iter_mut()
+            .find(|upload| upload.sender == sender && upload.screenshot.path == piece.path);
+        if let Some(upload) = upload {
+            upload.append(piece);
         }
+    }
+
+    /// Stores a first piece, unless its path has a complete screenshot or the image does not fit.
+    fn start_upload(&mut self, sender: AttemptId, piece: &ScreenshotPiece) {
+        // An incomplete upload to the same path is replaced, because its sender may be lost.
+        self.uploads.retain(|upload| upload.screenshot.path != piece.path || upload.is_complete());
+        if self.uploads.iter().any(|upload| upload.screenshot.path == piece.path) {
+            return;
+        }
+
+        let reserved: usize = self.uploads.iter().map(Upload::reserved_bytes).sum();
+        if piece.total.saturating_add(reserved + piece.path.len()) > Screenshot::BYTES_MAX {
+            self.is_over_limit = true;
+            return;
+        }
+
+        let screenshot = Screenshot { path: piece.path.clone(), content: String::new() };
+        let mut upload = Upload { sender, total: piece.total, screenshot };
+        upload.append(piece);
+        self.uploads.push(upload);
     }
 
     /// Whether there is nothing to store.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.all.is_empty() && !self.is_over_limit
+        self.uploads.is_empty() && !self.is_over_limit
     }
 
-    /// Those that have arrived whole.
+    /// The screenshots of which all pieces have arrived.
+    // RENAME: complete
     pub fn whole(&self) -> impl Iterator<Item = &Screenshot> {
-        self.all.iter().filter(|(_, total, it)| it.content.len() == *total).map(|(.., it)| it)
+        self.uploads.iter().filter(|upload| upload.is_complete()).map(|upload| &upload.screenshot)
     }
 
     /// The warning if any did not fit.

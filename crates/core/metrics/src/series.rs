@@ -30,7 +30,8 @@ impl Tags {
 
     /// Sets a tag.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         match self.0.binary_search_by(|(known, _)| known.cmp(&name)) {
             Ok(at) => self.0[at].1 = value,
             Err(at) => self.0.insert(at, (name, value)),
@@ -84,7 +85,7 @@ pub enum Values<H> {
     Counter(Fixed),
     /// The last value, with minimum, mean, and maximum.
     Gauge(Gauge),
-    /// The share of true values.
+    /// The fraction of values that are true.
     Rate {
         /// True values.
         hits: u64,
@@ -98,7 +99,8 @@ pub enum Values<H> {
 /// The last value of a gauge, with statistics of all its values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Gauge {
-    /// Job time and value of the latest sample.
+    /// Job time and value of the latest sample. Among samples with the same time, the largest
+    /// value wins, so that the order of merging does not matter.
     last: (Duration, Fixed),
     min: Fixed,
     max: Fixed,
@@ -134,8 +136,9 @@ impl Gauge {
 
     #[expect(clippy::cast_precision_loss, reason = "people look at a few digits")]
     fn aggregate(&self, aggregate: Aggregate) -> Option<f64> {
+        let (_, last) = self.last;
         let value = match aggregate {
-            Aggregate::Last => self.last.1.get(),
+            Aggregate::Last => last.get(),
             Aggregate::Min => self.min.get(),
             Aggregate::Mean => self.sum.get() / self.count.max(1) as f64,
             Aggregate::Max => self.max.get(),
@@ -195,9 +198,9 @@ impl<H: Merge> Values<H> {
         match (self, other) {
             (Self::Counter(sum), Values::Counter(other)) => *sum += *other,
             (Self::Gauge(gauge), Values::Gauge(other)) => gauge.merge(other),
-            (Self::Rate { hits, total }, Values::Rate { hits: more, total: of }) => {
-                *hits += more;
-                *total += of;
+            (Self::Rate { hits, total }, Values::Rate { hits: other_hits, total: other_total }) => {
+                *hits += other_hits;
+                *total += other_total;
             }
             (Self::Distribution(all), Values::Distribution(other)) => all.merge_sparse(other),
             (
@@ -237,7 +240,8 @@ impl Values<Histogram> {
     /// Returns the values and resets them.
     pub fn take_sparse(&mut self) -> Values<SparseHistogram> {
         if let Self::Distribution(histogram) = self {
-            return Values::Distribution(histogram.take_sparse()); // It keeps its pages.
+            // The histogram is reset in place, so that its pages stay allocated.
+            return Values::Distribution(histogram.take_sparse());
         }
         std::mem::replace(self, Self::new(self.kind())).to_sparse()
     }
@@ -272,6 +276,7 @@ impl Values<Histogram> {
             Self::Distribution(histogram) => histogram.len() as f64,
             Self::Gauge(gauge) => return gauge.aggregate(aggregate),
         };
+
         match (aggregate, self) {
             (Aggregate::Count, _) => Some(sum),
             (Aggregate::Rate, _) if sum == 0.0 => Some(0.0),
@@ -284,11 +289,13 @@ impl Values<Histogram> {
     }
 }
 
-/// Series by key, ascending. Series of one metric and several kinds stay apart.
+/// Series in ascending order of key and kind. The same key can occur once for each kind.
 pub type AllSeries<H> = Vec<(Arc<SeriesKey>, Values<H>)>;
 
 pub(crate) fn merge_series<H: Merge>(all: &mut AllSeries<H>, other: &AllSeries<SparseHistogram>) {
-    other.iter().for_each(|(key, values)| entry(all, key, values.kind()).merge(values));
+    for (key, values) in other {
+        entry(all, key, values.kind()).merge(values);
+    }
 }
 
 pub(crate) fn sparse_series(all: &AllSeries<Histogram>) -> AllSeries<SparseHistogram> {
@@ -298,50 +305,61 @@ pub(crate) fn sparse_series(all: &AllSeries<Histogram>) -> AllSeries<SparseHisto
 /// Removes a subset of the values. Gauges are unchanged.
 pub(crate) fn subtract_series(
     all: &mut AllSeries<SparseHistogram>,
-    part: &AllSeries<SparseHistogram>,
+    subset: &AllSeries<SparseHistogram>,
 ) {
-    for (key, part) in part {
-        let wanted = (key, part.kind());
-        let Ok(at) = all.binary_search_by(|(known, values)| (known, values.kind()).cmp(&wanted))
-        else {
-            continue;
-        };
-        match (&mut all[at].1, part) {
-            (Values::Counter(sum), Values::Counter(part)) => *sum -= *part,
-            (Values::Rate { hits, total }, Values::Rate { hits: fewer, total: of }) => {
-                (*hits, *total) = (hits.saturating_sub(*fewer), total.saturating_sub(*of));
+    for (key, removed) in subset {
+        let Ok(index) = search(all, key, removed.kind()) else { continue };
+        let (_, values) = &mut all[index];
+
+        match (values, removed) {
+            (Values::Counter(sum), Values::Counter(removed)) => *sum -= *removed,
+            (Values::Rate { hits, total }, Values::Rate { hits: removed_hits, total: removed }) => {
+                *hits = hits.saturating_sub(*removed_hits);
+                *total = total.saturating_sub(*removed);
             }
-            (Values::Distribution(all), Values::Distribution(part)) => all.subtract(part),
+            (Values::Distribution(all), Values::Distribution(removed)) => all.subtract(removed),
             (_, Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. })
             | (_, Values::Distribution(_)) => {}
         }
     }
 }
 
-/// The values of a series, inserted if absent; beyond [`SERIES_MAX`], the overflow series.
+/// Finds or inserts the values of a series. If the metric already has [`SERIES_MAX`] other series,
+/// returns the values of its overflow series instead.
 pub(crate) fn entry<'a, H: Default>(
     all: &'a mut AllSeries<H>,
     key: &Arc<SeriesKey>,
     kind: MetricKind,
 ) -> &'a mut Values<H> {
-    let find = |all: &AllSeries<H>, key: &SeriesKey| {
-        all.binary_search_by(|(known, values)| (&**known, values.kind()).cmp(&(key, kind)))
-    };
-    let at = find(all, key).or_else(|at| {
-        let of_metric = |(known, _): &&(Arc<SeriesKey>, _)| known.metric == key.metric;
-        let series = all[..at].iter().rev().take_while(of_metric).count()
-            + all[at..].iter().take_while(of_metric).count();
-        if series < SERIES_MAX {
-            return Err((at, Arc::clone(key)));
+    let index = match search(all, key, kind) {
+        Ok(index) => index,
+        Err(index) if count_series_around(all, index, &key.metric) < SERIES_MAX => {
+            all.insert(index, (Arc::clone(key), Values::new(kind)));
+            index
         }
-        let others = SeriesKey { tags: Tags::others(), ..SeriesKey::clone(key) };
-        find(all, &others).map_err(|at| (at, Arc::new(others)))
-    });
-    let at = at.unwrap_or_else(|(at, key)| {
-        all.insert(at, (key, Values::new(kind)));
-        at
-    });
-    &mut all[at].1
+        Err(_) => {
+            let overflow = SeriesKey { tags: Tags::others(), ..SeriesKey::clone(key) };
+            search(all, &overflow, kind).unwrap_or_else(|index| {
+                all.insert(index, (Arc::new(overflow), Values::new(kind)));
+                index
+            })
+        }
+    };
+
+    let (_, values) = &mut all[index];
+    values
+}
+
+/// Returns the index of a series, or as an error the index at which to insert it.
+fn search<H>(all: &AllSeries<H>, key: &SeriesKey, kind: MetricKind) -> Result<usize, usize> {
+    all.binary_search_by(|(known, values)| (&**known, values.kind()).cmp(&(key, kind)))
+}
+
+/// Counts the series of a metric on both sides of `index`. Sorting keeps them adjacent.
+fn count_series_around<H>(all: &AllSeries<H>, index: usize, metric: &str) -> usize {
+    let before = all[..index].iter().rev().take_while(|(key, _)| key.metric == metric);
+    let after = all[index..].iter().take_while(|(key, _)| key.metric == metric);
+    before.count() + after.count()
 }
 
 #[cfg(test)]

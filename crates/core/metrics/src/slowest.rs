@@ -43,16 +43,29 @@ impl SlowRequest {
     /// Maximum size of [`Self::request`].
     pub const REQUEST_BYTES_MAX: usize = 200;
 
-    /// Keeps the slowest requests of each step, sorted by step; fewer if `most` requires it.
-    pub fn trim_to_limits(all: &mut Vec<Self>, most: usize) {
-        all.sort_by(|a, b| (a.step, &a.part, b.latency).cmp(&(b.step, &b.part, a.latency)));
-        let steps = all.chunk_by(|a, b| (a.step, &a.part) == (b.step, &b.part));
-        let ranks: Vec<usize> = steps.flat_map(|step| 0..step.len()).collect();
-        let fits = |each: &usize| ranks.iter().filter(|rank| *rank < each).count() <= most;
-        let each = (1..=Self::PER_STEP).rev().find(fits).unwrap_or(1);
+    /// Keeps the slowest requests of each step or part, and at most `total_max` in all. The result
+    /// is sorted by step, and then by descending latency.
+    pub fn trim_to_limits(requests: &mut Vec<Self>, total_max: usize) {
+        requests.sort_by(|a, b| a.group().cmp(&b.group()).then(b.latency.cmp(&a.latency)));
+
+        // Each request gets its rank within its group, where 0 is the slowest.
+        let groups = requests.chunk_by(|a, b| a.group() == b.group());
+        let ranks: Vec<usize> = groups.flat_map(|group| 0..group.len()).collect();
+
+        // All groups shrink to the same size, so that a slow step cannot displace a fast one.
+        let mut per_group = Self::PER_STEP;
+        while per_group > 1 && ranks.iter().filter(|rank| **rank < per_group).count() > total_max {
+            per_group -= 1;
+        }
+
         let mut ranks = ranks.iter();
-        all.retain(|_| ranks.next().is_some_and(|rank| *rank < each));
-        all.truncate(most);
+        requests.retain(|_| ranks.next().is_some_and(|rank| *rank < per_group));
+        requests.truncate(total_max);
+    }
+
+    /// The step and part within which the request is ranked.
+    fn group(&self) -> (StepIndex, Option<&str>) {
+        (self.step, self.part.as_deref())
     }
 }
 

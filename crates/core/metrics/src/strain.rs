@@ -1,34 +1,36 @@
 //! Resource limits that slow a load thread.
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
-/// Shares of a window in which a load thread could not send load, in thousandths.
+/// The fractions of a window in which a load thread was busy or held up, in thousandths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Strain {
-    /// It ran the init code of new VUs.
+    /// The thread ran the init code of new VUs.
     pub init: u16,
-    /// The CPU quota of its process was used up.
+    /// The CPU quota of the process was used up.
     pub throttled: u16,
-    /// It was ready to run, and waited for a core.
+    /// The thread was ready to run, but waited for a core.
     pub waiting: u16,
-    /// It ran or waited for a core; otherwise it was idle.
+    /// The thread ran or waited for a core. For the rest of the window, it was idle.
     pub runnable: u16,
-    /// The share of the available CPU time that the browsers of its process used.
+    /// The fraction of the available CPU time that the worker's browsers used.
     pub browsers: u16,
-    /// The Python process of its VUs was busy.
+    /// The Python process that runs the thread's VUs was busy.
     #[serde(skip_serializing_if = "is_zero")]
     pub python: u16,
     /// The CPU quota in thousandths of a core; 0 without one.
     pub quota: u32,
-    /// The time that the shares refer to. It exceeds a window if the thread stalled for longer.
+    /// The time that the fractions refer to. It exceeds a window if the thread stalled for longer.
     pub over_ms: u32,
-    /// What the system does not tell. Those shares are 0.
+    /// The values that the operating system does not report. Their fields are 0.
     #[serde(skip_serializing_if = "Unmeasured::is_none")]
     pub unmeasured: Unmeasured,
 }
 
-/// The figures that a worker's system cannot give.
+/// The measurements that are unavailable on a worker's operating system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Unmeasured {
@@ -77,14 +79,17 @@ impl Strain {
         };
     }
 
-    /// Appends a later interval. Shares are averaged, so that a short spike does not dominate.
+    /// Appends a later interval. Fractions are averaged by time, so that a spike does not dominate.
     pub(crate) fn extend(&mut self, later: Self) {
-        let (first, second) = (u64::from(self.over_ms), u64::from(later.over_ms));
-        let both = (first + second).max(1);
-        let mean = |a: u16, b: u16| {
-            let sum = u64::from(a) * first + u64::from(b) * second;
-            u16::try_from((sum + both / 2) / both).unwrap_or(u16::MAX)
+        let earlier_ms = u64::from(self.over_ms);
+        let later_ms = u64::from(later.over_ms);
+        let total_ms = (earlier_ms + later_ms).max(1);
+        let mean = |earlier: u16, later: u16| {
+            let weighted_sum = u64::from(earlier) * earlier_ms + u64::from(later) * later_ms;
+            let rounded = (weighted_sum + total_ms / 2) / total_ms;
+            u16::try_from(rounded).unwrap_or(u16::MAX)
         };
+
         *self = Self {
             init: mean(self.init, later.init),
             throttled: mean(self.throttled, later.throttled),
@@ -98,10 +103,10 @@ impl Strain {
         };
     }
 
-    /// The quota of the one that was throttled more, or else the smaller one.
+    /// The quota that caused more throttling. In a tie, it is the smaller quota.
     fn tighter_quota(self, other: Self) -> u32 {
         let limited = [self, other].into_iter().filter(|strain| strain.quota > 0);
-        let tighter = limited.min_by_key(|strain| (u16::MAX - strain.throttled, strain.quota));
+        let tighter = limited.min_by_key(|strain| (Reverse(strain.throttled), strain.quota));
         tighter.map_or(0, |strain| strain.quota)
     }
 }

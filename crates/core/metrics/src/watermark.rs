@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 /// rejecting further ones loses nothing.
 const ABOVE_MAX: usize = 1_024;
 
-/// The contiguous prefix of an attempt's deltas that was counted, and those above it.
+/// The sequence numbers of the deltas that a receiver has counted.
+///
+/// After deltas 1, 2, and 4, `contiguous` is 2 and `above` holds 4. When delta 3 closes the gap,
+/// `contiguous` advances to 4.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Watermark {
     contiguous: DeltaSeq,
@@ -33,6 +36,7 @@ impl Watermark {
         if seq <= self.contiguous || self.above.contains(&seq) {
             return Arrival::Duplicate;
         }
+
         if seq == self.contiguous.next() {
             self.contiguous = seq;
             while self.above.remove(&self.contiguous.next()) {
@@ -40,6 +44,7 @@ impl Watermark {
             }
             return Arrival::New;
         }
+
         if self.above.len() >= ABOVE_MAX {
             return Arrival::TooFar;
         }
