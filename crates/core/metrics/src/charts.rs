@@ -6,7 +6,8 @@ use std::time::Duration;
 use hyperscale_model::{OutcomeCounts, PartIndex};
 use serde::{Deserialize, Serialize};
 
-use crate::timeline::Stretch;
+use crate::figures::entry;
+use crate::timeline::IntervalData;
 use crate::{
     CheckCounts, CheckIndex, Delta, Figures, Fixed, SparseHistogram, StepFigures, StepIndex,
 };
@@ -21,6 +22,7 @@ impl CoarseHistogram {
     /// Lower bound of the first bucket.
     pub const LOWEST: Duration = Duration::from_nanos(256);
     /// Buckets for each power of two.
+    // RENAME: BUCKETS_PER_OCTAVE
     pub const PARTS: u16 = 16;
     /// Number of buckets. The last also holds all longer times.
     pub const COUNT: u16 = 512;
@@ -36,19 +38,21 @@ impl CoarseHistogram {
     }
 
     fn add(&mut self, bucket: u16, count: u64) {
-        match self.0.binary_search_by_key(&bucket, |(known, _)| *known) {
-            Ok(at) => self.0[at].1 += count,
-            Err(at) => self.0.insert(at, (bucket, count)),
-        }
+        *entry(&mut self.0, bucket) += count;
     }
 
     fn merge(&mut self, other: &Self) {
-        other.0.iter().for_each(|&(bucket, count)| self.add(bucket, count));
+        for &(bucket, count) in other.buckets() {
+            self.add(bucket, count);
+        }
     }
 
     fn merge_fine(&mut self, fine: &SparseHistogram) {
         for (bucket, count) in fine.buckets() {
-            let coarse = u16::try_from((bucket >> 4) - 16).unwrap_or(0);
+            // A fine histogram has 256 buckets per power of two, so groups of 16 form one coarse
+            // bucket. The first 16 groups are below `LOWEST`, and count in the first bucket.
+            let group = bucket >> 4;
+            let coarse = u16::try_from(group - 16).unwrap_or(0);
             self.add(coarse.min(Self::COUNT - 1), count);
         }
     }
@@ -57,17 +61,26 @@ impl CoarseHistogram {
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "a percentage of counts")]
     pub fn percentile(&self, percent: f64) -> Duration {
-        let all: u64 = self.0.iter().map(|(_, count)| count).sum();
-        let mut left = all as f64 * percent / 100.0;
-        let reached = self.0.iter().find(|(_, count)| {
-            left -= *count as f64;
-            left <= 0.0
-        });
-        reached.map_or(Duration::ZERO, |(bucket, _)| {
-            let (octave, part) = ((bucket + 1) / Self::PARTS, (bucket + 1) % Self::PARTS);
-            Self::LOWEST * 2u32.saturating_pow(octave.into()) / u32::from(Self::PARTS)
-                * u32::from(Self::PARTS + part)
-        })
+        let total: u64 = self.buckets().iter().map(|(_, count)| count).sum();
+
+        let mut remaining = total as f64 * percent / 100.0;
+        for &(bucket, count) in self.buckets() {
+            remaining -= count as f64;
+            if remaining <= 0.0 {
+                return Self::lower_bound(bucket + 1);
+            }
+        }
+        Duration::ZERO
+    }
+
+    /// The start of a bucket. Each octave, or power of two, is divided into buckets of equal width.
+    fn lower_bound(bucket: u16) -> Duration {
+        let octave = bucket / Self::PARTS;
+        let index_in_octave = bucket % Self::PARTS;
+
+        let octave_start = Self::LOWEST * 2u32.saturating_pow(octave.into());
+        let bucket_width = octave_start / u32::from(Self::PARTS);
+        bucket_width * u32::from(Self::PARTS + index_in_octave)
     }
 }
 
@@ -115,14 +128,10 @@ pub struct ChartSource {
 
 impl ChartSource {
     fn add_checks(&mut self, checks: &[(CheckIndex, CheckCounts)]) {
-        for &(check, more) in checks {
-            match self.checks.binary_search_by_key(&check, |(known, _)| *known) {
-                Ok(at) => {
-                    self.checks[at].1.passed += more.passed;
-                    self.checks[at].1.failed += more.failed;
-                }
-                Err(at) => self.checks.insert(at, (check, more)),
-            }
+        for &(check, counts) in checks {
+            let total = entry(&mut self.checks, check);
+            total.passed += counts.passed;
+            total.failed += counts.failed;
         }
     }
 }
@@ -135,6 +144,7 @@ pub struct ChartPoint {
     pub cells: Vec<ChartCell>,
     /// Datacenters, in the job's order.
     pub sources: Vec<ChartSource>,
+    /// See [`Self::changed`].
     changed_ms: u64,
 }
 
@@ -148,10 +158,23 @@ fn duration(value: Fixed) -> Duration {
 }
 
 impl ChartCell {
-    fn count(&mut self, figures: &StepFigures<SparseHistogram>) {
-        self.outcomes += &figures.outcomes;
-        self.latency.merge_fine(&figures.latency);
-        let (sum, _, longest) = figures.latency.extremes();
+    fn empty(step: StepIndex, part: Option<&str>, datacenter: PartIndex) -> Self {
+        Self {
+            step,
+            part: part.map(Arc::from),
+            datacenter,
+            outcomes: OutcomeCounts::default(),
+            sent: None,
+            latency: CoarseHistogram::default(),
+            time: Duration::ZERO,
+            longest: Duration::ZERO,
+        }
+    }
+
+    fn count(&mut self, stats: &StepFigures<SparseHistogram>) {
+        self.outcomes += &stats.outcomes;
+        self.latency.merge_fine(&stats.latency);
+        let (sum, _, longest) = stats.latency.extremes();
         self.time += duration(sum);
         self.longest = self.longest.max(duration(longest));
     }
@@ -160,28 +183,29 @@ impl ChartCell {
 impl ChartPoint {
     /// A point from metrics that are not broken down by datacenter.
     #[must_use]
-    pub fn of(figures: &Figures<SparseHistogram>, vus: u32, busiest_core: u16) -> Self {
+    pub fn of(stats: &Figures<SparseHistogram>, vus: u32, busiest_core: u16) -> Self {
         let mut point = Self::default();
-        point.add(PartIndex(0), figures, vus, busiest_core);
+        point.add(PartIndex(0), stats, vus, busiest_core);
         point
     }
 
     fn add(
         &mut self,
         datacenter: PartIndex,
-        figures: &Figures<SparseHistogram>,
+        stats: &Figures<SparseHistogram>,
         vus: u32,
         busiest_core: u16,
     ) {
-        for (step, part, counted) in figures.steps_and_parts() {
-            self.cell(step, part, datacenter).count(counted);
+        for (step, part, step_stats) in stats.steps_and_parts() {
+            self.cell(step, part, datacenter).count(step_stats);
         }
+
         let source = self.source(datacenter);
         source.vus += vus;
         source.busiest_core = source.busiest_core.max(busiest_core);
-        source.lag.merge_fine(&figures.lag);
-        source.iterations += figures.iterations + figures.iterations_cut;
-        source.add_checks(&figures.checks);
+        source.lag.merge_fine(&stats.lag);
+        source.iterations += stats.iterations + stats.iterations_cut;
+        source.add_checks(&stats.checks);
     }
 
     /// The job time of this point's last update: the end of the newest window at that moment.
@@ -190,6 +214,7 @@ impl ChartPoint {
         Duration::from_millis(self.changed_ms)
     }
 
+    /// Finds or inserts the cell of a step, or of a part of it, in a datacenter.
     fn cell(
         &mut self,
         step: StepIndex,
@@ -200,23 +225,15 @@ impl ChartPoint {
         let found = self.cells.binary_search_by(|cell| {
             (cell.step, cell.part.as_deref(), cell.datacenter).cmp(&wanted)
         });
+
         let at = found.unwrap_or_else(|at| {
-            let cell = ChartCell {
-                step,
-                part: part.map(Arc::from),
-                datacenter,
-                outcomes: OutcomeCounts::default(),
-                sent: None,
-                latency: CoarseHistogram::default(),
-                time: Duration::ZERO,
-                longest: Duration::ZERO,
-            };
-            self.cells.insert(at, cell);
+            self.cells.insert(at, ChartCell::empty(step, part, datacenter));
             at
         });
         &mut self.cells[at]
     }
 
+    /// Finds or inserts the worker metrics of a datacenter.
     fn source(&mut self, datacenter: PartIndex) -> &mut ChartSource {
         let found = self.sources.binary_search_by_key(&datacenter, |source| source.datacenter);
         let at = found.unwrap_or_else(|at| {
@@ -227,35 +244,41 @@ impl ChartPoint {
     }
 }
 
-impl Stretch for ChartPoint {
+impl IntervalData for ChartPoint {
     fn count(&mut self, delta: &Delta, newest: Duration) {
         self.changed_ms = u64::try_from(newest.as_millis()).unwrap_or(u64::MAX);
+
         let window = &delta.figures;
-        self.add(delta.attempt.shard.part, &window.figures, window.vus, window.busiest_core);
-        for (step, part, counted) in window.figures.steps_and_parts() {
-            let sent =
-                if window.load.is_some() { counted.started } else { counted.outcomes.total() };
-            *self.cell(step, part, delta.attempt.shard.part).sent.get_or_insert(0) += sent;
+        let datacenter = delta.attempt.shard.part;
+        self.add(datacenter, &window.figures, window.vus, window.busiest_core);
+
+        // Nodes before 0.2.0 report neither their load nor the starts of requests.
+        let reports_starts = window.load.is_some();
+        for (step, part, stats) in window.figures.steps_and_parts() {
+            let sent = if reports_starts { stats.started } else { stats.outcomes.total() };
+            *self.cell(step, part, datacenter).sent.get_or_insert(0) += sent;
         }
     }
 
     fn join(&mut self, other: &Self) {
         self.changed_ms = self.changed_ms.max(other.changed_ms);
+
         for cell in &other.cells {
-            let mine = self.cell(cell.step, cell.part.as_deref(), cell.datacenter);
-            *mine.sent.get_or_insert(0) += cell.sent.unwrap_or_else(|| cell.outcomes.total());
-            mine.outcomes += &cell.outcomes;
-            mine.latency.merge(&cell.latency);
-            mine.time += cell.time;
-            mine.longest = mine.longest.max(cell.longest);
+            let merged = self.cell(cell.step, cell.part.as_deref(), cell.datacenter);
+            *merged.sent.get_or_insert(0) += cell.sent.unwrap_or_else(|| cell.outcomes.total());
+            merged.outcomes += &cell.outcomes;
+            merged.latency.merge(&cell.latency);
+            merged.time += cell.time;
+            merged.longest = merged.longest.max(cell.longest);
         }
+
         for source in &other.sources {
-            let mine = self.source(source.datacenter);
-            mine.vus = mine.vus.max(source.vus);
-            mine.busiest_core = mine.busiest_core.max(source.busiest_core);
-            mine.lag.merge(&source.lag);
-            mine.iterations += source.iterations;
-            mine.add_checks(&source.checks);
+            let merged = self.source(source.datacenter);
+            merged.vus = merged.vus.max(source.vus);
+            merged.busiest_core = merged.busiest_core.max(source.busiest_core);
+            merged.lag.merge(&source.lag);
+            merged.iterations += source.iterations;
+            merged.add_checks(&source.checks);
         }
     }
 }

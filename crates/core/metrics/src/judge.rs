@@ -20,6 +20,7 @@ pub struct DatacenterMetrics<'a, H> {
     /// The datacenter's name.
     pub datacenter: &'a str,
     /// Its merged metrics.
+    // RENAME: stats
     pub figures: &'a Figures<H>,
     /// Active VUs.
     pub vus: u32,
@@ -39,64 +40,88 @@ pub struct ThresholdResult {
     /// The observed value, in the threshold's unit. `None` if there is no data yet.
     pub value: Option<f64>,
     /// Whether it passes. A threshold without data passes while the job runs and fails at its end.
+    // RENAME: passes
     pub holds: bool,
     /// Whether there are too few samples to act on it before the end.
     pub is_tentative: bool,
 }
 
-/// Evaluates `threshold` on the metrics of all datacenters over `elapsed` time.
+/// Evaluates `threshold` on the metrics that the datacenters have collected during `elapsed`.
+/// `is_final` means that the job has ended, so that no more data will arrive.
 #[must_use]
-pub fn judge<H: ToSparse>(
+// RENAME: evaluate
+pub fn judge<H: AddToHistogram>(
     threshold: &Threshold,
     names: Names<'_>,
-    scopes: &[DatacenterMetrics<'_, H>],
+    datacenters: &[DatacenterMetrics<'_, H>],
     elapsed: Duration,
     is_final: bool,
 ) -> ThresholdResult {
-    let together = |scopes: &[DatacenterMetrics<'_, H>]| {
-        let values = read(&threshold.metric, &threshold.filter, names, scopes);
-        let value = threshold.value_of(values.as_ref(), elapsed);
-        if threshold.as_counted {
-            let is_rate = threshold.aggregate == Aggregate::Share;
-            let is_waited_for = value.is_none() && (is_rate || !is_final);
-            let holds = threshold.op.holds(value.unwrap_or(0.0), threshold.value);
-            let (value, holds) = (Some(value.unwrap_or(0.0)), holds || is_waited_for);
-            return ThresholdResult { value, holds, is_tentative: false };
-        }
-        let holds = match value {
-            Some(value) => threshold.op.holds(value, threshold.value),
-            None => !is_final,
-        };
-        // Counts and rates need no minimum of samples, since zero is a valid count. But one that is
-        // still too low may grow until the end.
-        let is_tentative = match threshold.aggregate {
-            Aggregate::Count | Aggregate::Rate => {
-                !holds && threshold.op.may_pass_if_higher(value.unwrap_or(0.0), threshold.value)
-            }
-            _ => {
-                let samples = values.map_or(Some(0), |values| values.samples());
-                samples.is_some_and(|samples| samples < SAMPLES_MIN)
-            }
-        };
-        // An explicit `after` overrides the wait for more samples.
-        ThresholdResult { value, holds, is_tentative: is_tentative && threshold.after.is_zero() }
+    let evaluate_merged = |datacenters: &[DatacenterMetrics<'_, H>]| {
+        let values = read(&threshold.metric, &threshold.filter, names, datacenters);
+        threshold.evaluate_values(values.as_ref(), elapsed, is_final)
     };
+
     match &threshold.filter.datacenter {
-        DatacenterFilter::All => together(scopes),
-        DatacenterFilter::Named(names) => {
-            let chosen: Vec<_> =
-                scopes.iter().filter(|s| matches_any(names, s.datacenter)).copied().collect();
-            together(&chosen)
+        DatacenterFilter::All => evaluate_merged(datacenters),
+        DatacenterFilter::Named(patterns) => {
+            let matching =
+                datacenters.iter().filter(|metrics| matches_any(patterns, metrics.datacenter));
+            evaluate_merged(&matching.copied().collect::<Vec<_>>())
         }
-        DatacenterFilter::Each => scopes
+        // The result is that of the first datacenter that fails, or of the last if all pass.
+        DatacenterFilter::Each => datacenters
             .iter()
-            .map(|scope| together(&[*scope]))
-            .reduce(|worst, next| if worst.holds { next } else { worst })
+            .map(|metrics| evaluate_merged(&[*metrics]))
+            .reduce(|result, next| if result.holds { next } else { result })
             .unwrap_or(ThresholdResult { value: None, holds: !is_final, is_tentative: true }),
     }
 }
 
 impl Threshold {
+    /// Evaluates the threshold on the merged values of its metric.
+    fn evaluate_values(
+        &self,
+        values: Option<&Values<Histogram>>,
+        elapsed: Duration,
+        is_final: bool,
+    ) -> ThresholdResult {
+        let value = self.value_of(values, elapsed);
+        if self.as_counted {
+            return self.evaluate_as_k6(value, is_final);
+        }
+
+        let passes = match value {
+            Some(value) => self.op.holds(value, self.value),
+            None => !is_final,
+        };
+        let needs_more_data = match self.aggregate {
+            // Counts and rates need no minimum of samples, since zero is a valid count. But a count
+            // that is still too low may grow until the end.
+            Aggregate::Count | Aggregate::Rate => {
+                !passes && self.op.may_pass_if_higher(value.unwrap_or(0.0), self.value)
+            }
+            _ => {
+                let samples = values.map_or(Some(0), Values::samples);
+                samples.is_some_and(|samples| samples < SAMPLES_MIN)
+            }
+        };
+
+        // An explicit `after` overrides the wait for more data.
+        let is_tentative = needs_more_data && self.after.is_zero();
+        ThresholdResult { value, holds: passes, is_tentative }
+    }
+
+    /// Applies k6's rules, in which any number of samples is enough. A metric without data passes
+    /// while the job runs, and counts as 0 at the end. A fraction without data always passes.
+    fn evaluate_as_k6(&self, value: Option<f64>, is_final: bool) -> ThresholdResult {
+        let may_lack_data = self.aggregate == Aggregate::Share || !is_final;
+        let observed = value.unwrap_or(0.0);
+        let passes = self.op.holds(observed, self.value) || (value.is_none() && may_lack_data);
+
+        ThresholdResult { value: Some(observed), holds: passes, is_tentative: false }
+    }
+
     /// Whether requests that are still in flight can make this threshold stop the job. Their ages
     /// can only prove that an upper limit on the latency is exceeded. k6 does not count them.
     #[must_use]
@@ -119,19 +144,19 @@ impl Threshold {
     }
 }
 
-/// A histogram that can be read as sparse counts.
-pub trait ToSparse {
+/// A dense or sparse histogram that can be added to a dense one.
+pub trait AddToHistogram {
     /// Adds its counts to `sum`.
     fn add_to(&self, sum: &mut Histogram);
 }
 
-impl ToSparse for Histogram {
+impl AddToHistogram for Histogram {
     fn add_to(&self, sum: &mut Histogram) {
         sum.merge_dense(self);
     }
 }
 
-impl ToSparse for SparseHistogram {
+impl AddToHistogram for SparseHistogram {
     fn add_to(&self, sum: &mut Histogram) {
         sum.merge_sparse(self);
     }
@@ -139,31 +164,27 @@ impl ToSparse for SparseHistogram {
 
 /// The values of a metric that match a filter; `None` if there is no such metric.
 #[must_use]
-pub fn read<H: ToSparse>(
+// RENAME: read_metric
+pub fn read<H: AddToHistogram>(
     metric: &str,
     filter: &Filter,
     names: Names<'_>,
-    scopes: &[DatacenterMetrics<'_, H>],
+    datacenters: &[DatacenterMetrics<'_, H>],
 ) -> Option<Values<Histogram>> {
     match BuiltIn::named(metric) {
-        Some(metric) => Some(read_built_in(metric, filter, names, scopes)),
-        None => read_series(metric, filter, scopes),
+        Some(metric) => Some(read_built_in(metric, filter, names, datacenters)),
+        None => read_series(metric, filter, datacenters),
     }
 }
 
-fn read_built_in<H: ToSparse>(
+fn read_built_in<H: AddToHistogram>(
     metric: BuiltIn,
     filter: &Filter,
     names: Names<'_>,
-    scopes: &[DatacenterMetrics<'_, H>],
+    datacenters: &[DatacenterMetrics<'_, H>],
 ) -> Values<Histogram> {
-    let steps = || {
-        let steps = scopes.iter().flat_map(|scope| &scope.figures.steps);
-        steps.filter(|(index, _)| is_chosen(filter, names, *index)).map(|(_, figures)| figures)
-    };
-    let of_load = |count: fn(&Figures<H>) -> u64| {
-        counter(scopes.iter().map(|scope| count(scope.figures)).sum())
-    };
+    let all_stats = datacenters.iter().map(|metrics| metrics.figures);
+
     match metric {
         BuiltIn::Latency
         | BuiltIn::ServiceTime
@@ -174,36 +195,55 @@ fn read_built_in<H: ToSparse>(
         | BuiltIn::Retries
         | BuiltIn::BytesIn
         | BuiltIn::BytesOut
-        | BuiltIn::Failed => of_requests(metric, &filter.status, steps()),
-        BuiltIn::Checks => {
-            let counts = scopes.iter().flat_map(|scope| &scope.figures.checks);
-            let chosen = counts.filter(|(index, _)| {
-                names.checks.get(index.get()).is_some_and(|check| {
-                    matches_any(&filter.check, &check.name) && is_chosen(filter, names, check.step)
-                })
-            });
-            let (hits, total) = chosen.fold((0, 0), |(hits, total), (_, counts)| {
-                (hits + counts.passed, total + counts.passed + counts.failed)
-            });
-            let mut all = Values::Rate { hits, total };
-            // Scripts name their checks while they run.
-            if let Some(found) = read_series(metric.definition().name, filter, scopes) {
-                all.add(&found);
-            }
-            all
+        | BuiltIn::Failed => {
+            let matching_steps = all_stats
+                .flat_map(|stats| &stats.steps)
+                .filter(|(index, _)| step_matches(filter, names, *index))
+                .map(|(_, step)| step);
+            of_requests(metric, &filter.status, matching_steps)
         }
-        BuiltIn::Iterations => of_load(|figures| figures.iterations),
-        BuiltIn::Dropped => of_load(|figures| figures.dropped),
-        BuiltIn::Lag => distribution(scopes.iter().map(|scope| &scope.figures.lag)),
+
+        BuiltIn::Checks => read_checks(filter, names, datacenters),
+
+        // These describe the load as a whole, so the filter does not apply.
+        BuiltIn::Iterations => counter(all_stats.map(|stats| stats.iterations).sum()),
+        BuiltIn::Dropped => counter(all_stats.map(|stats| stats.dropped).sum()),
+        BuiltIn::Lag => distribution(all_stats.map(|stats| &stats.lag)),
         BuiltIn::Vus => {
-            let vus: u32 = scopes.iter().map(|scope| scope.vus).sum();
+            let vus: u32 = datacenters.iter().map(|metrics| metrics.vus).sum();
             Values::Gauge(Gauge::of(Duration::ZERO, Fixed::from(u64::from(vus))))
         }
     }
 }
 
+/// The pass rate of the checks that match a filter.
+fn read_checks<H: AddToHistogram>(
+    filter: &Filter,
+    names: Names<'_>,
+    datacenters: &[DatacenterMetrics<'_, H>],
+) -> Values<Histogram> {
+    let mut passed = 0;
+    let mut total = 0;
+    for (index, counts) in datacenters.iter().flat_map(|metrics| &metrics.figures.checks) {
+        let Some(check) = names.checks.get(index.get()) else { continue };
+        if matches_any(&filter.check, &check.name) && step_matches(filter, names, check.step) {
+            passed += counts.passed;
+            total += counts.passed + counts.failed;
+        }
+    }
+    let mut pass_rate = Values::Rate { hits: passed, total };
+
+    // Scripts name their checks at run time, so those have a series instead of an index.
+    if let Some(script_checks) = read_series(BuiltIn::Checks.definition().name, filter, datacenters)
+    {
+        pass_rate.add(&script_checks);
+    }
+    pass_rate
+}
+
 /// The values of a request metric; empty for any other metric.
-pub fn of_requests<'a, H: ToSparse + 'a>(
+// RENAME: request_values
+pub fn of_requests<'a, H: AddToHistogram + 'a>(
     metric: BuiltIn,
     statuses: &[String],
     steps: impl Iterator<Item = &'a StepFigures<H>>,
@@ -214,13 +254,15 @@ pub fn of_requests<'a, H: ToSparse + 'a>(
         BuiltIn::FirstByte => distribution(steps.map(|step| &step.first_byte)),
         BuiltIn::Connect => distribution(steps.map(|step| &step.connect)),
         BuiltIn::Tls => distribution(steps.map(|step| &step.tls)),
-        BuiltIn::Requests => counter(requests(statuses, steps)),
+        BuiltIn::Requests => counter(count_requests(statuses, steps)),
         BuiltIn::Retries => counter(steps.map(|step| step.retries).sum()),
         BuiltIn::BytesIn => counter(steps.map(|step| step.bytes_in).sum()),
         BuiltIn::BytesOut => counter(steps.map(|step| step.bytes_out).sum()),
         BuiltIn::Failed => {
             let mut outcomes = OutcomeCounts::default();
-            steps.for_each(|step| outcomes += &step.outcomes);
+            for step in steps {
+                outcomes += &step.outcomes;
+            }
             Values::Rate { hits: outcomes.failed(), total: outcomes.ended() }
         }
         BuiltIn::Checks | BuiltIn::Iterations | BuiltIn::Dropped | BuiltIn::Lag | BuiltIn::Vus => {
@@ -234,16 +276,17 @@ fn counter(count: u64) -> Values<Histogram> {
 }
 
 /// The values of a metric that a test or a protocol has added.
-fn read_series<H: ToSparse>(
+fn read_series<H: AddToHistogram>(
     metric: &str,
     filter: &Filter,
-    scopes: &[DatacenterMetrics<'_, H>],
+    datacenters: &[DatacenterMetrics<'_, H>],
 ) -> Option<Values<Histogram>> {
-    of_series(metric, filter, scopes.iter().map(|scope| &scope.figures.series))
+    of_series(metric, filter, datacenters.iter().map(|metrics| &metrics.figures.series))
 }
 
 /// The merged series of a metric that match a filter; `None` if there are none.
-pub fn of_series<'a, H: ToSparse + 'a>(
+// RENAME: series_values
+pub fn of_series<'a, H: AddToHistogram + 'a>(
     metric: &str,
     filter: &Filter,
     series: impl IntoIterator<Item = &'a AllSeries<H>>,
@@ -258,7 +301,8 @@ pub fn of_series<'a, H: ToSparse + 'a>(
 }
 
 impl Values<Histogram> {
-    fn add<H: ToSparse>(&mut self, other: &Values<H>) {
+    /// Like [`Self::merge`], but accepts dense histograms too.
+    fn add<H: AddToHistogram>(&mut self, other: &Values<H>) {
         match (self, other) {
             (Self::Distribution(sum), Values::Distribution(histogram)) => histogram.add_to(sum),
             (all, Values::Counter(sum)) => all.merge(&Values::Counter(*sum)),
@@ -272,7 +316,7 @@ impl Values<Histogram> {
     }
 }
 
-fn distribution<'a, H: ToSparse + 'a>(
+fn distribution<'a, H: AddToHistogram + 'a>(
     histograms: impl Iterator<Item = &'a H>,
 ) -> Values<Histogram> {
     let mut sum = Histogram::new();
@@ -280,7 +324,8 @@ fn distribution<'a, H: ToSparse + 'a>(
     Values::Distribution(sum)
 }
 
-fn requests<'a, H: 'a>(
+/// Counts the requests whose status matches the patterns, or all requests without patterns.
+fn count_requests<'a, H: 'a>(
     statuses: &[String],
     steps: impl Iterator<Item = &'a StepFigures<H>>,
 ) -> u64 {
@@ -294,13 +339,14 @@ fn requests<'a, H: 'a>(
         .sum()
 }
 
-fn is_chosen(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {
+fn step_matches(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {
     names.steps.get(index.get()).is_some_and(|step| filter.chooses(step))
 }
 
 impl Filter {
     /// Whether the tags of a series match. The metric's name is not compared.
     #[must_use]
+    // RENAME: matches_series
     pub fn chooses_series(&self, key: &SeriesKey) -> bool {
         let tag = |name: &str| key.tags.get(name).unwrap_or_default();
         matches_any(&self.workflow, tag("workflow"))
@@ -310,6 +356,7 @@ impl Filter {
 
     /// Whether the requests of a step match.
     #[must_use]
+    // RENAME: matches_step
     pub fn chooses(&self, step: &StepName) -> bool {
         let tag = |name: &str| step.tags.get(name).unwrap_or_default();
         matches_any(&self.step, &step.name)

@@ -1,12 +1,22 @@
-//! Metrics that merge exactly.
+//! Load test metrics that merge exactly, whichever core, worker, or datacenter recorded them.
 //!
-//! A **metric** has a name, a kind and a unit; a **series** is a metric with one set of tags. One
-//! table defines the built-in metrics ([`BuiltIn`]); a test and its protocols add others at run
-//! time.
+//! A **metric** has a name, a kind, and a unit. A **series** is a metric with one set of tags.
+//! Every test has the [`BuiltIn`] metrics, and a test and its protocols add others at run time.
 //!
-//! A core records into a [`Recorder`] and emits sparse [`Figures`] for each window. The worker
-//! numbers them as [`Delta`]s. Receivers deduplicate them ([`Watermark`]) and add them up, in any
-//! order. Percentiles are computed last, from the merged counts: they are never averaged.
+//! Job time is divided into **windows** of equal length, and metrics flow window by window:
+//!
+//! 1. Each core counts its requests in its own [`Recorder`], without locks. At the end of a window,
+//!    the recorder returns its counts and histograms as [`Stats`].
+//! 2. The worker merges the windows of its cores, and sends them as a numbered [`Delta`].
+//! 3. Deltas are resent until they are acknowledged, so a receiver drops duplicates with a
+//!    [`Watermark`]. The gate adds the other deltas to the job's totals and its [`Timeline`].
+//! 4. [`evaluate`] compares the merged metrics with a [`Threshold`], and an [`Account`] compares
+//!    the actual load with the planned load.
+//!
+//! This crate does no I/O, reads no clock, and knows neither plans nor the protocols under test.
+//!
+//! All histograms have the same buckets, and sums are [fixed-point numbers](Fixed), so the order of
+//! merging does not matter. Percentiles are computed from the merged counts, and never averaged:
 //!
 //! ```
 //! use hyperscale_metrics::Histogram;
@@ -57,7 +67,7 @@ pub use figures::{CheckCounts, Figures, PartKey, Sample, StepFigures};
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use judge::{
-    DatacenterMetrics, ThresholdResult, ToSparse, judge, of_requests, of_series, read,
+    AddToHistogram, DatacenterMetrics, ThresholdResult, judge, of_requests, of_series, read,
 };
 pub use load_counts::{Leftover, LoadCounts, vu_micros};
 pub use merge::Merge;
@@ -80,17 +90,17 @@ pub use strain::{Strain, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };
-pub use timeline::{Period, Point, Shift, Stretch, Timeline};
+pub use timeline::{DueTimeCorrection, IntervalData, Period, Point, Timeline};
 pub use watermark::{Arrival, Watermark};
 
-/// The counter of a script's warnings, whose tag `error` has their text.
+/// Counts the warnings of a script. The tag `error` has the warning's text.
 pub const SCRIPT_WARNINGS: &str = "script_warnings";
 /// Counts the requests of a locustfile. The tag `path` is `direct`, `prepared`, or `python`.
 pub const LOCUST_REQUESTS: &str = "locust_requests";
 /// Counts the requests whose latency Python has measured, with their name in the tag `request`.
 pub const TIMED_IN_PYTHON: &str = "timed_in_python";
-/// Counts the tasks that were cut during an overdue wait which no request covers, such as in an own
-/// client. It has the tag `workflow`.
+/// Counts the tasks that were interrupted during an overdue wait outside of any request, for
+/// example in a custom client. It has the tag `workflow`.
 pub const STUCK_TASKS: &str = "stuck_tasks";
 /// A gauge of the job time, in seconds, at which the users of a class have ended on a core.
 pub const USERS_ENDED: &str = "users_ended";

@@ -118,6 +118,7 @@ pub struct Definition {
     pub meaning: &'static str,
 }
 
+/// Generates [`BuiltIn`] from rows of the form `Variant "name" Kind UNIT of Source: "description"`.
 macro_rules! built_in {
     ($($variant:ident $name:literal $kind:ident $unit:ident of $source:ident: $meaning:literal,)*) => {
         /// A metric that every test has.

@@ -39,7 +39,8 @@ pub struct Threshold {
     #[serde(default)]
     pub for_at_least: Duration,
     /// Evaluate regardless of the sample size, and treat missing data as 0, as in k6.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "as_counted", default, skip_serializing_if = "std::ops::Not::not")]
+    // RENAME: uses_k6_rules
     pub as_counted: bool,
     /// The metric is a counter that the test declares, so it is 0 until it is incremented. A
     /// protocol's counter has no data until the protocol reports it.
@@ -63,11 +64,11 @@ pub enum Aggregate {
     Percentile(f64),
     /// The standard deviation.
     Deviation,
-    /// The sum of a counter; of other kinds the number of values.
+    /// The sum of a counter, the true values of a rate, or the number of values of a distribution.
     Count,
     /// The count per second.
     Rate,
-    /// The share of true values, from 0 to 1.
+    /// The fraction of values that are true, from 0 to 1.
     Share,
 }
 
@@ -171,6 +172,7 @@ impl Comparison {
     /// True if the comparison of `observed` with `value` succeeds.
     #[must_use]
     #[expect(clippy::float_cmp, reason = "the author asked for equality")]
+    // RENAME: passes
     pub fn holds(self, observed: f64, value: f64) -> bool {
         match self {
             Self::Less => observed < value,
@@ -228,32 +230,35 @@ impl Filter {
 /// patterns, every name is included.
 #[must_use]
 pub fn matches_any(patterns: &[String], name: &str) -> bool {
-    let mut is_chosen = patterns.iter().all(|pattern| pattern.starts_with('!'));
+    let mut is_included = patterns.iter().all(|pattern| pattern.starts_with('!'));
     for pattern in patterns {
         match pattern.strip_prefix('!') {
             Some(pattern) if matches_pattern(pattern, name) => return false,
             Some(_) => {}
-            None => is_chosen |= matches_pattern(pattern, name),
+            None => is_included |= matches_pattern(pattern, name),
         }
     }
-    is_chosen
+    is_included
 }
 
 /// Whether a name matches a pattern, in which `*` matches any text.
 #[must_use]
 pub fn matches_pattern(pattern: &str, name: &str) -> bool {
+    // The text before the first `*` must be a prefix, and the text after the last a suffix.
     let mut pieces = pattern.split('*');
-    let first = pieces.next().unwrap_or_default();
-    let Some(mut rest) = name.strip_prefix(first) else { return false };
+    let prefix = pieces.next().unwrap_or_default();
+    let Some(mut rest) = name.strip_prefix(prefix) else { return false };
     let pieces: Vec<&str> = pieces.collect();
-    let Some((last, middle)) = pieces.split_last() else { return rest.is_empty() };
+    let Some((suffix, middle)) = pieces.split_last() else { return rest.is_empty() };
+
+    // The earliest match of each piece leaves the most text for the pieces after it.
     for piece in middle {
         match rest.find(piece) {
             Some(at) => rest = &rest[at + piece.len()..],
             None => return false,
         }
     }
-    rest.ends_with(last)
+    rest.ends_with(suffix)
 }
 
 #[cfg(test)]

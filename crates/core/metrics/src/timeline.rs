@@ -1,7 +1,9 @@
 //! Metrics over the time of a job, in bounded memory for any duration.
 //!
-//! Windows are event time, numbered from the job's start. Old windows are merged into longer ones:
-//! percentiles of each resolution are those of all its requests, never averages.
+//! Windows are numbered from the job's start, so a delta that arrives late still lands at the time
+//! at which it was recorded. Each window starts as a point in the finest of four tiers. As points
+//! age, they are merged into the longer points of the next tier. Their histograms are merged too,
+//! so percentiles at each resolution are those of all requests, and never averages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +12,41 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Delta, Figures, SparseHistogram, Strain};
 
-/// Resolution and retention of each tier. The first tier uses the job's own window length.
-const TIERS: [(Duration, Duration); 4] = [
-    (Duration::ZERO, Duration::from_secs(60)),
-    (Duration::from_secs(1), Duration::from_secs(600)),
-    (Duration::from_secs(10), Duration::from_secs(3_600)),
-    (Duration::from_secs(60), Duration::from_secs(86_400)),
+/// One resolution at which points are stored.
+struct Tier {
+    /// The length of a point, unless the job's windows are longer.
+    resolution: Duration,
+    /// The age at which points leave the tier.
+    retention: Duration,
+}
+
+/// The tiers, from fine to coarse. The first has one point per window.
+const TIERS: [Tier; 4] = [
+    Tier { resolution: Duration::ZERO, retention: Duration::from_secs(60) },
+    Tier { resolution: Duration::from_secs(1), retention: Duration::from_secs(600) },
+    Tier { resolution: Duration::from_secs(10), retention: Duration::from_secs(3_600) },
+    Tier { resolution: Duration::from_secs(60), retention: Duration::from_secs(86_400) },
 ];
+const LAST_TIER: usize = TIERS.len() - 1;
+
+/// The place of a window in a [`Timeline`].
+struct Location {
+    window_start: Duration,
+    tier: usize,
+    /// The number of the point in that tier that contains the window.
+    number: u64,
+}
 
 /// The metrics of one interval, merged over all sources.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Point {
     /// Requests and iterations that ended in the interval.
+    #[serde(rename = "figures")]
+    // RENAME: stats
     pub figures: Figures<SparseHistogram>,
     /// The correction from grouping by end time to grouping by due time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shift: Option<Box<Shift>>,
+    pub shift: Option<Box<DueTimeCorrection>>,
     /// Maximum number of active VUs at the end of any of its windows.
     pub vus: u32,
     /// Utilization of the busiest core, in thousandths.
@@ -38,8 +59,10 @@ pub struct Point {
 /// Values that ended in a different interval than the one in which they were due. Most tests have
 /// few, so this is smaller than a second timeline.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct Shift {
+pub struct DueTimeCorrection {
+    /// Values that ended in this interval, but were due in another window.
     ended_here: Figures<SparseHistogram>,
+    /// Values that were due in this interval, but ended in another window.
     due_here: Figures<SparseHistogram>,
 }
 
@@ -47,21 +70,21 @@ impl Point {
     /// The metrics of everything that was due in the interval, regardless of when it ended.
     #[must_use]
     pub fn due(&self) -> Figures<SparseHistogram> {
-        let mut figures = self.figures.clone();
+        let mut stats = self.figures.clone();
         if let Some(shift) = &self.shift {
-            figures.subtract(&shift.ended_here);
-            figures.merge(&shift.due_here);
+            stats.subtract(&shift.ended_here);
+            stats.merge(&shift.due_here);
         }
-        figures
+        stats
     }
 
-    fn count_due(&mut self, figures: &Figures<SparseHistogram>) {
-        self.shift.get_or_insert_default().due_here.merge(figures);
+    fn count_due(&mut self, stats: &Figures<SparseHistogram>) {
+        self.shift.get_or_insert_default().due_here.merge(stats);
     }
 }
 
 /// The data that a [`Timeline`] keeps for one interval.
-pub trait Stretch: Default {
+pub trait IntervalData: Default {
     /// Counts a delta. `newest` is the end of the newest window.
     fn count(&mut self, delta: &Delta, newest: Duration);
 
@@ -69,15 +92,17 @@ pub trait Stretch: Default {
     fn join(&mut self, other: &Self);
 }
 
-impl Stretch for Point {
+impl IntervalData for Point {
     fn count(&mut self, delta: &Delta, _newest: Duration) {
-        self.figures.merge(&delta.figures.figures);
-        for (_, figures) in &delta.figures.due_elsewhere {
-            self.shift.get_or_insert_default().ended_here.merge(figures);
+        let window = &delta.figures;
+        self.figures.merge(&window.figures);
+        for (_, subset) in &window.due_elsewhere {
+            self.shift.get_or_insert_default().ended_here.merge(subset);
         }
-        self.vus += delta.figures.vus;
-        self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
-        self.strain.join(delta.figures.strain);
+
+        self.vus += window.vus;
+        self.busiest_core = self.busiest_core.max(window.busiest_core);
+        self.strain.join(window.strain);
     }
 
     fn join(&mut self, other: &Self) {
@@ -87,6 +112,7 @@ impl Stretch for Point {
             shift.ended_here.merge(&other.ended_here);
             shift.due_here.merge(&other.due_here);
         }
+
         self.vus = self.vus.max(other.vus);
         self.busiest_core = self.busiest_core.max(other.busiest_core);
         self.strain.extend(other.strain);
@@ -97,9 +123,11 @@ impl Stretch for Point {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Timeline<P = Point> {
     window: Duration,
-    tiers: [BTreeMap<u64, P>; 4],
+    /// The points of each tier, numbered from the job's start.
+    tiers: [BTreeMap<u64, P>; TIERS.len()],
+    /// The end of the newest window. The age of a point is measured from here.
     newest: Duration,
-    /// The sums of the periods that [`Timeline::keep`] was given.
+    /// The sums of the periods that were passed to [`Timeline::track_periods`].
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     periods: Vec<(Period, P)>,
 }
@@ -107,7 +135,7 @@ pub struct Timeline<P = Point> {
 /// Start and end, in job time.
 pub type Period = (Duration, Duration);
 
-impl<P: Stretch> Timeline<P> {
+impl<P: IntervalData> Timeline<P> {
     /// A timeline of windows of this length.
     #[must_use]
     pub fn new(window: Duration) -> Self {
@@ -120,52 +148,69 @@ impl<P: Stretch> Timeline<P> {
         self.window
     }
 
-    fn length(&self, tier: usize) -> Duration {
-        TIERS[tier].0.max(self.window)
+    fn point_length(&self, tier: usize) -> Duration {
+        TIERS[tier].resolution.max(self.window)
     }
 
-    /// The start of a window, with the tier and the number of the point that contains it.
-    fn locate(&self, window: u64) -> (Duration, usize, u64) {
-        let at = self.window.saturating_mul(u32::try_from(window).unwrap_or(u32::MAX));
-        let tier = (0..TIERS.len()).find(|&tier| at >= self.horizon(tier)).unwrap_or(3);
-        (at, tier, number(at, self.length(tier)))
+    /// Finds the point for a window, in the finest tier that still covers the window's time.
+    fn locate(&self, window: u64) -> Location {
+        let window_start = interval_start(window, self.window);
+        let tier =
+            (0..TIERS.len()).find(|&tier| window_start >= self.horizon(tier)).unwrap_or(LAST_TIER);
+        let number = interval_number(window_start, self.point_length(tier));
+        Location { window_start, tier, number }
     }
 
     /// Adds a delta, however late it is.
     pub fn add(&mut self, delta: &Delta) {
-        let (at, tier, number) = self.locate(delta.window);
-        self.newest = self.newest.max(at + self.window * delta.span);
+        let Location { window_start, tier, number } = self.locate(delta.window);
+        self.newest = self.newest.max(window_start + self.window * delta.span);
+
         self.tiers[tier].entry(number).or_default().count(delta, self.newest);
-        for (_, sum) in self.periods.iter_mut().filter(|((from, to), _)| (*from..*to).contains(&at))
-        {
-            sum.count(delta, self.newest);
+        for ((from, to), sum) in &mut self.periods {
+            if (*from..*to).contains(&window_start) {
+                sum.count(delta, self.newest);
+            }
         }
-        self.age();
+
+        self.downsample_old_points();
     }
 
-    /// Keeps the sums of these periods exact to a window, regardless of their age. A period's
-    /// bounds may change while they are recent or in the future.
+    /// Keeps a running sum for each period, which stays exact to a window regardless of its age.
+    ///
+    /// Later calls must list the periods in the same order. A period's bounds may change while
+    /// they are recent or in the future, because the points there are still exact.
+    // RENAME: track_periods
     pub fn keep(&mut self, periods: &[Period]) {
-        let mut known = std::mem::take(&mut self.periods).into_iter();
-        let sums = periods.iter().map(|&(from, to)| {
-            let is_part =
-                |((start, end), _): &(Period, P)| *start == from && to >= self.newest.min(*end);
-            let known = known.next().filter(is_part).map(|((_, end), sum)| (end, sum));
-            let (counted, mut sum) = known.unwrap_or_else(|| (from, P::default()));
-            self.within(counted, to).for_each(|point| sum.join(point));
-            ((from, to), sum)
-        });
-        self.periods = sums.collect();
+        let mut previous = std::mem::take(&mut self.periods).into_iter();
+
+        for &(from, to) in periods {
+            let (counted_until, mut sum) = match previous.next() {
+                // The old sum is reusable if all that it has counted is within the new bounds.
+                Some(((old_from, old_to), sum))
+                    if old_from == from && to >= self.newest.min(old_to) =>
+                {
+                    (old_to, sum)
+                }
+                Some(_) | None => (from, P::default()),
+            };
+
+            for point in self.within(counted_until, to) {
+                sum.join(point);
+            }
+            self.periods.push(((from, to), sum));
+        }
     }
 
-    /// The periods that are kept.
+    /// The periods that are tracked.
     #[must_use]
     pub fn periods(&self) -> Vec<Period> {
         self.periods.iter().map(|(period, _)| *period).collect()
     }
 
-    /// The sum of a period that is kept.
+    /// The sum of a period, if the period is tracked.
     #[must_use]
+    // RENAME: period_sum
     pub fn kept(&self, period: Period) -> Option<&P> {
         self.periods.iter().find(|(known, _)| *known == period).map(|(_, sum)| sum)
     }
@@ -177,26 +222,30 @@ impl<P: Stretch> Timeline<P> {
 
     /// Points that start before this are not kept in `tier`.
     fn horizon(&self, tier: usize) -> Duration {
-        let next = if tier + 1 < TIERS.len() { self.length(tier + 1) } else { self.length(tier) };
-        let horizon = self.newest.saturating_sub(TIERS[tier].1);
-        // Only whole windows of the next length move, so that none is split.
-        next.saturating_mul(u32::try_from(number(horizon, next)).unwrap_or(u32::MAX))
+        let oldest_retained = self.newest.saturating_sub(TIERS[tier].retention);
+
+        // Round down to a point of the next tier, so that no interval is split between two tiers.
+        let next_length = self.point_length((tier + 1).min(LAST_TIER));
+        interval_start(interval_number(oldest_retained, next_length), next_length)
     }
 
-    fn age(&mut self) {
+    /// Merges the points before each tier's horizon into the next tier.
+    fn downsample_old_points(&mut self) {
         for tier in 0..TIERS.len() {
-            let first_kept = number(self.horizon(tier), self.length(tier));
-            while let Some(entry) = self.tiers[tier].first_entry() {
-                if *entry.key() >= first_kept {
-                    break;
+            let length = self.point_length(tier);
+            let first_kept = interval_number(self.horizon(tier), length);
+
+            while let Some(oldest) = self.tiers[tier].first_entry()
+                && *oldest.key() < first_kept
+            {
+                let (number, point) = oldest.remove_entry();
+
+                // Points that leave the last tier are dropped. The job's totals still include them.
+                if tier < LAST_TIER {
+                    let start = interval_start(number, length);
+                    let coarse_number = interval_number(start, self.point_length(tier + 1));
+                    self.tiers[tier + 1].entry(coarse_number).or_default().join(&point);
                 }
-                let (old, point) = entry.remove_entry();
-                let Some(next) = Some(tier + 1).filter(|&next| next < TIERS.len()) else {
-                    continue; // Beyond the longest retention: only totals remain.
-                };
-                let at = self.length(tier).saturating_mul(u32::try_from(old).unwrap_or(u32::MAX));
-                let number = number(at, self.length(next));
-                self.tiers[next].entry(number).or_default().join(&point);
             }
         }
     }
@@ -204,11 +253,9 @@ impl<P: Stretch> Timeline<P> {
     /// All points in chronological order: start, length, data.
     pub fn iter(&self) -> impl Iterator<Item = (Duration, Duration, &P)> + '_ {
         (0..TIERS.len()).rev().flat_map(move |tier| {
-            let length = self.length(tier);
-            self.tiers[tier].iter().map(move |(&number, point)| {
-                let number = u32::try_from(number).unwrap_or(u32::MAX);
-                (length.saturating_mul(number), length, point)
-            })
+            let length = self.point_length(tier);
+            let points = self.tiers[tier].iter();
+            points.map(move |(&number, point)| (interval_start(number, length), length, point))
         })
     }
 
@@ -223,17 +270,25 @@ impl Timeline {
     /// Adds a delta, and attributes values that were due in other windows to those windows.
     pub fn add_by_due(&mut self, delta: &Delta) {
         self.add(delta);
-        for (window, figures) in &delta.figures.due_elsewhere {
-            let (at, tier, mut number) = self.locate(*window);
-            if *window < delta.window + u64::from(delta.span) {
-                // A delta that spans several windows is stored in the point of its first window.
-                let known = self.tiers[tier].range(..=number).next_back();
-                number = known.map_or(number, |(known, _)| *known);
+
+        for (window, subset) in &delta.figures.due_elsewhere {
+            let Location { window_start, tier, mut number } = self.locate(*window);
+
+            // A delta that spans several windows is stored in the point of its first window. So if
+            // a window that was already reported has no point, the preceding point covers it.
+            let is_reported = *window < delta.window + u64::from(delta.span);
+            if is_reported
+                && let Some((&covering, _)) = self.tiers[tier].range(..=number).next_back()
+            {
+                number = covering;
             }
-            self.tiers[tier].entry(number).or_default().count_due(figures);
-            let periods =
-                self.periods.iter_mut().filter(|((from, to), _)| (*from..*to).contains(&at));
-            periods.for_each(|(_, sum)| sum.count_due(figures));
+
+            self.tiers[tier].entry(number).or_default().count_due(subset);
+            for ((from, to), sum) in &mut self.periods {
+                if (*from..*to).contains(&window_start) {
+                    sum.count_due(subset);
+                }
+            }
         }
     }
 
@@ -243,11 +298,11 @@ impl Timeline {
         from: Duration,
         to: Duration,
     ) -> impl DoubleEndedIterator<Item = (Duration, &Point)> + '_ {
-        let range =
-            number(from, self.window)..number(to, self.window).max(number(from, self.window));
-        self.tiers[0].range(range).map(|(&number, point)| {
-            (self.window.saturating_mul(u32::try_from(number).unwrap_or(u32::MAX)), point)
-        })
+        let first = interval_number(from, self.window);
+        let end = interval_number(to, self.window).max(first);
+
+        let points = self.tiers[0].range(first..end);
+        points.map(|(&number, point)| (interval_start(number, self.window), point))
     }
 
     /// The metrics of everything due between two job times, exact to the stored resolution.
@@ -256,13 +311,20 @@ impl Timeline {
         if let Some(sum) = self.kept((from, to)) {
             return sum.due();
         }
+
         let mut sum = Point::default();
         self.within(from, to).for_each(|point| sum.join(point));
         sum.due()
     }
 }
 
-fn number(at: Duration, length: Duration) -> u64 {
+/// The job time at which an interval starts, if all intervals have this length.
+fn interval_start(number: u64, length: Duration) -> Duration {
+    length.saturating_mul(u32::try_from(number).unwrap_or(u32::MAX))
+}
+
+/// The number of the interval that contains a job time, if all intervals have this length.
+fn interval_number(at: Duration, length: Duration) -> u64 {
     u64::try_from(at.as_nanos() / length.as_nanos().max(1)).unwrap_or(u64::MAX)
 }
 
