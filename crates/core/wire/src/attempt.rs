@@ -1,4 +1,7 @@
-//! What a leader and its workers tell each other about attempts.
+//! The data that a leading manager and its workers exchange about attempts.
+//!
+//! An attempt is one execution of a shard. The leader offers it in an [`Assignment`], the worker
+//! lists its progress in each [`WorkerReport`], and an [`AttemptSummary`] reports its end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +22,7 @@ pub struct WorkerReport {
     pub version: Version,
     /// Total number of cores.
     pub cores: u32,
-    /// If set, it accepts no new attempts.
+    /// If set, the worker accepts no new attempts.
     pub is_draining: bool,
     /// Maximum remaining time of its drain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,13 +38,13 @@ pub struct WorkerReport {
     /// Whether it is ready and makes progress.
     #[serde(default)]
     pub health: OwnHealth,
-    /// What it understands.
+    /// The protocol revision that the worker supports.
     #[serde(default)]
     pub revision: Revision,
-    /// What it can run. Workers before [`Revision::CAPABILITIES`] do not say.
+    /// The plan features that the worker supports. Absent before [`Revision::CAPABILITIES`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
-    /// Set if others can tell when it has ended.
+    /// Identifies the worker's process, if other nodes can confirm its exit.
     #[serde(default)]
     pub process: Option<Process>,
     /// The leader that it follows, if its lease has expired.
@@ -59,7 +62,8 @@ pub struct AttemptReport {
     /// The cores that it holds.
     pub cores: u32,
     /// The latest steering version that it has received.
-    #[serde(default)]
+    #[serde(rename = "steered", default)]
+    // RENAME: steering_version
     pub steered: u64,
     /// The job time on the worker, once the attempt runs. A new leader takes the job time from
     /// this, not from its wall clock.
@@ -75,12 +79,19 @@ pub struct AttemptReport {
     /// Its utilization and progress.
     #[serde(default)]
     pub usage: Usage,
-    /// Set if it draws from stocks.
+    /// Set if the attempt draws from work pools.
     #[serde(default)]
     pub draws: Option<DrawReport>,
 }
 
-/// The lifecycle phase of an attempt.
+/// The lifecycle phase of an attempt. An attempt can end in any phase.
+///
+/// ```text
+/// Preparing --> Prepared --start--> Running --> Ended
+///                                    |   ^
+///                      lease expires v   | lease is renewed
+///                                    Paused
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttemptPhase {
     /// It fetches its plan and data.
@@ -109,6 +120,8 @@ pub struct Assignment {
     /// Number of cores to use.
     pub cores: u32,
     /// The attempt that these cores were first assigned to: this one, or one that shares them.
+    #[serde(rename = "seat")]
+    // RENAME: allocation
     pub seat: AttemptId,
     /// Iterations of the slice that earlier attempts have begun, or may have.
     pub iterations_done: u64,
@@ -116,8 +129,9 @@ pub struct Assignment {
     /// of this one: they received a pause late or never, or are still handing over.
     #[serde(default)]
     pub load_sent: Duration,
-    /// Number of attempts of the shards that its own was split from.
-    #[serde(default)]
+    /// If the shard was split from other shards, the number of attempts that those had.
+    #[serde(rename = "forerunners", default)]
+    // RENAME: ancestor_attempts
     pub forerunners: u32,
     /// Its lease of unique rows.
     pub rows: RowLease,
@@ -168,7 +182,7 @@ pub struct AttemptSummary {
     pub end: AttemptEnd,
     /// Its last delta; all from 1 up to it exist.
     pub last_delta: DeltaSeq,
-    /// What its iterations published, by name.
+    /// The values that its iterations published, by name.
     pub published: BTreeMap<String, Value>,
     /// The final number of its draws of unique rows, if that is known.
     pub draws_made: Option<u64>,

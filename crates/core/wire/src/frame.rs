@@ -8,8 +8,10 @@ use crate::read::{ReadError, check, read};
 
 /// Maximum size of a frame's body.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
-/// Bytes of a frame's length.
+/// Size of the length prefix.
 const LENGTH_BYTES: usize = 4;
+/// Most frames fit into a buffer of this size without growing it.
+const TYPICAL_FRAME_BYTES: usize = 512;
 
 /// A message that cannot be sent.
 #[derive(Debug, thiserror::Error)]
@@ -52,18 +54,24 @@ pub struct FrameError {
 ///
 /// If the message is larger than a frame.
 pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    // Most messages fit without growing it.
-    let mut frame = Vec::with_capacity(512);
+    let mut frame = Vec::with_capacity(TYPICAL_FRAME_BYTES);
     frame.resize(LENGTH_BYTES, 0);
     rmp_serde::encode::write_named(&mut frame, value).map_err(EncodeError::Unwritable)?;
+
+    // The length is known only now, so it overwrites the placeholder at the front.
     let bytes = frame.len().saturating_sub(LENGTH_BYTES);
-    let length = u32::try_from(bytes).ok().filter(|_| bytes <= FRAME_BYTES_MAX);
-    let length = length.ok_or(EncodeError::TooLarge { bytes })?;
-    frame.iter_mut().zip(length.to_be_bytes()).for_each(|(place, byte)| *place = byte);
+    let length = match u32::try_from(bytes) {
+        Ok(length) if bytes <= FRAME_BYTES_MAX => length,
+        _ => return Err(EncodeError::TooLarge { bytes }),
+    };
+    for (placeholder, byte) in frame.iter_mut().zip(length.to_be_bytes()) {
+        *placeholder = byte;
+    }
     Ok(frame)
 }
 
-/// As [`encode_frame`]. It is not generic, so that it is compiled here, for speed.
+/// Like [`encode_frame`], but not generic, so that it gets this crate's optimization level instead
+/// of the caller's.
 ///
 /// # Errors
 ///
@@ -88,7 +96,8 @@ pub fn decode_message(body: &[u8]) -> Result<Message, DecodeError> {
 ///
 /// If the value cannot be serialized.
 pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    // `to_vec_named` has another type of writer than frames, so each serializer would be compiled twice.
+    // `to_vec_named` uses another writer type than `encode_frame`, so it would make the compiler
+    // generate each serializer twice.
     let mut bytes = Vec::new();
     rmp_serde::encode::write_named(&mut bytes, value).map_err(EncodeError::Unwritable)?;
     Ok(bytes)
@@ -100,6 +109,7 @@ pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
 ///
 /// If they hold another value, or are not well-formed.
 pub fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    // After a failure, a second pass tells a value of an unknown shape from corrupt bytes.
     read(bytes).map_err(|error| match check(bytes) {
         Ok(()) => DecodeError::Unknown(error),
         Err(error) => DecodeError::Malformed(error),
@@ -134,10 +144,12 @@ impl FrameDecoder {
         let Some((length, rest)) = rest.split_first_chunk::<LENGTH_BYTES>() else {
             return Ok(None);
         };
+
         let bytes = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
         if bytes > FRAME_BYTES_MAX {
             return Err(FrameError { bytes });
         }
+
         let Some(body) = rest.get(..bytes) else { return Ok(None) };
         let body = body.to_vec();
         self.consumed = self.consumed.saturating_add(LENGTH_BYTES).saturating_add(bytes);

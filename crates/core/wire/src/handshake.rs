@@ -141,27 +141,38 @@ impl Hello {
     ///
     /// The first mismatch.
     pub fn check(&self, theirs: &Self) -> Result<(), HelloError> {
-        let ours = self;
-        if theirs.cluster != ours.cluster {
-            let (theirs, ours) = (theirs.cluster.clone(), ours.cluster.clone());
-            return Err(HelloError::Cluster { theirs, ours });
+        if theirs.cluster != self.cluster {
+            return Err(HelloError::Cluster {
+                theirs: theirs.cluster.clone(),
+                ours: self.cluster.clone(),
+            });
         }
-        if theirs.environment != ours.environment {
-            let (theirs, ours) = (theirs.environment.clone(), ours.environment.clone());
-            return Err(HelloError::Environment { theirs, ours });
+        if theirs.environment != self.environment {
+            return Err(HelloError::Environment {
+                theirs: theirs.environment.clone(),
+                ours: self.environment.clone(),
+            });
         }
+
         if theirs.protocol_max < PROTOCOL_MIN || theirs.protocol_min > PROTOCOL_MAX {
-            let (min, max) = (theirs.protocol_min, theirs.protocol_max);
-            return Err(HelloError::Protocol { min, max });
+            return Err(HelloError::Protocol {
+                min: theirs.protocol_min,
+                max: theirs.protocol_max,
+            });
         }
-        if !theirs.role.may_link(ours.role) {
-            return Err(HelloError::Roles { from: theirs.role, to: ours.role });
+        if !theirs.role.may_link(self.role) {
+            return Err(HelloError::Roles { from: theirs.role, to: self.role });
         }
+
+        // Only links to gates may cross the boundary of a datacenter.
         let is_local = |role| matches!(role, Role::Manager | Role::Worker);
-        if is_local(theirs.role) && is_local(ours.role) && theirs.datacenter != ours.datacenter {
-            let (theirs, ours) = (theirs.datacenter.to_string(), ours.datacenter.to_string());
-            return Err(HelloError::Datacenter { theirs, ours });
+        if is_local(theirs.role) && is_local(self.role) && theirs.datacenter != self.datacenter {
+            return Err(HelloError::Datacenter {
+                theirs: theirs.datacenter.to_string(),
+                ours: self.datacenter.to_string(),
+            });
         }
+
         Ok(())
     }
 
@@ -176,6 +187,7 @@ impl Hello {
         if !are_peers || !matches!(self.role, Role::Manager | Role::Gate) {
             return Ok(());
         }
+
         match theirs.node.cmp(&self.node) {
             Ordering::Greater => Ok(()),
             Ordering::Equal => Err(HelloError::Itself),

@@ -15,43 +15,40 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// the previous one on the same link.
 pub fn ledger_chunks(number: u64, payload: &[u8]) -> impl Iterator<Item = Message> {
     let total = payload.len() as u64;
-    let fits = payload.len() <= LEDGER_BYTES_MAX;
-    let pieces = payload.chunks(CHUNK_BYTES).filter(move |_| fits);
-    pieces.scan(0u64, move |offset, bytes| {
-        let piece = Message::BetweenPeers(BetweenPeers::Ledger {
-            number,
-            offset: *offset,
-            total,
-            bytes: bytes.to_vec(),
-        });
-        *offset = offset.saturating_add(bytes.len() as u64);
-        Some(piece)
+    let sendable = if payload.len() <= LEDGER_BYTES_MAX { payload } else { &[] };
+
+    let offsets = (0..total).step_by(CHUNK_BYTES);
+    sendable.chunks(CHUNK_BYTES).zip(offsets).map(move |(chunk, offset)| {
+        Message::BetweenPeers(BetweenPeers::Ledger { number, offset, total, bytes: chunk.to_vec() })
     })
 }
 
 /// Reassembles the chunks of one link.
 ///
 /// ```
-/// use hyperscale_wire::{BetweenPeers, Assembly, Message, ledger_chunks};
+/// use hyperscale_wire::{BetweenPeers, ChunkAssembler, Message, ledger_chunks};
 ///
 /// let payload = vec![7; 1_000_000];
-/// let mut assembly = Assembly::default();
+/// let mut assembler = ChunkAssembler::default();
 /// let whole = ledger_chunks(1, &payload).find_map(|piece| match piece {
 ///     Message::BetweenPeers(BetweenPeers::Ledger { number, offset, total, bytes }) => {
-///         assembly.take(number, offset, total, bytes)
+///         assembler.add_chunk(number, offset, total, bytes)
 ///     }
 ///     _ => None,
 /// });
 /// assert_eq!(whole, Some(payload));
 /// ```
 #[derive(Debug, Default)]
+// RENAME: ChunkAssembler
 pub struct Assembly {
+    /// Identifies the message whose chunks are arriving.
     number: u64,
     received: Vec<u8>,
 }
 
 impl Assembly {
     /// Adds a chunk; returns the whole message after its last chunk.
+    // RENAME: add_chunk
     pub fn take(
         &mut self,
         number: u64,
@@ -59,19 +56,25 @@ impl Assembly {
         total: u64,
         bytes: Vec<u8>,
     ) -> Option<Vec<u8>> {
+        // A first chunk starts a new message, and discards any incomplete one.
         if offset == 0 {
-            (self.number, self.received) = (number, Vec::new());
+            self.number = number;
+            self.received = Vec::new();
         }
-        let have = self.received.len() as u64;
+
         let end = offset.saturating_add(bytes.len() as u64);
-        let is_bounded = total <= LEDGER_BYTES_MAX as u64 && end <= total;
-        if number != self.number || offset != have || !is_bounded {
+        let is_next_chunk = number == self.number && offset == self.received.len() as u64;
+        let is_within_limits = total <= LEDGER_BYTES_MAX as u64 && end <= total;
+        if !is_next_chunk || !is_within_limits {
             self.received = Vec::new();
             return None;
         }
+
+        // Most messages have a single chunk, which needs no copy.
         if end == total && offset == 0 {
-            return Some(bytes); // The common case: a single chunk.
+            return Some(bytes);
         }
+
         self.received.extend_from_slice(&bytes);
         (end == total).then(|| std::mem::take(&mut self.received))
     }

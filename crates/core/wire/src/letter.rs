@@ -1,14 +1,16 @@
-//! Bytes between a test's process on a worker and its coordinator, which runs beside the client.
+//! Messages between a test's process on a worker and its coordinator, which runs beside the client.
 
 use hyperscale_model::{JobId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Maximum size of the content of a letter.
+/// Maximum size of the content of a [`CoordinatorMessage`].
+// RENAME: COORDINATOR_MESSAGE_BYTES_MAX
 pub const LETTER_BYTES_MAX: usize = 256 << 10;
 
 /// A datagram that the drivers of nodes relay without reading it. It may be lost or repeated, so
 /// its two ends acknowledge what they receive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: CoordinatorMessage
 pub struct Letter {
     /// The job whose coordinator sends or receives it.
     pub job: JobId,

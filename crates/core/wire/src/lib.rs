@@ -1,8 +1,19 @@
-//! Messages between nodes, and their encoding.
+//! The messages that gates, managers, and workers exchange, and their encoding.
 //!
-//! [`Message`] lists all messages, and [`Message::may_pass`] defines the permitted senders and
-//! receivers. A [`FrameDecoder`] splits a byte stream into frames of limited size. This crate
-//! contains no rules of roles.
+//! A link between two nodes carries frames, each with a length prefix and one MessagePack value:
+//!
+//! 1. The link starts with a handshake, in which both nodes introduce themselves with a [`Hello`].
+//! 2. From then on, the sender turns each [`Message`] into a frame with [`encode_message`].
+//! 3. The receiver splits the byte stream with a [`FrameDecoder`], calls [`decode_message`], and
+//!    checks with [`Message::is_allowed`] that the sender's role may send that message.
+//!
+//! Nodes of different releases share a cluster during an upgrade. Fields and variants are encoded
+//! by name, so their serialized names must never change, and a new field needs a default. Receivers
+//! skip the fields and messages that they do not know. An addition that must not be skipped needs
+//! a new [`Revision`].
+//!
+//! This crate does no I/O, and does not know how a role reacts to a message. Its input comes from
+//! the network, so decoding limits sizes and nesting, and must never panic.
 //!
 //! ```
 //! use hyperscale_wire::{BlobTransfer, FrameDecoder, Message, encode_frame, decode_message};
@@ -33,7 +44,6 @@ mod sharing;
 mod supply;
 mod witness;
 
-pub use crate::letter::{LETTER_BYTES_MAX, Letter};
 pub use attempt::{
     Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, RefuseAttempt,
     WorkerReport,
@@ -45,11 +55,12 @@ pub use frame::{
 pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp};
 pub use hyperscale_metrics::LoadCause;
 pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_chunks};
+pub use letter::{LETTER_BYTES_MAX, Letter};
 pub use message::{
     BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, DatacenterStatus, GateToGate, GateToManager,
     ManagerToGate, ManagerToWorker, Message, NODES_LISTED_MAX, NodeState, NodeStatus, PartOffer,
-    PartTerms, PeerStatus, ReachedLeader, RefusePart, ReplicaPosition, SOFTWARE, StopMode,
-    StopReason, Subject, WorkerToManager, check_published, end_publishing, is_current,
+    PartTerms, PeerStatus, PublishLimitError, ReachedLeader, RefusePart, ReplicaPosition, SOFTWARE,
+    StopMode, StopReason, Subject, WorkerToManager, check_published, end_publishing, is_current,
 };
 pub use part_report::{
     Gap, GapRange, PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState,

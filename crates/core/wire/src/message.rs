@@ -1,4 +1,7 @@
-//! All messages between nodes.
+//! All messages between nodes, with their priorities and their permitted senders and receivers.
+//!
+//! Commands carry a `fence`, which is the fencing token that proves the sender's authority. A
+//! receiver that knows a higher token refuses the command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -47,7 +50,9 @@ pub enum Message {
     GateToGate(GateToGate),
     /// Blob download, over any link.
     BlobTransfer(BlobTransfer),
-    /// Within a datacenter, about a worker that has lost its link.
+    /// Within a datacenter, to confirm the exit of a worker that has lost its link.
+    #[serde(rename = "Witness")]
+    // RENAME: ExitProbe
     Witness(Witness),
     /// The metrics of an attempt for one window; resent until acknowledged.
     Delta(Box<Delta>),
@@ -71,10 +76,13 @@ pub enum Message {
     Managers {
         addresses: BTreeMap<NodeId, SocketAddr>,
         /// Listen addresses of gates and managers, which load must never target.
-        #[serde(default)]
+        #[serde(rename = "closed", default)]
+        // RENAME: protected
         closed: BTreeSet<SocketAddr>,
     },
     /// To or from the coordinator of a locustfile, over the links of a manager.
+    #[serde(rename = "Letter")]
+    // RENAME: Coordinator
     Letter(Box<Letter>),
     /// A message was refused because the receiver knows a higher fence.
     StaleFence {
@@ -120,9 +128,9 @@ pub enum GateToManager {
         /// The job's complete committed steering state.
         steering: Steering,
     },
-    /// Move numbers between this datacenter and others. There is one order for each stock.
+    /// Move work items between this datacenter and others. There is one order for each work pool.
     SupplyPart { part: PartId, fence: Fence, orders: Vec<StockOrder> },
-    /// Keep in step with the job's other datacenters.
+    /// Synchronize workflow starts and the deadline with the job's other datacenters.
     AlignPart {
         part: PartId,
         fence: Fence,
@@ -151,6 +159,39 @@ pub enum GateToManager {
     OrphanPart { part: PartId },
     /// The part's end is recorded: the manager may forget it.
     PartEndedAck { part: PartId },
+}
+
+impl GateToManager {
+    const fn class(&self) -> Class {
+        match self {
+            Self::OfferPart(_) | Self::StartPart { .. } => Class::Dispatch,
+            Self::StopPart { .. }
+            | Self::StopWorkflow { .. }
+            | Self::SettleWorkflow { .. }
+            | Self::SteerPart { .. }
+            | Self::SupplyPart { .. }
+            | Self::AlignPart { .. }
+            | Self::PartEndedAck { .. }
+            | Self::OrphanPart { .. }
+            | Self::Probe { .. } => Class::Control,
+        }
+    }
+
+    fn job(&self) -> Option<JobId> {
+        match self {
+            Self::OfferPart(offer) => Some(offer.part.job),
+            Self::StartPart { part, .. }
+            | Self::StopPart { part, .. }
+            | Self::StopWorkflow { part, .. }
+            | Self::SettleWorkflow { part, .. }
+            | Self::SteerPart { part, .. }
+            | Self::SupplyPart { part, .. }
+            | Self::AlignPart { part, .. }
+            | Self::OrphanPart { part }
+            | Self::PartEndedAck { part } => Some(part.job),
+            Self::Probe { .. } => None,
+        }
+    }
 }
 
 impl From<GateToManager> for Message {
@@ -192,6 +233,25 @@ pub enum ManagerToGate {
     PartEnded(Box<PartResult>),
 }
 
+impl ManagerToGate {
+    const fn class(&self) -> Class {
+        match self {
+            Self::PartAccepted { .. } | Self::PartRefused { .. } => Class::Dispatch,
+            Self::DatacenterStatus(_) | Self::PartReport(_) => Class::Progress,
+            Self::PartEnded(_) | Self::ProbeAck { .. } => Class::Control,
+        }
+    }
+
+    fn job(&self) -> Option<JobId> {
+        match self {
+            Self::PartAccepted { part, .. } | Self::PartRefused { part, .. } => Some(part.job),
+            Self::PartReport(report) => Some(report.part.job),
+            Self::PartEnded(result) => Some(result.report.part.job),
+            Self::DatacenterStatus(_) | Self::ProbeAck { .. } => None,
+        }
+    }
+}
+
 impl From<ManagerToGate> for Message {
     fn from(message: ManagerToGate) -> Self {
         Self::ManagerToGate(message)
@@ -229,6 +289,15 @@ pub enum WorkerToManager {
         /// Its cause and final counts.
         end: AttemptSummary,
     },
+}
+
+impl WorkerToManager {
+    const fn class(&self) -> Class {
+        match self {
+            Self::AttemptAccepted { .. } | Self::AttemptRefused { .. } => Class::Dispatch,
+            Self::RenewLease { .. } | Self::AttemptEnded { .. } => Class::Control,
+        }
+    }
 }
 
 impl From<WorkerToManager> for Message {
@@ -301,10 +370,26 @@ pub enum ManagerToWorker {
         /// The exclusive end of the leased draws, numbered within the shard's share.
         until: u64,
     },
-    /// Takes the place of `LeaseRows` if the attempt draws from stocks.
+    /// Replaces `LeaseRows` if the attempt draws from work pools.
     SupplyAttempt { attempt: AttemptId, fence: Fence, order: DrawOrder },
     /// The attempt's end is committed: the worker may forget it.
     AttemptEndedAck { attempt: AttemptId },
+}
+
+impl ManagerToWorker {
+    const fn class(&self) -> Class {
+        match self {
+            Self::OfferAttempt(_) | Self::StartAttempt { .. } => Class::Dispatch,
+            Self::LeaseGranted { .. }
+            | Self::Lead { .. }
+            | Self::NotLeader { .. }
+            | Self::StopAttempt { .. }
+            | Self::SteerAttempt { .. }
+            | Self::LeaseRows { .. }
+            | Self::SupplyAttempt { .. }
+            | Self::AttemptEndedAck { .. } => Class::Control,
+        }
+    }
 }
 
 impl From<ManagerToWorker> for Message {
@@ -318,7 +403,7 @@ impl From<ManagerToWorker> for Message {
 #[strum(serialize_all = "snake_case")]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum BetweenPeers {
-    /// A chunk of a ledger message; see [`crate::Assembly`].
+    /// A chunk of a ledger message; see [`crate::ChunkAssembler`].
     Ledger {
         /// Identifies the message that the chunk belongs to.
         number: u64,
@@ -343,6 +428,15 @@ pub enum BetweenPeers {
     },
 }
 
+impl BetweenPeers {
+    const fn class(&self) -> Class {
+        match self {
+            Self::KeepBlob { .. } | Self::BlobKept { .. } => Class::Dispatch,
+            Self::Ledger { .. } | Self::PeerStatus(_) | Self::Links { .. } => Class::Control,
+        }
+    }
+}
+
 impl From<BetweenPeers> for Message {
     fn from(message: BetweenPeers) -> Self {
         Self::BetweenPeers(message)
@@ -365,6 +459,9 @@ pub enum GateToGate {
     /// The receiver's proposal will not be committed, as far as the sender can know.
     ProposalRefused { proposal: ProposalId },
     /// An incremental update of a job's metrics, from its owner: apply it to the replica.
+    #[serde(rename = "Copy")]
+    #[strum(serialize = "copy")]
+    // RENAME: ReplicaUpdate
     Copy {
         job: JobId,
         /// The replica's position after the update.
@@ -374,6 +471,9 @@ pub enum GateToGate {
         changes: Vec<u8>,
     },
     /// A snapshot of a job's metrics, as a blob that the sender holds: replace the replica with it.
+    #[serde(rename = "WholeCopy")]
+    #[strum(serialize = "whole_copy")]
+    // RENAME: ReplicaSnapshot
     WholeCopy {
         job: JobId,
         /// The snapshot's position.
@@ -381,8 +481,14 @@ pub enum GateToGate {
         hash: BlobHash,
     },
     /// The sender is the job's new owner: reject earlier owners, and report the replica's position.
+    #[serde(rename = "CopyAsked")]
+    #[strum(serialize = "copy_asked")]
+    // RENAME: ReplicaStatusRequest
     CopyAsked { job: JobId, fence: Fence },
     /// The position of the sender's replica of a job's metrics.
+    #[serde(rename = "CopyHeld")]
+    #[strum(serialize = "copy_held")]
+    // RENAME: ReplicaStatus
     CopyHeld {
         job: JobId,
         /// The fence of the owner that this responds to.
@@ -391,12 +497,24 @@ pub enum GateToGate {
         mark: ReplicaPosition,
     },
     /// Requests a snapshot of a job's metrics.
+    #[serde(rename = "CopyWanted")]
+    #[strum(serialize = "copy_wanted")]
+    // RENAME: ReplicaSnapshotRequest
     CopyWanted { job: JobId },
     /// Forward this to a manager that the sender cannot reach.
+    #[serde(rename = "PassDown")]
+    #[strum(serialize = "pass_down")]
+    // RENAME: ForwardToManager
     PassDown { to: NodeId, message: Box<Message> },
     /// A manager's message, forwarded to the owner of its job.
+    #[serde(rename = "PassUp")]
+    #[strum(serialize = "pass_up")]
+    // RENAME: ForwardToOwner
     PassUp { from: NodeId, message: Box<Message> },
     /// A client's request, forwarded to the owner of its job.
+    #[serde(rename = "Ask")]
+    #[strum(serialize = "ask")]
+    // RENAME: ClientRequest
     Ask {
         /// Request ID, assigned by the sender.
         number: u64,
@@ -405,11 +523,17 @@ pub enum GateToGate {
         question: Vec<u8>,
     },
     /// Cancels a forwarded request: the client no longer waits for the response.
+    #[serde(rename = "AskDropped")]
+    #[strum(serialize = "ask_dropped")]
+    // RENAME: ClientRequestCancelled
     AskDropped {
         /// ID of that request.
         number: u64,
     },
     /// The response to a forwarded request.
+    #[serde(rename = "Answer")]
+    #[strum(serialize = "answer")]
+    // RENAME: ClientResponse
     Answer {
         /// ID of that request.
         number: u64,
@@ -419,6 +543,23 @@ pub enum GateToGate {
     },
     /// History synchronization between the drivers of two gates.
     History(HistoryTransfer),
+}
+
+impl GateToGate {
+    const fn class(&self) -> Class {
+        match self {
+            Self::Propose { .. }
+            | Self::ProposalRefused { .. }
+            | Self::CopyAsked { .. }
+            | Self::CopyHeld { .. } => Class::Control,
+            Self::PassDown { message, .. } | Self::PassUp { message, .. } => message.class(),
+            Self::Ask { .. } | Self::AskDropped { .. } | Self::Answer { .. } => Class::Progress,
+            Self::Copy { .. }
+            | Self::WholeCopy { .. }
+            | Self::CopyWanted { .. }
+            | Self::History(_) => Class::Bulk,
+        }
+    }
 }
 
 impl From<GateToGate> for Message {
@@ -464,69 +605,12 @@ impl Message {
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
-            Self::GateToManager(message) => match message {
-                GateToManager::OfferPart(_) | GateToManager::StartPart { .. } => Class::Dispatch,
-                GateToManager::StopPart { .. }
-                | GateToManager::StopWorkflow { .. }
-                | GateToManager::SettleWorkflow { .. }
-                | GateToManager::SteerPart { .. }
-                | GateToManager::SupplyPart { .. }
-                | GateToManager::AlignPart { .. }
-                | GateToManager::PartEndedAck { .. }
-                | GateToManager::OrphanPart { .. }
-                | GateToManager::Probe { .. } => Class::Control,
-            },
-            Self::ManagerToGate(message) => match message {
-                ManagerToGate::PartAccepted { .. } | ManagerToGate::PartRefused { .. } => {
-                    Class::Dispatch
-                }
-                ManagerToGate::DatacenterStatus(_) | ManagerToGate::PartReport(_) => {
-                    Class::Progress
-                }
-                ManagerToGate::PartEnded(_) | ManagerToGate::ProbeAck { .. } => Class::Control,
-            },
-            Self::WorkerToManager(message) => match message {
-                WorkerToManager::AttemptAccepted { .. }
-                | WorkerToManager::AttemptRefused { .. } => Class::Dispatch,
-                WorkerToManager::RenewLease { .. } | WorkerToManager::AttemptEnded { .. } => {
-                    Class::Control
-                }
-            },
-            Self::ManagerToWorker(message) => match message {
-                ManagerToWorker::OfferAttempt(_) | ManagerToWorker::StartAttempt { .. } => {
-                    Class::Dispatch
-                }
-                ManagerToWorker::LeaseGranted { .. }
-                | ManagerToWorker::Lead { .. }
-                | ManagerToWorker::NotLeader { .. }
-                | ManagerToWorker::StopAttempt { .. }
-                | ManagerToWorker::SteerAttempt { .. }
-                | ManagerToWorker::LeaseRows { .. }
-                | ManagerToWorker::SupplyAttempt { .. }
-                | ManagerToWorker::AttemptEndedAck { .. } => Class::Control,
-            },
-            Self::BetweenPeers(message) => match message {
-                BetweenPeers::KeepBlob { .. } | BetweenPeers::BlobKept { .. } => Class::Dispatch,
-                BetweenPeers::Ledger { .. }
-                | BetweenPeers::PeerStatus(_)
-                | BetweenPeers::Links { .. } => Class::Control,
-            },
-            Self::GateToGate(message) => match message {
-                GateToGate::Propose { .. }
-                | GateToGate::ProposalRefused { .. }
-                | GateToGate::CopyAsked { .. }
-                | GateToGate::CopyHeld { .. } => Class::Control,
-                GateToGate::PassDown { message, .. } | GateToGate::PassUp { message, .. } => {
-                    message.class()
-                }
-                GateToGate::Ask { .. }
-                | GateToGate::AskDropped { .. }
-                | GateToGate::Answer { .. } => Class::Progress,
-                GateToGate::Copy { .. }
-                | GateToGate::WholeCopy { .. }
-                | GateToGate::CopyWanted { .. }
-                | GateToGate::History(_) => Class::Bulk,
-            },
+            Self::GateToManager(message) => message.class(),
+            Self::ManagerToGate(message) => message.class(),
+            Self::WorkerToManager(message) => message.class(),
+            Self::ManagerToWorker(message) => message.class(),
+            Self::BetweenPeers(message) => message.class(),
+            Self::GateToGate(message) => message.class(),
             Self::Drain { .. }
             | Self::Managers { .. }
             | Self::DeltaAck { .. }
@@ -542,28 +626,9 @@ impl Message {
         match self {
             Self::Delta(delta) => Some(delta.attempt.shard.job),
             Self::DeltaAck { attempt, .. } => Some(attempt.shard.job),
-            Self::GateToManager(message) => match message {
-                GateToManager::OfferPart(offer) => Some(offer.part.job),
-                GateToManager::StartPart { part, .. }
-                | GateToManager::StopPart { part, .. }
-                | GateToManager::StopWorkflow { part, .. }
-                | GateToManager::SettleWorkflow { part, .. }
-                | GateToManager::SteerPart { part, .. }
-                | GateToManager::SupplyPart { part, .. }
-                | GateToManager::AlignPart { part, .. }
-                | GateToManager::OrphanPart { part }
-                | GateToManager::PartEndedAck { part } => Some(part.job),
-                GateToManager::Probe { .. } => None,
-            },
-            Self::ManagerToGate(
-                ManagerToGate::PartAccepted { part, .. } | ManagerToGate::PartRefused { part, .. },
-            ) => Some(part.job),
-            Self::ManagerToGate(ManagerToGate::PartReport(report)) => Some(report.part.job),
-            Self::ManagerToGate(ManagerToGate::PartEnded(result)) => Some(result.report.part.job),
-            Self::ManagerToGate(
-                ManagerToGate::DatacenterStatus(_) | ManagerToGate::ProbeAck { .. },
-            )
-            | Self::WorkerToManager(_)
+            Self::GateToManager(message) => message.job(),
+            Self::ManagerToGate(message) => message.job(),
+            Self::WorkerToManager(_)
             | Self::ManagerToWorker(_)
             | Self::BetweenPeers(_)
             | Self::GateToGate(_)
@@ -579,8 +644,10 @@ impl Message {
     /// Whether a node of role `from` may send this to one of role `to`. Checked for every message,
     /// in addition to the check of the link.
     #[must_use]
+    // RENAME: is_allowed
     pub const fn may_pass(&self, from: Role, to: Role) -> bool {
         use Role::{Gate, Manager, Worker};
+
         match self {
             Self::GateToManager(_) => matches!((from, to), (Gate, Manager)),
             Self::ManagerToGate(_) => matches!((from, to), (Manager, Gate)),
@@ -588,9 +655,12 @@ impl Message {
             Self::ManagerToWorker(_) => matches!((from, to), (Manager, Worker)),
             Self::GateToGate(_) => matches!((from, to), (Gate, Gate)),
             Self::BetweenPeers(_) => matches!((from, to), (Gate, Gate) | (Manager, Manager)),
+
             Self::Witness(_) => {
                 matches!((from, to), (Manager, Manager | Worker) | (Worker, Manager))
             }
+
+            // Workers and gates have no link to each other, so managers relay these messages.
             Self::Delta(_) => matches!((from, to), (Worker, Manager) | (Manager, Gate)),
             Self::DeltaAck { .. } => matches!((from, to), (Gate, Manager) | (Manager, Worker)),
             Self::Drain { .. } => {
@@ -599,6 +669,7 @@ impl Message {
             Self::Letter(_) => {
                 matches!((from, to), (Manager, Gate | Worker) | (Gate | Worker, Manager))
             }
+
             Self::Managers { .. } => matches!((from, to), (Manager, Gate | Worker)),
             Self::BlobTransfer(_) | Self::StaleFence { .. } => matches!(
                 (from, to),
@@ -633,6 +704,8 @@ impl Message {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PeerStatus {
     /// Whether its ledger has been bootstrapped; if so, no node may bootstrap another.
+    #[serde(rename = "is_founded")]
+    // RENAME: is_bootstrapped
     pub is_founded: bool,
     /// Datacenters that the gate cannot reach.
     #[serde(default)]
@@ -660,7 +733,7 @@ pub struct PeerStatus {
     /// Expiry of its certificate, if it is a gate.
     #[serde(default)]
     pub certificate_ends: Option<WallTime>,
-    /// What it understands.
+    /// The protocol revision that the sender supports.
     #[serde(default)]
     pub revision: Revision,
 }
@@ -716,7 +789,9 @@ pub struct PartOffer {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartTerms {
-    /// Its first share of each stock. Without any, counted work has fixed shares.
+    /// The part's initial share of each work pool. If empty, iterations and rows have fixed shares.
+    #[serde(rename = "stocks")]
+    // RENAME: work_pools
     pub stocks: Vec<StockShare>,
     /// Maximum time for which a prepared workflow waits for the other datacenters.
     pub start_wait: Duration,
@@ -756,7 +831,6 @@ impl StopReason {
     /// The final status that this reason leads to.
     #[must_use]
     pub fn end_status(&self) -> EndStatus {
-        use hyperscale_model::FailureCause;
         match self {
             Self::Cancelled { by } => EndStatus::Cancelled { by: by.clone() },
             Self::Threshold { expression } => EndStatus::Failed {
@@ -906,32 +980,44 @@ pub enum NodeState {
     Silent,
 }
 
+/// A workflow's values would exceed the limit on the data that a job may publish.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the workflow publishes too much data ({}); the published values of a job are limited to \
+     {} KiB in total: capture less, or set a smaller `limit` for `publish`",
+    .names.join(", "),
+    CONTEXT_BYTES_MAX >> 10
+)]
+pub struct PublishLimitError {
+    /// The names of the values that the workflow tried to publish.
+    names: Vec<String>,
+}
+
 /// Checks that newly published values fit the limit together with the earlier ones.
 ///
 /// # Errors
 ///
-/// A message with advice for the test's author.
+/// If there are new values, and the encoded size of all values exceeds [`CONTEXT_BYTES_MAX`].
 pub fn check_published(
     before: &Context,
     published: &BTreeMap<String, Value>,
-) -> Result<(), String> {
-    let bytes = |of: Result<Vec<u8>, crate::EncodeError>| of.map_or(usize::MAX, |of| of.len());
-    let all =
-        bytes(crate::encode_value(before)).saturating_add(bytes(crate::encode_value(published)));
-    if published.is_empty() || all <= CONTEXT_BYTES_MAX {
+) -> Result<(), PublishLimitError> {
+    let total_bytes = encoded_size(before).saturating_add(encoded_size(published));
+    if published.is_empty() || total_bytes <= CONTEXT_BYTES_MAX {
         return Ok(());
     }
-    let names: Vec<&str> = published.keys().map(String::as_str).collect();
-    Err(format!(
-        "the workflow publishes too much data ({}); the published values of a job are limited to \
-         {} KiB in total: capture less, or set a smaller `limit` for `publish`",
-        names.join(", "),
-        CONTEXT_BYTES_MAX >> 10
-    ))
+
+    Err(PublishLimitError { names: published.keys().cloned().collect() })
+}
+
+/// The size of a value in a message. A value that cannot be encoded exceeds any limit.
+fn encoded_size(value: &impl Serialize) -> usize {
+    crate::encode_value(value).map_or(usize::MAX, |bytes| bytes.len())
 }
 
 /// The final status and values of a workflow. It fails, without values, if they exceed the limit.
 #[must_use]
+// RENAME: enforce_publish_limit
 pub fn end_publishing(
     status: EndStatus,
     before: &Context,
@@ -939,8 +1025,8 @@ pub fn end_publishing(
 ) -> (EndStatus, BTreeMap<String, Value>) {
     match check_published(before, &published) {
         Ok(()) => (status, published),
-        Err(message) => {
-            let cause = FailureCause::Test { message, abort: None };
+        Err(error) => {
+            let cause = FailureCause::Test { message: error.to_string(), abort: None };
             (EndStatus::Failed { cause }, BTreeMap::new())
         }
     }
@@ -959,6 +1045,7 @@ pub struct ReplicaPosition {
 
 /// The authority that a fence guards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+// RENAME: FenceSubject
 pub enum Subject {
     /// A gate's ownership of a job.
     Job(JobId),
@@ -1040,7 +1127,7 @@ mod tests {
 
         assert_eq!(check_published(&before, &layer(200)), Ok(()));
         assert_eq!(check_published(&before, &BTreeMap::new()), Ok(()));
-        let refused = check_published(&before, &layer(300)).unwrap_err();
+        let refused = check_published(&before, &layer(300)).unwrap_err().to_string();
         assert!(refused.contains("ids") && refused.contains("512 KiB"), "{refused}");
     }
 

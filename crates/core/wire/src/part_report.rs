@@ -1,4 +1,4 @@
-//! What a leader tells the owner of a job about its part.
+//! The reports that a leading manager sends to a job's owner about its datacenter's part.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,13 +37,16 @@ pub struct PartReport {
     /// The start of the part's clock, if it has started.
     pub started: Option<WallTime>,
     /// Attempts whose counted progress a new leader requests from the gate.
+    #[serde(rename = "inquire")]
+    // RENAME: progress_requests
     pub inquire: Vec<AttemptId>,
-    /// What its workflows have published, if other datacenters wait for it.
+    /// The values that its workflows have published, if other datacenters wait for them.
     pub published: Context,
     /// Workflows that the leader knows to have ended in all datacenters.
     pub settled: BTreeSet<WorkflowIndex>,
     /// The version of the job's steering that is committed in this datacenter.
-    #[serde(default)]
+    #[serde(rename = "steered", default)]
+    // RENAME: steering_version
     pub steered: u64,
     /// The pauses of its loads.
     #[serde(default)]
@@ -55,19 +58,21 @@ pub struct PartReport {
     /// it is not waiting or there is no estimate.
     #[serde(default)]
     pub wait: Option<Duration>,
-    /// What it was granted, and what it waits for.
-    #[serde(default)]
+    /// The extensions that the part was granted, and the resource that it waits for.
+    #[serde(rename = "share", default)]
+    // RENAME: scheduling
     pub share: PartShare,
     /// The execution lease of its workers: a lost worker may have kept sending load for this long.
     #[serde(default)]
     pub lease: Option<Duration>,
-    /// Its stocks, if it has any.
-    #[serde(default)]
+    /// The state of the part's work pools, if it has any.
+    #[serde(rename = "stocks", default)]
+    // RENAME: work_pools
     pub stocks: Vec<StockReport>,
-    /// As committed from [`AlignPart`](crate::GateToManager::AlignPart).
+    /// The deadline extension from [`AlignPart`](crate::GateToManager::AlignPart), once committed.
     #[serde(default)]
     pub extended_by: Duration,
-    /// As committed from [`PartTerms`](crate::PartTerms).
+    /// The committed value of [`PartTerms::may_move`](crate::PartTerms::may_move).
     #[serde(default)]
     pub may_move: bool,
     /// Set if it starts no new attempts until it is offered again, because it may have moved.
@@ -89,7 +94,11 @@ pub struct WorkflowReport {
     pub is_prepared: bool,
 }
 
-/// The lifecycle state of a workflow.
+/// The lifecycle state of a workflow. A workflow that is skipped or stopped can end in any state.
+///
+/// ```text
+/// Waiting --dependencies end--> Ready --gets cores--> Placed --starts--> Running --> Ended
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WorkflowState {
     /// It waits for other workflows.
@@ -125,7 +134,8 @@ pub struct Gap {
     #[serde(default)]
     pub worker_name: String,
     /// Its position in the planned load. Leaders before 0.2.0 do not report it.
-    #[serde(default)]
+    #[serde(rename = "stretch", default)]
+    // RENAME: range
     pub stretch: Option<GapRange>,
 }
 

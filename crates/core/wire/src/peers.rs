@@ -9,8 +9,8 @@ pub struct PeerProgress {
     pub applied: u64,
     /// The highest `applied` that the receiver has ever reported to the sender.
     pub witnessed: u64,
-    /// The version of the electorate under which the sender holds all data that it should, and has
-    /// replicated its own to a majority.
+    /// The version of the voter set for which the sender has caught up: it holds all data that it
+    /// should, and has replicated its own data to a majority.
     pub settled: Option<u64>,
     /// A gate's history is complete up to this entry.
     pub history: u64,

@@ -1,10 +1,10 @@
 //! A MessagePack reader for the values that this project writes.
 //!
 //! `rmp_serde` accepts every kind of value in every place, and that code is compiled again for each
-//! type: it was a third of the gate's code and build time. This reader expects the kind that the
-//! type asks for, and parses it in functions that are compiled once.
+//! type, which makes the gate much larger and slower to build. This reader expects the kind that
+//! the type asks for, and parses it in functions that are compiled once.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use serde::de::value::StrDeserializer;
 use serde::de::{
@@ -12,20 +12,15 @@ use serde::de::{
     SeqAccess, VariantAccess, Visitor,
 };
 
-/// Maximum nesting of values.
+/// Maximum nesting of values. The reader is recursive, so this limit protects the stack.
 const DEPTH_MAX: u8 = 64;
+/// The marker of MessagePack's `nil`, which encodes `None` and `()`.
+const NIL: u8 = 0xc0;
 
 /// A MessagePack decoding error.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct ReadError(String);
-
-impl Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ReadError {}
 
 impl de::Error for ReadError {
     fn custom<T: Display>(what: T) -> Self {
@@ -33,7 +28,7 @@ impl de::Error for ReadError {
     }
 }
 
-type Read<T> = Result<T, ReadError>;
+type ReadResult<T> = Result<T, ReadError>;
 
 /// A scalar, or the header of a list or map.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -62,98 +57,107 @@ pub(crate) struct Reader<'de> {
 }
 
 /// Reads one value, and rejects trailing bytes.
-pub(crate) fn read<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Read<T> {
+pub(crate) fn read<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> ReadResult<T> {
     let mut reader = Reader { rest: bytes, depth: DEPTH_MAX };
     let value = T::deserialize(&mut reader)?;
-    reader.end()?;
+    reader.expect_end()?;
     Ok(value)
 }
 
 /// Checks that the bytes are exactly one well-formed value of any shape.
-pub(crate) fn check(bytes: &[u8]) -> Read<()> {
+pub(crate) fn check(bytes: &[u8]) -> ReadResult<()> {
     let mut reader = Reader { rest: bytes, depth: DEPTH_MAX };
     reader.skip()?;
-    reader.end()
+    reader.expect_end()
 }
 
 #[cold]
-fn cut_off() -> ReadError {
+fn truncated_error() -> ReadError {
     ReadError("the value is cut off".to_owned())
 }
 
 impl<'de> Reader<'de> {
-    fn end(&self) -> Read<()> {
+    fn expect_end(&self) -> ReadResult<()> {
         match self.rest.len() {
             0 => Ok(()),
             excess => Err(ReadError(format!("{excess} bytes are left after the value"))),
         }
     }
 
-    fn take(&mut self, count: usize) -> Read<&'de [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(count).ok_or_else(cut_off)?;
+    fn take(&mut self, count: usize) -> ReadResult<&'de [u8]> {
+        let (taken, rest) = self.rest.split_at_checked(count).ok_or_else(truncated_error)?;
         self.rest = rest;
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
-        let (taken, rest) = self.rest.split_first_chunk::<N>().ok_or_else(cut_off)?;
+    fn take_array<const N: usize>(&mut self) -> ReadResult<[u8; N]> {
+        let (taken, rest) = self.rest.split_first_chunk::<N>().ok_or_else(truncated_error)?;
         self.rest = rest;
         Ok(*taken)
     }
 
-    fn length_8(&mut self) -> Read<usize> {
-        Ok(usize::from(u8::from_be_bytes(self.array()?)))
+    fn read_length_8(&mut self) -> ReadResult<usize> {
+        Ok(usize::from(u8::from_be_bytes(self.take_array()?)))
     }
 
-    fn length_16(&mut self) -> Read<usize> {
-        Ok(usize::from(u16::from_be_bytes(self.array()?)))
+    fn read_length_16(&mut self) -> ReadResult<usize> {
+        Ok(usize::from(u16::from_be_bytes(self.take_array()?)))
     }
 
-    fn length_32(&mut self) -> Read<usize> {
-        Ok(usize::try_from(u32::from_be_bytes(self.array()?)).unwrap_or(usize::MAX))
+    fn read_length_32(&mut self) -> ReadResult<usize> {
+        Ok(usize::try_from(u32::from_be_bytes(self.take_array()?)).unwrap_or(usize::MAX))
     }
 
-    fn text(&mut self, length: usize) -> Read<Head<'de>> {
+    fn take_text(&mut self, length: usize) -> ReadResult<Head<'de>> {
         let text = std::str::from_utf8(self.take(length)?);
         text.map(Head::Text).map_err(|error| ReadError(error.to_string()))
     }
 
-    fn bytes_of(&mut self, length: usize) -> Read<Head<'de>> {
+    fn take_bytes(&mut self, length: usize) -> ReadResult<Head<'de>> {
         self.take(length).map(Head::Bytes)
     }
 
-    fn head(&mut self) -> Read<Head<'de>> {
-        let [marker] = self.array()?;
+    /// Reads a whole scalar, or the header of a list or map. The first byte is a marker, whose
+    /// values the MessagePack specification defines.
+    fn read_head(&mut self) -> ReadResult<Head<'de>> {
+        let [marker] = self.take_array()?;
+
         Ok(match marker {
+            // These markers contain the value or the length.
             0x00..=0x7f => Head::Unsigned(marker.into()),
             0x80..=0x8f => Head::Map(usize::from(marker & 0x0f)),
             0x90..=0x9f => Head::List(usize::from(marker & 0x0f)),
-            0xa0..=0xbf => self.text(usize::from(marker & 0x1f))?,
-            0xc0 => Head::Nil,
+            0xa0..=0xbf => self.take_text(usize::from(marker & 0x1f))?,
+            0xe0..=0xff => Head::Signed(marker.cast_signed().into()),
+            NIL => Head::Nil,
             0xc2 => Head::Bool(false),
             0xc3 => Head::Bool(true),
-            0xc4 => self.length_8().and_then(|length| self.bytes_of(length))?,
-            0xc5 => self.length_16().and_then(|length| self.bytes_of(length))?,
-            0xc6 => self.length_32().and_then(|length| self.bytes_of(length))?,
-            0xca => Head::Single(f32::from_be_bytes(self.array()?)),
-            0xcb => Head::Double(f64::from_be_bytes(self.array()?)),
-            0xcc => Head::Unsigned(u8::from_be_bytes(self.array()?).into()),
-            0xcd => Head::Unsigned(u16::from_be_bytes(self.array()?).into()),
-            0xce => Head::Unsigned(u32::from_be_bytes(self.array()?).into()),
-            0xcf => Head::Unsigned(u64::from_be_bytes(self.array()?)),
-            0xd0 => Head::integer(i8::from_be_bytes(self.array()?).into()),
-            0xd1 => Head::integer(i16::from_be_bytes(self.array()?).into()),
-            0xd2 => Head::integer(i32::from_be_bytes(self.array()?).into()),
-            0xd3 => Head::integer(i64::from_be_bytes(self.array()?)),
-            0xd9 => self.length_8().and_then(|length| self.text(length))?,
-            0xda => self.length_16().and_then(|length| self.text(length))?,
-            0xdb => self.length_32().and_then(|length| self.text(length))?,
-            0xdc => Head::List(self.length_16()?),
-            0xdd => Head::List(self.length_32()?),
-            0xde => Head::Map(self.length_16()?),
-            0xdf => Head::Map(self.length_32()?),
-            0xe0..=0xff => Head::Signed(marker.cast_signed().into()),
-            // Extensions, and what is not defined.
+
+            // A big-endian number follows these markers.
+            0xca => Head::Single(f32::from_be_bytes(self.take_array()?)),
+            0xcb => Head::Double(f64::from_be_bytes(self.take_array()?)),
+            0xcc => Head::Unsigned(u8::from_be_bytes(self.take_array()?).into()),
+            0xcd => Head::Unsigned(u16::from_be_bytes(self.take_array()?).into()),
+            0xce => Head::Unsigned(u32::from_be_bytes(self.take_array()?).into()),
+            0xcf => Head::Unsigned(u64::from_be_bytes(self.take_array()?)),
+            0xd0 => Head::integer(i8::from_be_bytes(self.take_array()?).into()),
+            0xd1 => Head::integer(i16::from_be_bytes(self.take_array()?).into()),
+            0xd2 => Head::integer(i32::from_be_bytes(self.take_array()?).into()),
+            0xd3 => Head::integer(i64::from_be_bytes(self.take_array()?)),
+
+            // A length follows these markers, and then the content.
+            0xc4 => self.read_length_8().and_then(|length| self.take_bytes(length))?,
+            0xc5 => self.read_length_16().and_then(|length| self.take_bytes(length))?,
+            0xc6 => self.read_length_32().and_then(|length| self.take_bytes(length))?,
+            0xd9 => self.read_length_8().and_then(|length| self.take_text(length))?,
+            0xda => self.read_length_16().and_then(|length| self.take_text(length))?,
+            0xdb => self.read_length_32().and_then(|length| self.take_text(length))?,
+            0xdc => Head::List(self.read_length_16()?),
+            0xdd => Head::List(self.read_length_32()?),
+            0xde => Head::Map(self.read_length_16()?),
+            0xdf => Head::Map(self.read_length_32()?),
+
+            // 0xc1 is undefined. The others are extension types, which no node writes.
             0xc1 | 0xc7..=0xc9 | 0xd4..=0xd8 => {
                 return Err(ReadError(format!("unexpected marker {marker:#x}")));
             }
@@ -161,68 +165,70 @@ impl<'de> Reader<'de> {
     }
 
     /// Skips a value, including nested ones.
-    fn skip(&mut self) -> Read<()> {
-        let inside = match self.head()? {
+    fn skip(&mut self) -> ReadResult<()> {
+        let nested_values = match self.read_head()? {
             Head::List(values) => values,
             Head::Map(pairs) => pairs.saturating_mul(2),
             _ => return Ok(()),
         };
+
         self.descend()?;
-        for _ in 0..inside {
+        for _ in 0..nested_values {
             self.skip()?;
         }
         self.depth = self.depth.saturating_add(1);
         Ok(())
     }
 
-    fn descend(&mut self) -> Read<()> {
+    /// Enters a nested value; fails beyond [`DEPTH_MAX`] levels.
+    fn descend(&mut self) -> ReadResult<()> {
         let depth = self.depth.checked_sub(1);
         self.depth = depth.ok_or_else(|| ReadError("the value nests too deeply".to_owned()))?;
         Ok(())
     }
 
     fn is_nil(&self) -> bool {
-        self.rest.first() == Some(&0xc0)
+        self.rest.first() == Some(&NIL)
     }
 
-    fn double(&mut self) -> Read<f64> {
-        match self.head()? {
+    fn read_double(&mut self) -> ReadResult<f64> {
+        match self.read_head()? {
             Head::Single(number) => Ok(f64::from(number)),
             Head::Double(number) => Ok(number),
             other => Err(other.unexpected("a number with a fraction")),
         }
     }
 
-    fn string(&mut self) -> Read<&'de str> {
-        match self.head()? {
+    fn read_string(&mut self) -> ReadResult<&'de str> {
+        match self.read_head()? {
             Head::Text(text) => Ok(text),
             other => Err(other.unexpected("text")),
         }
     }
 
-    fn bytes(&mut self) -> Read<&'de [u8]> {
-        match self.head()? {
+    fn read_bytes(&mut self) -> ReadResult<&'de [u8]> {
+        match self.read_head()? {
             Head::Bytes(bytes) => Ok(bytes),
             other => Err(other.unexpected("bytes")),
         }
     }
 
-    fn list(&mut self) -> Read<usize> {
-        match self.head()? {
+    fn read_list(&mut self) -> ReadResult<usize> {
+        match self.read_head()? {
             Head::List(values) => Ok(values),
             other => Err(other.unexpected("a list")),
         }
     }
 
-    fn map(&mut self) -> Read<usize> {
-        match self.head()? {
+    fn read_map(&mut self) -> ReadResult<usize> {
+        match self.read_head()? {
             Head::Map(pairs) => Ok(pairs),
             other => Err(other.unexpected("a map")),
         }
     }
 
     /// Leaves a list or map; fails if `left` of its values were not read.
-    fn ascend(&mut self, left: usize) -> Read<()> {
+    fn ascend(&mut self, left: usize) -> ReadResult<()> {
         self.depth = self.depth.saturating_add(1);
         match left {
             0 => Ok(()),
@@ -230,20 +236,20 @@ impl<'de> Reader<'de> {
         }
     }
 
-    fn visit_list<V: Visitor<'de>>(&mut self, left: usize, visitor: V) -> Read<V::Value> {
+    fn visit_list<V: Visitor<'de>>(&mut self, left: usize, visitor: V) -> ReadResult<V::Value> {
         self.descend()?;
-        let mut inside = Elements { reader: self, left };
-        let value = visitor.visit_seq(&mut inside)?;
-        let left = inside.left;
+        let mut elements = Elements { reader: self, left };
+        let value = visitor.visit_seq(&mut elements)?;
+        let left = elements.left;
         self.ascend(left)?;
         Ok(value)
     }
 
-    fn visit_pairs<V: Visitor<'de>>(&mut self, left: usize, visitor: V) -> Read<V::Value> {
+    fn visit_pairs<V: Visitor<'de>>(&mut self, left: usize, visitor: V) -> ReadResult<V::Value> {
         self.descend()?;
-        let mut inside = Elements { reader: self, left };
-        let value = visitor.visit_map(&mut inside)?;
-        let left = inside.left;
+        let mut elements = Elements { reader: self, left };
+        let value = visitor.visit_map(&mut elements)?;
+        let left = elements.left;
         self.ascend(left)?;
         Ok(value)
     }
@@ -263,8 +269,8 @@ impl Head<'_> {
 /// Accepts integers of any width; the visitor checks the range.
 macro_rules! integers {
     ($($method:ident)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-            match self.head()? {
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+            match self.read_head()? {
                 Head::Unsigned(number) => visitor.visit_u64(number),
                 Head::Signed(number) => visitor.visit_i64(number),
                 other => Err(other.unexpected("an integer")),
@@ -280,8 +286,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         false
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.head()? {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        match self.read_head()? {
             Head::Nil => visitor.visit_unit(),
             Head::Bool(value) => visitor.visit_bool(value),
             Head::Unsigned(number) => visitor.visit_u64(number),
@@ -300,62 +306,62 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
     }
 
-    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match <[u8; 16]>::try_from(self.bytes()?) {
+    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        match <[u8; 16]>::try_from(self.read_bytes()?) {
             Ok(bytes) => visitor.visit_u128(u128::from_be_bytes(bytes)),
             Err(error) => Err(ReadError(error.to_string())),
         }
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.head()? {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        match self.read_head()? {
             Head::Bool(value) => visitor.visit_bool(value),
             other => Err(other.unexpected("true or false")),
         }
     }
 
-    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_f64(self.double()?)
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_f64(self.read_double()?)
     }
 
-    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_f64(self.double()?)
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_f64(self.read_double()?)
     }
 
-    fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_str(self.string()?)
+    fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_borrowed_str(self.read_string()?)
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_str(self.string()?)
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_borrowed_str(self.read_string()?)
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_str(self.string()?)
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_borrowed_str(self.read_string()?)
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_str(self.string()?)
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_borrowed_str(self.read_string()?)
     }
 
-    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_bytes(self.bytes()?)
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_borrowed_bytes(self.read_bytes()?)
     }
 
-    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        visitor.visit_borrowed_bytes(self.bytes()?)
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        visitor.visit_borrowed_bytes(self.read_bytes()?)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
         if self.is_nil() {
-            self.head()?;
+            self.read_head()?;
             return visitor.visit_none();
         }
         visitor.visit_some(self)
     }
 
-    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        match self.head()? {
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        match self.read_head()? {
             Head::Nil | Head::List(0) => visitor.visit_unit(),
             other => Err(other.unexpected("nothing")),
         }
@@ -365,7 +371,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Read<V::Value> {
+    ) -> ReadResult<V::Value> {
         self.deserialize_unit(visitor)
     }
 
@@ -373,16 +379,16 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Read<V::Value> {
+    ) -> ReadResult<V::Value> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        let values = self.list()?;
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        let values = self.read_list()?;
         self.visit_list(values, visitor)
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Read<V::Value> {
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> ReadResult<V::Value> {
         self.deserialize_seq(visitor)
     }
 
@@ -391,12 +397,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         _: &'static str,
         _: usize,
         visitor: V,
-    ) -> Read<V::Value> {
+    ) -> ReadResult<V::Value> {
         self.deserialize_seq(visitor)
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        let pairs = self.map()?;
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
+        let pairs = self.read_map()?;
         self.visit_pairs(pairs, visitor)
     }
 
@@ -405,7 +411,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Read<V::Value> {
+    ) -> ReadResult<V::Value> {
         self.deserialize_map(visitor)
     }
 
@@ -414,8 +420,9 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Read<V::Value> {
-        match self.head()? {
+    ) -> ReadResult<V::Value> {
+        // A unit variant is just its name. Any other is a map from its name to its content.
+        match self.read_head()? {
             Head::Text(variant) => {
                 let variant: StrDeserializer<'_, ReadError> = variant.into_deserializer();
                 visitor.visit_enum(variant)
@@ -425,7 +432,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
         self.skip()?;
         visitor.visit_unit()
     }
@@ -439,7 +446,8 @@ struct Elements<'a, 'de> {
 }
 
 impl Elements<'_, '_> {
-    const fn has_next(&mut self) -> bool {
+    /// Counts off the next element. Returns `false` if there is none.
+    const fn advance(&mut self) -> bool {
         let has_next = self.left > 0;
         self.left = self.left.saturating_sub(1);
         has_next
@@ -449,8 +457,11 @@ impl Elements<'_, '_> {
 impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
     type Error = ReadError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Read<Option<T::Value>> {
-        if self.has_next() { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> ReadResult<Option<T::Value>> {
+        if self.advance() { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -461,11 +472,11 @@ impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
 impl<'de> MapAccess<'de> for Elements<'_, 'de> {
     type Error = ReadError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Read<Option<K::Value>> {
-        if self.has_next() { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> ReadResult<Option<K::Value>> {
+        if self.advance() { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Read<V::Value> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> ReadResult<V::Value> {
         seed.deserialize(&mut *self.reader)
     }
 
@@ -479,7 +490,7 @@ impl<'de> EnumAccess<'de> for &mut Reader<'de> {
     type Error = ReadError;
     type Variant = Self;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Read<(V::Value, Self)> {
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> ReadResult<(V::Value, Self)> {
         Ok((seed.deserialize(&mut *self)?, self))
     }
 }
@@ -487,18 +498,18 @@ impl<'de> EnumAccess<'de> for &mut Reader<'de> {
 impl<'de> VariantAccess<'de> for &mut Reader<'de> {
     type Error = ReadError;
 
-    fn unit_variant(self) -> Read<()> {
+    fn unit_variant(self) -> ReadResult<()> {
         Deserialize::deserialize(self)
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Read<T::Value> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> ReadResult<T::Value> {
         self.descend()?;
         let value = seed.deserialize(&mut *self)?;
         self.depth = self.depth.saturating_add(1);
         Ok(value)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Read<V::Value> {
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> ReadResult<V::Value> {
         self.deserialize_seq(visitor)
     }
 
@@ -506,7 +517,7 @@ impl<'de> VariantAccess<'de> for &mut Reader<'de> {
         self,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Read<V::Value> {
+    ) -> ReadResult<V::Value> {
         self.deserialize_map(visitor)
     }
 }

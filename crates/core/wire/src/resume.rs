@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 /// The progress of a workflow in the part that was given up.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "times are job times")]
+// RENAME: InheritedProgress
 pub enum Inherited {
-    /// It has not started.
+    /// The workflow has not started.
     Waiting,
-    /// Its load continues from the load time `at`.
+    /// The workflow continues from the time `at` within its load.
     Running { started: Duration, at: Duration },
-    /// Nothing of it is left to run.
+    /// The workflow ended at the job time `at`.
     Ended {
         started: Option<Duration>,
         status: EndStatus,
@@ -24,11 +25,11 @@ pub enum Inherited {
     },
 }
 
-/// The part of an offer that makes it continue another part.
+/// The state with which an offered part takes over from the part that was given up.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Resumption {
     /// The job time at which the offer was sent.
     pub job_time: Duration,
-    /// In the plan's order.
+    /// The progress of each workflow, in the plan's order.
     pub workflows: Vec<Inherited>,
 }

@@ -31,10 +31,14 @@ pub struct Usage {
     /// 99th percentile of its iteration start delays in that window.
     pub lag_us: Option<u32>,
     /// Set while its cores are near their limit.
+    #[serde(rename = "strain")]
+    // RENAME: saturation
     pub strain: Option<Saturation>,
     /// Time in which it has made no progress, while its worker ran.
     pub stalled_ms: u32,
     /// Preparatory work that is making progress and requests a deadline extension.
+    #[serde(rename = "asks_time")]
+    // RENAME: extension_request
     pub asks_time: Option<SlowWork>,
     /// Number of extensions of its `setup()` timeout.
     pub setup_extensions: u32,
@@ -78,6 +82,7 @@ pub struct Extension {
 /// The extensions that a part was granted, and the resource that it waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
+// RENAME: PartScheduling
 pub struct PartShare {
     /// Extensions of its deadline, in order.
     pub deadline_extensions: Vec<Extension>,

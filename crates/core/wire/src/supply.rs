@@ -1,5 +1,13 @@
-//! Data with which the numbers of [stocks](hyperscale_plan::Stock) move: between a leader and its
-//! workers, and through the job's owner between datacenters.
+//! The data with which nodes distribute the items of [work pools](hyperscale_plan::WorkPool).
+//!
+//! A work pool holds numbered items that must each be used at most once: shared iterations, or
+//! unique data rows. A VU makes a *draw* to get the items for an iteration. Items move on two
+//! levels:
+//!
+//! | Between | Report | Command |
+//! |---|---|---|
+//! | a worker and its leading manager | [`DrawReport`] | [`DrawOrder`] |
+//! | a leading manager and the job's owner | [`WorkPoolReport`] | [`WorkPoolOrder`] |
 
 use hyperscale_model::PartIndex;
 use hyperscale_plan::{Batch, Numbers, Supply};
@@ -11,11 +19,11 @@ use serde::{Deserialize, Serialize};
 pub struct DrawReport {
     /// All draws before this one are spent or given back.
     pub next: u64,
-    /// The last draws that it gave back.
+    /// The range of draws that the attempt returned most recently.
     pub gave_back: Option<(u64, u64)>,
-    /// Set if it could start an iteration, and has no draw left.
+    /// Set if the attempt could start an iteration, but has no draw left.
     pub is_waiting: bool,
-    /// As last received.
+    /// The [`DrawOrder::supply`] that the worker received last.
     pub supply: Supply,
 }
 
@@ -24,19 +32,19 @@ pub struct DrawReport {
 pub struct DrawOrder {
     /// The committed batches that may have draws left.
     pub batches: Vec<Batch>,
-    /// What is left of the workflow's stocks.
+    /// Whether the workflow's work pools have items left.
     pub supply: Supply,
-    /// Asks for unused draws, which others wait for. It is the end of the last draws that came back,
-    /// so a repeated order takes nothing more.
+    /// Asks the attempt to return unused draws, because other attempts wait for them. The value is
+    /// the end of the last range that it returned, so a repeated order recalls nothing more.
     pub recall: Option<u64>,
 }
 
-/// Numbers that one datacenter has committed as belonging to another.
+/// Items that one datacenter has committed as belonging to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub struct Transfer {
     pub from: PartIndex,
-    /// Counts the transfers from that part.
+    /// The sequence number among the transfers from that part.
     pub number: u32,
     pub to: PartIndex,
     pub numbers: Numbers,
@@ -44,6 +52,7 @@ pub struct Transfer {
 
 /// How urgently work is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+// RENAME: Urgency
 pub enum Want {
     /// All requests are met.
     #[default]
@@ -54,36 +63,46 @@ pub enum Want {
     Now,
 }
 
-/// A stock in one datacenter.
+/// The state of a work pool in one datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+// RENAME: WorkPoolReport
 pub struct StockReport {
-    /// Numbers that no attempt holds.
+    /// Number of items that no attempt holds.
     pub free: u64,
-    /// Set if attempts may hold unused numbers.
+    /// Set if attempts may hold unused items.
     pub is_held: bool,
-    /// The most urgent request of its readers that cannot be met, for lack of any of their stocks.
+    /// The most urgent unmet request among the workflows that use this pool. The request may be
+    /// unmet because another of their pools is empty.
+    #[serde(rename = "want")]
+    // RENAME: urgency
     pub want: Want,
     /// All transfers from and to the datacenter that it has committed.
     pub transfers: Vec<Transfer>,
 }
 
-/// The owner's instructions for a stock in one datacenter.
+/// The owner's instructions for a work pool in one datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+// RENAME: WorkPoolOrder
 pub struct StockOrder {
-    /// What the other datacenters have left.
+    /// Whether the other datacenters have items left.
     pub elsewhere: Supply,
     /// Transfers to this datacenter that it has not committed yet.
     pub arriving: Vec<Transfer>,
-    /// A request to pass numbers on.
+    /// Asks this datacenter to transfer items to another.
+    #[serde(rename = "cede")]
+    // RENAME: transfer_request
     pub cede: Option<Cession>,
 }
 
-/// A request for numbers on behalf of another datacenter.
+/// A request for items on behalf of another datacenter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
+// RENAME: TransferRequest
 pub struct Cession {
     pub to: PartIndex,
-    /// The number that the transfer gets, so a repeated request takes nothing more.
+    /// The sequence number for the transfer, so that a repeated request transfers nothing more.
     pub number: u32,
+    #[serde(rename = "want")]
+    // RENAME: urgency
     pub want: Want,
 }

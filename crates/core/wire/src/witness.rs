@@ -1,11 +1,12 @@
-//! Proof that a worker's process has ended. With it, its load moves without waiting for its lease.
+//! Confirms that a worker's process has exited, so that its load can move before its lease expires.
 
 use hyperscale_model::WallTime;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-/// The traces by which others can tell that a process has ended.
+/// Identifies the lock file and the container by which other nodes can confirm a process's exit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: ProcessIdentity
 pub struct Process {
     /// Equal for all nodes that may see each other's files; empty if the process has no lock file.
     pub host: String,
@@ -31,6 +32,7 @@ pub struct Container {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 #[expect(missing_docs, reason = "the fields are explained by their types")]
+// RENAME: ExitProbe
 pub enum Witness {
     /// Respond if this process has certainly ended.
     ProcessSought { process: Process },
