@@ -1,5 +1,5 @@
-//! Data files in a submission. They can be large, so their Base64 text is never a string of its
-//! own.
+//! Data files in a submission. They can be large, so Base64 is written and read without an
+//! intermediate string.
 
 use std::fmt;
 
@@ -23,13 +23,13 @@ impl Serialize for Blob {
 
 impl<'de> Deserialize<'de> for Blob {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_str(Base64Text)
+        deserializer.deserialize_str(Base64Visitor)
     }
 }
 
-struct Base64Text;
+struct Base64Visitor;
 
-impl Visitor<'_> for Base64Text {
+impl Visitor<'_> for Base64Visitor {
     type Value = Blob;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -32,11 +32,12 @@ impl ClusterView {
     /// Whether a node is a gate or manager without a vote.
     #[must_use]
     pub fn is_spare(&self, node: NodeId) -> bool {
-        self.gates.iter().any(|gate| gate.node == node && !gate.votes)
-            || self
-                .datacenters
-                .iter()
-                .any(|it| it.reached.contains(&node) && !it.voters.contains(&node))
+        let is_spare_gate = self.gates.iter().any(|gate| gate.node == node && !gate.votes);
+        let is_spare_manager = self.datacenters.iter().any(|datacenter| {
+            datacenter.reached.contains(&node) && !datacenter.voters.contains(&node)
+        });
+
+        is_spare_gate || is_spare_manager
     }
 }
 
@@ -205,6 +206,7 @@ pub enum Standing {
 impl Standing {
     /// Whether the datacenter currently responds, even if unreliably.
     #[must_use]
+    // RENAME: is_responding
     pub const fn answers(self) -> bool {
         match self {
             Self::Reachable | Self::Recovering | Self::Flapping => true,

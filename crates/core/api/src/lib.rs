@@ -1,5 +1,13 @@
 //! The requests and responses of a gate's HTTP API, which clients and servers share.
 //!
+//! A client posts a compiled test as a [`Submission`], and gets the job's ID in [`Accepted`]. It
+//! then reads the status as a [`JobView`], and may send a [`Steering`] or a [`Cancellation`].
+//! Finished jobs appear as [`Run`]s in the history, and [`ClusterView`] describes the cluster. When
+//! a gate refuses a request, its [`RequestError`] reaches the client as a [`Problem`].
+//!
+//! This crate has only the data types. Routes and handlers are in `api-server`, so that a client
+//! does not depend on a server.
+//!
 //! The field names of these types are the public API: add fields, but never rename or remove one.
 //! The doc comments of types that derive `JsonSchema`, here and in the crates below, become the
 //! descriptions in the OpenAPI document. `tests/schemas` generates that part of the document.

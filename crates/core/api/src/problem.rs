@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::refusal::{RequestError, RequestErrorKind};
 
 /// Reference of all problem types: name, HTTP status, and meaning.
+// RENAME: PROBLEM_KINDS
 pub const KINDS: &[(&str, u16, &str)] = &[
     ("bad-json", 400, "the body is not valid JSON; the error includes the position"),
     ("bad-query", 400, "the part of the URL after `?` is invalid"),
@@ -102,7 +103,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Creates a problem without a retry time. `kind` should be one of [`KINDS`].
+    /// Creates a problem without a retry time. `kind` should be one of [`PROBLEM_KINDS`].
     #[must_use]
     pub fn new(status: StatusCode, kind: &str, detail: &str) -> Self {
         Self {
@@ -116,7 +117,9 @@ impl Problem {
     /// Whether this is a gate's error of this kind.
     #[must_use]
     pub fn is(&self, kind: RequestErrorKind) -> bool {
-        self.kind == Self::from(RequestError { kind, message: String::new() }).kind
+        // The conversion is the only place that maps error kinds to problem types.
+        let expected = Self::from(RequestError { kind, message: String::new() });
+        self.kind == expected.kind
     }
 
     /// A response of a proxy or another server that is not a gate.
@@ -125,12 +128,12 @@ impl Problem {
         Self::new(status, FOREIGN, detail)
     }
 
-    /// The same request may succeed later or at another gate.
+    /// Whether the same request may succeed later or at another gate.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         match &*self.kind {
             "not-ready" | "overloaded" | "stopped" => true,
-            // A proxy whose gate is down.
+            // A proxy responds with 502 to 504 while its gate is down, and 429 means a rate limit.
             FOREIGN => matches!(self.status, 429 | 502..=504),
             _ => self.status == 429,
         }
@@ -166,6 +169,7 @@ impl From<RequestError> for Problem {
             RequestErrorKind::CannotResize => (StatusCode::CONFLICT, "cannot-resize", None),
             RequestErrorKind::NotEnded => (StatusCode::CONFLICT, "not-ended", None),
         };
+
         Self { retry_after_seconds, ..Self::new(status, kind, &error.message) }
     }
 }
@@ -177,8 +181,9 @@ impl axum::response::IntoResponse for Problem {
 
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let retry_after = self.retry_after_seconds;
-        let kind = [(header::CONTENT_TYPE, "application/problem+json")];
-        let mut response = (status, kind, axum::Json(self)).into_response();
+        let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
+        let mut response = (status, content_type, axum::Json(self)).into_response();
+
         if status == StatusCode::UNAUTHORIZED {
             let scheme = HeaderValue::from_static("Bearer");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
