@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_model::{OutcomeCounts, PartIndex};
 use serde::{Deserialize, Serialize};
 
-use crate::figures::entry;
+use crate::stats::entry;
 use crate::timeline::IntervalData;
 use crate::{
     CheckCounts, CheckIndex, Delta, Figures, Fixed, SparseHistogram, StepFigures, StepIndex,

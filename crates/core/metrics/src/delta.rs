@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome};
 use serde::{Deserialize, Serialize};
 
-use crate::figures::entry;
+use crate::stats::entry;
 use crate::{
     Figures, LoadCounts, PendingRequests, Reading, ScreenshotPiece, SlowRequest, SparseHistogram,
     StepIndex, Strain,

@@ -34,10 +34,9 @@ mod buckets;
 mod cause;
 mod charts;
 mod delta;
-mod figures;
+mod evaluation;
 mod fixed;
 mod histogram;
-mod judge;
 mod load_counts;
 mod merge;
 mod metric;
@@ -54,6 +53,7 @@ mod screenshots;
 mod series;
 mod shortfalls;
 mod slowest;
+mod stats;
 mod strain;
 mod threshold;
 mod timeline;
@@ -63,12 +63,11 @@ pub use account::{Account, AttemptKey, AttemptTotals, Evidence, Interruption, Lo
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use delta::{Delta, Exchange, WindowFigures};
-pub use figures::{CheckCounts, Figures, PartKey, Sample, StepFigures};
-pub use fixed::Fixed;
-pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
-pub use judge::{
+pub use evaluation::{
     AddToHistogram, DatacenterMetrics, ThresholdResult, judge, of_requests, of_series, read,
 };
+pub use fixed::Fixed;
+pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use load_counts::{Leftover, LoadCounts, vu_micros};
 pub use merge::Merge;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
@@ -86,6 +85,7 @@ pub use screenshots::{Screenshot, ScreenshotPiece, Screenshots};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
 pub use shortfalls::{Shortfall, Shortfalls};
 pub use slowest::SlowRequest;
+pub use stats::{CheckCounts, Figures, PartKey, Sample, StepFigures};
 pub use strain::{Strain, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,

@@ -14,8 +14,8 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 use serde::{Deserialize, Serialize};
 
-use crate::figures::entry;
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
+use crate::stats::entry;
 use crate::{
     BuiltIn, CheckIndex, Comparison, Figures, Fixed, Histogram, Merge, Names, PartKey, SeriesKey,
     SparseHistogram, StepFigures, StepIndex, Threshold, Unit, Values,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::figures::entry;
+use crate::stats::entry;
 use crate::{Figures, SparseHistogram, StepIndex};
 
 /// Ages are rounded down to this many binary digits, so by at most 6%.

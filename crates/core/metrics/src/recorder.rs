@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 
-use crate::figures::{CheckCounts, Figures, PartKey, Sample, StepFigures, entry, part_entry};
 use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
+use crate::stats::{CheckCounts, Figures, PartKey, Sample, StepFigures, entry, part_entry};
 use crate::{
     CheckIndex, Histogram, MetricKind, Progress, SparseHistogram, Spent, StepIndex, Unfinished,
     WindowFigures,

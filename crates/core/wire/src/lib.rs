@@ -30,10 +30,11 @@
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::arithmetic_side_effects))]
 
 mod attempt;
+mod coordinator;
+mod exit_probe;
 mod frame;
 mod handshake;
 mod ledger;
-mod letter;
 mod message;
 mod part_report;
 mod peers;
@@ -41,13 +42,14 @@ mod read;
 mod resume;
 mod revision;
 mod sharing;
-mod supply;
-mod witness;
+mod work_pool;
 
 pub use attempt::{
     Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, RefuseAttempt,
     WorkerReport,
 };
+pub use coordinator::{LETTER_BYTES_MAX, Letter};
+pub use exit_probe::{Container, Process, Witness};
 pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
     decode_value, encode_frame, encode_message, encode_value,
@@ -55,7 +57,6 @@ pub use frame::{
 pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp};
 pub use hyperscale_metrics::LoadCause;
 pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_chunks};
-pub use letter::{LETTER_BYTES_MAX, Letter};
 pub use message::{
     BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, DatacenterStatus, GateToGate, GateToManager,
     ManagerToGate, ManagerToWorker, Message, NODES_LISTED_MAX, NodeState, NodeStatus, PartOffer,
@@ -73,5 +74,4 @@ pub use sharing::{
     Demand, Extension, Lack, NodeLoad, Orders, PartShare, Saturation, SeatLoad, Tenant, Usage,
     WaitingJob,
 };
-pub use supply::{Cession, DrawOrder, DrawReport, StockOrder, StockReport, Transfer, Want};
-pub use witness::{Container, Process, Witness};
+pub use work_pool::{Cession, DrawOrder, DrawReport, StockOrder, StockReport, Transfer, Want};
