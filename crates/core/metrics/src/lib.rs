@@ -35,17 +35,20 @@ mod cause;
 mod charts;
 mod delta;
 mod evaluation;
+mod exchange;
 mod fixed;
 mod histogram;
 mod load_counts;
 mod merge;
 mod metric;
 mod names;
+mod ordinary_duration;
 pub mod otlp;
 mod overdue;
 mod pending;
 mod phases;
 pub mod protobuf;
+mod query;
 mod recorder;
 mod samples;
 mod scraped;
@@ -62,10 +65,9 @@ mod watermark;
 pub use account::{Account, AttemptKey, AttemptTotals, Evidence, Interruption, LoadMeasure};
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
-pub use delta::{Delta, Exchange, WindowFigures};
-pub use evaluation::{
-    AddToHistogram, DatacenterMetrics, ThresholdResult, judge, of_requests, of_series, read,
-};
+pub use delta::{Delta, WindowFigures};
+pub use evaluation::{ThresholdResult, judge};
+pub use exchange::Exchange;
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use load_counts::{Leftover, LoadCounts, vu_micros};
@@ -75,6 +77,7 @@ pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_scr
 pub use overdue::{Overdue, Progress, Unfinished};
 pub use pending::PendingRequests;
 pub use phases::{Phases, ServerTime, Spent};
+pub use query::{AddToHistogram, DatacenterMetrics, of_requests, of_series, read};
 pub use recorder::{PartIndex, Recorder, SeriesIndex};
 pub use samples::{
     SampleBatch, SampleBuffer, SampleMetric, SampleSink, SampleTags, SampleUnit, SampleValue,

@@ -36,12 +36,15 @@ mod frame;
 mod handshake;
 mod ledger;
 mod message;
+mod part;
 mod part_report;
 mod peers;
+mod published;
 mod read;
 mod resume;
 mod revision;
 mod sharing;
+mod status;
 mod work_pool;
 
 pub use attempt::{
@@ -58,20 +61,24 @@ pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp}
 pub use hyperscale_metrics::LoadCause;
 pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_chunks};
 pub use message::{
-    BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, DatacenterStatus, GateToGate, GateToManager,
-    ManagerToGate, ManagerToWorker, Message, NODES_LISTED_MAX, NodeState, NodeStatus, PartOffer,
-    PartTerms, PeerStatus, PublishLimitError, ReachedLeader, RefusePart, ReplicaPosition, SOFTWARE,
-    StopMode, StopReason, Subject, WorkerToManager, check_published, end_publishing, is_current,
+    BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, GateToGate, GateToManager, ManagerToGate,
+    ManagerToWorker, Message, ReplicaPosition, Subject, WorkerToManager,
 };
+pub use part::{PartOffer, PartTerms, RefusePart, StopMode, StopReason};
 pub use part_report::{
     Gap, GapRange, PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState,
 };
 pub use peers::{HistoryTransfer, PeerProgress};
+pub use published::{PublishLimitError, check_published, end_publishing};
 pub use read::ReadError;
 pub use resume::{Inherited, Resumption};
 pub use revision::Revision;
 pub use sharing::{
     Demand, Extension, Lack, NodeLoad, Orders, PartShare, Saturation, SeatLoad, Tenant, Usage,
     WaitingJob,
+};
+pub use status::{
+    DatacenterStatus, NODES_LISTED_MAX, NodeState, NodeStatus, PeerStatus, ReachedLeader, SOFTWARE,
+    is_current,
 };
 pub use work_pool::{Cession, DrawOrder, DrawReport, StockOrder, StockReport, Transfer, Want};

@@ -1,0 +1,159 @@
+//! The status that nodes report about themselves and their datacenter.
+
+use std::collections::BTreeSet;
+
+use hyperscale_model::{
+    DatacenterId, Fence, NodeId, OverloadState, OwnHealth, Pressure, Role, Version, WallTime,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{Demand, NodeLoad, PeerProgress, Revision};
+
+/// The status that a gate or a manager sends to its peers.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PeerStatus {
+    /// Whether its ledger has been bootstrapped; if so, no node may bootstrap another.
+    #[serde(rename = "is_founded")]
+    // RENAME: is_bootstrapped
+    pub is_founded: bool,
+    /// Datacenters that the gate cannot reach.
+    #[serde(default)]
+    pub lost: Vec<DatacenterId>,
+    /// Datacenters that the gate reaches, each with its leader.
+    #[serde(default)]
+    pub reached: Vec<ReachedLeader>,
+    /// The version of its software.
+    pub software: String,
+    /// Its display name; empty if not reported.
+    #[serde(default)]
+    pub name: String,
+    /// Whether the receiver was removed from the cluster and must stop.
+    #[serde(default)]
+    pub is_removed: bool,
+    /// Its overload state.
+    #[serde(default)]
+    pub overload: OverloadState,
+    /// Whether it is ready and makes progress.
+    #[serde(default)]
+    pub health: OwnHealth,
+    /// Its replication progress. Absent from nodes before 0.2.0.
+    #[serde(default)]
+    pub progress: Option<PeerProgress>,
+    /// Expiry of its certificate, if it is a gate.
+    #[serde(default)]
+    pub certificate_ends: Option<WallTime>,
+    /// The protocol revision that the sender supports.
+    #[serde(default)]
+    pub revision: Revision,
+}
+
+/// The leader of a datacenter that a gate reaches.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReachedLeader {
+    /// The leading manager.
+    pub node: NodeId,
+    /// The fence under which it leads.
+    pub fence: Fence,
+    /// Its latest status of the datacenter, without the nodes.
+    pub status: DatacenterStatus,
+}
+
+/// The health and capacity of a datacenter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatacenterStatus {
+    /// The datacenter described.
+    pub datacenter: DatacenterId,
+    /// The leader's fence, if the sender leads.
+    pub leading: Option<Fence>,
+    /// Orders the sender's statuses.
+    pub version: Version,
+    /// All managers, alive or not; 0 if the sender's release does not report it.
+    #[serde(default)]
+    pub managers: u32,
+    /// Managers that are alive and not overloaded.
+    #[serde(default)]
+    pub managers_healthy: u32,
+    /// The voters of its ledger, as far as the sender knows.
+    #[serde(default)]
+    pub voters: BTreeSet<NodeId>,
+    /// Parts that wait for cores.
+    #[serde(default)]
+    pub queue: u32,
+    /// Number of available workers.
+    pub workers: u32,
+    /// Total cores of the workers.
+    pub cores: u32,
+    /// Cores available for new load.
+    pub free_cores: u32,
+    /// Its nodes: the sender first, then workers, at most [`NODES_LISTED_MAX`].
+    #[serde(default)]
+    pub nodes: Vec<NodeStatus>,
+    /// The capacity that jobs need.
+    #[serde(default)]
+    pub demand: Demand,
+    /// The highest backpressure that its leader puts on workers.
+    #[serde(default)]
+    pub pressure: Pressure,
+    /// The lowest revision of its managers and workers.
+    #[serde(default)]
+    pub revision: Revision,
+    /// Set if the sender gives load only to workers that know all parts of its plan.
+    #[serde(default)]
+    pub chooses_workers: bool,
+    /// Set if the sender reaches no majority of the managers. It lists the workers that have
+    /// neither a lease nor any load.
+    #[serde(default)]
+    pub stranded: Option<BTreeSet<NodeId>>,
+}
+
+/// Maximum number of nodes listed in a datacenter's status, so that it fits in a frame.
+pub const NODES_LISTED_MAX: usize = 1_000;
+
+/// The version of the software that this node runs.
+pub const SOFTWARE: &str = env!("CARGO_PKG_VERSION");
+
+/// Whether a node of this software version supports everything that release 0.2.0 added.
+#[must_use]
+pub fn is_current(software: &str) -> bool {
+    software != "0.1.0"
+}
+
+/// A node of a datacenter, as its leader sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeStatus {
+    /// The node described.
+    pub node: NodeId,
+    /// Its role in the datacenter.
+    pub role: Role,
+    /// Its state within that role.
+    pub state: NodeState,
+    /// Its cores; 0 unless it is a worker.
+    pub cores: u32,
+    /// Cores available for new load.
+    pub free_cores: u32,
+    /// The version of its software; empty if its release does not report it.
+    pub software: String,
+    /// Its display name; empty if not reported.
+    #[serde(default)]
+    pub name: String,
+    /// Its health and load.
+    #[serde(default)]
+    pub load: NodeLoad,
+}
+
+/// The state of a node within its role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "snake_case")]
+pub enum NodeState {
+    /// A gate or manager that is the leader.
+    Leading,
+    /// A gate or manager that is a follower.
+    Following,
+    /// A worker that accepts work.
+    Ready,
+    /// A worker that finishes its work and accepts no more.
+    Draining,
+    /// A worker that has not reported recently, or is lost.
+    Silent,
+}
