@@ -61,7 +61,7 @@ impl Progress {
 /// Values that are missing from series because iterations did not finish.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Unfinished<H> {
-    /// Ages of interrupted iterations and groups, until [`OverdueClassifier::classify`] classifies them.
+    /// Ages of interrupted iterations and groups, until [`OverdueClassifier::classify`] runs.
     pub cut: AllSeries<H>,
     /// Ages of the overdue ones. Their series include them.
     pub overdue: AllSeries<H>,

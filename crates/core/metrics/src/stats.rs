@@ -64,13 +64,14 @@ pub struct StepFigures<H> {
     /// Requests that timed out before they had sent a byte, for example while connecting.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unwritten: u64,
-    /// Ages of cancelled requests, until [`crate::OverdueClassifier::classify`] classifies them.
+    /// Ages of cancelled requests, until [`crate::OverdueClassifier::classify`] runs.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub cut: Vec<(Progress, H)>,
     /// Ages of overdue requests. The histograms below include them.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub overdue: Vec<(Progress, H)>,
-    /// From the intended start to the end. Cancelled requests count only if they waited too long.
+    /// From the intended start to the end. Excludes unsent requests, and cancelled requests that
+    /// had not waited unusually long.
     pub latency: H,
     /// From the actual start to the end, for the same requests.
     pub service_time: H,
@@ -138,7 +139,7 @@ pub struct Figures<H> {
 pub struct PartKey {
     /// The step that the part belongs to.
     pub step: StepIndex,
-    /// Name of the subset.
+    /// Name of the part.
     pub name: Arc<str>,
 }
 
@@ -466,7 +467,7 @@ impl<H> Figures<H> {
     }
 }
 
-/// Finds or inserts the value of a subset. If the step already has [`PartKey::MAX`] other parts,
+/// Finds or inserts the value of a part. If the step already has [`PartKey::MAX`] other parts,
 /// returns the value of its overflow part instead.
 pub(crate) fn part_entry<'a, V: Default>(
     parts: &'a mut Vec<(PartKey, V)>,
