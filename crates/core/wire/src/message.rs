@@ -1,4 +1,7 @@
-//! All messages between nodes.
+//! All messages between nodes, with their priorities and their permitted senders and receivers.
+//!
+//! Commands carry a `fence`, which is the fencing token that proves the sender's authority. A
+//! receiver that knows a higher token refuses the command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -6,21 +9,18 @@ use std::time::Duration;
 
 use hyperscale_metrics::Delta;
 use hyperscale_model::{
-    Abort, AttemptId, BlobHash, Class, DatacenterId, DeltaSeq, EndStatus, FailureCause, Fence,
-    JobId, NodeId, OverloadState, OwnHealth, PartId, Pressure, ProposalId, Role, Time, Version,
-    WallTime, WantedVoters, WorkflowIndex,
+    AttemptId, BlobHash, Class, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, Pressure,
+    ProposalId, Role, Time, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{
-    CONTEXT_BYTES_MAX, Context, LoadSteering, Secrets, Slice, Steering, StockShare,
-};
+use hyperscale_plan::{LoadSteering, Steering};
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use crate::{
-    Assignment, AttemptSummary, Demand, DrawOrder, HistoryTransfer, Letter, NodeLoad, Orders,
-    PartReport, PartResult, PeerProgress, RefuseAttempt, Resumption, Revision, StockOrder, Tenant,
-    Witness, WorkerReport,
+    Assignment, AttemptSummary, DatacenterStatus, DrawOrder, HistoryTransfer, Letter, Orders,
+    PartOffer, PartReport, PartResult, PeerStatus, RefuseAttempt, RefusePart, StockOrder, StopMode,
+    StopReason, Witness, WorkerReport,
 };
 
 /// Maximum bytes of a blob in one message.
@@ -47,7 +47,9 @@ pub enum Message {
     GateToGate(GateToGate),
     /// Blob download, over any link.
     BlobTransfer(BlobTransfer),
-    /// Within a datacenter, about a worker that has lost its link.
+    /// Within a datacenter, to confirm the exit of a worker that has lost its link.
+    #[serde(rename = "Witness")]
+    // RENAME: ExitProbe
     Witness(Witness),
     /// The metrics of an attempt for one window; resent until acknowledged.
     Delta(Box<Delta>),
@@ -71,10 +73,13 @@ pub enum Message {
     Managers {
         addresses: BTreeMap<NodeId, SocketAddr>,
         /// Listen addresses of gates and managers, which load must never target.
-        #[serde(default)]
+        #[serde(rename = "closed", default)]
+        // RENAME: protected
         closed: BTreeSet<SocketAddr>,
     },
     /// To or from the coordinator of a locustfile, over the links of a manager.
+    #[serde(rename = "Letter")]
+    // RENAME: Coordinator
     Letter(Box<Letter>),
     /// A message was refused because the receiver knows a higher fence.
     StaleFence {
@@ -120,9 +125,9 @@ pub enum GateToManager {
         /// The job's complete committed steering state.
         steering: Steering,
     },
-    /// Move numbers between this datacenter and others. There is one order for each stock.
+    /// Move work items between this datacenter and others. There is one order for each work pool.
     SupplyPart { part: PartId, fence: Fence, orders: Vec<StockOrder> },
-    /// Keep in step with the job's other datacenters.
+    /// Synchronize workflow starts and the deadline with the job's other datacenters.
     AlignPart {
         part: PartId,
         fence: Fence,
@@ -151,6 +156,39 @@ pub enum GateToManager {
     OrphanPart { part: PartId },
     /// The part's end is recorded: the manager may forget it.
     PartEndedAck { part: PartId },
+}
+
+impl GateToManager {
+    const fn class(&self) -> Class {
+        match self {
+            Self::OfferPart(_) | Self::StartPart { .. } => Class::Dispatch,
+            Self::StopPart { .. }
+            | Self::StopWorkflow { .. }
+            | Self::SettleWorkflow { .. }
+            | Self::SteerPart { .. }
+            | Self::SupplyPart { .. }
+            | Self::AlignPart { .. }
+            | Self::PartEndedAck { .. }
+            | Self::OrphanPart { .. }
+            | Self::Probe { .. } => Class::Control,
+        }
+    }
+
+    fn job(&self) -> Option<JobId> {
+        match self {
+            Self::OfferPart(offer) => Some(offer.part.job),
+            Self::StartPart { part, .. }
+            | Self::StopPart { part, .. }
+            | Self::StopWorkflow { part, .. }
+            | Self::SettleWorkflow { part, .. }
+            | Self::SteerPart { part, .. }
+            | Self::SupplyPart { part, .. }
+            | Self::AlignPart { part, .. }
+            | Self::OrphanPart { part }
+            | Self::PartEndedAck { part } => Some(part.job),
+            Self::Probe { .. } => None,
+        }
+    }
 }
 
 impl From<GateToManager> for Message {
@@ -192,6 +230,25 @@ pub enum ManagerToGate {
     PartEnded(Box<PartResult>),
 }
 
+impl ManagerToGate {
+    const fn class(&self) -> Class {
+        match self {
+            Self::PartAccepted { .. } | Self::PartRefused { .. } => Class::Dispatch,
+            Self::DatacenterStatus(_) | Self::PartReport(_) => Class::Progress,
+            Self::PartEnded(_) | Self::ProbeAck { .. } => Class::Control,
+        }
+    }
+
+    fn job(&self) -> Option<JobId> {
+        match self {
+            Self::PartAccepted { part, .. } | Self::PartRefused { part, .. } => Some(part.job),
+            Self::PartReport(report) => Some(report.part.job),
+            Self::PartEnded(result) => Some(result.report.part.job),
+            Self::DatacenterStatus(_) | Self::ProbeAck { .. } => None,
+        }
+    }
+}
+
 impl From<ManagerToGate> for Message {
     fn from(message: ManagerToGate) -> Self {
         Self::ManagerToGate(message)
@@ -229,6 +286,15 @@ pub enum WorkerToManager {
         /// Its cause and final counts.
         end: AttemptSummary,
     },
+}
+
+impl WorkerToManager {
+    const fn class(&self) -> Class {
+        match self {
+            Self::AttemptAccepted { .. } | Self::AttemptRefused { .. } => Class::Dispatch,
+            Self::RenewLease { .. } | Self::AttemptEnded { .. } => Class::Control,
+        }
+    }
 }
 
 impl From<WorkerToManager> for Message {
@@ -301,10 +367,26 @@ pub enum ManagerToWorker {
         /// The exclusive end of the leased draws, numbered within the shard's share.
         until: u64,
     },
-    /// Takes the place of `LeaseRows` if the attempt draws from stocks.
+    /// Replaces `LeaseRows` if the attempt draws from work pools.
     SupplyAttempt { attempt: AttemptId, fence: Fence, order: DrawOrder },
     /// The attempt's end is committed: the worker may forget it.
     AttemptEndedAck { attempt: AttemptId },
+}
+
+impl ManagerToWorker {
+    const fn class(&self) -> Class {
+        match self {
+            Self::OfferAttempt(_) | Self::StartAttempt { .. } => Class::Dispatch,
+            Self::LeaseGranted { .. }
+            | Self::Lead { .. }
+            | Self::NotLeader { .. }
+            | Self::StopAttempt { .. }
+            | Self::SteerAttempt { .. }
+            | Self::LeaseRows { .. }
+            | Self::SupplyAttempt { .. }
+            | Self::AttemptEndedAck { .. } => Class::Control,
+        }
+    }
 }
 
 impl From<ManagerToWorker> for Message {
@@ -318,7 +400,7 @@ impl From<ManagerToWorker> for Message {
 #[strum(serialize_all = "snake_case")]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum BetweenPeers {
-    /// A chunk of a ledger message; see [`crate::Assembly`].
+    /// A chunk of a ledger message; see [`crate::ChunkAssembler`].
     Ledger {
         /// Identifies the message that the chunk belongs to.
         number: u64,
@@ -343,6 +425,15 @@ pub enum BetweenPeers {
     },
 }
 
+impl BetweenPeers {
+    const fn class(&self) -> Class {
+        match self {
+            Self::KeepBlob { .. } | Self::BlobKept { .. } => Class::Dispatch,
+            Self::Ledger { .. } | Self::PeerStatus(_) | Self::Links { .. } => Class::Control,
+        }
+    }
+}
+
 impl From<BetweenPeers> for Message {
     fn from(message: BetweenPeers) -> Self {
         Self::BetweenPeers(message)
@@ -365,6 +456,9 @@ pub enum GateToGate {
     /// The receiver's proposal will not be committed, as far as the sender can know.
     ProposalRefused { proposal: ProposalId },
     /// An incremental update of a job's metrics, from its owner: apply it to the replica.
+    #[serde(rename = "Copy")]
+    #[strum(serialize = "copy")]
+    // RENAME: ReplicaUpdate
     Copy {
         job: JobId,
         /// The replica's position after the update.
@@ -374,6 +468,9 @@ pub enum GateToGate {
         changes: Vec<u8>,
     },
     /// A snapshot of a job's metrics, as a blob that the sender holds: replace the replica with it.
+    #[serde(rename = "WholeCopy")]
+    #[strum(serialize = "whole_copy")]
+    // RENAME: ReplicaSnapshot
     WholeCopy {
         job: JobId,
         /// The snapshot's position.
@@ -381,8 +478,14 @@ pub enum GateToGate {
         hash: BlobHash,
     },
     /// The sender is the job's new owner: reject earlier owners, and report the replica's position.
+    #[serde(rename = "CopyAsked")]
+    #[strum(serialize = "copy_asked")]
+    // RENAME: ReplicaStatusRequest
     CopyAsked { job: JobId, fence: Fence },
     /// The position of the sender's replica of a job's metrics.
+    #[serde(rename = "CopyHeld")]
+    #[strum(serialize = "copy_held")]
+    // RENAME: ReplicaStatus
     CopyHeld {
         job: JobId,
         /// The fence of the owner that this responds to.
@@ -391,12 +494,24 @@ pub enum GateToGate {
         mark: ReplicaPosition,
     },
     /// Requests a snapshot of a job's metrics.
+    #[serde(rename = "CopyWanted")]
+    #[strum(serialize = "copy_wanted")]
+    // RENAME: ReplicaSnapshotRequest
     CopyWanted { job: JobId },
     /// Forward this to a manager that the sender cannot reach.
+    #[serde(rename = "PassDown")]
+    #[strum(serialize = "pass_down")]
+    // RENAME: ForwardToManager
     PassDown { to: NodeId, message: Box<Message> },
     /// A manager's message, forwarded to the owner of its job.
+    #[serde(rename = "PassUp")]
+    #[strum(serialize = "pass_up")]
+    // RENAME: ForwardToOwner
     PassUp { from: NodeId, message: Box<Message> },
     /// A client's request, forwarded to the owner of its job.
+    #[serde(rename = "Ask")]
+    #[strum(serialize = "ask")]
+    // RENAME: ClientRequest
     Ask {
         /// Request ID, assigned by the sender.
         number: u64,
@@ -405,11 +520,17 @@ pub enum GateToGate {
         question: Vec<u8>,
     },
     /// Cancels a forwarded request: the client no longer waits for the response.
+    #[serde(rename = "AskDropped")]
+    #[strum(serialize = "ask_dropped")]
+    // RENAME: ClientRequestCancelled
     AskDropped {
         /// ID of that request.
         number: u64,
     },
     /// The response to a forwarded request.
+    #[serde(rename = "Answer")]
+    #[strum(serialize = "answer")]
+    // RENAME: ClientResponse
     Answer {
         /// ID of that request.
         number: u64,
@@ -419,6 +540,23 @@ pub enum GateToGate {
     },
     /// History synchronization between the drivers of two gates.
     History(HistoryTransfer),
+}
+
+impl GateToGate {
+    const fn class(&self) -> Class {
+        match self {
+            Self::Propose { .. }
+            | Self::ProposalRefused { .. }
+            | Self::CopyAsked { .. }
+            | Self::CopyHeld { .. } => Class::Control,
+            Self::PassDown { message, .. } | Self::PassUp { message, .. } => message.class(),
+            Self::Ask { .. } | Self::AskDropped { .. } | Self::Answer { .. } => Class::Progress,
+            Self::Copy { .. }
+            | Self::WholeCopy { .. }
+            | Self::CopyWanted { .. }
+            | Self::History(_) => Class::Bulk,
+        }
+    }
 }
 
 impl From<GateToGate> for Message {
@@ -464,69 +602,12 @@ impl Message {
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
-            Self::GateToManager(message) => match message {
-                GateToManager::OfferPart(_) | GateToManager::StartPart { .. } => Class::Dispatch,
-                GateToManager::StopPart { .. }
-                | GateToManager::StopWorkflow { .. }
-                | GateToManager::SettleWorkflow { .. }
-                | GateToManager::SteerPart { .. }
-                | GateToManager::SupplyPart { .. }
-                | GateToManager::AlignPart { .. }
-                | GateToManager::PartEndedAck { .. }
-                | GateToManager::OrphanPart { .. }
-                | GateToManager::Probe { .. } => Class::Control,
-            },
-            Self::ManagerToGate(message) => match message {
-                ManagerToGate::PartAccepted { .. } | ManagerToGate::PartRefused { .. } => {
-                    Class::Dispatch
-                }
-                ManagerToGate::DatacenterStatus(_) | ManagerToGate::PartReport(_) => {
-                    Class::Progress
-                }
-                ManagerToGate::PartEnded(_) | ManagerToGate::ProbeAck { .. } => Class::Control,
-            },
-            Self::WorkerToManager(message) => match message {
-                WorkerToManager::AttemptAccepted { .. }
-                | WorkerToManager::AttemptRefused { .. } => Class::Dispatch,
-                WorkerToManager::RenewLease { .. } | WorkerToManager::AttemptEnded { .. } => {
-                    Class::Control
-                }
-            },
-            Self::ManagerToWorker(message) => match message {
-                ManagerToWorker::OfferAttempt(_) | ManagerToWorker::StartAttempt { .. } => {
-                    Class::Dispatch
-                }
-                ManagerToWorker::LeaseGranted { .. }
-                | ManagerToWorker::Lead { .. }
-                | ManagerToWorker::NotLeader { .. }
-                | ManagerToWorker::StopAttempt { .. }
-                | ManagerToWorker::SteerAttempt { .. }
-                | ManagerToWorker::LeaseRows { .. }
-                | ManagerToWorker::SupplyAttempt { .. }
-                | ManagerToWorker::AttemptEndedAck { .. } => Class::Control,
-            },
-            Self::BetweenPeers(message) => match message {
-                BetweenPeers::KeepBlob { .. } | BetweenPeers::BlobKept { .. } => Class::Dispatch,
-                BetweenPeers::Ledger { .. }
-                | BetweenPeers::PeerStatus(_)
-                | BetweenPeers::Links { .. } => Class::Control,
-            },
-            Self::GateToGate(message) => match message {
-                GateToGate::Propose { .. }
-                | GateToGate::ProposalRefused { .. }
-                | GateToGate::CopyAsked { .. }
-                | GateToGate::CopyHeld { .. } => Class::Control,
-                GateToGate::PassDown { message, .. } | GateToGate::PassUp { message, .. } => {
-                    message.class()
-                }
-                GateToGate::Ask { .. }
-                | GateToGate::AskDropped { .. }
-                | GateToGate::Answer { .. } => Class::Progress,
-                GateToGate::Copy { .. }
-                | GateToGate::WholeCopy { .. }
-                | GateToGate::CopyWanted { .. }
-                | GateToGate::History(_) => Class::Bulk,
-            },
+            Self::GateToManager(message) => message.class(),
+            Self::ManagerToGate(message) => message.class(),
+            Self::WorkerToManager(message) => message.class(),
+            Self::ManagerToWorker(message) => message.class(),
+            Self::BetweenPeers(message) => message.class(),
+            Self::GateToGate(message) => message.class(),
             Self::Drain { .. }
             | Self::Managers { .. }
             | Self::DeltaAck { .. }
@@ -542,28 +623,9 @@ impl Message {
         match self {
             Self::Delta(delta) => Some(delta.attempt.shard.job),
             Self::DeltaAck { attempt, .. } => Some(attempt.shard.job),
-            Self::GateToManager(message) => match message {
-                GateToManager::OfferPart(offer) => Some(offer.part.job),
-                GateToManager::StartPart { part, .. }
-                | GateToManager::StopPart { part, .. }
-                | GateToManager::StopWorkflow { part, .. }
-                | GateToManager::SettleWorkflow { part, .. }
-                | GateToManager::SteerPart { part, .. }
-                | GateToManager::SupplyPart { part, .. }
-                | GateToManager::AlignPart { part, .. }
-                | GateToManager::OrphanPart { part }
-                | GateToManager::PartEndedAck { part } => Some(part.job),
-                GateToManager::Probe { .. } => None,
-            },
-            Self::ManagerToGate(
-                ManagerToGate::PartAccepted { part, .. } | ManagerToGate::PartRefused { part, .. },
-            ) => Some(part.job),
-            Self::ManagerToGate(ManagerToGate::PartReport(report)) => Some(report.part.job),
-            Self::ManagerToGate(ManagerToGate::PartEnded(result)) => Some(result.report.part.job),
-            Self::ManagerToGate(
-                ManagerToGate::DatacenterStatus(_) | ManagerToGate::ProbeAck { .. },
-            )
-            | Self::WorkerToManager(_)
+            Self::GateToManager(message) => message.job(),
+            Self::ManagerToGate(message) => message.job(),
+            Self::WorkerToManager(_)
             | Self::ManagerToWorker(_)
             | Self::BetweenPeers(_)
             | Self::GateToGate(_)
@@ -579,8 +641,10 @@ impl Message {
     /// Whether a node of role `from` may send this to one of role `to`. Checked for every message,
     /// in addition to the check of the link.
     #[must_use]
+    // RENAME: is_allowed
     pub const fn may_pass(&self, from: Role, to: Role) -> bool {
         use Role::{Gate, Manager, Worker};
+
         match self {
             Self::GateToManager(_) => matches!((from, to), (Gate, Manager)),
             Self::ManagerToGate(_) => matches!((from, to), (Manager, Gate)),
@@ -588,9 +652,12 @@ impl Message {
             Self::ManagerToWorker(_) => matches!((from, to), (Manager, Worker)),
             Self::GateToGate(_) => matches!((from, to), (Gate, Gate)),
             Self::BetweenPeers(_) => matches!((from, to), (Gate, Gate) | (Manager, Manager)),
+
             Self::Witness(_) => {
                 matches!((from, to), (Manager, Manager | Worker) | (Worker, Manager))
             }
+
+            // Workers and gates have no link to each other, so managers relay these messages.
             Self::Delta(_) => matches!((from, to), (Worker, Manager) | (Manager, Gate)),
             Self::DeltaAck { .. } => matches!((from, to), (Gate, Manager) | (Manager, Worker)),
             Self::Drain { .. } => {
@@ -599,6 +666,7 @@ impl Message {
             Self::Letter(_) => {
                 matches!((from, to), (Manager, Gate | Worker) | (Gate | Worker, Manager))
             }
+
             Self::Managers { .. } => matches!((from, to), (Manager, Gate | Worker)),
             Self::BlobTransfer(_) | Self::StaleFence { .. } => matches!(
                 (from, to),
@@ -629,323 +697,6 @@ impl Message {
     }
 }
 
-/// The status that a gate or a manager sends to its peers.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct PeerStatus {
-    /// Whether its ledger has been bootstrapped; if so, no node may bootstrap another.
-    pub is_founded: bool,
-    /// Datacenters that the gate cannot reach.
-    #[serde(default)]
-    pub lost: Vec<DatacenterId>,
-    /// Datacenters that the gate reaches, each with its leader.
-    #[serde(default)]
-    pub reached: Vec<ReachedLeader>,
-    /// The version of its software.
-    pub software: String,
-    /// Its display name; empty if not reported.
-    #[serde(default)]
-    pub name: String,
-    /// Whether the receiver was removed from the cluster and must stop.
-    #[serde(default)]
-    pub is_removed: bool,
-    /// Its overload state.
-    #[serde(default)]
-    pub overload: OverloadState,
-    /// Whether it is ready and makes progress.
-    #[serde(default)]
-    pub health: OwnHealth,
-    /// Its replication progress. Absent from nodes before 0.2.0.
-    #[serde(default)]
-    pub progress: Option<PeerProgress>,
-    /// Expiry of its certificate, if it is a gate.
-    #[serde(default)]
-    pub certificate_ends: Option<WallTime>,
-    /// What it understands.
-    #[serde(default)]
-    pub revision: Revision,
-}
-
-/// The leader of a datacenter that a gate reaches.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReachedLeader {
-    /// The leading manager.
-    pub node: NodeId,
-    /// The fence under which it leads.
-    pub fence: Fence,
-    /// Its latest status of the datacenter, without the nodes.
-    pub status: DatacenterStatus,
-}
-
-/// A part of a job, offered to a datacenter.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PartOffer {
-    /// The offered part.
-    pub part: PartId,
-    /// The gate that owns the job. Another gate may forward the offer.
-    pub owner: NodeId,
-    /// The fence under which the gate owns the job.
-    pub fence: Fence,
-    /// The plan's blob.
-    pub plan: BlobHash,
-    /// The share of each workflow's load that runs here.
-    pub slice: Slice,
-    /// The unique rows that this share draws from: all, unless each datacenter runs the whole load.
-    pub rows: Slice,
-    /// Whether other datacenters run the rest of each load. If so, dependents of a workflow wait
-    /// until it has ended in all of them.
-    pub is_shared: bool,
-    /// The length of a metrics window.
-    pub window: Duration,
-    /// The values of the plan's secrets.
-    pub secrets: Secrets,
-    /// The job's client and its limits.
-    #[serde(default)]
-    pub tenant: Tenant,
-    /// The terms under which it runs beside, or instead of, other parts.
-    #[serde(default)]
-    pub terms: PartTerms,
-    /// Set if the part may have started in this datacenter. A ledger that lacks it must refuse it.
-    #[serde(default)]
-    pub is_known: bool,
-    /// Set if it continues a part that was given up.
-    #[serde(default)]
-    pub resumes: Option<Resumption>,
-}
-
-/// The terms of a part that need [`Revision::RECOVERY`].
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PartTerms {
-    /// Its first share of each stock. Without any, counted work has fixed shares.
-    pub stocks: Vec<StockShare>,
-    /// Maximum time for which a prepared workflow waits for the other datacenters.
-    pub start_wait: Duration,
-    /// Set if its load continues elsewhere once this datacenter is given up.
-    pub may_move: bool,
-}
-
-/// The reason that a part is stopped.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StopReason {
-    /// A client cancelled the job.
-    Cancelled {
-        /// The requester.
-        by: String,
-    },
-    /// A threshold with `abort` failed.
-    Threshold {
-        /// The threshold as written.
-        expression: String,
-    },
-    /// The job exceeded its deadline.
-    TimedOut,
-    /// The test asked to stop.
-    Test {
-        /// Human-readable reason.
-        message: String,
-        /// As in [`FailureCause::Test`].
-        #[serde(default)]
-        abort: Option<Abort>,
-    },
-    /// Another datacenter can run it sooner. Applies only to a part that has never had cores, and
-    /// ends it immediately as skipped.
-    Returned,
-}
-
-impl StopReason {
-    /// The final status that this reason leads to.
-    #[must_use]
-    pub fn end_status(&self) -> EndStatus {
-        use hyperscale_model::FailureCause;
-        match self {
-            Self::Cancelled { by } => EndStatus::Cancelled { by: by.clone() },
-            Self::Threshold { expression } => EndStatus::Failed {
-                cause: FailureCause::Threshold { expression: expression.clone() },
-            },
-            Self::TimedOut => EndStatus::TimedOut,
-            Self::Test { message, abort } => EndStatus::Failed {
-                cause: FailureCause::Test { message: message.clone(), abort: *abort },
-            },
-            Self::Returned => EndStatus::Skipped {
-                because: "it can start earlier in another datacenter".to_owned(),
-            },
-        }
-    }
-}
-
-/// The urgency of a stop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum StopMode {
-    /// Nothing new starts; running iterations may finish within the workflow's `graceful_stop`.
-    Graceful,
-    /// Running requests are interrupted.
-    Now,
-    /// The stop has timed out: everything that still runs is dropped. Only leaders send this.
-    Kill,
-}
-
-/// The reason that a datacenter refuses a part.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RefusePart {
-    /// Another manager leads.
-    NotLeader {
-        /// The leader, if it is known.
-        leader: Option<NodeId>,
-    },
-    /// Try again later.
-    NotReady {
-        /// Delay before the next offer.
-        retry_after: Duration,
-    },
-    /// The part was accepted by an earlier ledger of the datacenter, which is lost.
-    Unknown,
-    /// The plan cannot be read here.
-    BadPlan {
-        /// The error message.
-        message: String,
-    },
-}
-
-/// The health and capacity of a datacenter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DatacenterStatus {
-    /// The datacenter described.
-    pub datacenter: DatacenterId,
-    /// The leader's fence, if the sender leads.
-    pub leading: Option<Fence>,
-    /// Orders the sender's statuses.
-    pub version: Version,
-    /// All managers, alive or not; 0 if the sender's release does not report it.
-    #[serde(default)]
-    pub managers: u32,
-    /// Managers that are alive and not overloaded.
-    #[serde(default)]
-    pub managers_healthy: u32,
-    /// The voters of its ledger, as far as the sender knows.
-    #[serde(default)]
-    pub voters: BTreeSet<NodeId>,
-    /// Parts that wait for cores.
-    #[serde(default)]
-    pub queue: u32,
-    /// Number of available workers.
-    pub workers: u32,
-    /// Total cores of the workers.
-    pub cores: u32,
-    /// Cores available for new load.
-    pub free_cores: u32,
-    /// Its nodes: the sender first, then workers, at most [`NODES_LISTED_MAX`].
-    #[serde(default)]
-    pub nodes: Vec<NodeStatus>,
-    /// The capacity that jobs need.
-    #[serde(default)]
-    pub demand: Demand,
-    /// The highest backpressure that its leader puts on workers.
-    #[serde(default)]
-    pub pressure: Pressure,
-    /// The lowest revision of its managers and workers.
-    #[serde(default)]
-    pub revision: Revision,
-    /// Set if the sender gives load only to workers that know all parts of its plan.
-    #[serde(default)]
-    pub chooses_workers: bool,
-    /// Set if the sender reaches no majority of the managers. It lists the workers that have
-    /// neither a lease nor any load.
-    #[serde(default)]
-    pub stranded: Option<BTreeSet<NodeId>>,
-}
-
-/// Maximum number of nodes listed in a datacenter's status, so that it fits in a frame.
-pub const NODES_LISTED_MAX: usize = 1_000;
-
-/// The version of the software that this node runs.
-pub const SOFTWARE: &str = env!("CARGO_PKG_VERSION");
-
-/// Whether a node of this software version supports everything that release 0.2.0 added.
-#[must_use]
-pub fn is_current(software: &str) -> bool {
-    software != "0.1.0"
-}
-
-/// A node of a datacenter, as its leader sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeStatus {
-    /// The node described.
-    pub node: NodeId,
-    /// Its role in the datacenter.
-    pub role: Role,
-    /// Its state within that role.
-    pub state: NodeState,
-    /// Its cores; 0 unless it is a worker.
-    pub cores: u32,
-    /// Cores available for new load.
-    pub free_cores: u32,
-    /// The version of its software; empty if its release does not report it.
-    pub software: String,
-    /// Its display name; empty if not reported.
-    #[serde(default)]
-    pub name: String,
-    /// Its health and load.
-    #[serde(default)]
-    pub load: NodeLoad,
-}
-
-/// The state of a node within its role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
-#[serde(rename_all = "snake_case")]
-pub enum NodeState {
-    /// A gate or manager that is the leader.
-    Leading,
-    /// A gate or manager that is a follower.
-    Following,
-    /// A worker that accepts work.
-    Ready,
-    /// A worker that finishes its work and accepts no more.
-    Draining,
-    /// A worker that has not reported recently, or is lost.
-    Silent,
-}
-
-/// Checks that newly published values fit the limit together with the earlier ones.
-///
-/// # Errors
-///
-/// A message with advice for the test's author.
-pub fn check_published(
-    before: &Context,
-    published: &BTreeMap<String, Value>,
-) -> Result<(), String> {
-    let bytes = |of: Result<Vec<u8>, crate::EncodeError>| of.map_or(usize::MAX, |of| of.len());
-    let all =
-        bytes(crate::encode_value(before)).saturating_add(bytes(crate::encode_value(published)));
-    if published.is_empty() || all <= CONTEXT_BYTES_MAX {
-        return Ok(());
-    }
-    let names: Vec<&str> = published.keys().map(String::as_str).collect();
-    Err(format!(
-        "the workflow publishes too much data ({}); the published values of a job are limited to \
-         {} KiB in total: capture less, or set a smaller `limit` for `publish`",
-        names.join(", "),
-        CONTEXT_BYTES_MAX >> 10
-    ))
-}
-
-/// The final status and values of a workflow. It fails, without values, if they exceed the limit.
-#[must_use]
-pub fn end_publishing(
-    status: EndStatus,
-    before: &Context,
-    published: BTreeMap<String, Value>,
-) -> (EndStatus, BTreeMap<String, Value>) {
-    match check_published(before, &published) {
-        Ok(()) => (status, published),
-        Err(message) => {
-            let cause = FailureCause::Test { message, abort: None };
-            (EndStatus::Failed { cause }, BTreeMap::new())
-        }
-    }
-}
-
 /// The position of a gate's replica of a job's metrics. Compared as (fence, position).
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
@@ -959,6 +710,7 @@ pub struct ReplicaPosition {
 
 /// The authority that a fence guards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+// RENAME: FenceSubject
 pub enum Subject {
     /// A gate's ownership of a job.
     Job(JobId),
@@ -1030,18 +782,6 @@ mod tests {
             let may_pass = from == Role::Manager && matches!(to, Role::Gate | Role::Worker);
             assert_eq!(message.may_pass(from, to), may_pass, "from {from} to {to}");
         }
-    }
-
-    #[test]
-    fn published_values_are_limited_in_total_and_the_error_gives_advice() {
-        let layer =
-            |kib: usize| BTreeMap::from([("ids".to_owned(), Value::text(&"x".repeat(kib << 10)))]);
-        let before = Context { layers: [(WorkflowIndex(0), layer(300))].into() };
-
-        assert_eq!(check_published(&before, &layer(200)), Ok(()));
-        assert_eq!(check_published(&before, &BTreeMap::new()), Ok(()));
-        let refused = check_published(&before, &layer(300)).unwrap_err();
-        assert!(refused.contains("ids") && refused.contains("512 KiB"), "{refused}");
     }
 
     #[test]
