@@ -1,9 +1,12 @@
-//! An attempt on this worker.
+//! The state of one attempt on this worker. An attempt is one execution of a shard of a workflow.
 //!
 //! ```text
 //! Fetching ─► Preparing ─► Prepared ─► Running ─► Ended ─► (removed after all acknowledgments)
 //!     └───────────┴────────────┴─────────────────►
 //! ```
+//!
+//! An attempt that is stopped before its start goes directly to `Ended`. An attempt that the worker
+//! refuses, or that the leader has closed, is removed in any phase.
 
 use std::time::Duration;
 
@@ -17,7 +20,9 @@ use crate::outbox::Outbox;
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) assignment: Assignment,
+    /// Indexes of the cores that it runs on.
     pub(crate) cores: Vec<u32>,
+    /// The manager that sent the last offer, and that serves the plan and the data files.
     pub(crate) offered_by: NodeId,
     pub(crate) phase: Phase,
     pub(crate) outbox: Outbox,
@@ -30,14 +35,15 @@ pub(crate) struct Attempt {
     pub(crate) was_stopped_by_leader: bool,
     /// Set once it hands over because its leader moves its load.
     pub(crate) is_moving: bool,
+    /// Whether its workflow has a single iteration, such as `setup()`.
     pub(crate) runs_once: bool,
     /// Maximum number of VUs, once the plan is known.
     pub(crate) vus: u64,
     /// Whether it was stopped because memory is nearly used up.
-    pub(crate) is_too_large: bool,
-    /// Its start by this worker's clock, and the job time at that instant.
-    pub(crate) start: Option<(Time, Duration)>,
+    pub(crate) was_killed_for_memory: bool,
+    pub(crate) start: Option<Start>,
     pub(crate) draws: Draws,
+    /// Whether its load is an arrival rate, which starts iterations on a schedule.
     pub(crate) has_arrivals: bool,
     /// Job time at which its workflow started.
     pub(crate) load_started: Duration,
@@ -61,25 +67,33 @@ pub(crate) enum Phase {
     Ended { summary: AttemptSummary, sent_at: Option<Time>, is_acknowledged: bool },
 }
 
+/// The start of an attempt, which relates this worker's clock to the job's time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Start {
+    /// By this worker's clock. It may be in the future.
+    pub(crate) at: Time,
+    /// Time since the start of the job at that instant.
+    pub(crate) job_time: Duration,
+}
+
 /// A stop that was sent to the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stopping {
     pub(crate) mode: StopMode,
     /// Time at which the worker ends the attempt, even if the engine has not.
-    pub(crate) by: Time,
+    pub(crate) deadline: Time,
 }
 
 impl Attempt {
     pub(crate) fn new(assignment: Assignment, cores: Vec<u32>, offered_by: NodeId) -> Self {
-        let phase = Phase::Fetching;
-        let outbox = Outbox::default();
         let draws = Draws::new(&assignment);
+
         Self {
             assignment,
             cores,
             offered_by,
-            phase,
-            outbox,
+            phase: Phase::Fetching,
+            outbox: Outbox::default(),
             pressure: Pressure::None,
             leaders_pressure: Pressure::None,
             monitor: ProgressMonitor::default(),
@@ -87,7 +101,7 @@ impl Attempt {
             is_moving: false,
             runs_once: false,
             vus: 0,
-            is_too_large: false,
+            was_killed_for_memory: false,
             start: None,
             draws,
             has_arrivals: false,
@@ -99,8 +113,8 @@ impl Attempt {
 
     /// The job time, once the attempt has started.
     pub(crate) fn job_time(&self, now: Time) -> Option<Duration> {
-        let (at, job) = self.start.filter(|(at, _)| now >= *at)?;
-        Some(job + now.since(at))
+        let start = self.start.filter(|start| now >= start.at)?;
+        Some(start.job_time + now.since(start.at))
     }
 
     /// Its current work, if that qualifies for a deadline extension. A stopping attempt never does.
@@ -113,6 +127,7 @@ impl Attempt {
         }
     }
 
+    /// Number of cores that it occupies. They are free as soon as it ends.
     pub(crate) fn held_cores(&self) -> u32 {
         match self.phase {
             Phase::Fetching | Phase::Preparing | Phase::Prepared | Phase::Running { .. } => {
@@ -125,13 +140,18 @@ impl Attempt {
     /// The stop deadline, while it is stopping.
     pub(crate) fn stop_deadline(&self) -> Option<Time> {
         match self.phase {
-            Phase::Running { stopping } => stopping.map(|stopping| stopping.by),
+            Phase::Running { stopping } => stopping.map(|stopping| stopping.deadline),
             Phase::Fetching | Phase::Preparing | Phase::Prepared | Phase::Ended { .. } => None,
         }
     }
 
     pub(crate) const fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running { .. })
+    }
+
+    /// Whether the engine holds the attempt, and so must receive the commands for it.
+    pub(crate) const fn is_known_to_engine(&self) -> bool {
+        matches!(self.phase, Phase::Preparing | Phase::Prepared | Phase::Running { .. })
     }
 
     /// Whether it is running and not stopping.
@@ -163,6 +183,7 @@ impl Attempt {
         matches!(self.phase, Phase::Ended { is_acknowledged: true, .. }) && self.outbox.is_empty()
     }
 
+    /// Time at which a delta or the end must next be sent. `Time::ZERO` means immediately.
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
         let end = match &self.phase {
             Phase::Ended { sent_at, is_acknowledged: false, .. } => {

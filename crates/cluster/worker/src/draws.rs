@@ -1,4 +1,11 @@
-//! The draws of an attempt: how many it asks for, and which it gives back.
+//! The draws of an attempt: how many it requests from the leader, and which it returns.
+//!
+//! Some work must not be done twice: unique data rows, and a fixed number of iterations. An
+//! iteration takes its unit of such work in a *draw*. The leader leases a range of draws to each
+//! attempt, and the worker asks for an extension before that range is used up.
+//!
+//! The work is either a fixed share of the shard, or comes in batches from *work pools* that all
+//! attempts share. Only the draws from a pool can be returned for other attempts to use.
 
 use std::time::Duration;
 
@@ -7,7 +14,7 @@ use hyperscale_plan::{Distribution, Load, Plan, Supply, UniqueRows};
 use hyperscale_wire::{Assignment, DrawOrder, DrawReport};
 
 use crate::Worker;
-use crate::attempt::{Attempt, Phase};
+use crate::attempt::Attempt;
 use crate::io::{EngineCommand, Output};
 
 /// An attempt wants unique rows for this long, at the rate of its last window. Leased rows are lost
@@ -16,9 +23,10 @@ use crate::io::{EngineCommand, Output};
 const ROWS_AHEAD: Duration = Duration::from_secs(5);
 /// Minimum number of rows that are requested when VUs wait.
 const ROWS_STEP_MIN: u64 = 8;
+/// Maximum number of rows that are requested when VUs wait.
 const ROWS_STEP_MAX: u64 = 1_000;
 /// Time for a waiting VU to use the batch that it got.
-const SERVED_FOR: Duration = Duration::from_secs(1);
+const DRAW_RESERVED_FOR: Duration = Duration::from_secs(1);
 
 /// An attempt's use of its lease. Draws are numbered within its shard.
 #[derive(Debug, Default)]
@@ -28,43 +36,56 @@ pub(crate) struct Draws {
     /// End of the lease that it requests.
     pub(crate) wanted: u64,
     /// It requests no draws beyond this one ahead of time.
-    end: u64,
-    /// Set if it has a fixed number of iterations, which are lost with the worker if it leases many.
-    is_counted: bool,
+    limit: u64,
+    /// Set if its number of iterations is fixed. It then leases few, since a failure loses them.
+    has_fixed_iterations: bool,
     /// Until then, it keeps a draw for the VU that has waited for its last batch.
-    served_until: Time,
-    /// Set if it draws from stocks.
-    pub(crate) stocked: Option<DrawReport>,
+    reserved_until: Time,
+    /// The state to report to the leader, if the attempt draws from work pools.
+    pub(crate) pool_report: Option<DrawReport>,
 }
 
 impl Draws {
     pub(crate) fn new(assignment: &Assignment) -> Self {
         let lease = &assignment.rows;
         let report = DrawReport { next: lease.from, supply: lease.supply, ..DrawReport::default() };
-        let stocked = lease.batches.is_some().then_some(report);
-        Self { wanted: lease.until, stocked, ..Self::default() }
+        let pool_report = lease.batches.is_some().then_some(report);
+        Self { wanted: lease.until, pool_report, ..Self::default() }
     }
 }
 
 impl Attempt {
     /// Sets the limits of its requests, once its plan is known.
     pub(crate) fn plan_draws(&mut self, plan: &Plan, load: &Load) {
-        let Assignment { attempt, slice, rows, iterations_done, load_sent, .. } = &self.assignment;
-        let count = load.iterations_of(slice);
-        if self.draws.stocked.is_none() {
-            let unique = UniqueRows::of(plan, attempt.shard.workflow);
-            let count = count.filter(|_| unique.is_empty());
-            self.draws.is_counted = count.is_some();
-            self.draws.end = match count {
-                // An empty first lease means that the leader does not lease iterations.
-                Some(_) if rows.until == 0 => 0,
-                Some(count) => count,
-                None => unique.draws(&rows.slice),
-            };
-            return;
+        if self.draws.pool_report.is_some() {
+            self.plan_pool_draws(load);
+        } else {
+            self.plan_fixed_share(plan, load);
         }
-        // Rows beyond its own need could be the last ones that another attempt lacks.
-        let need = match load {
+    }
+
+    /// Limits requests to the shard's unique rows or, if it has none, to its iterations.
+    fn plan_fixed_share(&mut self, plan: &Plan, load: &Load) {
+        let Assignment { attempt, slice, rows, .. } = &self.assignment;
+        let iterations = load.iterations_of(slice);
+        let unique_rows = UniqueRows::of(plan, attempt.shard.workflow);
+        let leased_iterations = if unique_rows.is_empty() { iterations } else { None };
+
+        self.draws.has_fixed_iterations = leased_iterations.is_some();
+        self.draws.limit = match leased_iterations {
+            // An empty first lease means that the leader does not lease iterations.
+            Some(_) if rows.until == 0 => 0,
+            Some(iterations) => iterations,
+            None => unique_rows.draws(&rows.slice),
+        };
+    }
+
+    /// Limits requests to the attempt's remaining iterations, if their number is known. Any further
+    /// rows could be the last ones of the pool, which another attempt needs.
+    fn plan_pool_draws(&mut self, load: &Load) {
+        let Assignment { slice, rows, iterations_done, load_sent, .. } = &self.assignment;
+        let iterations = load.iterations_of(slice);
+        let remaining = match load {
             Load::SharedIterations { .. } => None,
             Load::ConstantArrivalRate { distribution: Distribution::Even, .. }
             | Load::RampingArrivalRate { distribution: Distribution::Even, .. } => {
@@ -76,13 +97,15 @@ impl Attempt {
             | Load::ConstantArrivalRate { .. }
             | Load::RampingArrivalRate { .. }
             | Load::PerVuIterations { .. }
-            | Load::Once { .. } => count.map(|count| count.saturating_sub(*iterations_done)),
+            | Load::Once { .. } => iterations.map(|total| total.saturating_sub(*iterations_done)),
         };
-        self.draws.is_counted = count.is_some();
-        self.draws.end = need.map_or(u64::MAX, |need| rows.from.saturating_add(need));
+        self.draws.has_fixed_iterations = iterations.is_some();
+        self.draws.limit = remaining.map_or(u64::MAX, |draws| rows.from.saturating_add(draws));
+
+        // An arrival rate cannot wait for rows, so it requests the first ones before it starts.
         if self.has_arrivals {
-            let soon = load.due_between(slice, *load_sent, *load_sent + ROWS_AHEAD).max(1);
-            self.want_ahead(rows.from.saturating_add(soon));
+            let due_soon = load.due_between(slice, *load_sent, *load_sent + ROWS_AHEAD).max(1);
+            self.request_draws_until(rows.from.saturating_add(due_soon));
         }
     }
 
@@ -91,73 +114,103 @@ impl Attempt {
     pub(crate) fn on_drawn(&mut self, draws_made: u64) -> bool {
         let drawn = draws_made.saturating_sub(self.draws.made);
         self.draws.made = self.draws.made.max(draws_made);
-        let next = self.note_draws(self.draws.made);
-        if self.draws.is_counted {
-            return self.want_ahead(next.saturating_add(drawn + drawn / 2 + 1));
+        let next = self.record_draws(self.draws.made);
+
+        if self.draws.has_fixed_iterations {
+            // Leased iterations are lost with the worker, so lease them for only 1.5 windows.
+            return self.request_draws_until(next.saturating_add(drawn + drawn / 2 + 1));
         }
+
         let window = self.assignment.window.as_nanos().max(1);
         let windows = u64::try_from(ROWS_AHEAD.as_nanos() / window).unwrap_or(u64::MAX).max(1);
         let ahead = drawn.saturating_mul(windows);
         let is_short = self.assignment.rows.until < next.saturating_add(ahead / 2);
-        is_short && self.want_ahead(next.saturating_add(ahead))
+        is_short && self.request_draws_until(next.saturating_add(ahead))
     }
 
     /// Requests more for waiting VUs, doubling the lease within limits. Returns whether to report
     /// immediately.
     pub(crate) fn on_rows_wanted(&mut self, draws_made: u64) -> bool {
-        let (next, rows) = (self.note_draws(draws_made), &self.assignment.rows);
-        let leased = rows.until.saturating_sub(rows.from);
-        let step = match self.draws.is_counted {
-            false => leased.clamp(ROWS_STEP_MIN, ROWS_STEP_MAX),
-            // Half as many as it has started since its last window.
-            true => (leased.saturating_sub(self.draws.made) / 2).max(ROWS_STEP_MIN),
+        let next = self.record_draws(draws_made);
+        let lease_end = self.assignment.rows.until;
+        let mut until = lease_end.saturating_add(self.lease_extension());
+
+        let Some(report) = &mut self.draws.pool_report else {
+            return self.request_draws_until(until);
         };
-        let until = rows.until.saturating_add(step);
-        let Some(report) = &mut self.draws.stocked else { return self.want_ahead(until) };
-        if next < rows.until {
+        if next < lease_end {
             return false; // A batch is on its way to that core.
         }
-        let until = if next < self.draws.end { until.min(self.draws.end) } else { until };
+
+        // A VU that waits beyond the limit shows that the attempt needs more than was planned.
+        if next < self.draws.limit {
+            until = until.min(self.draws.limit);
+        }
         self.draws.wanted = self.draws.wanted.max(until);
-        !std::mem::replace(&mut report.is_waiting, true)
+
+        let was_waiting = std::mem::replace(&mut report.is_waiting, true);
+        !was_waiting
     }
 
-    /// The state of its draws for the leader, if it draws from stocks.
+    /// Number of draws to add to a lease that is used up.
+    fn lease_extension(&self) -> u64 {
+        let rows = &self.assignment.rows;
+        let leased = rows.until.saturating_sub(rows.from);
+
+        if self.draws.has_fixed_iterations {
+            let started_since_window = leased.saturating_sub(self.draws.made);
+            (started_since_window / 2).max(ROWS_STEP_MIN)
+        } else {
+            leased.clamp(ROWS_STEP_MIN, ROWS_STEP_MAX)
+        }
+    }
+
+    /// The state of its draws for the leader, if it draws from work pools.
     pub(crate) fn draw_report(&self) -> Option<DrawReport> {
-        let (report, until) = (self.draws.stocked?, self.assignment.rows.until);
+        let report = self.draws.pool_report?;
+        let until = self.assignment.rows.until;
+
         // An arrival rate cannot wait: its next start would be dropped.
         let is_empty = self.has_arrivals && report.next >= until && self.draws.wanted > until;
         Some(DrawReport { is_waiting: report.is_waiting || is_empty, ..report })
     }
 
-    /// Returns the number of the next draw.
-    fn note_draws(&mut self, draws_made: u64) -> u64 {
+    /// Records the engine's count of draws, and returns the number of the next draw.
+    fn record_draws(&mut self, draws_made: u64) -> u64 {
         let next = self.assignment.rows.from.saturating_add(draws_made);
-        self.draws.stocked.iter_mut().for_each(|report| report.next = report.next.max(next));
+        if let Some(report) = &mut self.draws.pool_report {
+            report.next = report.next.max(next);
+        }
         next
     }
 
-    fn want_ahead(&mut self, until: u64) -> bool {
-        let is_raised = self.assignment.steering.amount.is_some_and(|it| it.share() > 1.0);
-        let end = if is_raised && self.draws.stocked.is_some() { u64::MAX } else { self.draws.end };
-        // Each renewal repeats a pending request.
-        let is_asked = self.draws.wanted > self.assignment.rows.until;
-        self.draws.wanted = self.draws.wanted.max(until.min(end));
-        !is_asked && self.draws.wanted > self.assignment.rows.until
+    /// Asks for the draws before `until`, within the attempt's limit. Returns whether that opens a
+    /// new request. A pending request needs no extra report, because each renewal repeats it.
+    fn request_draws_until(&mut self, until: u64) -> bool {
+        // The limit was computed for the planned load, so a job that was scaled up needs more.
+        let amount = self.assignment.steering.amount;
+        let is_scaled_up = amount.is_some_and(|amount| amount.share() > 1.0);
+        let uses_pools = self.draws.pool_report.is_some();
+        let limit = if is_scaled_up && uses_pools { u64::MAX } else { self.draws.limit };
+
+        let was_pending = self.has_pending_request();
+        self.draws.wanted = self.draws.wanted.max(until.min(limit));
+        !was_pending && self.has_pending_request()
     }
 
-    const fn is_known_to_engine(&self) -> bool {
-        matches!(self.phase, Phase::Preparing | Phase::Prepared | Phase::Running { .. })
+    const fn has_pending_request(&self) -> bool {
+        self.draws.wanted > self.assignment.rows.until
     }
 }
 
 impl Worker {
-    /// Row leases only grow during an attempt.
+    /// Extends the lease on a fixed share. A lease only grows, so a late message has no effect.
     pub(super) fn lease_rows(&mut self, id: AttemptId, until: u64) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         if until <= attempt.assignment.rows.until {
             return;
         }
+
         attempt.assignment.rows.until = until;
         // Otherwise the preparation will include it, or it is too late.
         if attempt.is_known_to_engine() {
@@ -165,50 +218,78 @@ impl Worker {
         }
     }
 
-    /// Applies an order, which may be repeated or late.
-    pub(super) fn supply(&mut self, now: Time, id: AttemptId, order: DrawOrder) {
+    /// Applies the leader's order for an attempt that draws from work pools: passes new batches to
+    /// the engine, and returns recalled draws. The order may be repeated or late.
+    pub(super) fn apply_draw_order(&mut self, now: Time, id: AttemptId, order: DrawOrder) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        let (is_known, lease) = (attempt.is_known_to_engine(), &mut attempt.assignment.rows);
-        let (Some(report), Some(known)) = (&mut attempt.draws.stocked, &mut lease.batches) else {
-            return;
-        };
+        let is_known_to_engine = attempt.is_known_to_engine();
+        let lease = &mut attempt.assignment.rows;
+        let Some(report) = &mut attempt.draws.pool_report else { return };
+        let Some(initial_batches) = &mut lease.batches else { return };
+
+        // Skip the batches that are already leased. A late order must not reopen a used-up pool.
         let mut batches = order.batches;
         batches.retain(|batch| batch.draws.start >= lease.until);
         let supply = if report.supply == Supply::UsedUp { report.supply } else { order.supply };
-        let is_new = !batches.is_empty() || supply != report.supply;
-        (report.supply, lease.supply) = (supply, supply);
+        let has_changed = !batches.is_empty() || supply != report.supply;
+        report.supply = supply;
+        lease.supply = supply;
+
         if let Some(last) = batches.last() {
             if report.is_waiting {
-                attempt.draws.served_until = now + SERVED_FOR;
+                attempt.draws.reserved_until = now + DRAW_RESERVED_FOR;
             }
-            (lease.until, report.is_waiting) = (last.draws.end, false);
+            lease.until = last.draws.end;
+            report.is_waiting = false;
         }
-        if !is_known {
-            return known.extend(batches);
+
+        if !is_known_to_engine {
+            // The preparation will include the batches, or it is too late.
+            initial_batches.extend(batches);
+            return;
         }
-        if is_new {
+        if has_changed {
             let command = EngineCommand::Supply { attempt: id, batches, supply };
             self.outputs.push(Output::Engine(command));
         }
-        if order.recall.is_some_and(|after| report.gave_back.is_none_or(|(_, to)| to <= after)) {
-            // Two attempts would pass the last number back and forth, each just before its use.
-            let has_start = attempt.has_arrivals && report.next < attempt.draws.end;
-            let keep = u64::from(has_start || now < attempt.draws.served_until);
-            self.outputs.push(Output::Engine(EngineCommand::TakeBack { attempt: id, keep }));
+        if let Some(last_returned) = order.recall {
+            self.recall_draws(now, id, last_returned);
         }
     }
 
-    /// The engine has skipped the draws `from..to`, of which there may be none.
+    /// Asks the engine for unused draws. `last_returned` is the end of the last returned range that
+    /// the leader knows. If the attempt has returned a later range, the recall is a repetition.
+    fn recall_draws(&mut self, now: Time, id: AttemptId, last_returned: u64) {
+        let Some(attempt) = self.attempts.get(&id) else { return };
+        let Some(report) = &attempt.draws.pool_report else { return };
+        if report.gave_back.is_some_and(|(_, end)| end > last_returned) {
+            return;
+        }
+
+        // Keep a draw that is about to be used. Otherwise two attempts would pass the last number
+        // back and forth, each just before its use.
+        let has_scheduled_start = attempt.has_arrivals && report.next < attempt.draws.limit;
+        let has_waiting_vu = now < attempt.draws.reserved_until;
+        let keep = u64::from(has_scheduled_start || has_waiting_vu);
+        self.outputs.push(Output::Engine(EngineCommand::TakeBack { attempt: id, keep }));
+    }
+
+    /// Reports to the leader that the engine has skipped the draws `from..to`, which may be empty.
     pub(super) fn on_taken_back(&mut self, now: Time, id: AttemptId, (from, to): (u64, u64)) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        let Some(report) = &mut attempt.draws.stocked else { return };
+        let Some(report) = &mut attempt.draws.pool_report else { return };
+
         report.next = report.next.max(to);
         if from < to {
             report.gave_back = Some((from, to));
-            attempt.draws.made += to - from;
-            attempt.draws.end = attempt.draws.end.saturating_add(to - from);
+            // Skipped draws use up numbers without doing work. They must count neither toward the
+            // rate of the next window nor toward the limit.
+            let skipped = to - from;
+            attempt.draws.made += skipped;
+            attempt.draws.limit = attempt.draws.limit.saturating_add(skipped);
             attempt.draws.wanted = attempt.assignment.rows.until;
         }
-        self.renew_soon(now, true);
+
+        self.report_to_leader(now);
     }
 }

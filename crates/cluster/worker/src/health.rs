@@ -7,7 +7,7 @@ use hyperscale_model::{AttemptId, OwnHealth, Pressure, Time, Version};
 use hyperscale_wire::{AttemptEnd, Orders};
 
 use crate::Worker;
-use crate::attempt::Phase;
+use crate::attempt::{Attempt, Phase};
 use crate::io::{EngineCommand, Event, Output};
 
 /// An attempt is stalled if it has made no progress for this long plus one window.
@@ -18,12 +18,13 @@ impl Worker {
     /// state.
     #[must_use]
     pub fn health(&self) -> OwnHealth {
-        let stalls = |attempt: &crate::attempt::Attempt| {
+        let is_stalled = |attempt: &Attempt| {
             attempt.monitor.stalled() >= STALLED_AFTER + attempt.assignment.window
         };
+
         OwnHealth {
             is_ready: self.drain.is_none() && !self.memory.is_short() && self.offered_cores() > 0,
-            is_progressing: !self.attempts.values().any(stalls),
+            is_progressing: !self.attempts.values().any(is_stalled),
             overload: self.overload,
         }
     }
@@ -35,6 +36,7 @@ impl Worker {
         self.version
     }
 
+    /// Counts the time since the last input as a stall of each attempt that should be working.
     pub(crate) fn advance_monitors(&mut self, now: Time) {
         for attempt in self.attempts.values_mut() {
             let expects_progress = match attempt.phase {
@@ -51,23 +53,32 @@ impl Worker {
         for (id, attempt) in &mut self.attempts {
             attempt.leaders_pressure = pressure.get(id).copied().unwrap_or_default();
         }
-        orders.move_on.into_iter().for_each(|id| self.move_on(now, id));
-        orders.revoke.into_iter().for_each(|id| self.give_up_stalled(id));
+
+        for id in orders.move_on {
+            self.move_load(now, id);
+        }
+        for id in orders.revoke {
+            self.discard_stalled(id);
+        }
     }
 
-    fn move_on(&mut self, now: Time, id: AttemptId) {
-        if let Some(attempt) = self.attempts.get_mut(&id).filter(|it| it.runs_normally()) {
+    /// Hands an attempt over, because the leader wants its load to continue on other cores.
+    fn move_load(&mut self, now: Time, id: AttemptId) {
+        if let Some(attempt) = self.attempts.get_mut(&id)
+            && attempt.runs_normally()
+        {
             attempt.is_moving = true;
             self.hand_over(now, id);
         }
     }
 
-    fn give_up_stalled(&mut self, id: AttemptId) {
+    fn discard_stalled(&mut self, id: AttemptId) {
         // It may have made progress since the report on which the leader based the order.
         let Some(attempt) = self.attempts.get(&id) else { return };
         if attempt.monitor.stalled() < STALLED_AFTER {
             return;
         }
+
         if attempt.phase != Phase::Fetching {
             self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
         }

@@ -38,7 +38,8 @@ pub enum Input {
     Overload(OverloadState),
     /// Drain: accept no new load, finish within the limit, then leave.
     Drain,
-    /// Cut all load at once, report it, then leave.
+    /// Interrupt all load at once, report it, then leave.
+    // RENAME: LeaveNow
     Hurry,
     /// The deadline that the role requested has passed.
     Tick,
@@ -52,7 +53,8 @@ pub enum Output {
     Send { to: NodeId, message: Message },
     /// Send a command to the load engine.
     Engine(EngineCommand),
-    /// Send `Witness::ProcessEnded` to a manager if this process has certainly ended.
+    /// Check whether a process has certainly ended, and if so, confirm that to the manager.
+    // RENAME: ConfirmExit
     Examine { process: Process, asked_by: NodeId },
     /// Log an event and count it.
     Event(Event),
@@ -95,7 +97,7 @@ pub enum EngineCommand {
         /// End of the lease, as a row number within the attempt's share.
         until: u64,
     },
-    /// Add batches to those of an attempt that draws from stocks.
+    /// Add batches to those of an attempt that draws from work pools.
     Supply { attempt: AttemptId, batches: Vec<Batch>, supply: Supply },
     /// Skip half of the attempt's unused draws, rounded up, but leave it at least `keep`. The
     /// result is [`EngineEvent::TakenBack`].
@@ -141,6 +143,7 @@ pub enum EngineEvent {
     /// The attempt is prepared.
     Prepared { attempt: AttemptId },
     /// The attempt cannot run on this worker.
+    // RENAME: PreparationFailed
     Unprepared { attempt: AttemptId, message: String },
     /// Metrics of an attempt for one window, from all of its cores. Each window is reported once,
     /// in order.

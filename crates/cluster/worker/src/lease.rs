@@ -1,4 +1,13 @@
 //! The execution lease: its renewal at the leading manager, and what happens without it.
+//!
+//! A worker sends load only while it holds a lease, so that the leader can safely replace a worker
+//! that it cannot reach. Each request for a renewal also carries the worker's complete report.
+//!
+//! ```text
+//! leased ── the lease expires ──► suspended ── `stop_limit` passes ──► attempts are stopped
+//!    ▲                                │
+//!    └────── a grant arrives ─────────┘
+//! ```
 
 use std::time::Duration;
 
@@ -8,9 +17,9 @@ use hyperscale_wire::{
     WorkerToManager,
 };
 
-use super::{Drain, Leader, Worker};
+use super::{Drain, Leader, MISSED_RENEWALS_MAX, REDIRECTS_MAX, Worker};
 use crate::attempt::{Attempt, Phase};
-use crate::io::{Event, Output};
+use crate::io::{EngineCommand, Event, Output};
 
 impl Worker {
     /// The leading manager, if the worker has a link to it.
@@ -27,9 +36,36 @@ impl Worker {
         }
     }
 
+    /// Sends the periodic renewal, if it is due.
+    pub(super) fn renew_if_due(&mut self, now: Time) {
+        if self.managers.is_empty() || now < self.next_renewal {
+            return;
+        }
+        self.next_renewal = now + self.config.renewal;
+        self.redirects_left = REDIRECTS_MAX;
+
+        let ask_all_at = self.last_granted + self.config.renewal * MISSED_RENEWALS_MAX;
+        match self.link_to_leader() {
+            Some(leader) if now < ask_all_at => self.renew(now, leader),
+            // The leader is unknown, unreachable, or silent. Any manager may know the new one.
+            Some(_) | None => self.report_to_all_managers(now),
+        }
+    }
+
+    /// Sends the worker's report to a manager, and asks it for a lease.
     pub(super) fn renew(&mut self, now: Time, manager: NodeId) {
         self.version = self.version.next();
-        let report = WorkerReport {
+        let report = self.worker_report(now);
+        self.send(manager, WorkerToManager::RenewLease { sent_at: now, report });
+    }
+
+    fn worker_report(&self, now: Time) -> WorkerReport {
+        // Managers that have lost their ledger learn from this which token they must exceed.
+        let silent_leader = if self.holds_lease(now) { None } else { self.leader };
+        let attempts =
+            self.attempts.iter().map(|(&id, attempt)| self.attempt_report(now, id, attempt));
+
+        WorkerReport {
             version: self.version,
             cores: self.offered_cores(),
             is_draining: self.drain.is_some(),
@@ -41,49 +77,66 @@ impl Worker {
             }),
             software: SOFTWARE.to_owned(),
             name: self.config.name.clone(),
-            attempts: self
-                .attempts
-                .iter()
-                .map(|(&attempt, state)| AttemptReport {
-                    attempt,
-                    phase: match state.phase {
-                        Phase::Fetching | Phase::Preparing => AttemptPhase::Preparing,
-                        Phase::Prepared => AttemptPhase::Prepared,
-                        Phase::Running { .. } if self.suspended_since.is_some() => {
-                            AttemptPhase::Paused
-                        }
-                        Phase::Running { .. } => AttemptPhase::Running,
-                        Phase::Ended { .. } => AttemptPhase::Ended,
-                    },
-                    cores: state.held_cores(),
-                    steered: state.assignment.steering.version,
-                    job_time: state.job_time(now),
-                    rows_until: state.assignment.rows.until,
-                    rows_wanted: state.draws.wanted,
-                    draws: state.draw_report(),
-                    hands_over_at: state.hands_over_at,
-                    usage: state.monitor.usage(now, state.slow_work()),
-                })
-                .collect(),
+            attempts: attempts.collect(),
             health: self.health(),
             revision: Revision::CURRENT,
             capabilities: Some(self.config.capabilities.clone()),
             process: self.config.process.clone(),
-            silent_leader: (self.leader.filter(|_| !self.holds_lease(now)))
-                .map(|leader| (leader.node, leader.fence)),
+            silent_leader: silent_leader.map(|leader| (leader.node, leader.fence)),
+        }
+    }
+
+    fn attempt_report(&self, now: Time, id: AttemptId, attempt: &Attempt) -> AttemptReport {
+        let phase = match attempt.phase {
+            Phase::Fetching | Phase::Preparing => AttemptPhase::Preparing,
+            Phase::Prepared => AttemptPhase::Prepared,
+            Phase::Running { .. } if self.suspended_since.is_some() => AttemptPhase::Paused,
+            Phase::Running { .. } => AttemptPhase::Running,
+            Phase::Ended { .. } => AttemptPhase::Ended,
         };
-        self.send(manager, WorkerToManager::RenewLease { sent_at: now, report });
+
+        AttemptReport {
+            attempt: id,
+            phase,
+            cores: attempt.held_cores(),
+            steered: attempt.assignment.steering.version,
+            job_time: attempt.job_time(now),
+            rows_until: attempt.assignment.rows.until,
+            rows_wanted: attempt.draws.wanted,
+            draws: attempt.draw_report(),
+            hands_over_at: attempt.hands_over_at,
+            usage: attempt.monitor.usage(now, attempt.slow_work()),
+        }
+    }
+
+    /// Applies a grant. A grant that arrives out of order never shortens the lease.
+    pub(super) fn extend_lease(&mut self, now: Time, until: Time) {
+        self.last_granted = now;
+        if until > self.lease_until {
+            self.lease_until = until;
+            self.outputs.push(Output::Engine(EngineCommand::Lease { until }));
+        }
+    }
+
+    /// Asks for a lease at the leader that another manager has named.
+    pub(super) fn follow_redirect(&mut self, now: Time, leader: NodeId) {
+        let is_new = self.leader.is_none_or(|known| known.node != leader);
+        if is_new && self.managers.contains(&leader) && self.redirects_left > 0 {
+            self.redirects_left -= 1;
+            self.renew(now, leader);
+        }
     }
 
     /// Whether to execute a command with this fencing token. A stale token gets a `StaleFence`
     /// response; a higher one makes the sender the leader.
-    pub(super) fn accepts(&mut self, from: NodeId, fence: Fence) -> bool {
+    pub(super) fn accept_fence(&mut self, from: NodeId, fence: Fence) -> bool {
         let held = self.leader.map_or(Fence::NONE, |leader| leader.fence);
         if fence < held {
             self.outputs.push(Output::Event(Event::StaleFence { from, fence, held }));
             self.send(from, Message::StaleFence { subject: Subject::Leadership, held });
             return false;
         }
+
         let leader = Leader { node: from, fence };
         if self.leader != Some(leader) {
             self.leader = Some(leader);
@@ -93,32 +146,42 @@ impl Worker {
         true
     }
 
-    /// Sends a report immediately if it is urgent and the leader is connected. Otherwise the next
-    /// renewal carries it.
-    pub(super) fn renew_soon(&mut self, now: Time, is_urgent: bool) {
-        if let Some(leader) = self.link_to_leader().filter(|_| is_urgent) {
+    /// Sends a report ahead of the next renewal, if the leader is connected.
+    pub(super) fn report_to_leader(&mut self, now: Time) {
+        if let Some(leader) = self.link_to_leader() {
             self.renew(now, leader);
         }
     }
 
-    pub(super) fn follow_lease(&mut self, now: Time) {
-        if self.unleased_until().is_some_and(|until| now >= until) {
-            let running = self.attempts.iter().filter(|(_, attempt)| attempt.runs_normally());
-            let running: Vec<AttemptId> = running.map(|(&id, _)| id).collect();
-            running.into_iter().for_each(|id| self.stop(now, id, StopMode::Now));
+    pub(super) fn report_to_all_managers(&mut self, now: Time) {
+        let managers: Vec<NodeId> = self.managers.iter().copied().collect();
+        for manager in managers {
+            self.renew(now, manager);
         }
-        let is_over = now >= self.lease_until;
-        if is_over == self.suspended_since.is_some() || !self.runs_load() && is_over {
-            return;
+    }
+
+    /// Notes whether the lease has expired or returned, and stops attempts that were suspended for
+    /// too long. The engine suspends and resumes the load on its own, since it knows the lease.
+    pub(super) fn update_suspension(&mut self, now: Time) {
+        if self.suspension_deadline().is_some_and(|deadline| now >= deadline) {
+            for id in self.attempts_where(Attempt::runs_normally) {
+                self.stop(now, id, StopMode::Now);
+            }
         }
-        self.suspended_since = is_over.then_some(now);
-        let event = if is_over { Event::LeaseLost } else { Event::LeaseRegained };
-        self.outputs.push(Output::Event(event));
+
+        let is_suspended = self.suspended_since.is_some();
+        if is_suspended && self.holds_lease(now) {
+            self.suspended_since = None;
+            self.outputs.push(Output::Event(Event::LeaseRegained));
+        } else if !is_suspended && !self.holds_lease(now) && self.runs_load() {
+            self.suspended_since = Some(now);
+            self.outputs.push(Output::Event(Event::LeaseLost));
+        }
     }
 
     /// The time at which suspended attempts are stopped if the lease has not been renewed. Until
     /// then, requests that were in flight may still load the target.
-    pub(super) fn unleased_until(&self) -> Option<Time> {
+    pub(super) fn suspension_deadline(&self) -> Option<Time> {
         let since = self.suspended_since?;
         let runs_normally = self.attempts.values().any(Attempt::runs_normally);
         runs_normally.then_some(since + self.config.stop_limit)

@@ -5,8 +5,19 @@
 //! metrics until the gate has stored them, and the end of an attempt until the leader has committed
 //! it.
 //!
-//! The load comes from an engine, which the driver runs: the worker sends it [`EngineCommand`]s and
-//! receives [`EngineEvent`]s.
+//! [`Worker`] is a state machine without I/O. Its driver passes it each [`Input`] with the current
+//! time, and carries out each [`Output`]. The load comes from an engine, which the driver runs: the
+//! worker sends it [`EngineCommand`]s and receives [`EngineEvent`]s. The worker itself knows no
+//! protocol and no test language.
+//!
+//! An attempt (`attempt.rs` shows its phases) passes through the modules in this order:
+//!
+//! 1. `offers` assigns cores, fetches the plan and the data files, and has the engine prepare them.
+//! 2. `running` starts, steers, and stops the attempt, while `draws` leases unique rows for it.
+//! 3. `engine_events` receives its metrics, which wait in the `outbox` until they are acknowledged.
+//!
+//! Meanwhile, `lease` reports to the leader, and `health`, `monitor`, and `memory` detect stalls
+//! and overload. `drain` lets the worker leave without losing load.
 //!
 //! ```
 //! use hyperscale_model::{NodeId, Time};
@@ -63,7 +74,7 @@ const HANDOVER_LEAD: Duration = Duration::from_secs(1);
 const MOVE_LEAD: Duration = Duration::from_secs(2);
 /// Maximum number of leader redirects that are followed between two renewals, because two deposed
 /// leaders may point to each other.
-const HINTS_MAX: u8 = 2;
+const REDIRECTS_MAX: u8 = 2;
 /// Number of renewal intervals without a grant after which the worker asks every manager.
 const MISSED_RENEWALS_MAX: u32 = 3;
 /// Number of finished attempt IDs that are remembered, to ignore late offers.
@@ -79,6 +90,7 @@ struct Leader {
 #[derive(Debug)]
 pub struct Worker {
     config: WorkerConfig,
+    /// The managers to which there is a link.
     managers: BTreeSet<NodeId>,
     /// The leader with the highest known fencing token.
     leader: Option<Leader>,
@@ -87,9 +99,10 @@ pub struct Worker {
     /// Set while attempts are suspended because the lease has expired.
     suspended_since: Option<Time>,
     next_renewal: Time,
+    /// Arrival time of the last lease grant.
     last_granted: Time,
     /// Number of leader redirects that may still be followed before the next renewal.
-    hints: u8,
+    redirects_left: u8,
     attempts: BTreeMap<AttemptId, Attempt>,
     /// Recently finished attempts, so that a late offer does not bring one back.
     finished: BTreeSet<AttemptId>,
@@ -97,14 +110,17 @@ pub struct Worker {
     memory: Memory,
     overload: OverloadState,
     /// No further attempt is killed for lack of memory before this time.
-    next_victim: Time,
+    next_memory_kill: Time,
     /// Cores whose load threads have ended or hang.
     lost_cores: BTreeSet<u32>,
+    /// Version of the last report, by which managers recognize outdated ones.
     version: Version,
+    /// Set once the worker was asked to leave.
     drain: Option<Drain>,
     outputs: Vec<Output>,
 }
 
+/// Progress of a worker that is leaving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Drain {
     /// Running attempts may continue until `stop_at`.
@@ -127,13 +143,13 @@ impl Worker {
             suspended_since: None,
             next_renewal: Time::ZERO,
             last_granted: Time::ZERO,
-            hints: HINTS_MAX,
+            redirects_left: REDIRECTS_MAX,
             attempts: BTreeMap::new(),
             finished: BTreeSet::new(),
             blobs: Blobs::new(),
             memory: Memory::UNKNOWN,
             overload: OverloadState::Healthy,
-            next_victim: Time::ZERO,
+            next_memory_kill: Time::ZERO,
             lost_cores: BTreeSet::new(),
             version: Version::NONE,
             drain: None,
@@ -144,6 +160,7 @@ impl Worker {
     /// Handles an input. [`Self::drain`] returns the resulting outputs.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.advance_monitors(now);
+
         match input {
             Input::Connected { manager } => self.on_connected(now, manager),
             Input::Disconnected { manager } => {
@@ -155,15 +172,16 @@ impl Worker {
                     self.prepare_fetched(now);
                 }
             }
-            Input::Engine(event) => self.on_engine(now, event),
+            Input::Engine(event) => self.on_engine_event(now, event),
             Input::Capabilities(capabilities) => self.config.capabilities = capabilities,
             Input::Memory { used, limit } => self.on_memory(now, Memory { used, limit }),
             Input::Overload(state) => self.overload = state,
             Input::Drain => self.on_drain(now),
-            Input::Hurry => self.on_hurry(now),
+            Input::Hurry => self.on_leave_now(now),
             Input::Tick => {}
         }
-        self.on_time(now);
+
+        self.do_due_work(now);
         self.send_blob_requests();
     }
 
@@ -179,7 +197,7 @@ impl Worker {
             Some(Drain::Done) | None => None,
         };
         let stops = self.attempts.values().filter_map(Attempt::stop_deadline).min();
-        let unleased = self.unleased_until();
+        let suspension = self.suspension_deadline();
         let resends = if self.link_to_leader().is_some() {
             self.attempts
                 .values()
@@ -188,7 +206,8 @@ impl Worker {
         } else {
             None
         };
-        [renewal, lease, drain, stops, unleased, resends, self.blobs.next_deadline()]
+
+        [renewal, lease, drain, stops, suspension, resends, self.blobs.next_deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -220,11 +239,11 @@ impl Worker {
     /// Cores that no attempt holds.
     #[must_use]
     pub fn free_cores(&self) -> u32 {
-        let cores = self.free().count();
+        let cores = self.free_core_indexes().count();
         u32::try_from(cores).unwrap_or(u32::MAX)
     }
 
-    fn free(&self) -> impl Iterator<Item = u32> {
+    fn free_core_indexes(&self) -> impl Iterator<Item = u32> {
         let held: BTreeSet<u32> =
             self.held_cores().chain(self.lost_cores.iter().copied()).collect();
         (0..self.config.cores).filter(move |core| !held.contains(core))
@@ -239,10 +258,10 @@ impl Worker {
 
     /// The attempts that may send load now.
     pub fn running(&self) -> impl Iterator<Item = AttemptId> + '_ {
+        let is_suspended = self.suspended_since.is_some();
         self.attempts
             .iter()
-            .filter(|(_, attempt)| attempt.is_running())
-            .filter(|_| self.suspended_since.is_none())
+            .filter(move |(_, attempt)| attempt.is_running() && !is_suspended)
             .map(|(&id, _)| id)
     }
 
@@ -256,6 +275,16 @@ impl Worker {
     #[must_use]
     pub fn outbox_bytes(&self) -> usize {
         self.attempts.values().map(|attempt| attempt.outbox.bytes()).sum()
+    }
+
+    /// The IDs of all attempts, as a copy, so that the caller can change attempts in a loop.
+    fn attempt_ids(&self) -> Vec<AttemptId> {
+        self.attempts.keys().copied().collect()
+    }
+
+    /// The IDs of the attempts that meet a condition.
+    fn attempts_where(&self, condition: impl Fn(&Attempt) -> bool) -> Vec<AttemptId> {
+        self.attempts.iter().filter(|(_, attempt)| condition(attempt)).map(|(&id, _)| id).collect()
     }
 
     fn runs_load(&self) -> bool {
@@ -283,6 +312,7 @@ impl Worker {
             }
             // Managers forward this only to the worker that it names.
             Message::Drain { .. } => self.on_drain(now),
+
             // The driver connects to these managers itself.
             Message::Managers { .. } | Message::Letter(_) => {}
             // Not for this role; the link has already rejected them.
@@ -297,11 +327,18 @@ impl Worker {
         }
     }
 
+    /// Executes a manager's command, unless its fencing token is that of a deposed leader.
     fn on_manager_message(&mut self, now: Time, from: NodeId, message: ManagerToWorker) {
+        if let Some(fence) = fence_of(&message)
+            && !self.accept_fence(from, fence)
+        {
+            return;
+        }
+
         match message {
             ManagerToWorker::LeaseGranted {
                 sent_at,
-                fence,
+                fence: _,
                 lease,
                 stop,
                 forget,
@@ -309,83 +346,52 @@ impl Worker {
                 hand_over,
                 orders,
             } => {
-                if self.accepts(from, fence) {
-                    self.last_granted = now;
-                    let until = sent_at + lease;
-                    if until > self.lease_until {
-                        self.lease_until = until;
-                        self.outputs.push(Output::Engine(EngineCommand::Lease { until }));
+                // The lease counts from the request, so that a delayed grant cannot extend it.
+                self.extend_lease(now, sent_at + lease);
+
+                // A grant also carries the leader's commands for the attempts in the report.
+                for (attempt, mode) in stop {
+                    self.stop_for_leader(now, attempt, mode);
+                }
+                for attempt in forget {
+                    self.forget(attempt);
+                }
+                for (attempt, steering) in steer {
+                    self.steer(now, attempt, steering);
+                }
+                if self.is_draining() {
+                    for attempt in hand_over {
+                        self.hand_over(now, attempt);
                     }
-                    stop.into_iter()
-                        .for_each(|(attempt, mode)| self.stop_for_leader(now, attempt, mode));
-                    forget.into_iter().for_each(|attempt| self.forget(attempt));
-                    steer
-                        .into_iter()
-                        .for_each(|(attempt, steering)| self.steer(now, attempt, steering));
-                    if self.drain.is_some() {
-                        hand_over.into_iter().for_each(|attempt| self.hand_over(now, attempt));
-                    }
-                    self.apply_orders(now, orders);
                 }
+                self.apply_orders(now, orders);
             }
-            ManagerToWorker::NotLeader { leader } => {
-                let is_new = |node: &NodeId| self.leader.is_none_or(|known| known.node != *node);
-                let leader = leader.filter(is_new).filter(|node| self.managers.contains(node));
-                if let Some(leader) = leader.filter(|_| self.hints > 0) {
-                    self.hints -= 1;
-                    self.renew(now, leader);
-                }
+            ManagerToWorker::NotLeader { leader: Some(leader) } => {
+                self.follow_redirect(now, leader)
             }
-            ManagerToWorker::Lead { fence } => {
-                if self.accepts(from, fence) {
-                    self.renew(now, from);
-                }
-            }
-            ManagerToWorker::OfferAttempt(assignment) => {
-                if self.accepts(from, assignment.fence) {
-                    self.on_offer(now, from, *assignment);
-                }
-            }
+            ManagerToWorker::NotLeader { leader: None } => {}
+            ManagerToWorker::Lead { .. } => self.renew(now, from),
+
+            ManagerToWorker::OfferAttempt(assignment) => self.on_offer(now, from, *assignment),
             ManagerToWorker::StartAttempt {
                 attempt,
-                fence,
                 start_in,
                 job_elapsed,
                 load_elapsed,
                 late,
-            } => {
-                if self.accepts(from, fence) {
-                    self.start(now, attempt, start_in, job_elapsed, load_elapsed, late);
-                }
+                ..
+            } => self.start(now, attempt, start_in, job_elapsed, load_elapsed, late),
+            ManagerToWorker::StopAttempt { attempt, mode, .. } => {
+                self.on_stop(now, from, attempt, mode)
             }
-            ManagerToWorker::StopAttempt { attempt, fence, mode } => {
-                if self.accepts(from, fence) {
-                    self.on_stop(now, from, attempt, mode);
-                }
+            ManagerToWorker::SteerAttempt { attempt, steering, .. } => {
+                self.steer(now, attempt, steering)
             }
-            ManagerToWorker::SteerAttempt { attempt, fence, steering } => {
-                if self.accepts(from, fence) {
-                    self.steer(now, attempt, steering);
-                }
+            ManagerToWorker::LeaseRows { attempt, until, .. } => self.lease_rows(attempt, until),
+            ManagerToWorker::SupplyAttempt { attempt, order, .. } => {
+                self.apply_draw_order(now, attempt, order)
             }
-            ManagerToWorker::LeaseRows { attempt, fence, until } => {
-                if self.accepts(from, fence) {
-                    self.lease_rows(attempt, until);
-                }
-            }
-            ManagerToWorker::SupplyAttempt { attempt, fence, order } => {
-                if self.accepts(from, fence) {
-                    self.supply(now, attempt, order);
-                }
-            }
-            ManagerToWorker::AttemptEndedAck { attempt } => {
-                let state = self.attempts.get_mut(&attempt);
-                if let Some(end) = state.and_then(Attempt::on_end_acknowledged) {
-                    let acknowledged = Event::AttemptEndAcknowledged { attempt, end };
-                    self.outputs.push(Output::Event(acknowledged));
-                }
-                self.remove_acknowledged();
-            }
+            ManagerToWorker::AttemptEndedAck { attempt } => self.on_end_acknowledged(attempt),
         }
     }
 
@@ -394,67 +400,76 @@ impl Worker {
         if memory.is_short() != was_short {
             self.next_renewal = now; // Report the changed number of usable cores immediately.
         }
-        if !memory.is_nearly_full() || now < self.next_victim {
-            return;
+
+        if memory.is_nearly_full() && now >= self.next_memory_kill {
+            self.kill_largest_attempt(now);
         }
+    }
+
+    /// Frees memory by killing the running attempt with the most VUs.
+    fn kill_largest_attempt(&mut self, now: Time) {
         let running = self.attempts.iter_mut().filter(|(_, attempt)| attempt.is_running());
         let Some((&id, attempt)) = running.max_by_key(|(_, attempt)| attempt.vus) else { return };
-        attempt.is_too_large = true;
-        self.next_victim = now + FREED_WITHIN;
-        let Memory { used, limit } = memory;
+        attempt.was_killed_for_memory = true;
+        self.next_memory_kill = now + FREED_WITHIN;
+
+        let Memory { used, limit } = self.memory;
         self.outputs.push(Output::Event(Event::MemoryShort { attempt: id, used, limit }));
         self.stop(now, id, StopMode::Kill);
     }
 
+    /// Starts to drain. The last quarter of the time limit is reserved for handovers.
     fn on_drain(&mut self, now: Time) {
-        if self.drain.is_none() {
-            let leave_by = now + self.config.drain_limit;
-            let stop_at = now + self.config.drain_limit * 3 / 4;
-            self.drain = Some(Drain::Waiting { stop_at, leave_by });
-            // Inform all managers immediately, so that no later leader considers the worker lost.
-            self.next_renewal = now + self.config.renewal;
-            let managers: Vec<NodeId> = self.managers.iter().copied().collect();
-            managers.into_iter().for_each(|manager| self.renew(now, manager));
+        if self.is_draining() {
+            return;
         }
+
+        let leave_by = now + self.config.drain_limit;
+        let stop_at = now + self.config.drain_limit * 3 / 4;
+        self.drain = Some(Drain::Waiting { stop_at, leave_by });
+
+        // Inform all managers immediately, so that no later leader considers the worker lost.
+        self.next_renewal = now + self.config.renewal;
+        self.report_to_all_managers(now);
     }
 
-    fn on_hurry(&mut self, now: Time) {
+    /// Kills all attempts, and waits only briefly for their last metrics to be acknowledged.
+    fn on_leave_now(&mut self, now: Time) {
         self.on_drain(now);
-        if let Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) = self.drain {
+        if let Some(leave_by) = self.leave_deadline() {
             self.drain = Some(Drain::Stopping { leave_by: leave_by.min(now + LAST_REPORT_WAIT) });
-            let ids: Vec<AttemptId> = self.attempts.keys().copied().collect();
-            ids.into_iter().for_each(|id| self.stop(now, id, StopMode::Kill));
-        }
-    }
-
-    fn on_time(&mut self, now: Time) {
-        if !self.managers.is_empty() && now >= self.next_renewal {
-            self.next_renewal = now + self.config.renewal;
-            self.hints = HINTS_MAX;
-            let ask_all_at = self.last_granted + self.config.renewal * MISSED_RENEWALS_MAX;
-            match self.link_to_leader().filter(|_| now < ask_all_at) {
-                Some(leader) => self.renew(now, leader),
-                // The leader is unknown, unreachable, or silent. Any manager may know the new one.
-                None => {
-                    let managers: Vec<NodeId> = self.managers.iter().copied().collect();
-                    managers.into_iter().for_each(|manager| self.renew(now, manager));
-                }
+            for id in self.attempt_ids() {
+                self.stop(now, id, StopMode::Kill);
             }
         }
-        self.follow_lease(now);
+    }
+
+    /// The time by which the worker leaves, while it is draining.
+    const fn leave_deadline(&self) -> Option<Time> {
+        match self.drain {
+            Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) => Some(leave_by),
+            Some(Drain::Done) | None => None,
+        }
+    }
+
+    /// Does everything that is due. It runs after each input, because any input can make work due.
+    fn do_due_work(&mut self, now: Time) {
+        self.renew_if_due(now);
+        self.update_suspension(now);
         self.discard_overdue(now);
-        let ids: Vec<AttemptId> = self.attempts.keys().copied().collect();
-        ids.into_iter().for_each(|id| self.send_deltas(now, id));
+        for id in self.attempt_ids() {
+            self.send_due_results(now, id);
+        }
         self.blobs.tick(now);
         self.advance_drain(now);
     }
 
     /// Discards attempts that the engine has not ended by their stop deadline.
     fn discard_overdue(&mut self, now: Time) {
-        let is_late = |attempt: &Attempt| attempt.stop_deadline().is_some_and(|by| now >= by);
-        let late = self.attempts.iter().filter(|(_, attempt)| is_late(attempt));
-        let late: Vec<AttemptId> = late.map(|(&id, _)| id).collect();
-        for id in late {
+        let is_overdue =
+            |attempt: &Attempt| attempt.stop_deadline().is_some_and(|deadline| now >= deadline);
+
+        for id in self.attempts_where(is_overdue) {
             self.outputs.push(Output::Event(Event::StopIgnored { attempt: id }));
             self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
             let message = "the load did not stop within the limit (`--stop-limit`)".to_owned();
@@ -462,14 +477,17 @@ impl Worker {
         }
     }
 
+    /// Moves the drain to its next state when its time is up, or when no attempt is left.
     fn advance_drain(&mut self, now: Time) {
         if let Some(Drain::Waiting { stop_at, leave_by }) = self.drain
             && now >= stop_at
         {
             self.drain = Some(Drain::Stopping { leave_by });
-            let ids: Vec<AttemptId> = self.attempts.keys().copied().collect();
-            ids.into_iter().for_each(|id| self.hand_over(now, id));
+            for id in self.attempt_ids() {
+                self.hand_over(now, id);
+            }
         }
+
         let is_over = match self.drain {
             Some(Drain::Waiting { .. }) => self.attempts.is_empty(),
             // There may be no leader to acknowledge the rest.
@@ -483,12 +501,27 @@ impl Worker {
     }
 }
 
+/// The fencing token of a command; `None` for messages that need no authority.
+fn fence_of(message: &ManagerToWorker) -> Option<Fence> {
+    match message {
+        ManagerToWorker::LeaseGranted { fence, .. }
+        | ManagerToWorker::Lead { fence }
+        | ManagerToWorker::StartAttempt { fence, .. }
+        | ManagerToWorker::StopAttempt { fence, .. }
+        | ManagerToWorker::SteerAttempt { fence, .. }
+        | ManagerToWorker::LeaseRows { fence, .. }
+        | ManagerToWorker::SupplyAttempt { fence, .. } => Some(*fence),
+        ManagerToWorker::OfferAttempt(assignment) => Some(assignment.fence),
+        ManagerToWorker::NotLeader { .. } | ManagerToWorker::AttemptEndedAck { .. } => None,
+    }
+}
+
 fn bad_plan(problem: impl ToString) -> RefuseAttempt {
     RefuseAttempt::BadPlan { message: problem.to_string() }
 }
 
 /// Number of windows per delta at a backpressure level.
-fn windows_at(pressure: Pressure, window: Duration) -> u32 {
+fn windows_per_delta(pressure: Pressure, window: Duration) -> u32 {
     let spanned = match pressure {
         Pressure::None => return 1,
         Pressure::Throttle => Duration::from_secs(2),

@@ -1,9 +1,9 @@
 //! Memory protection: a worker refuses load instead of running out of memory.
 
 /// Percentage of the limit from which new attempts are refused.
-const SHORT: u64 = 85;
+const SHORT_PERCENT: u64 = 85;
 /// Percentage of the limit from which the largest attempt is killed.
-const NEARLY_FULL: u64 = 95;
+const NEARLY_FULL_PERCENT: u64 = 95;
 
 /// Measured memory of one idle VU. Connections and variables add to it, which only the monitoring
 /// of actual usage catches.
@@ -20,16 +20,16 @@ impl Memory {
     /// Applies until the driver reports the usage.
     pub(crate) const UNKNOWN: Self = Self { used: 0, limit: u64::MAX };
 
-    const fn share_of_limit(self, percent: u64) -> u64 {
+    const fn percent_of_limit(self, percent: u64) -> u64 {
         self.limit / 100 * percent
     }
 
     pub(crate) const fn is_short(self) -> bool {
-        self.used >= self.share_of_limit(SHORT)
+        self.used >= self.percent_of_limit(SHORT_PERCENT)
     }
 
     pub(crate) const fn is_nearly_full(self) -> bool {
-        self.used >= self.share_of_limit(NEARLY_FULL)
+        self.used >= self.percent_of_limit(NEARLY_FULL_PERCENT)
     }
 
     pub(crate) fn describe(self) -> String {
@@ -38,15 +38,17 @@ impl Memory {
     }
 
     /// The reason for a refusal, if `vus` more VUs do not fit.
-    pub(crate) fn refuses(self, vus: u64) -> Option<String> {
-        let room = self.share_of_limit(SHORT).saturating_sub(self.used);
+    pub(crate) fn refusal_for(self, vus: u64) -> Option<String> {
+        let room = self.percent_of_limit(SHORT_PERCENT).saturating_sub(self.used);
         let fit = room / VU_BYTES;
-        (vus > fit).then(|| {
-            let limit = self.limit >> 20;
-            format!(
-                "a worker with {limit} MiB of memory has room for {fit} more VUs, but needs \
-                     room for {vus}"
-            )
-        })
+        if vus <= fit {
+            return None;
+        }
+
+        let limit_mib = self.limit >> 20;
+        Some(format!(
+            "a worker with {limit_mib} MiB of memory has room for {fit} more VUs, but needs \
+             room for {vus}"
+        ))
     }
 }

@@ -10,17 +10,24 @@ use hyperscale_wire::{Saturation, Usage};
 const TICK_MAX: Duration = Duration::from_secs(2);
 /// Work that has made progress within this time may request a deadline extension.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(3);
-/// Thousandths of time from which a core is near its limit: busy, runnable, or throttled.
-const NEAR_LIMIT: (u16, u16, u16) = (800, 900, 250);
 
+// A core is near its limit if it is busy, runnable, or throttled for this much of the time.
+const BUSY_PERMILLE: u16 = 800;
+const RUNNABLE_PERMILLE: u16 = 900;
+const THROTTLED_PERMILLE: u16 = 250;
+
+/// Collects the usage of one attempt, which the worker reports to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct ProgressMonitor {
     usage: Usage,
     advanced_at: Option<Time>,
+    /// Time for which progress was expected, but none was made.
     stalled: Duration,
     /// Time of the last window that contained a request.
-    requested: Option<Time>,
+    last_request_at: Option<Time>,
+    /// The engine's last count of preparation steps.
     steps: u64,
+    /// Set while the cores are near their limit.
     strain: Option<StrainTotals>,
 }
 
@@ -33,14 +40,29 @@ struct StrainTotals {
     dropped: u64,
 }
 
+impl StrainTotals {
+    fn saturation(self) -> Saturation {
+        let due = u128::from(self.iterations + self.dropped);
+        let demand_percent = due * 100 / u128::from(self.iterations.max(1));
+        let mean_iteration_ms = self.vu_time.as_millis().checked_div(self.iterations.into());
+
+        Saturation {
+            for_ms: saturating_u32(self.time.as_millis()),
+            demand: saturating_u32(demand_percent),
+            iteration_ms: mean_iteration_ms.map(saturating_u32),
+        }
+    }
+}
+
 impl ProgressMonitor {
     /// Advances time, which counts as stalled only while progress is expected.
     pub(crate) fn advance(&mut self, now: Time, expects_progress: bool) {
         let passed = self.advanced_at.replace(now).map_or(Duration::ZERO, |last| now.since(last));
-        self.stalled = match expects_progress {
-            true => self.stalled + passed.min(TICK_MAX),
-            false => Duration::ZERO,
-        };
+        if expects_progress {
+            self.stalled += passed.min(TICK_MAX);
+        } else {
+            self.stalled = Duration::ZERO;
+        }
     }
 
     pub(crate) const fn on_progress(&mut self) {
@@ -55,58 +77,66 @@ impl ProgressMonitor {
         self.usage.setup_extensions = setup_extensions;
     }
 
+    /// Updates the usage from a window of metrics, whose planned duration is `length`.
     pub(crate) fn on_window(&mut self, now: Time, window: &WindowFigures, length: Duration) {
         self.on_progress();
-        let (figures, strain) = (&window.figures, window.strain);
-        let lag = (!figures.lag.is_empty()).then(|| figures.lag.to_dense().percentile(99.0));
+
+        let stats = &window.figures;
+        let lag = (!stats.lag.is_empty()).then(|| stats.lag.to_dense().percentile(99.0));
         self.usage = Usage {
             busy: window.busiest_core,
             vus: window.vus,
-            requests: figures.requests(),
-            lag_us: lag.map(|lag| u32::try_from(lag.as_micros()).unwrap_or(u32::MAX)),
+            requests: stats.requests(),
+            lag_us: lag.map(|lag| saturating_u32(lag.as_micros())),
             ..self.usage
         };
         if self.usage.requests > 0 {
-            self.requested = Some(now);
+            self.last_request_at = Some(now);
         }
-        let (busy, runnable, throttled) = NEAR_LIMIT;
-        let is_near = window.busiest_core >= busy
-            || strain.runnable >= runnable
-            || strain.throttled >= throttled;
-        let length = length.max(Duration::from_millis(strain.over_ms.into()));
-        let before = self.strain.unwrap_or_default();
-        self.strain = is_near.then(|| StrainTotals {
-            time: before.time + length,
-            vu_time: before.vu_time + length * window.vus,
-            iterations: before.iterations + figures.iterations,
-            dropped: before.dropped + figures.dropped,
-        });
+
+        self.update_strain(window, length);
+    }
+
+    /// Adds a window to the totals if its cores were near their limit, and resets them otherwise.
+    fn update_strain(&mut self, window: &WindowFigures, length: Duration) {
+        let is_near_limit = window.busiest_core >= BUSY_PERMILLE
+            || window.strain.runnable >= RUNNABLE_PERMILLE
+            || window.strain.throttled >= THROTTLED_PERMILLE;
+        if !is_near_limit {
+            self.strain = None;
+            return;
+        }
+
+        // A thread that stalled reports more time than one window.
+        let length = length.max(Duration::from_millis(window.strain.over_ms.into()));
+        let totals = self.strain.get_or_insert_default();
+        totals.time += length;
+        totals.vu_time += length * window.vus;
+        totals.iterations += window.figures.iterations;
+        totals.dropped += window.figures.dropped;
     }
 
     pub(crate) const fn stalled(&self) -> Duration {
         self.stalled
     }
 
-    /// `work` is its current activity, if that precedes the load.
+    /// The usage for the next report. `work` is the attempt's current activity, if that precedes
+    /// the load. While such work makes progress, the report asks for a deadline extension.
     pub(crate) fn usage(&self, now: Time, work: Option<SlowWork>) -> Usage {
         let is_progressing = |work: &SlowWork| match work {
             SlowWork::Data | SlowWork::Vus => self.stalled < PROGRESS_WITHIN,
-            SlowWork::Once => self.requested.is_some_and(|at| now < at + PROGRESS_WITHIN),
+            SlowWork::Once => self.last_request_at.is_some_and(|at| now < at + PROGRESS_WITHIN),
         };
-        let small = |amount: u128| u32::try_from(amount).unwrap_or(u32::MAX);
-        let strain =
-            self.strain.map(|StrainTotals { time, vu_time, iterations, dropped }| Saturation {
-                for_ms: small(time.as_millis()),
-                demand: small(
-                    u128::from(iterations + dropped) * 100 / u128::from(iterations.max(1)),
-                ),
-                iteration_ms: vu_time.as_millis().checked_div(iterations.into()).map(small),
-            });
+
         Usage {
-            strain,
-            stalled_ms: small(self.stalled.as_millis()),
+            strain: self.strain.map(StrainTotals::saturation),
+            stalled_ms: saturating_u32(self.stalled.as_millis()),
             asks_time: work.filter(is_progressing),
             ..self.usage
         }
     }
+}
+
+fn saturating_u32(amount: u128) -> u32 {
+    u32::try_from(amount).unwrap_or(u32::MAX)
 }

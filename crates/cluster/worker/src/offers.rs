@@ -1,10 +1,16 @@
 //! From the offer of an attempt to its preparation: cores, and the blobs that it needs.
+//!
+//! The worker first reserves cores. It then fetches the plan, and the data files that the plan
+//! names, from the manager that made the offer. Each step can end in a refusal. The offer counts as
+//! accepted only when the engine has prepared the attempt.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, Time};
-use hyperscale_plan::{Load, LoadKind, Plan, RowLease};
-use hyperscale_replication::blobs::TransferError;
+use hyperscale_plan::{Capabilities, Load, LoadKind, Plan, RowLease};
+use hyperscale_replication::blobs::{Blobs, TransferError};
 use hyperscale_wire::{Assignment, BlobTransfer, DrawOrder, RefuseAttempt, WorkerToManager};
 
 use super::{Worker, bad_plan};
@@ -16,8 +22,12 @@ impl Worker {
         match message {
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
                 // Attempts that fetch other files wait for the same link.
-                let fetching = self.attempts.values_mut().filter(|it| it.phase == Phase::Fetching);
-                fetching.for_each(|attempt| attempt.monitor.on_progress());
+                for attempt in self.attempts.values_mut() {
+                    if attempt.phase == Phase::Fetching {
+                        attempt.monitor.on_progress();
+                    }
+                }
+
                 match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
                     Ok(Some(_)) => self.prepare_fetched(now),
                     Ok(None) => {}
@@ -29,61 +39,69 @@ impl Worker {
         }
     }
 
+    /// Reserves cores for an offered attempt and starts to prepare it, or refuses it.
     pub(super) fn on_offer(&mut self, now: Time, from: NodeId, assignment: Assignment) {
-        let (attempt, fence) = (assignment.attempt, assignment.fence);
-        if let Some(known) = self.attempts.get_mut(&attempt) {
-            known.assignment.fence = fence; // A repeated offer, possibly from a new leader.
-            known.offered_by = from;
-            self.steer(now, attempt, assignment.steering);
-            let RowLease { until, batches, supply, .. } = assignment.rows;
-            match batches {
-                Some(batches) => {
-                    self.supply(now, attempt, DrawOrder { batches, supply, recall: None })
-                }
-                None => self.lease_rows(attempt, until),
-            }
-            let Some(known) = self.attempts.get(&attempt) else { return };
-            match known.phase {
-                Phase::Prepared | Phase::Running { .. } => {
-                    self.send(from, WorkerToManager::AttemptAccepted { attempt, fence });
-                }
-                Phase::Fetching => self.prepare_fetched(now),
-                Phase::Preparing | Phase::Ended { .. } => {}
-            }
+        let id = assignment.attempt;
+        if self.attempts.contains_key(&id) {
+            return self.on_repeated_offer(now, from, assignment);
+        }
+        if self.finished.contains(&id) {
             return;
         }
-        if self.finished.contains(&attempt) {
-            return;
-        }
-        let free = self.free_cores();
+
         let cores = self.cores_for(&assignment);
-        let refusal = if self.drain.is_some() {
+        if let Some(why) = self.reason_to_refuse(&assignment, &cores) {
+            return self.refuse(from, id, assignment.fence, why);
+        }
+
+        self.attempts.insert(id, Attempt::new(assignment, cores, from));
+        self.outputs.push(Output::Event(Event::AttemptReceived { attempt: id }));
+        self.prepare_fetched(now);
+    }
+
+    /// Handles another offer of a known attempt, possibly from a new leader: applies what has
+    /// changed since the first offer, and repeats the acceptance, which may have been lost.
+    fn on_repeated_offer(&mut self, now: Time, from: NodeId, assignment: Assignment) {
+        let Assignment { attempt: id, fence, steering, rows, .. } = assignment;
+        let Some(attempt) = self.attempts.get_mut(&id) else { return };
+        attempt.assignment.fence = fence;
+        attempt.offered_by = from;
+
+        self.steer(now, id, steering);
+        let RowLease { until, batches, supply, .. } = rows;
+        match batches {
+            Some(batches) => {
+                self.apply_draw_order(now, id, DrawOrder { batches, supply, recall: None })
+            }
+            None => self.lease_rows(id, until),
+        }
+
+        let Some(attempt) = self.attempts.get(&id) else { return };
+        match attempt.phase {
+            Phase::Prepared | Phase::Running { .. } => {
+                self.send(from, WorkerToManager::AttemptAccepted { attempt: id, fence });
+            }
+            Phase::Fetching => self.prepare_fetched(now),
+            Phase::Preparing | Phase::Ended { .. } => {}
+        }
+    }
+
+    /// Runs the checks that need no plan. `cores` are the cores that the attempt would get.
+    fn reason_to_refuse(&self, assignment: &Assignment, cores: &[u32]) -> Option<RefuseAttempt> {
+        if self.is_draining() {
             Some(RefuseAttempt::Draining)
         } else if self.memory.is_short() {
             Some(RefuseAttempt::NoMemory { message: self.memory.describe() })
         } else if cores.is_empty() {
-            Some(RefuseAttempt::NoCores { free })
+            Some(RefuseAttempt::NoCores { free: self.free_cores() })
         } else if !assignment.slice.is_valid() || !assignment.rows.slice.is_valid() {
             Some(RefuseAttempt::BadPlan { message: "invalid slice".to_owned() })
         } else {
             None
-        };
-        if let Some(why) = refusal {
-            self.refuse(from, attempt, fence, why);
-            return;
         }
-        self.attempts.insert(attempt, Attempt::new(assignment, cores, from));
-        self.outputs.push(Output::Event(Event::AttemptReceived { attempt }));
-        self.prepare_fetched(now);
     }
 
-    pub(super) fn refuse(
-        &mut self,
-        to: NodeId,
-        attempt: AttemptId,
-        fence: Fence,
-        why: RefuseAttempt,
-    ) {
+    fn refuse(&mut self, to: NodeId, attempt: AttemptId, fence: Fence, why: RefuseAttempt) {
         self.outputs.push(Output::Event(Event::AttemptRefused { attempt, why: why.clone() }));
         self.send(to, WorkerToManager::AttemptRefused { attempt, fence, why });
     }
@@ -94,14 +112,15 @@ impl Worker {
     }
 
     /// `count` free cores, or none if there are fewer.
-    pub(super) fn choose_cores(&self, count: u32) -> Vec<u32> {
+    fn choose_cores(&self, count: u32) -> Vec<u32> {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        let chosen: Vec<u32> = self.free().take(count).collect();
+        let chosen: Vec<u32> = self.free_core_indexes().take(count).collect();
         if chosen.len() == count { chosen } else { Vec::new() }
     }
 
-    /// The cores of the attempts with the same `seat`, or free cores if there is no such attempt.
-    pub(super) fn cores_for(&self, assignment: &Assignment) -> Vec<u32> {
+    /// The cores for a new attempt. Attempts of the same allocation share their cores, so only the
+    /// first of them takes free ones.
+    fn cores_for(&self, assignment: &Assignment) -> Vec<u32> {
         let mut holders = self.attempts.values().filter(|other| {
             other.assignment.seat == assignment.seat && other.held_cores() == assignment.cores
         });
@@ -113,107 +132,95 @@ impl Worker {
 
     /// Prepares the attempts whose plan and data have arrived, and fetches what the others lack.
     pub(super) fn prepare_fetched(&mut self, now: Time) {
-        let fetching: Vec<AttemptId> = self
-            .attempts
-            .iter()
-            .filter(|(_, attempt)| attempt.phase == Phase::Fetching)
-            .map(|(&id, _)| id)
-            .collect();
-        for id in fetching {
-            self.prepare(now, id);
+        for id in self.attempts_where(|attempt| attempt.phase == Phase::Fetching) {
+            if let Err(why) = self.prepare(now, id) {
+                self.remove_and_refuse(id, why);
+            }
         }
     }
 
-    pub(super) fn prepare(&mut self, now: Time, id: AttemptId) {
-        let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        let from = attempt.offered_by;
+    /// Passes an attempt to the engine if its plan and all data files are here. Otherwise it
+    /// requests what is missing, and is called again when a blob has arrived.
+    fn prepare(&mut self, now: Time, id: AttemptId) -> Result<(), RefuseAttempt> {
+        let Some(attempt) = self.attempts.get_mut(&id) else { return Ok(()) };
+        let manager = attempt.offered_by;
+
         let Some(bytes) = self.blobs.get(attempt.assignment.plan) else {
-            self.blobs.fetch(now, attempt.assignment.plan, from);
-            return;
+            self.blobs.fetch(now, attempt.assignment.plan, manager);
+            return Ok(());
         };
-        let plan = match Plan::from_bytes(bytes) {
-            Ok(plan) => Arc::new(plan),
-            Err(error) => return self.give_up(id, bad_plan(error)),
-        };
+        let plan = Arc::new(Plan::from_bytes(bytes).map_err(bad_plan)?);
         let Some(workflow) = plan.workflow(id.shard.workflow) else {
-            return self.give_up(id, bad_plan("the plan does not contain the workflow"));
+            return Err(bad_plan("the plan does not contain the workflow"));
         };
-        let supported = &self.config.capabilities;
-        if let Some(unknown) =
-            plan.needs.newer_than_baseline().find(|name| !supported.contains(name))
-        {
-            let message =
-                format!("the test uses `{unknown}`, which the worker does not support; upgrade it");
-            return self.give_up(id, bad_plan(message));
+        check_capabilities(&plan, &self.config.capabilities)?;
+
+        let Some(blobs) = get_or_fetch_files(&mut self.blobs, now, &plan, manager) else {
+            return Ok(());
+        };
+
+        // An arrival rate allocates VUs on demand, and may need far fewer than its maximum.
+        let has_arrivals = workflow.load.kind() == LoadKind::Arrivals;
+        attempt.vus = attempt.assignment.slice.count(u64::from(workflow.load.vus_max()));
+        if !has_arrivals && let Some(message) = self.memory.refusal_for(attempt.vus) {
+            return Err(RefuseAttempt::TooLarge { message });
         }
 
-        let needed = plan.blobs();
-        let missing: Vec<BlobHash> =
-            needed.iter().copied().filter(|&hash| self.blobs.get(hash).is_none()).collect();
-        if !missing.is_empty() {
-            missing.into_iter().for_each(|hash| self.blobs.fetch(now, hash, from));
-            return;
-        }
-        let blobs = needed
-            .into_iter()
-            .filter_map(|hash| Some((hash, self.blobs.get(hash)?.clone())))
-            .collect();
-        let vus = attempt.assignment.slice.count(u64::from(workflow.load.vus_max()));
-        attempt.vus = vus;
-        // An arrival rate allocates VUs on demand, and may need far fewer than its maximum.
-        if workflow.load.kind() != LoadKind::Arrivals
-            && let Some(message) = self.memory.refuses(vus)
-        {
-            return self.give_up(id, RefuseAttempt::TooLarge { message });
-        }
         attempt.phase = Phase::Preparing;
         attempt.monitor.on_progress();
         attempt.runs_once = matches!(workflow.load, Load::Once { .. });
-        attempt.has_arrivals = workflow.load.kind() == LoadKind::Arrivals;
+        attempt.has_arrivals = has_arrivals;
         attempt.plan_draws(&plan, &workflow.load);
-        let (assignment, cores) = (attempt.assignment.clone(), attempt.cores.clone());
-        let preparation = Preparation { assignment, plan, blobs, cores };
+
+        let preparation = Preparation {
+            assignment: attempt.assignment.clone(),
+            plan,
+            blobs,
+            cores: attempt.cores.clone(),
+        };
         self.outputs.push(Output::Engine(EngineCommand::Prepare(Box::new(preparation))));
+        Ok(())
     }
 
-    pub(super) fn give_up(&mut self, id: AttemptId, why: RefuseAttempt) {
+    /// Refuses an attempt that cannot be prepared, and frees its cores.
+    pub(super) fn remove_and_refuse(&mut self, id: AttemptId, why: RefuseAttempt) {
         if let Some(attempt) = self.attempts.remove(&id) {
             self.refuse(attempt.offered_by, id, attempt.assignment.fence, why);
         }
     }
 
     /// Refuses the attempts that wait for the blob, so that the manager learns the reason.
-    pub(super) fn on_transfer_failed(
-        &mut self,
-        from: NodeId,
-        hash: BlobHash,
-        error: TransferError,
-    ) {
-        let needs_it = |plan: BlobHash| {
-            let read = || Plan::from_bytes(self.blobs.get(plan)?).ok();
-            plan == hash || read().is_some_and(|plan| plan.blobs().contains(&hash))
-        };
-        let stranded = self.attempts.iter().filter(|(_, attempt)| {
+    fn on_transfer_failed(&mut self, from: NodeId, hash: BlobHash, error: TransferError) {
+        let waiting = self.attempts_where(|attempt| {
             attempt.phase == Phase::Fetching
                 && attempt.offered_by == from
-                && needs_it(attempt.assignment.plan)
+                && self.needs_blob(attempt, hash)
         });
-        for id in stranded.map(|(&id, _)| id).collect::<Vec<_>>() {
-            self.give_up(id, bad_plan(error));
+        for id in waiting {
+            self.remove_and_refuse(id, bad_plan(error));
         }
     }
 
-    pub(super) fn on_blob_missing(&mut self, from: NodeId, hash: BlobHash) {
-        let stranded: Vec<AttemptId> = self
-            .attempts
-            .iter()
-            .filter(|(_, a)| a.phase == Phase::Fetching && a.assignment.plan == hash)
-            .filter(|(_, a)| a.offered_by == from) // A previous leader may have dropped it.
-            .map(|(&id, _)| id)
-            .collect();
-        for id in stranded {
+    /// Whether a blob is the attempt's plan, or is known to be one of its data files.
+    fn needs_blob(&self, attempt: &Attempt, hash: BlobHash) -> bool {
+        if attempt.assignment.plan == hash {
+            return true;
+        }
+        let Some(bytes) = self.blobs.get(attempt.assignment.plan) else { return false };
+        Plan::from_bytes(bytes).is_ok_and(|plan| plan.blobs().contains(&hash))
+    }
+
+    /// Refuses the attempts whose plan their manager lacks. Only the manager that made the last
+    /// offer counts, because a previous leader may have dropped the plan.
+    fn on_blob_missing(&mut self, from: NodeId, hash: BlobHash) {
+        let waiting = self.attempts_where(|attempt| {
+            attempt.phase == Phase::Fetching
+                && attempt.assignment.plan == hash
+                && attempt.offered_by == from
+        });
+        for id in waiting {
             let why = format!("the manager does not have the plan {hash}");
-            self.give_up(id, bad_plan(why));
+            self.remove_and_refuse(id, bad_plan(why));
         }
     }
 
@@ -221,4 +228,30 @@ impl Worker {
         let requests = self.blobs.drain();
         self.outputs.extend(requests.map(|(to, message)| Output::Send { to, message }));
     }
+}
+
+/// Refuses a plan that uses a feature which this worker lacks.
+fn check_capabilities(plan: &Plan, supported: &Capabilities) -> Result<(), RefuseAttempt> {
+    match plan.needs.newer_than_baseline().find(|name| !supported.contains(name)) {
+        Some(unknown) => Err(bad_plan(format!(
+            "the test uses `{unknown}`, which the worker does not support; upgrade it"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the data files of a plan if all are here. Otherwise it requests the missing ones.
+fn get_or_fetch_files(
+    blobs: &mut Blobs,
+    now: Time,
+    plan: &Plan,
+    manager: NodeId,
+) -> Option<BTreeMap<BlobHash, Bytes>> {
+    let hashes = plan.blobs();
+    for &hash in &hashes {
+        if blobs.get(hash).is_none() {
+            blobs.fetch(now, hash, manager);
+        }
+    }
+    hashes.into_iter().map(|hash| Some((hash, blobs.get(hash)?.clone()))).collect()
 }

@@ -3,6 +3,10 @@
 //! Metrics that have been sent never change, because the receiver may have counted them. Later
 //! windows are merged into the next unsent ones. During slow connections and long silences, a delta
 //! therefore covers more time, but nothing is lost.
+//!
+//! ```text
+//! open for merging ─► sealed ─► sent, and resent after a timeout ─► acknowledged and removed
+//! ```
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,11 +18,22 @@ use hyperscale_model::{AttemptId, DeltaSeq, Time};
 /// frame size.
 const BUCKETS_MAX: usize = 60_000;
 /// Maximum number of unacknowledged deltas in flight.
-const BURST: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
+// Sizes are estimated in histogram buckets. These are allowances for the fields besides histograms.
+const BUCKETS_PER_STEP: usize = 32;
+const BUCKETS_PER_SERIES: usize = 16;
+const BUCKETS_PER_SERVER_TIMING: usize = 8;
+const BUCKETS_PER_OTHER_WINDOW: usize = 32;
+const BYTES_PER_BUCKET: usize = 8;
+const BYTES_PER_DELTA: usize = 256;
+
+/// The unacknowledged deltas of one attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
+    /// Ordered by sequence number.
     waiting: VecDeque<Entry>,
+    /// The highest sequence number so far.
     last: DeltaSeq,
 }
 
@@ -27,28 +42,34 @@ struct Entry {
     delta: Delta,
     /// Maximum number of windows that are merged into it.
     span_max: u32,
+    /// Whether it is ready to be sent.
     is_sealed: bool,
     sent_at: Option<Time>,
 }
 
 impl Outbox {
-    /// Adds a window, and after it each piece of its screenshots.
+    /// Adds a window, and after it each piece of its screenshots as a separate delta. `span_max` is
+    /// the number of windows that one delta may cover at the current backpressure.
     pub(crate) fn push(
         &mut self,
         attempt: AttemptId,
         window: u64,
-        mut figures: WindowFigures,
+        mut stats: WindowFigures,
         span_max: u32,
     ) {
-        let pieces = std::mem::take(&mut figures.screenshots);
-        self.push_metrics(attempt, window, figures, span_max);
+        let pieces = std::mem::take(&mut stats.screenshots);
+        self.push_metrics(attempt, window, stats, span_max);
+
         for piece in pieces {
             self.seal();
-            self.last = self.last.next();
-            // Older nodes drop the piece. With counts, what is left changes no account.
-            let (screenshots, load) = (vec![piece], Some(LoadCounts::default()));
-            let figures = WindowFigures { screenshots, load, ..WindowFigures::default() };
-            let delta = Delta { attempt, seq: self.last, window, span: 1, figures };
+            // Older nodes drop the screenshot. With explicit counts of zero, the rest of the delta
+            // does not change their account of the load.
+            let stats = WindowFigures {
+                screenshots: vec![piece],
+                load: Some(LoadCounts::default()),
+                ..WindowFigures::default()
+            };
+            let delta = self.next_delta(attempt, window, stats);
             self.waiting.push_back(Entry {
                 delta,
                 span_max: u32::MAX,
@@ -58,27 +79,27 @@ impl Outbox {
         }
     }
 
-    /// Merges metrics into the newest delta if that is unsent and has room.
+    /// Merges metrics into the newest delta if that is unsent and has room, or adds new deltas.
     fn push_metrics(
         &mut self,
         attempt: AttemptId,
         window: u64,
-        figures: WindowFigures,
+        stats: WindowFigures,
         span_max: u32,
     ) {
         if let Some(newest) = self.waiting.back_mut()
             && newest.has_room(window, span_max)
         {
             newest.delta.span = span_to(newest.delta.window, window);
-            newest.delta.figures.join(figures, false);
+            newest.delta.figures.join(stats, false);
             newest.span_max = span_max;
             newest.is_sealed = newest.delta.span >= span_max;
             return;
         }
+
         self.seal();
-        for figures in split(figures) {
-            self.last = self.last.next();
-            let delta = Delta { attempt, seq: self.last, window, span: 1, figures };
+        for piece in split(stats) {
+            let delta = self.next_delta(attempt, window, piece);
             self.waiting.push_back(Entry {
                 delta,
                 span_max,
@@ -88,6 +109,12 @@ impl Outbox {
         }
     }
 
+    /// Creates a delta for one window, with the next sequence number.
+    fn next_delta(&mut self, attempt: AttemptId, window: u64, stats: WindowFigures) -> Delta {
+        self.last = self.last.next();
+        Delta { attempt, seq: self.last, window, span: 1, figures: stats }
+    }
+
     /// Closes the newest delta for merging, so that it can be sent.
     pub(crate) fn seal(&mut self) {
         if let Some(newest) = self.waiting.back_mut() {
@@ -95,31 +122,31 @@ impl Outbox {
         }
     }
 
-    /// The deltas to send now, oldest first.
+    /// Returns the deltas to send now, oldest first, and marks them as sent.
     pub(crate) fn due(&mut self, now: Time, resend: Duration) -> Vec<Delta> {
-        self.waiting
-            .iter_mut()
-            .take(BURST)
-            .filter(|entry| entry.is_sealed)
-            .filter(|entry| entry.sent_at.is_none_or(|sent| now >= sent + resend))
-            .map(|entry| {
+        let mut deltas = Vec::new();
+        for entry in self.waiting.iter_mut().take(IN_FLIGHT_MAX) {
+            if entry.is_sealed && entry.sent_at.is_none_or(|sent_at| now >= sent_at + resend) {
                 entry.sent_at = Some(now);
-                entry.delta.clone()
-            })
-            .collect()
+                deltas.push(entry.delta.clone());
+            }
+        }
+        deltas
     }
 
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
         self.waiting
             .iter()
-            .take(BURST)
+            .take(IN_FLIGHT_MAX)
             .filter(|entry| entry.is_sealed)
             .map(|entry| entry.sent_at.map_or(Time::ZERO, |sent| sent + resend))
             .min()
     }
 
     pub(crate) fn resend_all(&mut self) {
-        self.waiting.iter_mut().for_each(|entry| entry.sent_at = None);
+        for entry in &mut self.waiting {
+            entry.sent_at = None;
+        }
     }
 
     /// Drops the deltas that the gate has durably counted.
@@ -142,77 +169,105 @@ impl Outbox {
         self.waiting.iter().map(|entry| entry.delta.figures.figures.requests()).sum()
     }
 
+    /// Approximate size of all deltas.
     pub(crate) fn bytes(&self) -> usize {
-        self.waiting.iter().map(|entry| size(&entry.delta.figures) * 8 + 256).sum()
+        self.waiting
+            .iter()
+            .map(|entry| window_buckets(&entry.delta.figures) * BYTES_PER_BUCKET + BYTES_PER_DELTA)
+            .sum()
     }
 }
 
 impl Entry {
+    /// Whether `window` can be merged into this delta.
     fn has_room(&self, window: u64, span_max: u32) -> bool {
-        let is_open = !self.is_sealed || (self.sent_at.is_none() && span_max > self.span_max);
+        // Higher backpressure reopens a delta that was sealed under a lower limit.
+        let is_open = !self.is_sealed || span_max > self.span_max;
         is_open && self.sent_at.is_none() && span_to(self.delta.window, window) <= span_max
     }
 }
 
+/// Number of windows from `first` to `last`, including both.
 fn span_to(first: u64, last: u64) -> u32 {
     u32::try_from(last.saturating_sub(first)).unwrap_or(u32::MAX).saturating_add(1)
 }
 
-fn size(window: &WindowFigures) -> usize {
-    let elsewhere = window.due_elsewhere.iter().map(|(_, part)| buckets(part) + 32);
-    buckets(&window.figures) + elsewhere.sum::<usize>()
+/// Estimated size of a window, including the requests that were due in other windows.
+fn window_buckets(window: &WindowFigures) -> usize {
+    let other_windows: usize = window
+        .due_elsewhere
+        .iter()
+        .map(|(_, stats)| stats_buckets(stats) + BUCKETS_PER_OTHER_WINDOW)
+        .sum();
+    stats_buckets(&window.figures) + other_windows
 }
 
-fn buckets(figures: &Figures<SparseHistogram>) -> usize {
-    let parts = figures.parts.iter().map(|(_, part)| part);
-    let of_steps = figures.steps.iter().map(|(_, step)| step).chain(parts).map(|step| {
-        let of = |histogram: &SparseHistogram| histogram.buckets().len();
-        let (a, b) = (of(&step.latency) + of(&step.service_time), of(&step.first_byte));
-        let cut: usize = step.cut.iter().map(|(_, ages)| of(ages)).sum();
-        a + b + cut + of(&step.connect) + of(&step.tls) + 32 + 8 * step.spent.server.len()
-    });
-    let of_series = figures.series.iter().map(|(_, values)| match values {
-        Values::Distribution(histogram) => histogram.buckets().len() + 16,
-        Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. } => 16,
-    });
-    of_steps.sum::<usize>()
-        + of_series.sum::<usize>()
-        + figures.lag.buckets().len()
-        + figures.checks.len()
+fn stats_buckets(stats: &Figures<SparseHistogram>) -> usize {
+    let mut total = stats.lag.buckets().len() + stats.checks.len();
+
+    let steps = stats.steps.iter().map(|(_, step)| step);
+    let parts = stats.parts.iter().map(|(_, part)| part);
+    for step in steps.chain(parts) {
+        let timings =
+            [&step.latency, &step.service_time, &step.first_byte, &step.connect, &step.tls];
+        let interrupted = step.cut.iter().map(|(_, ages)| ages);
+        for histogram in timings.into_iter().chain(interrupted) {
+            total += histogram.buckets().len();
+        }
+        total += BUCKETS_PER_STEP + BUCKETS_PER_SERVER_TIMING * step.spent.server.len();
+    }
+
+    for (_, values) in &stats.series {
+        total += match values {
+            Values::Distribution(histogram) => histogram.buckets().len() + BUCKETS_PER_SERIES,
+            Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. } => BUCKETS_PER_SERIES,
+        };
+    }
+    total
 }
 
-fn halve<T>(all: &mut Vec<T>) -> Vec<T> {
-    all.split_off(all.len().div_ceil(2))
+/// Removes the second half of a list and returns it. A single element stays.
+fn split_off_half<T>(list: &mut Vec<T>) -> Vec<T> {
+    list.split_off(list.len().div_ceil(2))
 }
 
-fn second_half(all: &mut Figures<SparseHistogram>) -> Figures<SparseHistogram> {
-    let (steps, parts, series) =
-        (halve(&mut all.steps), halve(&mut all.parts), halve(&mut all.series));
-    Figures { steps, parts, series, ..Figures::default() }
+/// Removes half of the steps, parts, and series, and returns them.
+fn split_off_stats(stats: &mut Figures<SparseHistogram>) -> Figures<SparseHistogram> {
+    Figures {
+        steps: split_off_half(&mut stats.steps),
+        parts: split_off_half(&mut stats.parts),
+        series: split_off_half(&mut stats.series),
+        ..Figures::default()
+    }
 }
 
 /// Splits metrics that are too large for one frame. Totals that belong to no step or series stay in
 /// the first piece.
-fn split(mut figures: WindowFigures) -> Vec<WindowFigures> {
-    if size(&figures) <= BUCKETS_MAX {
-        return vec![figures];
+fn split(mut stats: WindowFigures) -> Vec<WindowFigures> {
+    if window_buckets(&stats) <= BUCKETS_MAX {
+        return vec![stats];
     }
-    let mut due_elsewhere = match &mut figures.due_elsewhere[..] {
-        [(window, only)] => vec![(*window, second_half(only))],
-        _ => halve(&mut figures.due_elsewhere),
+
+    // Requests that were due in other windows are divided by window, or by step if there is only
+    // one such window.
+    let mut due_elsewhere = match &mut stats.due_elsewhere[..] {
+        [(window, only)] => vec![(*window, split_off_stats(only))],
+        _ => split_off_half(&mut stats.due_elsewhere),
     };
     due_elsewhere.retain(|(_, part)| *part != Figures::default());
-    let half = second_half(&mut figures.figures);
+
+    let half = split_off_stats(&mut stats.figures);
     if half == Figures::default() && due_elsewhere.is_empty() {
-        return vec![figures];
+        return vec![stats]; // A single step or series cannot be divided.
     }
     let rest = WindowFigures {
         figures: half,
         due_elsewhere,
-        load: figures.load.as_ref().map(|_| LoadCounts::default()),
+        load: stats.load.as_ref().map(|_| LoadCounts::default()),
         ..WindowFigures::default()
     };
-    let mut all = split(figures);
-    all.extend(split(rest));
-    all
+
+    let mut pieces = split(stats);
+    pieces.extend(split(rest));
+    pieces
 }

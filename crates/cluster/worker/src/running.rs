@@ -1,8 +1,12 @@
-//! Attempts from their start to their end.
+//! Attempts from their start to their end: steering, stops, handovers, and the final report.
+//!
+//! *Job time* counts from the start of the job. *Load time* is the position in the schedule of one
+//! workflow, which does not advance during a pause.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hyperscale_metrics::WindowFigures;
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Time};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, LoadSteering};
@@ -11,13 +15,14 @@ use hyperscale_wire::{
 };
 
 use super::{
-    Drain, FINAL_METRICS_TIMEOUT, FINISHED_MAX, HANDOVER_LEAD, MOVE_LEAD, Worker, bad_plan,
-    windows_at,
+    FINAL_METRICS_TIMEOUT, FINISHED_MAX, HANDOVER_LEAD, MOVE_LEAD, Worker, bad_plan,
+    windows_per_delta,
 };
-use crate::attempt::{Attempt, Phase, Stopping};
+use crate::attempt::{Attempt, Phase, Start, Stopping};
 use crate::io::{EngineCommand, EngineEvent, Event, Output};
 
 impl Worker {
+    /// Starts a prepared attempt. [`EngineCommand::Start`] describes the durations.
     pub(super) fn start(
         &mut self,
         now: Time,
@@ -31,9 +36,11 @@ impl Worker {
         if attempt.phase != Phase::Prepared {
             return; // Repeated, or too late.
         }
+
         attempt.phase = Phase::Running { stopping: None };
-        attempt.start = Some((now + start_in, job_elapsed));
+        attempt.start = Some(Start { at: now + start_in, job_time: job_elapsed });
         attempt.load_started = job_elapsed.saturating_sub(load_elapsed);
+
         self.outputs.push(Output::Event(Event::AttemptStarted { attempt: id, start_in }));
         self.outputs.push(Output::Engine(EngineCommand::Start {
             attempt: id,
@@ -44,29 +51,31 @@ impl Worker {
         }));
     }
 
-    /// Applies only newer versions, because changes can arrive twice and out of order.
+    /// Pauses, resumes, or scales an attempt. Only a newer version is applied, because changes can
+    /// arrive twice and out of order.
     pub(super) fn steer(&mut self, now: Time, id: AttemptId, mut steering: LoadSteering) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         if steering.version <= attempt.assignment.steering.version {
             return;
         }
+
+        // The new setting may date a pause back to before load that was already sent. Remember how
+        // far the load has come, so that the next attempt does not repeat it after a handover.
         if let Some(job_time) = attempt.job_time(now) {
             let sent = attempt.assignment.steering.pauses.load_time(attempt.load_started, job_time);
             attempt.load_sent = attempt.load_sent.max(sent);
         }
+
         // A pause may begin a little later. More load that was ordered during it waits for its end.
-        let share = |it: &LoadSteering| it.amount.map_or(1.0, |amount| amount.share());
-        if steering.pauses.is_open() && share(&steering) > share(&attempt.assignment.steering) {
+        let is_scaled_up = load_factor(&steering) > load_factor(&attempt.assignment.steering);
+        if steering.pauses.is_open() && is_scaled_up {
             steering.amount = attempt.assignment.steering.amount;
         }
         attempt.assignment.steering = steering.clone();
-        match attempt.phase {
-            Phase::Preparing | Phase::Prepared | Phase::Running { .. } => {
-                let command = EngineCommand::Steer { attempt: id, steering };
-                self.outputs.push(Output::Engine(command));
-            }
-            // The preparation will include it, or it is too late.
-            Phase::Fetching | Phase::Ended { .. } => {}
+
+        // Otherwise the preparation will include the setting, or it is too late.
+        if attempt.is_known_to_engine() {
+            self.outputs.push(Output::Engine(EngineCommand::Steer { attempt: id, steering }));
         }
     }
 
@@ -75,14 +84,20 @@ impl Worker {
             self.stop_for_leader(now, attempt, mode);
             return;
         }
+
         // Its offer was lost, or its end is committed. Report an end so that the leader stops
         // waiting.
-        let (end, published) = (AttemptEnd::Stopped, BTreeMap::new());
-        let (last_delta, draws_made) = (DeltaSeq::NONE, None);
-        let end = AttemptSummary { end, last_delta, published, draws_made, gave_back: None };
+        let end = AttemptSummary {
+            end: AttemptEnd::Stopped,
+            last_delta: DeltaSeq::NONE,
+            published: BTreeMap::new(),
+            draws_made: None,
+            gave_back: None,
+        };
         self.send(from, WorkerToManager::AttemptEnded { attempt, end });
     }
 
+    /// Stops an attempt on the leader's order, so that its end is not reported as a handover.
     pub(super) fn stop_for_leader(&mut self, now: Time, id: AttemptId, mode: StopMode) {
         if let Some(attempt) = self.attempts.get_mut(&id) {
             attempt.was_stopped_by_leader = true;
@@ -94,78 +109,87 @@ impl Worker {
         self.stop(now, id, mode);
     }
 
+    /// Stops an attempt. One that has not started ends at once. A running one ends when the engine
+    /// reports that, or at its stop deadline.
     pub(super) fn stop(&mut self, now: Time, id: AttemptId, mode: StopMode) {
         let limit = match mode {
             StopMode::Graceful | StopMode::Now => self.config.stop_limit,
             StopMode::Kill => FINAL_METRICS_TIMEOUT.min(self.config.stop_limit),
         };
-        let latest = match self.drain {
-            Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) => {
-                leave_by.min(now + limit)
-            }
-            Some(Drain::Done) | None => now + limit,
-        };
+        let requested = Stopping { mode, deadline: self.deadline_after(now, limit) };
+
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         match &mut attempt.phase {
             Phase::Fetching | Phase::Preparing | Phase::Prepared => {
-                let is_known_to_engine = attempt.phase != Phase::Fetching;
-                if is_known_to_engine {
+                if attempt.is_known_to_engine() {
                     self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
                 }
                 self.end(id, AttemptEnd::Stopped, BTreeMap::new(), Some(0));
             }
             Phase::Running { stopping } => {
-                if stopping.is_none_or(|known| known.mode < mode || known.by > latest) {
-                    // A second stop gives no more time than the first.
-                    let by = stopping.map_or(latest, |known| known.by.min(latest));
-                    let mode = stopping.map_or(mode, |known| known.mode.max(mode));
-                    *stopping = Some(Stopping { mode, by });
-                    // The remaining time is for the engine's final metrics.
-                    let within = match mode {
-                        StopMode::Graceful | StopMode::Now => by.since(now) * 9 / 10,
-                        StopMode::Kill => Duration::ZERO,
-                    };
-                    let stop = EngineCommand::Stop { attempt: id, mode, within };
-                    self.outputs.push(Output::Engine(stop));
+                // A second stop can only be harsher than the first, and gives no more time.
+                let strictest = stopping.map_or(requested, |earlier| Stopping {
+                    mode: earlier.mode.max(requested.mode),
+                    deadline: earlier.deadline.min(requested.deadline),
+                });
+                if *stopping == Some(strictest) {
+                    return;
                 }
+                *stopping = Some(strictest);
+
+                let within = match strictest.mode {
+                    StopMode::Graceful | StopMode::Now => time_to_finish(now, strictest.deadline),
+                    StopMode::Kill => Duration::ZERO,
+                };
+                let stop = EngineCommand::Stop { attempt: id, mode: strictest.mode, within };
+                self.outputs.push(Output::Engine(stop));
             }
             Phase::Ended { .. } => {}
         }
     }
 
+    /// The time after `limit`, or the time at which the worker leaves if that is sooner.
+    fn deadline_after(&self, now: Time, limit: Duration) -> Time {
+        let deadline = now + limit;
+        self.leave_deadline().map_or(deadline, |leave_by| leave_by.min(deadline))
+    }
+
     /// Ends an attempt so that another worker continues its load, and lets running iterations
     /// finish.
+    ///
+    /// A running arrival rate continues up to a load time in the near future, and reports that
+    /// time, so that the next attempt can take over without a gap. Other attempts simply stop.
     pub(super) fn hand_over(&mut self, now: Time, id: AttemptId) {
-        let latest = now + self.config.stop_limit;
-        let (by, lead) = match self.drain {
-            Some(Drain::Waiting { leave_by, .. } | Drain::Stopping { leave_by }) => {
-                (leave_by.min(latest), HANDOVER_LEAD)
-            }
-            Some(Drain::Done) | None => (latest, MOVE_LEAD),
-        };
+        let deadline = self.deadline_after(now, self.config.stop_limit);
+        let lead = if self.leave_deadline().is_some() { HANDOVER_LEAD } else { MOVE_LEAD };
+
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        let (Some((start, job_time)), true) =
-            (attempt.start, attempt.has_arrivals && attempt.runs_normally())
-        else {
-            return self.stop(now, id, StopMode::Graceful);
+        let start = match attempt.start {
+            Some(start) if attempt.has_arrivals && attempt.runs_normally() => start,
+            Some(_) | None => return self.stop(now, id, StopMode::Graceful),
         };
-        let from = job_time + (now + lead.min(by.since(now) / 4)).since(start);
-        let at = attempt.assignment.steering.pauses.load_time(attempt.load_started, from);
-        let at = at.max(attempt.load_sent);
-        attempt.hands_over_at = Some(at);
+
+        // Most of the time until the deadline must remain for the last iterations to finish.
+        let handover_time = now + lead.min(deadline.since(now) / 4);
+        let job_time = start.job_time + handover_time.since(start.at);
+        let pauses = &attempt.assignment.steering.pauses;
+        let load_time = pauses.load_time(attempt.load_started, job_time).max(attempt.load_sent);
+        attempt.hands_over_at = Some(load_time);
         attempt.phase =
-            Phase::Running { stopping: Some(Stopping { mode: StopMode::Graceful, by }) };
-        // The remaining time is for the engine's final metrics.
-        let within = by.since(now) * 9 / 10;
-        self.outputs.push(Output::Engine(EngineCommand::HandOver { attempt: id, at, within }));
-        self.renew_soon(now, true);
+            Phase::Running { stopping: Some(Stopping { mode: StopMode::Graceful, deadline }) };
+
+        let within = time_to_finish(now, deadline);
+        let command = EngineCommand::HandOver { attempt: id, at: load_time, within };
+        self.outputs.push(Output::Engine(command));
+        self.report_to_leader(now);
     }
 
     /// Discards an attempt that the leader has closed. Its remaining metrics do not count.
     pub(super) fn forget(&mut self, id: AttemptId) {
         let Some(attempt) = self.attempts.remove(&id) else { return };
-        self.finish(id);
-        if !matches!(attempt.phase, Phase::Ended { .. } | Phase::Fetching) {
+        self.remember_finished(id);
+
+        if attempt.is_known_to_engine() {
             self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
         }
         let uncounted_requests = attempt.outbox.requests();
@@ -173,65 +197,50 @@ impl Worker {
             .push(Output::Event(Event::AttemptForgotten { attempt: id, uncounted_requests }));
     }
 
-    pub(super) fn finish(&mut self, id: AttemptId) {
+    /// Remembers a removed attempt, so that a late offer does not bring it back.
+    fn remember_finished(&mut self, id: AttemptId) {
         self.finished.insert(id);
         if self.finished.len() > FINISHED_MAX {
             self.finished.pop_first(); // IDs increase with time, so this is of the oldest job.
         }
     }
 
+    pub(super) fn on_end_acknowledged(&mut self, id: AttemptId) {
+        if let Some(end) = self.attempts.get_mut(&id).and_then(Attempt::on_end_acknowledged) {
+            self.outputs.push(Output::Event(Event::AttemptEndAcknowledged { attempt: id, end }));
+        }
+        self.remove_acknowledged();
+    }
+
+    /// Removes the attempts that have nothing left to report. An idle worker keeps no blobs.
     pub(super) fn remove_acknowledged(&mut self) {
-        let done = self.attempts.iter().filter(|(_, attempt)| attempt.is_fully_acknowledged());
-        let done: Vec<AttemptId> = done.map(|(&id, _)| id).collect();
-        for id in done {
+        for id in self.attempts_where(Attempt::is_fully_acknowledged) {
             self.attempts.remove(&id);
-            self.finish(id);
+            self.remember_finished(id);
         }
         if self.attempts.is_empty() {
             self.blobs.retain(|_| false);
         }
     }
 
-    pub(super) fn on_engine(&mut self, now: Time, event: EngineEvent) {
+    pub(super) fn on_engine_event(&mut self, now: Time, event: EngineEvent) {
         match event {
             EngineEvent::CoreLost { core } => {
                 self.lost_cores.insert(core);
                 self.outputs.push(Output::Event(Event::CoreLost { core }));
                 self.next_renewal = now; // Inform the leader immediately.
             }
-            EngineEvent::Prepared { attempt } => {
-                let Some(state) = self.preparing(attempt) else {
-                    return self.out_of_turn(attempt, "prepared");
-                };
-                state.phase = Phase::Prepared;
-                let (to, fence) = (state.offered_by, state.assignment.fence);
-                let to = self.link_to_leader().unwrap_or(to);
-                self.send(to, WorkerToManager::AttemptAccepted { attempt, fence });
-            }
+
+            EngineEvent::Prepared { attempt } => self.on_prepared(attempt),
             EngineEvent::Unprepared { attempt, message } => {
-                if self.preparing(attempt).is_none() {
-                    return self.out_of_turn(attempt, "unprepared");
+                if self.preparing_attempt(attempt).is_none() {
+                    return self.log_unexpected_event(attempt, "unprepared");
                 }
-                self.give_up(attempt, bad_plan(message));
+                self.remove_and_refuse(attempt, bad_plan(message));
             }
+
             EngineEvent::Window { attempt, window, figures, draws_made } => {
-                // No window may follow the end, whose summary names the last delta.
-                if !self.is(attempt, |phase| matches!(phase, Phase::Running { .. })) {
-                    return self.out_of_turn(attempt, "a window");
-                }
-                let limit = self.config.outbox_bytes;
-                let bytes = self.outbox_bytes();
-                let Some(state) = self.attempts.get_mut(&attempt) else { return };
-                let span = if bytes > limit {
-                    u32::MAX
-                } else {
-                    windows_at(state.pressure.max(state.leaders_pressure), state.assignment.window)
-                };
-                state.monitor.on_window(now, &figures, state.assignment.window);
-                state.outbox.push(attempt, window, *figures, span);
-                let is_urgent = state.on_drawn(draws_made);
-                self.send_deltas(now, attempt);
-                self.renew_soon(now, is_urgent);
+                self.on_window(now, attempt, window, *figures, draws_made);
             }
             EngineEvent::Progress { attempt, steps, setup_extensions } => {
                 if let Some(state) = self.attempts.get_mut(&attempt) {
@@ -242,32 +251,75 @@ impl Worker {
             EngineEvent::RowsWanted { attempt, draws_made } => {
                 let Some(state) = self.attempts.get_mut(&attempt) else { return };
                 let is_urgent = state.on_rows_wanted(draws_made);
-                self.renew_soon(now, is_urgent);
+                if is_urgent {
+                    self.report_to_leader(now);
+                }
             }
+
             EngineEvent::Ended { attempt, end, published, draws_made } => {
-                let may_end =
-                    |phase: &Phase| !matches!(phase, Phase::Fetching | Phase::Ended { .. });
-                if !self.is(attempt, may_end) {
-                    return self.out_of_turn(attempt, "the end of the attempt");
+                if !self.attempts.get(&attempt).is_some_and(Attempt::is_known_to_engine) {
+                    return self.log_unexpected_event(attempt, "the end of the attempt");
                 }
                 self.end(attempt, end, published, draws_made);
-                self.send_deltas(now, attempt);
+                self.send_due_results(now, attempt);
             }
         }
     }
 
-    pub(super) fn is(&self, id: AttemptId, phase: impl Fn(&Phase) -> bool) -> bool {
-        self.attempts.get(&id).is_some_and(|attempt| phase(&attempt.phase))
+    /// Accepts the offer of an attempt, now that it can start.
+    fn on_prepared(&mut self, id: AttemptId) {
+        let leader = self.link_to_leader();
+        let Some(attempt) = self.preparing_attempt(id) else {
+            return self.log_unexpected_event(id, "prepared");
+        };
+        attempt.phase = Phase::Prepared;
+
+        let manager = leader.unwrap_or(attempt.offered_by);
+        let fence = attempt.assignment.fence;
+        self.send(manager, WorkerToManager::AttemptAccepted { attempt: id, fence });
     }
 
-    pub(super) fn preparing(&mut self, id: AttemptId) -> Option<&mut Attempt> {
+    /// Queues a window of metrics for the leader, and requests more draws if few are left.
+    fn on_window(
+        &mut self,
+        now: Time,
+        id: AttemptId,
+        window: u64,
+        stats: WindowFigures,
+        draws_made: u64,
+    ) {
+        // No window may follow the end, whose summary names the last delta.
+        if !self.attempts.get(&id).is_some_and(Attempt::is_running) {
+            return self.log_unexpected_event(id, "a window");
+        }
+
+        // Merging windows saves memory and traffic. It loses time resolution, but no requests.
+        let is_outbox_full = self.outbox_bytes() > self.config.outbox_bytes;
+        let Some(attempt) = self.attempts.get_mut(&id) else { return };
+        let length = attempt.assignment.window;
+        let pressure = attempt.pressure.max(attempt.leaders_pressure);
+        let span_max = if is_outbox_full { u32::MAX } else { windows_per_delta(pressure, length) };
+
+        attempt.monitor.on_window(now, &stats, length);
+        attempt.outbox.push(id, window, stats, span_max);
+        let needs_draws = attempt.on_drawn(draws_made);
+
+        self.send_due_results(now, id);
+        if needs_draws {
+            self.report_to_leader(now);
+        }
+    }
+
+    fn preparing_attempt(&mut self, id: AttemptId) -> Option<&mut Attempt> {
         self.attempts.get_mut(&id).filter(|attempt| attempt.phase == Phase::Preparing)
     }
 
-    pub(super) fn out_of_turn(&mut self, attempt: AttemptId, what: &'static str) {
+    fn log_unexpected_event(&mut self, attempt: AttemptId, what: &'static str) {
         self.outputs.push(Output::Event(Event::UnexpectedEngineEvent { attempt, what }));
     }
 
+    /// Ends an attempt, and keeps its summary until the leader has acknowledged it. If its
+    /// published values are invalid, the attempt counts as aborted.
     pub(super) fn end(
         &mut self,
         id: AttemptId,
@@ -276,43 +328,31 @@ impl Worker {
         draws_made: Option<u64>,
     ) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        // Stopped by the worker itself: the rest of the load runs elsewhere.
-        let end = match end {
-            AttemptEnd::Stopped | AttemptEnd::CoreLost { .. } if attempt.is_too_large => {
-                AttemptEnd::OutOfMemory
-            }
-            AttemptEnd::Stopped if !attempt.was_stopped_by_leader => match attempt.is_moving {
-                true => AttemptEnd::Moved,
-                false => AttemptEnd::Drained,
-            },
-            AttemptEnd::Stopped
-            | AttemptEnd::CoreLost { .. }
-            | AttemptEnd::Finished
-            | AttemptEnd::Aborted { .. }
-            | AttemptEnd::OutOfMemory
-            | AttemptEnd::Drained
-            | AttemptEnd::Moved
-            | AttemptEnd::Stalled => end,
-        };
+
+        let end = end_with_cause(attempt, end);
         let (end, published) = match check_published(&Context::default(), &published) {
             Ok(()) => (end, published),
             Err(message) => (AttemptEnd::Aborted { message, abort: None }, BTreeMap::new()),
         };
         self.outputs.push(Output::Event(Event::AttemptEnded { attempt: id, end: end.clone() }));
+
         attempt.outbox.seal();
         let last_delta = attempt.outbox.last();
-        let gave_back = attempt.draws.stocked.and_then(|report| report.gave_back);
+        let gave_back = attempt.draws.pool_report.and_then(|report| report.gave_back);
         let summary = AttemptSummary { end, last_delta, published, draws_made, gave_back };
         attempt.phase = Phase::Ended { summary, sent_at: None, is_acknowledged: false };
     }
 
-    pub(super) fn send_deltas(&mut self, now: Time, id: AttemptId) {
+    /// Sends the deltas and the end of an attempt that are new, or whose acknowledgment is overdue.
+    pub(super) fn send_due_results(&mut self, now: Time, id: AttemptId) {
         let Some(leader) = self.link_to_leader() else { return };
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
+
         for delta in attempt.outbox.due(now, self.config.resend) {
             let message = Message::Delta(Box::new(delta));
             self.outputs.push(Output::Send { to: leader, message });
         }
+
         if let Phase::Ended { summary, sent_at, is_acknowledged: false } = &mut attempt.phase
             && sent_at.is_none_or(|sent_at| now >= sent_at + self.config.resend)
         {
@@ -324,4 +364,34 @@ impl Worker {
             self.outputs.push(Output::Send { to: leader, message });
         }
     }
+}
+
+/// The end to report for an attempt. The engine does not know why it was stopped. If the worker
+/// itself stopped it, the leader needs the cause, to run the rest of the load elsewhere.
+fn end_with_cause(attempt: &Attempt, end: AttemptEnd) -> AttemptEnd {
+    match end {
+        AttemptEnd::Stopped | AttemptEnd::CoreLost { .. } if attempt.was_killed_for_memory => {
+            AttemptEnd::OutOfMemory
+        }
+        AttemptEnd::Stopped if attempt.was_stopped_by_leader => AttemptEnd::Stopped,
+        AttemptEnd::Stopped if attempt.is_moving => AttemptEnd::Moved,
+        AttemptEnd::Stopped => AttemptEnd::Drained,
+        AttemptEnd::CoreLost { .. }
+        | AttemptEnd::Finished
+        | AttemptEnd::Aborted { .. }
+        | AttemptEnd::OutOfMemory
+        | AttemptEnd::Drained
+        | AttemptEnd::Moved
+        | AttemptEnd::Stalled => end,
+    }
+}
+
+/// Time that running iterations get to finish. The last tenth is for the engine's final metrics.
+fn time_to_finish(now: Time, deadline: Time) -> Duration {
+    deadline.since(now) * 9 / 10
+}
+
+/// The ordered load, as a multiple of the planned load.
+fn load_factor(steering: &LoadSteering) -> f64 {
+    steering.amount.map_or(1.0, |amount| amount.share())
 }
