@@ -8,6 +8,21 @@
 //! The only I/O from inside is to the [`Store`], because nothing may be acknowledged before it is
 //! written.
 //!
+//! An entry takes this path:
+//!
+//! 1. A role passes it to the leader's ledger as [`Input::Propose`].
+//! 2. The ledger stores it, and asks the driver to carry it to each peer with [`Output::Send`].
+//!    There it arrives as [`Input::Peer`].
+//! 3. Once a majority has stored it, each node emits [`Output::Committed`].
+//!
+//! A role sees its node in one of three states:
+//!
+//! | State | Begins with | Meaning |
+//! |---|---|---|
+//! | follower | the start, or [`Output::Leadership`] without `leads` | Proposals are refused. |
+//! | leader | [`Output::Leadership`] with `leads` | The role can propose entries. |
+//! | confirmed leader | [`Output::Confirmed`] | The role may act as leader until the given time. |
+//!
 //! ```
 //! use hyperscale_ledger::{Input, Ledger, LedgerConfig, MemoryStore, Output};
 //! use hyperscale_model::{NodeId, ProposalId, Time};
@@ -29,7 +44,7 @@ mod store;
 mod types;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -37,6 +52,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Electorate, ElectorateChange, NodeId, ProposalId, Time};
 use openraft::alias::SnapshotOf;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{
     AsyncRuntime as _, ChangeMembers, Config, EmptyNode, Raft, ServerState, Snapshot,
@@ -44,10 +60,10 @@ use openraft::{
 };
 
 use crate::messages::{Installed, Rpc};
-use crate::raft::{Log, Machine, Network, Node, State};
+use crate::raft::{LeaderContact, Log, Network, Node, RoleState, StateMachine};
 pub use crate::records::{LEDGER_FORMAT, migrated};
 use crate::records::{Payload, Stamp, decode};
-use crate::runtime::{Executor, Virtual, spawn};
+use crate::runtime::{Executor, VirtualRuntime, spawn};
 pub use crate::store::{DiskStore, MemoryStore, Recovered, Store, StoreError, Write};
 use crate::types::Types;
 
@@ -81,6 +97,10 @@ impl LedgerConfig {
     }
 }
 
+/// An error of the consensus library. [`OpenError`] includes its text in its own message, and so
+/// does not also return it as a source.
+type LibraryError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Reason why a ledger cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -90,10 +110,13 @@ pub enum OpenError {
     Store(#[from] io::Error),
     /// The settings contradict each other.
     #[error("invalid ledger settings: {0}")]
-    Config(String),
+    Config(LibraryError),
     /// The consensus library rejected the log as inconsistent.
     #[error("cannot start the ledger from its log: {0}")]
-    Start(String),
+    Start(LibraryError),
+    /// The consensus library did not finish starting, although it needs no input for that.
+    #[error("cannot start the ledger from its log: it waits for something")]
+    StartBlocked,
 }
 
 /// Input of a ledger node.
@@ -234,7 +257,7 @@ pub const fn quorum(voters: usize) -> usize {
 }
 
 /// Time limit for a follower to receive a snapshot and respond.
-const SNAPSHOT: Duration = Duration::from_secs(3);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node counts as caught up within this number of entries, to allow for those in flight.
 const CAUGHT_UP_WITHIN: u64 = 100;
@@ -242,7 +265,18 @@ const CAUGHT_UP_WITHIN: u64 = 100;
 /// The end of the lease of a single voter.
 const FOREVER: Time = Time::from_nanos(u64::MAX);
 
-type Consensus = Raft<Types, Machine>;
+type Consensus = Raft<Types, StateMachine>;
+
+/// The consensus library's view of its own state: term, leader, members, and replication.
+type RaftMetrics = openraft::RaftMetrics<Types>;
+
+/// The leader, as this node knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Leadership {
+    /// The term in which this node leads; `None` if it does not lead.
+    own_term: Option<u64>,
+    leader: Option<NodeId>,
+}
 
 /// One node of a ledger.
 pub struct Ledger {
@@ -250,13 +284,15 @@ pub struct Ledger {
     executor: Executor,
     node: Rc<Node>,
     raft: Consensus,
-    /// The term in which this node leads, if it does, and the known leader.
-    leadership: (Option<u64>, Option<NodeId>),
-    confirmed: Time,
+    /// The value of the last [`Output::Leadership`].
+    leadership: Leadership,
+    /// End of this node's leader lease.
+    confirmed_until: Time,
     /// Time of the last message from a leader whose committed entries are all applied here.
-    caught_up: Option<Time>,
+    caught_up_at: Option<Time>,
     /// The value of the last [`Output::Electorate`].
     electorate: Electorate,
+    /// Whether [`Output::Failed`] was emitted.
     has_failed: bool,
 }
 
@@ -281,59 +317,18 @@ impl Ledger {
     ) -> Result<Self, OpenError> {
         let node = Rc::new(Node::recover(config.node, seed, config.election * 2, store)?);
         let executor = Executor::new(seed, now);
-        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let settings = Config {
-            cluster_name: "ledger".to_owned(),
-            // The library also uses this as the timeout for heartbeat responses, without which it
-            // cannot lead: with a longer round trip, nothing would be committed. It must be below
-            // `election_timeout_min`.
-            heartbeat_interval: millis(config.election * 12 / 25),
-            // `send_heartbeats` sends them, more often than that.
-            enable_heartbeat: false,
-            // A follower waits for the maximum plus a random time in this range: in total, 1.5 to 2
-            // times `config.election`.
-            election_timeout_min: millis(config.election / 2),
-            election_timeout_max: millis(config.election),
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_after),
-            max_in_snapshot_log_to_keep: 0,
-            enable_pre_vote: Some(true),
-            // A snapshot is sent in one piece, behind all other messages in flight.
-            install_snapshot_timeout: millis(SNAPSHOT),
-            // Keeps a batch of the largest entries within the message size limit.
-            max_payload_entries: 48,
-            // A follower that was started from an old copy of its disk, and that no peer has
-            // stopped, gets its entries again. Otherwise it would never catch up.
-            allow_log_reversion: Some(true),
-            // A leader that was started from an old copy would overwrite the commits of its own
-            // term.
-            enable_leader_restore: Some(false),
-            ..Config::default()
-        };
-        let settings = settings.validate().map_err(|error| OpenError::Config(error.to_string()))?;
-        let opened: Rc<RefCell<Option<Result<Consensus, String>>>> = Rc::default();
-        executor.drive(now, || {
-            let (id, slot) = (config.node.0, Rc::clone(&opened));
-            let (log, machine) = (Log(Rc::clone(&node)), Machine(Rc::clone(&node)));
-            let network = Network(Rc::clone(&node));
-            spawn(async move {
-                let raft = Raft::new(id, Arc::new(settings), network, log, machine).await;
-                slot.replace(Some(raft.map_err(|error| error.to_string())));
-            });
-        });
-        let raft = match opened.take() {
-            Some(Ok(raft)) => raft,
-            Some(Err(error)) => return Err(OpenError::Start(error)),
-            None => return Err(OpenError::Start("it waits for something".to_owned())),
-        };
+
+        let raft = start_raft(&executor, now, &node, raft_settings(&config)?)?;
         executor.drive(now, || spawn(send_heartbeats(raft.clone(), config.heartbeat)));
+
         let mut ledger = Self {
             config,
             executor,
             node,
             raft,
-            leadership: (None, None),
-            confirmed: Time::ZERO,
-            caught_up: None,
+            leadership: Leadership::default(),
+            confirmed_until: Time::ZERO,
+            caught_up_at: None,
             electorate: Electorate::default(),
             has_failed: false,
         };
@@ -343,68 +338,90 @@ impl Ledger {
 
     /// Handles an input. [`Self::drain`] returns the resulting outputs.
     pub fn handle(&mut self, now: Time, input: Input) {
-        let (node, raft) = (Rc::clone(&self.node), self.raft.clone());
-        self.executor.drive(now, || match input {
+        self.executor.drive(now, || self.dispatch(input));
+        self.elect_if_alone(now);
+        self.report_changes();
+    }
+
+    /// Passes an input to the consensus library. Its API is asynchronous, so most inputs become
+    /// tasks, which the executor runs after this function returns.
+    fn dispatch(&self, input: Input) {
+        let node = Rc::clone(&self.node);
+        let raft = self.raft.clone();
+
+        match input {
             Input::Bootstrap { voters } => spawn(async move {
-                let members = voters.into_iter().map(|voter| (voter.0, EmptyNode {}));
-                let members: std::collections::BTreeMap<u64, EmptyNode> = members.collect();
+                let members: BTreeMap<u64, EmptyNode> =
+                    voters.into_iter().map(|voter| (voter.0, EmptyNode {})).collect();
                 // This fails harmlessly if the ledger already exists.
                 drop(raft.initialize(members).await);
             }),
-            Input::Propose { proposal, entry } => spawn(async move {
-                let proposer = (node.id.0, node.boot_id);
-                let stamp = Some(Stamp::current());
-                let payload = Payload { proposer, proposal: proposal.0, bytes: entry, stamp };
-                if raft.client_write(payload).await.is_err() {
-                    node.output(Output::Refused { proposal });
-                }
-            }),
+            Input::Propose { proposal, entry } => spawn(propose(node, raft, proposal, entry)),
             Input::Peer { from, message } => match decode(&message) {
-                Ok(rpc) => receive(&node, &raft, from.0, rpc),
+                Ok(rpc) => receive(node, raft, from.0, rpc),
                 Err(error) => node.output(Output::Dropped { from, error: error.to_string() }),
             },
+
             Input::Snapshot { snapshot } => {
                 if let Some(waiter) = node.snapshot_waiter.take() {
                     drop(waiter.send(snapshot)); // The builder may have been dropped.
                 }
             }
-            // A leader that has removed itself leads for a moment longer, and OpenRaft would let it
-            // change a membership to which it no longer belongs.
-            Input::Change(_) if !self.metrics().1.contains(&node.id.0) => {}
-            // These fail on a follower; the caller sees that the electorate does not change.
-            Input::Change(ElectorateChange::Learn(learner)) => spawn(async move {
-                drop(raft.add_learner(learner.0, EmptyNode {}, false).await);
+            Input::Compact => spawn(async move {
+                drop(raft.trigger().snapshot().await);
             }),
-            Input::Change(ElectorateChange::Forget(learner)) => spawn(async move {
-                let change = ChangeMembers::RemoveNodes(BTreeSet::from([learner.0]));
-                drop(raft.change_membership(change, false).await);
-            }),
-            Input::Change(ElectorateChange::Vote(voters)) => spawn(async move {
-                let voters: BTreeSet<u64> = voters.into_iter().map(|voter| voter.0).collect();
-                drop(raft.change_membership(voters, false).await);
-            }),
+
+            Input::Change(change) => self.change_electorate(change),
             Input::HandOver => {
-                let Some(successor) = successor(&self.metrics().0) else { return };
+                let Some(successor) = successor(&self.metrics()) else { return };
                 spawn(async move {
                     drop(raft.trigger().transfer_leader(successor).await);
                 });
             }
-            Input::Unlinked(peer) => {
-                let (metrics, voters) = self.metrics();
-                if metrics.current_leader == Some(peer.0) {
-                    let ahead = voters.iter().filter(|id| **id != peer.0 && **id < node.id.0);
-                    let turn = u32::try_from(ahead.count()).unwrap_or(u32::MAX);
-                    let wait = self.config.election + self.config.election / 32 * (1 + 4 * turn);
-                    spawn(elect_if_silent(node, raft, wait));
-                }
-            }
-            Input::Compact => spawn(async move {
-                drop(raft.trigger().snapshot().await);
-            }),
+            Input::Unlinked(peer) => self.on_unlinked(peer),
             Input::Tick => {}
-        });
-        self.elect_if_alone(now);
-        self.note_changes();
+        }
+    }
+
+    fn change_electorate(&self, change: ElectorateChange) {
+        // A leader that has removed itself leads for a moment longer, and openraft would let it
+        // change a membership to which it no longer belongs.
+        if !voters(&self.metrics()).any(|voter| voter == self.node.id) {
+            return;
+        }
+
+        // These calls fail on a follower; the caller sees that the electorate does not change.
+        let raft = self.raft.clone();
+        match change {
+            ElectorateChange::Learn(learner) => spawn(async move {
+                drop(raft.add_learner(learner.0, EmptyNode {}, false).await);
+            }),
+            ElectorateChange::Forget(learner) => spawn(async move {
+                let change = ChangeMembers::RemoveNodes(BTreeSet::from([learner.0]));
+                drop(raft.change_membership(change, false).await);
+            }),
+            ElectorateChange::Vote(voters) => spawn(async move {
+                let voters: BTreeSet<u64> = voters.into_iter().map(|voter| voter.0).collect();
+                drop(raft.change_membership(voters, false).await);
+            }),
+        }
+    }
+
+    /// Schedules an early election if the closed link led to the leader.
+    fn on_unlinked(&self, peer: NodeId) {
+        let metrics = self.metrics();
+        if metrics.current_leader != Some(peer.0) {
+            return;
+        }
+
+        // All followers lose the link at once, so they take turns by ID to avoid competing. The
+        // first turn comes just after the election timeout, when voters stop refusing candidates,
+        // and the others follow at intervals of an eighth of that timeout.
+        let earlier_voters =
+            voters(&metrics).filter(|&voter| voter != peer && voter < self.node.id);
+        let turn = u32::try_from(earlier_voters.count()).unwrap_or(u32::MAX);
+        let wait = self.config.election + self.config.election / 32 * (1 + 4 * turn);
+        spawn(elect_if_silent(Rc::clone(&self.node), self.raft.clone(), wait));
     }
 
     /// Time of the next [`Input::Tick`].
@@ -428,24 +445,25 @@ impl Ledger {
     #[must_use]
     pub fn status(&self) -> Status {
         let metrics = self.metrics();
-        let voters: BTreeSet<NodeId> = metrics.1.into_iter().map(NodeId).collect();
+        let voters: BTreeSet<NodeId> = voters(&metrics).collect();
         Status {
-            term: metrics.0.current_term,
-            leader: metrics.0.current_leader.map(NodeId),
+            term: metrics.current_term,
+            leader: metrics.current_leader.map(NodeId),
             is_changing: self.electorate.is_changing,
             quorum: quorum(voters.len()),
             voters,
-            applied: metrics.0.last_applied.map_or(0, |last| last.index),
+            applied: metrics.last_applied.map_or(0, |last| last.index),
         }
     }
 
     /// The freshness of this node's state. Entries in flight do not count as being behind.
     #[must_use]
+    // RENAME: freshness
     pub fn standing(&self, now: Time) -> Freshness {
         let is_recent = |at: Time| now < at + self.config.election * 2;
-        if now < self.confirmed || self.caught_up.is_some_and(is_recent) {
+        if now < self.confirmed_until || self.caught_up_at.is_some_and(is_recent) {
             Freshness::Current
-        } else if self.node.leader_contact.get().is_some_and(|(at, _)| is_recent(at)) {
+        } else if self.node.leader_contact.get().is_some_and(|contact| is_recent(contact.at)) {
             Freshness::Behind
         } else {
             Freshness::Leaderless
@@ -476,18 +494,18 @@ impl Ledger {
         self.node.log_len()
     }
 
-    fn metrics(&self) -> (openraft::RaftMetrics<Types>, Vec<u64>) {
-        use openraft::async_runtime::WatchReceiver;
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let voters = metrics.membership_config.voter_ids().collect();
-        (metrics, voters)
+    fn metrics(&self) -> RaftMetrics {
+        self.raft.metrics().borrow_watched().clone()
+    }
+
+    fn is_only_voter(&self, metrics: &RaftMetrics) -> bool {
+        voters(metrics).eq([self.config.node])
     }
 
     /// The only voter need not wait for an election timeout.
     fn elect_if_alone(&mut self, now: Time) {
-        let (metrics, voters) = self.metrics();
-        let is_alone = voters == [self.config.node.0];
-        if is_alone && metrics.state == ServerState::Follower {
+        let metrics = self.metrics();
+        if self.is_only_voter(&metrics) && metrics.state == ServerState::Follower {
             let raft = self.raft.clone();
             self.executor.drive(now, || {
                 spawn(async move {
@@ -497,82 +515,186 @@ impl Ledger {
         }
     }
 
-    fn note_changes(&mut self) {
+    /// Compares the library's state with what was last reported, and outputs the differences.
+    fn report_changes(&mut self) {
         if let Some(error) = self.node.failure.borrow().clone()
             && !self.has_failed
         {
             self.has_failed = true;
             self.node.output(Output::Failed { error });
         }
-        let (metrics, voters) = self.metrics();
-        if let Some((at, committed)) = self.node.leader_contact.get()
-            && metrics.last_applied.is_some_and(|last| last.index >= committed)
+
+        let metrics = self.metrics();
+        if let Some(contact) = self.node.leader_contact.get()
+            && metrics.last_applied.is_some_and(|last| last.index >= contact.commit_index)
         {
-            self.caught_up = Some(at);
+            self.caught_up_at = Some(contact.at);
         }
+
         let electorate = electorate(&metrics);
         if self.electorate != electorate {
             self.electorate = electorate.clone();
             self.node.output(Output::Electorate(electorate));
         }
-        let leads = metrics.state == ServerState::Leader;
-        let leader = metrics.current_leader.map(NodeId);
-        let leads_in = leads.then_some(metrics.current_term);
-        if self.leadership != (leads_in, leader) {
-            let before = std::mem::replace(&mut self.leadership, (leads_in, leader));
-            if leads && before.0.is_some_and(|term| Some(term) != leads_in) {
-                // Lost and regained: the role must drop the state of the earlier term.
-                self.node.output(Output::Leadership { leads: false, leader: None });
-            }
-            self.node.output(Output::Leadership { leads, leader });
-            self.confirmed = Time::ZERO;
+
+        self.report_leadership(&metrics);
+        if metrics.state == ServerState::Leader {
+            self.report_leader_lease(&metrics);
         }
-        if leads {
-            let until = if voters == [self.config.node.0] {
-                FOREVER // No other node can be elected.
-            } else {
-                let acknowledged = metrics.last_quorum_acked.map(|at| at.into_inner().0);
-                acknowledged.map_or(Time::ZERO, |at| at + self.config.leader_lease)
-            };
-            // Once a single voter has peers, it needs a majority like any other leader.
-            if until > self.confirmed || (self.confirmed == FOREVER && until != FOREVER) {
-                self.confirmed = until;
-                self.node.output(Output::Confirmed { until });
-            }
+    }
+
+    fn report_leadership(&mut self, metrics: &RaftMetrics) {
+        let leads = metrics.state == ServerState::Leader;
+        let current = Leadership {
+            own_term: leads.then_some(metrics.current_term),
+            leader: metrics.current_leader.map(NodeId),
+        };
+        let previous = std::mem::replace(&mut self.leadership, current);
+        if previous == current {
+            return;
+        }
+
+        if leads && previous.own_term.is_some_and(|term| term != metrics.current_term) {
+            // Leadership was lost and regained, so the role must drop its state of the old term.
+            self.node.output(Output::Leadership { leads: false, leader: None });
+        }
+        self.node.output(Output::Leadership { leads, leader: current.leader });
+        self.confirmed_until = Time::ZERO;
+    }
+
+    /// Extends this leader's lease from the last time that a majority acknowledged it.
+    fn report_leader_lease(&mut self, metrics: &RaftMetrics) {
+        let until = if self.is_only_voter(metrics) {
+            FOREVER // No other node can be elected.
+        } else {
+            let acknowledged = metrics.last_quorum_acked.map(|at| at.into_inner().0);
+            acknowledged.map_or(Time::ZERO, |at| at + self.config.leader_lease)
+        };
+
+        // Once a single voter has peers, it needs a majority like any other leader.
+        let has_gained_peers = self.confirmed_until == FOREVER && until != FOREVER;
+        if until > self.confirmed_until || has_gained_peers {
+            self.confirmed_until = until;
+            self.node.output(Output::Confirmed { until });
         }
     }
 }
 
+/// Translates the ledger's settings into those of the consensus library.
+fn raft_settings(config: &LedgerConfig) -> Result<Config, OpenError> {
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let settings = Config {
+        cluster_name: "ledger".to_owned(),
+
+        // The library also uses this as the timeout for heartbeat responses, without which it
+        // cannot lead: with a longer round trip, nothing would be committed. So it is as long as
+        // possible, just below `election_timeout_min`.
+        heartbeat_interval: millis(config.election * 12 / 25),
+        // `send_heartbeats` sends them, more often than that.
+        enable_heartbeat: false,
+
+        // A follower waits for the maximum plus a random time in this range: in total, 1.5 to 2
+        // times `config.election`.
+        election_timeout_min: millis(config.election / 2),
+        election_timeout_max: millis(config.election),
+        enable_pre_vote: Some(true),
+
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_after),
+        max_in_snapshot_log_to_keep: 0,
+        // A snapshot is sent in one piece, behind all other messages in flight.
+        install_snapshot_timeout: millis(SNAPSHOT_TIMEOUT),
+        // Keeps a batch of the largest entries within the message size limit.
+        max_payload_entries: 48,
+
+        // A follower that was started from an old copy of its disk, and that no peer has
+        // stopped, gets its entries again. Otherwise it would never catch up.
+        allow_log_reversion: Some(true),
+        // A leader that was started from an old copy would overwrite the commits of its own term.
+        enable_leader_restore: Some(false),
+        ..Config::default()
+    };
+    settings.validate().map_err(|error| OpenError::Config(error.into()))
+}
+
+/// Runs the library's asynchronous constructor. It only reads the log, which is in memory, so it
+/// finishes within one run of the executor.
+fn start_raft(
+    executor: &Executor,
+    now: Time,
+    node: &Rc<Node>,
+    settings: Config,
+) -> Result<Consensus, OpenError> {
+    let id = node.id.0;
+    let log = Log(Rc::clone(node));
+    let state_machine = StateMachine(Rc::clone(node));
+    let network = Network(Rc::clone(node));
+
+    let result = Rc::new(RefCell::new(Err(OpenError::StartBlocked)));
+    let task_result = Rc::clone(&result);
+    executor.drive(now, || {
+        spawn(async move {
+            let raft = Raft::new(id, Arc::new(settings), network, log, state_machine).await;
+            *task_result.borrow_mut() = raft.map_err(|error| OpenError::Start(error.into()));
+        });
+    });
+    result.replace(Err(OpenError::StartBlocked))
+}
+
+/// Appends an entry, and reports a failure. Success is reported when the entry is applied.
+async fn propose(node: Rc<Node>, raft: Consensus, proposal: ProposalId, entry: Vec<u8>) {
+    let payload = Payload {
+        proposer: (node.id.0, node.boot_id),
+        proposal: proposal.0,
+        bytes: entry,
+        stamp: Some(Stamp::current()),
+    };
+    if raft.client_write(payload).await.is_err() {
+        node.output(Output::Refused { proposal });
+    }
+}
+
+/// The voters of the newest membership entry in this node's log, which may be uncommitted.
+fn voters(metrics: &RaftMetrics) -> impl Iterator<Item = NodeId> {
+    metrics.membership_config.voter_ids().map(NodeId)
+}
+
+/// Index of the last entry that a peer has stored. Only the leader knows it.
+fn replicated_index(metrics: &RaftMetrics, peer: u64) -> Option<u64> {
+    let last_entry = metrics.replication.as_ref()?.get(&peer)?.as_ref()?;
+    Some(last_entry.index)
+}
+
 /// The other voter that has replicated the most of the leader's log.
-fn successor(metrics: &openraft::RaftMetrics<Types>) -> Option<u64> {
+fn successor(metrics: &RaftMetrics) -> Option<u64> {
     let others = metrics.membership_config.voter_ids().filter(|id| *id != metrics.id);
-    let replicated =
-        |id: &u64| metrics.replication.as_ref()?.get(id)?.as_ref().map(|log| log.index);
-    others.max_by_key(replicated)
+    others.max_by_key(|&id| replicated_index(metrics, id))
 }
 
 /// The voters and learners according to this node's log.
-fn electorate(metrics: &openraft::RaftMetrics<Types>) -> Electorate {
+fn electorate(metrics: &RaftMetrics) -> Electorate {
     let members = &metrics.membership_config;
-    let last = metrics.last_log_index.unwrap_or(0);
+
+    let last_index = metrics.last_log_index.unwrap_or(0);
     let has_caught_up = |id: u64| {
-        let replicated = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
-        replicated.is_some_and(|log| log.index + CAUGHT_UP_WITHIN >= last)
+        replicated_index(metrics, id).is_some_and(|index| index + CAUGHT_UP_WITHIN >= last_index)
     };
+    let learners = members.membership().learner_ids().map(|id| (NodeId(id), has_caught_up(id)));
+
     // A voter counts until the entry that removes it is committed.
     let voters = members.voter_ids().chain(metrics.committed_membership_config.voter_ids());
     let voters: BTreeSet<NodeId> = voters.map(NodeId).collect();
+
+    // During a change, Raft's joint consensus has two sets of voters. The last one is the new set.
     let configs = members.membership().get_joint_config();
     let is_leaving = |voter: &&NodeId| configs.last().is_some_and(|next| !next.contains(&voter.0));
     let leaving: BTreeSet<NodeId> = voters.iter().filter(is_leaving).copied().collect();
+
+    // The version is the index of the membership entry, or 0 until this node has applied that.
     let applied = metrics.last_applied.map_or(0, |last| last.index);
     let version = members.log_id().as_ref().map(|id| id.index).filter(|index| *index <= applied);
+
     Electorate {
-        learners: members
-            .membership()
-            .learner_ids()
-            .map(|id| (NodeId(id), has_caught_up(id)))
-            .collect(),
+        learners: learners.collect(),
         is_changing: configs.len() > 1 || !leaving.is_empty(),
         version: version.unwrap_or(0),
         voters,
@@ -583,18 +705,18 @@ fn electorate(metrics: &openraft::RaftMetrics<Types>) -> Electorate {
 /// Asks for votes once the leader has been silent for `wait`. Voters refuse them for one election
 /// timeout after its last message, and a refusal changes nothing, so a false alarm is harmless.
 async fn elect_if_silent(node: Rc<Node>, raft: Consensus, wait: Duration) {
-    let Some((heard, _)) = node.leader_contact.get() else { return };
-    Virtual::sleep((heard + wait).since(runtime::now())).await;
-    if node.leader_contact.get().is_some_and(|(at, _)| at == heard) {
+    let Some(last_contact) = node.leader_contact.get() else { return };
+    VirtualRuntime::sleep((last_contact.at + wait).since(runtime::now())).await;
+
+    if node.leader_contact.get().is_some_and(|contact| contact.at == last_contact.at) {
         drop(raft.trigger().elect(true).await); // It fails only after a shutdown.
     }
 }
 
 /// Sends heartbeats while this node is the leader.
 async fn send_heartbeats(raft: Consensus, every: Duration) {
-    use openraft::async_runtime::WatchReceiver;
     loop {
-        Virtual::sleep(every).await;
+        VirtualRuntime::sleep(every).await;
         let leads = raft.metrics().borrow_watched().state == ServerState::Leader;
         if leads && raft.trigger().heartbeat().await.is_err() {
             return; // The library has shut down, which is reported elsewhere.
@@ -602,17 +724,12 @@ async fn send_heartbeats(raft: Consensus, every: Duration) {
     }
 }
 
-fn receive(node: &Rc<Node>, raft: &Consensus, from: u64, rpc: Rpc) {
-    let (node, raft) = (Rc::clone(node), raft.clone());
+/// Handles a message from a peer. Each request runs as a task, which sends the response. If the
+/// library has shut down, no response is sent, and the peer's request times out.
+fn receive(node: Rc<Node>, raft: Consensus, from: u64, rpc: Rpc) {
     match rpc {
         Rpc::Append { number, request } => spawn(async move {
-            let request: AppendEntriesRequest<Types> = request.into();
-            // Until the leader has committed something, this node cannot know that it is current.
-            let committed = request.leader_commit.as_ref().map_or(u64::MAX, |last| last.index);
-            if let Ok(response) = raft.append_entries(request).await {
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    node.leader_contact.set(Some((runtime::now(), committed)));
-                }
+            if let Some(response) = append_entries(&node, &raft, request.into()).await {
                 node.send(from, &Rpc::Appended { number, response: response.into() });
             }
         }),
@@ -624,9 +741,10 @@ fn receive(node: &Rc<Node>, raft: &Consensus, from: u64, rpc: Rpc) {
                 node.send(from, &Rpc::Voted { number, response: response.into() });
             }
         }),
+
         Rpc::Snapshot { number, vote, meta, state, stamp } => spawn(async move {
-            let snapshot: SnapshotOf<Types, State> =
-                Snapshot { meta: meta.into(), snapshot: State { bytes: state, stamp } };
+            let snapshot: SnapshotOf<Types, RoleState> =
+                Snapshot { meta: meta.into(), snapshot: RoleState { bytes: state, stamp } };
             if let Ok(response) = raft.install_full_snapshot(vote.into(), snapshot).await {
                 let response = Installed { vote: response.vote.into() };
                 node.send(from, &Rpc::Snapshotted { number, response });
@@ -638,6 +756,7 @@ fn receive(node: &Rc<Node>, raft: &Consensus, from: u64, rpc: Rpc) {
                 node.send(from, &Rpc::HandedOver { number, response });
             }
         }),
+
         Rpc::Appended { number, .. }
         | Rpc::HandedOver { number, .. }
         | Rpc::Voted { number, .. }
@@ -645,4 +764,21 @@ fn receive(node: &Rc<Node>, raft: &Consensus, from: u64, rpc: Rpc) {
             node.on_response(number, rpc);
         }
     }
+}
+
+/// Passes a leader's entries or heartbeat to the library, and records the contact with that leader.
+async fn append_entries(
+    node: &Node,
+    raft: &Consensus,
+    request: AppendEntriesRequest<Types>,
+) -> Option<AppendEntriesResponse<Types>> {
+    // Until the leader has committed something, this node cannot know that it is current.
+    let commit_index = request.leader_commit.as_ref().map_or(u64::MAX, |last| last.index);
+    let response = raft.append_entries(request).await.ok()?;
+
+    let is_from_deposed_leader = matches!(response, AppendEntriesResponse::HigherVote(_));
+    if !is_from_deposed_leader {
+        node.leader_contact.set(Some(LeaderContact { at: runtime::now(), commit_index }));
+    }
+    Some(response)
 }

@@ -54,6 +54,7 @@ pub(crate) enum Rpc {
     },
 }
 
+/// Raft's `AppendEntries` request. Without entries, it is a heartbeat.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Append {
     vote: Vote,
@@ -62,6 +63,7 @@ pub(crate) struct Append {
     leader_commit: Option<LogId>,
 }
 
+/// The response to [`Append`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Appended {
     Success,
@@ -70,6 +72,7 @@ pub(crate) enum Appended {
     HigherVote(Vote),
 }
 
+/// Raft's `RequestVote` request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Candidacy {
     vote: Vote,
@@ -78,6 +81,7 @@ pub(crate) struct Candidacy {
     leadership_transfer: bool,
 }
 
+/// The response to [`Candidacy`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Ballot {
     vote: Vote,
@@ -85,11 +89,13 @@ pub(crate) struct Ballot {
     last_log_id: Option<LogId>,
 }
 
+/// The response to a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Installed {
     pub(crate) vote: Vote,
 }
 
+/// A leader's request that `to_node_id` take over.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct HandOver {
     from_leader: Vote,

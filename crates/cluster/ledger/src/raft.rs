@@ -31,8 +31,7 @@ use openraft::{
 use crate::Output;
 use crate::messages::Rpc;
 use crate::records::{self, Stamp, decode, encode};
-// Only the channels of tokio are used here: they need no runtime, thread, or clock.
-use crate::runtime::{Virtual, now};
+use crate::runtime::{VirtualRuntime, now};
 use crate::store::{Recovered, Store, Write};
 use crate::types::Types;
 
@@ -40,12 +39,20 @@ pub(crate) type Entry = openraft::alias::EntryOf<Types>;
 
 /// The state of a role, as the library passes it around.
 #[derive(Debug, Clone)]
-pub(crate) struct State {
+pub(crate) struct RoleState {
     pub(crate) bytes: Vec<u8>,
     pub(crate) stamp: Option<Stamp>,
 }
 
-/// State that the adapters of one node share, on one thread. No borrow is held across an `await`.
+/// The last entries or heartbeat that a follower has received from its leader.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LeaderContact {
+    pub(crate) at: Time,
+    /// Index of the leader's last committed entry.
+    pub(crate) commit_index: u64,
+}
+
+/// Shared by the adapters of one node, on one thread. No borrow is held across an `await`.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     /// Differs for each start, so that proposals from before a restart are not mistaken for new
@@ -55,18 +62,21 @@ pub(crate) struct Node {
     store: RefCell<Box<dyn Store>>,
     /// The store failed, or an entry has a newer format: nothing may be acknowledged any more.
     pub(crate) failure: RefCell<Option<String>>,
+
     log: RefCell<BTreeMap<u64, Entry>>,
     vote: RefCell<Option<VoteOf<Types>>>,
     committed: RefCell<Option<LogIdOf<Types>>>,
+    /// The last entry that a snapshot has replaced.
     purged: RefCell<Option<LogIdOf<Types>>>,
     applied: RefCell<Option<LogIdOf<Types>>>,
     membership: RefCell<StoredMembershipOf<Types>>,
-    snapshot: RefCell<Option<(SnapshotMetaOf<Types>, State)>>,
+    snapshot: RefCell<Option<(SnapshotMetaOf<Types>, RoleState)>>,
     /// Delivers the role's snapshot to the waiting builder.
     pub(crate) snapshot_waiter: RefCell<Option<tokio::sync::oneshot::Sender<Vec<u8>>>>,
-    /// Time of the leader's last entries or heartbeat, and its commit index.
-    pub(crate) leader_contact: Cell<Option<(Time, u64)>>,
-    numbers: Cell<u64>,
+
+    pub(crate) leader_contact: Cell<Option<LeaderContact>>,
+    last_request_number: Cell<u64>,
+    /// The tasks that wait for a response, by request number.
     pending: RefCell<BTreeMap<u64, tokio::sync::oneshot::Sender<Rpc>>>,
     /// The response timeout for each other node.
     timeouts: RefCell<BTreeMap<u64, AdaptiveTimeout>>,
@@ -75,7 +85,7 @@ pub(crate) struct Node {
 }
 
 /// Decodes one of our records into the library's type.
-fn read<Record: serde::de::DeserializeOwned + Into<T>, T>(bytes: Vec<u8>) -> io::Result<T> {
+fn decode_as<Record: serde::de::DeserializeOwned + Into<T>, T>(bytes: Vec<u8>) -> io::Result<T> {
     decode::<Record>(&bytes).map(Into::into)
 }
 
@@ -90,20 +100,24 @@ impl Node {
         let Recovered { vote, committed, purged, snapshot, entries } = store.recover()?;
         let mut log = BTreeMap::new();
         for (index, bytes) in entries {
-            log.insert(index, read::<records::Entry, _>(bytes)?);
+            log.insert(index, decode_as::<records::Entry, _>(bytes)?);
         }
         let snapshot = snapshot.map(|bytes| decode(&bytes)).transpose()?;
         let snapshot = snapshot.map(|records::Snapshot { meta, state, stamp }| {
-            (SnapshotMetaOf::<Types>::from(meta), State { bytes: state, stamp })
+            (SnapshotMetaOf::<Types>::from(meta), RoleState { bytes: state, stamp })
         });
+
+        // The role resumes from the snapshot. The library then applies the later entries again.
         let mut outputs = VecDeque::new();
-        let (mut applied, mut membership) = (None, StoredMembershipOf::<Types>::default());
+        let mut applied = None;
+        let mut membership = StoredMembershipOf::<Types>::default();
         if let Some((meta, state)) = &snapshot {
-            records::check(state.stamp.as_ref()).map_err(io::Error::other)?;
+            records::check_format(state.stamp.as_ref()).map_err(io::Error::other)?;
             applied = meta.last_log_id;
             membership = meta.last_membership.clone();
             outputs.push_back(Output::Restored { snapshot: state.bytes.clone() });
         }
+
         Ok(Self {
             id,
             boot_id,
@@ -111,22 +125,23 @@ impl Node {
             store: RefCell::new(store),
             failure: RefCell::default(),
             log: RefCell::new(log),
-            vote: RefCell::new(vote.map(read::<records::Vote, _>).transpose()?),
-            committed: RefCell::new(committed.map(read::<records::LogId, _>).transpose()?),
-            purged: RefCell::new(purged.map(read::<records::LogId, _>).transpose()?),
+            vote: RefCell::new(vote.map(decode_as::<records::Vote, _>).transpose()?),
+            committed: RefCell::new(committed.map(decode_as::<records::LogId, _>).transpose()?),
+            purged: RefCell::new(purged.map(decode_as::<records::LogId, _>).transpose()?),
             applied: RefCell::new(applied),
             membership: RefCell::new(membership),
             snapshot: RefCell::new(snapshot),
             snapshot_waiter: RefCell::default(),
             leader_contact: Cell::default(),
             // Responses to requests from before a restart must not match new requests.
-            numbers: Cell::new(boot_id),
+            last_request_number: Cell::new(boot_id),
             pending: RefCell::default(),
             timeouts: RefCell::default(),
             timeout_max,
         })
     }
 
+    /// Writes durably. After one failure, all later writes fail too.
     fn write(&self, batch: &[Write]) -> io::Result<()> {
         if let Some(failure) = &*self.failure.borrow() {
             return Err(io::Error::other(failure.clone()));
@@ -137,15 +152,15 @@ impl Node {
     }
 
     /// Stops the node at an entry or snapshot of a newer format.
-    fn check(&self, stamp: Option<&Stamp>) -> io::Result<()> {
-        records::check(stamp).map_err(|error| {
+    fn check_format(&self, stamp: Option<&Stamp>) -> io::Result<()> {
+        records::check_format(stamp).map_err(|error| {
             self.failure.replace(Some(error.to_string()));
             io::Error::other(error)
         })
     }
 
-    fn put_snapshot(&self, meta: &SnapshotMetaOf<Types>, state: &State) -> io::Result<()> {
-        let State { bytes, stamp } = state.clone();
+    fn put_snapshot(&self, meta: &SnapshotMetaOf<Types>, state: &RoleState) -> io::Result<()> {
+        let RoleState { bytes, stamp } = state.clone();
         let record = records::Snapshot { meta: meta.into(), state: bytes, stamp };
         self.write(&[Write::Snapshot(encode(&record)?)])?;
         self.snapshot.replace(Some((meta.clone(), state.clone())));
@@ -159,7 +174,7 @@ impl Node {
                 EntryPayload::Normal(payload) => payload.stamp.clone(),
                 EntryPayload::Blank | EntryPayload::Membership(_) => None,
             },
-            None => self.snapshot.borrow().as_ref()?.1.stamp.clone(),
+            None => self.snapshot.borrow().as_ref().and_then(|(_, state)| state.stamp.clone()),
         };
         stamp.map(|stamp| stamp.written_by)
     }
@@ -172,6 +187,7 @@ impl Node {
         self.log.borrow().len()
     }
 
+    /// Index of the last stored entry, even if a snapshot has replaced it; 0 without any entry.
     pub(crate) fn last_index(&self) -> u64 {
         let in_snapshot = self.snapshot.borrow().as_ref().and_then(|(meta, _)| meta.last_log_id);
         let replaced = in_snapshot.max(*self.purged.borrow()).map(|last| last.index);
@@ -205,14 +221,17 @@ impl Node {
         &self,
         to: u64,
         at_least: Duration,
-        make: impl FnOnce(u64) -> Rpc,
+        build_request: impl FnOnce(u64) -> Rpc,
     ) -> Option<Rpc> {
         let timeout = self.timeouts.borrow().get(&to).copied().unwrap_or_default();
+
         let sent_at = now();
-        let response = self.request(to, timeout.limit(at_least, self.timeout_max), make).await;
+        let response =
+            self.request(to, timeout.limit(at_least, self.timeout_max), build_request).await;
         let received_at = now();
-        let mut all = self.timeouts.borrow_mut();
-        let timeout = all.entry(to).or_default();
+
+        let mut timeouts = self.timeouts.borrow_mut();
+        let timeout = timeouts.entry(to).or_default();
         match response {
             Some(_) => timeout.on_response(received_at, received_at.since(sent_at)),
             None => timeout.on_timeout(),
@@ -225,15 +244,16 @@ impl Node {
         &self,
         to: u64,
         within: Duration,
-        make: impl FnOnce(u64) -> Rpc,
+        build_request: impl FnOnce(u64) -> Rpc,
     ) -> Option<Rpc> {
-        let number = self.numbers.get().wrapping_add(1);
-        self.numbers.set(number);
+        let number = self.last_request_number.get().wrapping_add(1);
+        self.last_request_number.set(number);
         let (sender, receiver) = tokio::sync::oneshot::channel();
         self.pending.borrow_mut().insert(number, sender);
-        self.send(to, &make(number));
+
+        self.send(to, &build_request(number));
         let _guard = PendingGuard { node: self, number };
-        Virtual::timeout(within, receiver).await.ok()?.ok()
+        VirtualRuntime::timeout(within, receiver).await.ok()?.ok()
     }
 }
 
@@ -249,6 +269,7 @@ impl Drop for PendingGuard<'_> {
     }
 }
 
+/// The library's log. It reads from memory, and writes to the store before it changes the memory.
 #[derive(Clone)]
 pub(crate) struct Log(pub(crate) Rc<Node>);
 
@@ -309,6 +330,7 @@ impl RaftLogStorage<Types> for Log {
         if let Some(committed) = &*self.0.committed.borrow() {
             batch.push(Write::Committed(encode(&records::LogId::from(*committed))?));
         }
+
         // Return errors directly: with the callback, the library would first apply missing entries.
         self.0.write(&batch)?;
         self.0.log.borrow_mut().extend(entries.into_iter().map(|entry| (entry.index(), entry)));
@@ -328,6 +350,7 @@ impl RaftLogStorage<Types> for Log {
             through.index,
             encode(&records::LogId::from(through))?,
         )])?;
+
         let mut log = self.0.log.borrow_mut();
         let kept = log.split_off(&(through.index + 1));
         *log = kept;
@@ -338,30 +361,33 @@ impl RaftLogStorage<Types> for Log {
 
 /// The library's state machine, which forwards to the role through outputs.
 #[derive(Clone)]
-pub(crate) struct Machine(pub(crate) Rc<Node>);
+pub(crate) struct StateMachine(pub(crate) Rc<Node>);
 
-impl RaftSnapshotBuilder<Types> for Machine {
-    type SnapshotData = State;
+impl RaftSnapshotBuilder<Types> for StateMachine {
+    type SnapshotData = RoleState;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, State>, io::Error> {
+    /// Asks the role for its state, waits for the response, and stores it.
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, RoleState>, io::Error> {
         let node = &self.0;
         let last_log_id = *node.applied.borrow();
         let last_membership = node.membership.borrow().clone();
         let index = last_log_id.map_or(0, |last| last.index);
+
         let (sender, receiver) = tokio::sync::oneshot::channel();
         node.snapshot_waiter.replace(Some(sender));
         // This follows all entries up to `index` in the role's queue.
         node.output(Output::TakeSnapshot { index });
         let bytes = receiver.await.map_err(io::Error::other)?;
-        let state = State { bytes, stamp: Some(Stamp::current()) };
+
+        let state = RoleState { bytes, stamp: Some(Stamp::current()) };
         let meta = SnapshotMetaOf::<Types> { last_log_id, last_membership };
         node.put_snapshot(&meta, &state)?;
         Ok(Snapshot { meta, snapshot: state })
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
-    type SnapshotData = State;
+impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = RoleState;
     type SnapshotBuilder = Self;
 
     async fn applied_state(
@@ -370,6 +396,7 @@ impl RaftStateMachine<Types> for Machine {
         Ok((*self.0.applied.borrow(), self.0.membership.borrow().clone()))
     }
 
+    /// Outputs committed entries for the role. Raft's own entries stay inside the ledger.
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
@@ -377,10 +404,11 @@ impl RaftStateMachine<Types> for Machine {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let log_id = entry.log_id();
+
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(payload) => {
-                    self.0.check(payload.stamp.as_ref())?;
+                    self.0.check_format(payload.stamp.as_ref())?;
                     let is_ours = payload.proposer == (self.0.id.0, self.0.boot_id);
                     self.0.output(Output::Committed {
                         index: log_id.index,
@@ -393,7 +421,9 @@ impl RaftStateMachine<Types> for Machine {
                     self.0.membership.replace(stored);
                 }
             }
+
             self.0.applied.replace(Some(log_id));
+            // On the leader, this completes the call that proposed the entry.
             if let Some(responder) = responder {
                 responder.send(());
             }
@@ -408,9 +438,9 @@ impl RaftStateMachine<Types> for Machine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMetaOf<Types>,
-        snapshot: State,
+        snapshot: RoleState,
     ) -> Result<(), io::Error> {
-        self.0.check(snapshot.stamp.as_ref())?;
+        self.0.check_format(snapshot.stamp.as_ref())?;
         self.0.put_snapshot(meta, &snapshot)?;
         self.0.applied.replace(meta.last_log_id);
         self.0.membership.replace(meta.last_membership.clone());
@@ -420,7 +450,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<SnapshotOf<Types, State>>, io::Error> {
+    ) -> Result<Option<SnapshotOf<Types, RoleState>>, io::Error> {
         let snapshot = self.0.snapshot.borrow().clone();
         Ok(snapshot.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
@@ -429,6 +459,7 @@ impl RaftStateMachine<Types> for Machine {
 /// The library's network, which sends through outputs.
 pub(crate) struct Network(pub(crate) Rc<Node>);
 
+/// The library's client for one other node.
 pub(crate) struct Peer {
     node: Rc<Node>,
     to: u64,
@@ -442,22 +473,22 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-fn unreachable() -> Unreachable<Types> {
+fn no_response() -> Unreachable<Types> {
     Unreachable::new(&AnyError::error("no response"))
 }
 
 impl RaftNetworkV2<Types> for Peer {
-    type SnapshotData = State;
+    type SnapshotData = RoleState;
 
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::Append { number, request: request.into() };
-        match self.node.request_adaptive(self.to, option.hard_ttl(), make).await {
+        let build_request = |number| Rpc::Append { number, request: request.into() };
+        match self.node.request_adaptive(self.to, option.hard_ttl(), build_request).await {
             Some(Rpc::Appended { response, .. }) => Ok(response.into()),
-            Some(_) | None => Err(unreachable().into()),
+            Some(_) | None => Err(no_response().into()),
         }
     }
 
@@ -466,10 +497,11 @@ impl RaftNetworkV2<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::Vote { number, request: request.into(), is_pre_vote: false };
-        match self.node.request(self.to, option.hard_ttl(), make).await {
+        let build_request =
+            |number| Rpc::Vote { number, request: request.into(), is_pre_vote: false };
+        match self.node.request(self.to, option.hard_ttl(), build_request).await {
             Some(Rpc::Voted { response, .. }) => Ok(response.into()),
-            Some(_) | None => Err(unreachable().into()),
+            Some(_) | None => Err(no_response().into()),
         }
     }
 
@@ -478,10 +510,11 @@ impl RaftNetworkV2<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::Vote { number, request: request.into(), is_pre_vote: true };
-        match self.node.request(self.to, option.hard_ttl(), make).await {
+        let build_request =
+            |number| Rpc::Vote { number, request: request.into(), is_pre_vote: true };
+        match self.node.request(self.to, option.hard_ttl(), build_request).await {
             Some(Rpc::Voted { response, .. }) => Ok(response.into()),
-            Some(_) | None => Err(unreachable().into()),
+            Some(_) | None => Err(no_response().into()),
         }
     }
 
@@ -490,28 +523,30 @@ impl RaftNetworkV2<Types> for Peer {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let make = |number| Rpc::HandOver { number, request: request.into() };
-        match self.node.request(self.to, option.hard_ttl(), make).await {
+        let build_request = |number| Rpc::HandOver { number, request: request.into() };
+        match self.node.request(self.to, option.hard_ttl(), build_request).await {
             Some(Rpc::HandedOver { response, .. }) => Ok(response.map_err(Into::into)),
-            Some(_) | None => Err(unreachable().into()),
+            Some(_) | None => Err(no_response().into()),
         }
     }
 
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Types>,
-        snapshot: SnapshotOf<Types, State>,
+        snapshot: SnapshotOf<Types, RoleState>,
         _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let Snapshot { meta, snapshot: State { bytes: state, stamp } } = snapshot;
-        let (vote, meta) = (vote.into(), (&meta).into());
-        let make = |number| Rpc::Snapshot { number, vote, meta, state, stamp };
-        match self.node.request(self.to, option.hard_ttl(), make).await {
+        let Snapshot { meta, snapshot: RoleState { bytes: state, stamp } } = snapshot;
+        let vote = vote.into();
+        let meta = (&meta).into();
+        let build_request = |number| Rpc::Snapshot { number, vote, meta, state, stamp };
+
+        match self.node.request(self.to, option.hard_ttl(), build_request).await {
             Some(Rpc::Snapshotted { response, .. }) => {
                 Ok(SnapshotResponse { vote: response.vote.into() })
             }
-            Some(_) | None => Err(unreachable().into()),
+            Some(_) | None => Err(no_response().into()),
         }
     }
 }

@@ -41,8 +41,8 @@ impl Stamp {
     }
 }
 
-/// Formats 1 and 2 have no stamps.
-pub(crate) fn check(stamp: Option<&Stamp>) -> Result<(), NewerFormat> {
+/// Rejects a record of a newer format. A record without a stamp has format 1 or 2, and passes.
+pub(crate) fn check_format(stamp: Option<&Stamp>) -> Result<(), NewerFormat> {
     stamp.map_or(Ok(()), |stamp| LEDGER_FORMAT.check(stamp.format, Some(&stamp.written_by)))
 }
 
@@ -137,27 +137,29 @@ pub(crate) struct Snapshot {
 /// # Errors
 ///
 /// If a record is damaged.
+// RENAME: migration_writes
 pub fn migrated(log: &Recovered) -> io::Result<Vec<Write>> {
-    fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> io::Result<Vec<u8>> {
+    fn reencode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> io::Result<Vec<u8>> {
         encode(&decode::<T>(bytes)?)
     }
+
     let Recovered { vote, committed, purged, snapshot, entries } = log;
     let mut batch = Vec::with_capacity(entries.len() + 4);
     if let Some(vote) = vote {
-        batch.push(Write::Vote(again::<Vote>(vote)?));
+        batch.push(Write::Vote(reencode::<Vote>(vote)?));
     }
     if let Some(committed) = committed {
-        batch.push(Write::Committed(again::<LogId>(committed)?));
+        batch.push(Write::Committed(reencode::<LogId>(committed)?));
     }
     if let Some(purged) = purged {
         let through: LogId = decode(purged)?;
         batch.push(Write::PurgeThrough(through.index, encode(&through)?));
     }
     if let Some(snapshot) = snapshot {
-        batch.push(Write::Snapshot(again::<Snapshot>(snapshot)?));
+        batch.push(Write::Snapshot(reencode::<Snapshot>(snapshot)?));
     }
     for (index, entry) in entries {
-        batch.push(Write::Append(*index, again::<Entry>(entry)?));
+        batch.push(Write::Append(*index, reencode::<Entry>(entry)?));
     }
     Ok(batch)
 }

@@ -26,26 +26,35 @@ use rand::rngs::StdRng;
 
 thread_local! {
     /// The executor that is being driven on this thread.
-    static CURRENT: RefCell<Option<Rc<Shared>>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Rc<ExecutorState>>> = const { RefCell::new(None) };
 }
 
 /// Timers within this distance of the driver's time fire immediately.
-const SLACK: Duration = Duration::from_micros(50);
+const TIMER_SLACK: Duration = Duration::from_micros(50);
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-struct Shared {
+/// The state of an executor, which its tasks and timers also use.
+struct ExecutorState {
     now: Cell<Time>,
     random: RefCell<SplitMix>,
+    /// IDs of the tasks to poll. It has a lock only because a `Waker` must be thread-safe.
     ready: Arc<StdMutex<VecDeque<u64>>>,
     tasks: RefCell<BTreeMap<u64, Task>>,
-    spawned: Cell<u64>,
-    timers: RefCell<BTreeMap<(Time, u64), Waker>>,
-    timers_made: Cell<u64>,
+    next_task_id: Cell<u64>,
+    timers: RefCell<BTreeMap<TimerKey, Waker>>,
+    next_timer_id: Cell<u64>,
+}
+
+/// Orders timers by deadline, and those with the same deadline by registration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TimerKey {
+    deadline: Time,
+    id: u64,
 }
 
 /// Runs the tasks of one ledger node.
-pub(crate) struct Executor(Rc<Shared>);
+pub(crate) struct Executor(Rc<ExecutorState>);
 
 struct TaskWaker {
     task: u64,
@@ -71,14 +80,14 @@ impl fmt::Debug for Executor {
 
 impl Executor {
     pub(crate) fn new(seed: u64, now: Time) -> Self {
-        Self(Rc::new(Shared {
+        Self(Rc::new(ExecutorState {
             now: Cell::new(now),
             random: RefCell::new(SplitMix::new(seed)),
             ready: Arc::default(),
             tasks: RefCell::default(),
-            spawned: Cell::new(0),
+            next_task_id: Cell::new(0),
             timers: RefCell::default(),
-            timers_made: Cell::new(0),
+            next_timer_id: Cell::new(0),
         }))
     }
 
@@ -87,22 +96,24 @@ impl Executor {
         let before = CURRENT.replace(Some(Rc::clone(&self.0)));
         self.0.now.set(self.0.now.get().max(now));
         let result = work();
+
         loop {
             self.0.fire_timers();
             self.0.run_ready();
             // The library yields by sleeping for a microsecond: no driver's clock is that fine.
-            match self.next_deadline().filter(|&next| next <= now + SLACK) {
+            match self.next_deadline().filter(|&next| next <= now + TIMER_SLACK) {
                 Some(next) => self.0.now.set(self.0.now.get().max(next)),
                 None => break,
             }
         }
+
         CURRENT.set(before);
         result
     }
 
     /// Time of the next timer.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        self.0.timers.borrow().keys().next().map(|&(at, _)| at)
+        self.0.timers.borrow().keys().next().map(|timer| timer.deadline)
     }
 }
 
@@ -116,29 +127,35 @@ impl Drop for Executor {
     }
 }
 
-impl Shared {
+impl ExecutorState {
     #[expect(clippy::expect_used, reason = "the consensus library runs only while it is driven")]
     fn current() -> Rc<Self> {
         CURRENT.with_borrow(|current| current.clone()).expect("a ledger is being driven")
     }
 
+    /// Wakes the tasks whose timers are due.
     fn fire_timers(&self) {
         loop {
             let mut timers = self.timers.borrow_mut();
-            let Some(entry) = timers.first_entry().filter(|entry| entry.key().0 <= self.now.get())
-            else {
+            let Some(entry) = timers.first_entry() else { return };
+            if entry.key().deadline > self.now.get() {
                 return;
-            };
+            }
+
             let waker = entry.remove();
             drop(timers);
             waker.wake();
         }
     }
 
+    /// Polls tasks until none is ready, including those that become ready meanwhile.
     fn run_ready(&self) {
         loop {
             let next = self.ready.lock().ok().and_then(|mut ready| ready.pop_front());
             let Some(id) = next else { return };
+
+            // The task leaves the map while it runs, because it may spawn other tasks. It is
+            // missing if it was woken after it had completed.
             let Some(mut task) = self.tasks.borrow_mut().remove(&id) else { continue };
             let waker =
                 Waker::from(Arc::new(TaskWaker { task: id, ready: Arc::clone(&self.ready) }));
@@ -149,8 +166,8 @@ impl Shared {
     }
 
     fn spawn(&self, task: Task) {
-        let id = self.spawned.get();
-        self.spawned.set(id + 1);
+        let id = self.next_task_id.get();
+        self.next_task_id.set(id + 1);
         self.tasks.borrow_mut().insert(id, task);
         if let Ok(mut ready) = self.ready.lock() {
             ready.push_back(id);
@@ -160,12 +177,12 @@ impl Shared {
 
 /// Spawns a task on the executor that is being driven.
 pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) {
-    Shared::current().spawn(Box::pin(task));
+    ExecutorState::current().spawn(Box::pin(task));
 }
 
 /// The runtime as the consensus library sees it.
 #[derive(Debug, Default)]
-pub(crate) struct Virtual;
+pub(crate) struct VirtualRuntime;
 
 /// An instant of the driver's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -215,14 +232,14 @@ impl async_runtime::Instant for Instant {
 
 /// The time of the executor that is being driven.
 pub(crate) fn now() -> Time {
-    Shared::current().now.get()
+    ExecutorState::current().now.get()
 }
 
 /// A future that completes at `until`.
 pub(crate) struct Sleep {
     until: Time,
-    registered: Option<(Time, u64)>,
-    shared: Rc<Shared>,
+    registered: Option<TimerKey>,
+    shared: Rc<ExecutorState>,
 }
 
 impl Future for Sleep {
@@ -232,12 +249,13 @@ impl Future for Sleep {
         if self.shared.now.get() >= self.until {
             return Poll::Ready(());
         }
+
         let key = match self.registered {
             Some(key) => key,
             None => {
-                let number = self.shared.timers_made.get();
-                self.shared.timers_made.set(number + 1);
-                (self.until, number)
+                let id = self.shared.next_timer_id.get();
+                self.shared.next_timer_id.set(id + 1);
+                TimerKey { deadline: self.until, id }
             }
         };
         self.shared.timers.borrow_mut().insert(key, cx.waker().clone());
@@ -255,7 +273,7 @@ impl Drop for Sleep {
 }
 
 fn sleep_until(until: Time) -> Sleep {
-    Sleep { until, registered: None, shared: Shared::current() }
+    Sleep { until, registered: None, shared: ExecutorState::current() }
 }
 
 /// A future with a deadline.
@@ -296,7 +314,7 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-impl AsyncRuntime for Virtual {
+impl AsyncRuntime for VirtualRuntime {
     type JoinError = JoinError;
     type JoinHandle<T: 'static> = JoinHandle<T>;
     type Sleep = Sleep;
@@ -343,7 +361,7 @@ impl AsyncRuntime for Virtual {
     }
 
     fn thread_rng() -> StdRng {
-        StdRng::seed_from_u64(Shared::current().random.borrow_mut().next_u64())
+        StdRng::seed_from_u64(ExecutorState::current().random.borrow_mut().next_u64())
     }
 
     fn new(_: usize) -> Self {
@@ -461,8 +479,10 @@ impl<T: 'static> async_runtime::Mutex<T> for Mutex<T> {
 #[derive(Debug)]
 pub(crate) struct Watch;
 
+/// The state that the senders and receivers of one watch channel share.
 struct Watched<T> {
     value: RefCell<T>,
+    /// Number of changes of the value.
     version: Cell<u64>,
     senders: Cell<usize>,
     waiting: RefCell<Vec<Waker>>,
@@ -479,6 +499,7 @@ pub(crate) struct ValueSender<T>(Rc<Watched<T>>);
 
 pub(crate) struct Watcher<T> {
     watched: Rc<Watched<T>>,
+    /// The last version that this receiver has seen.
     seen: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Storage of a ledger's log.
+//! Storage of a ledger's log: the [`Store`] trait, with implementations in memory and on disk.
 
 use std::fs::{self, File};
 use std::io;
@@ -89,7 +89,9 @@ impl Store for MemoryStore {
     }
 }
 
+/// The log's entries, by index.
 const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
+/// The other fields of [`Recovered`], by name.
 const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
 /// The node that writes this log, under an empty key.
 const OWNER: TableDefinition<'_, (), u64> = TableDefinition::new("owner");
@@ -152,23 +154,28 @@ impl DiskStore {
     ///
     /// If the file cannot be written.
     pub fn create(path: &Path, owner: NodeId, content: &[Write]) -> Result<Self, StoreError> {
-        let beside = path.with_extension("redb.new");
-        match fs::remove_file(&beside) {
+        // The log is built in a temporary file, which an interrupted start may have left behind.
+        let temporary = path.with_extension("redb.new");
+        match fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-            Ok(()) | Err(_) => {} // Left over from an interrupted start.
+            Ok(()) | Err(_) => {}
         }
-        let database = Database::create(&beside)?;
+
+        let database = Database::create(&temporary)?;
         let transaction = database.begin_write()?;
         transaction.open_table(ENTRIES)?;
         transaction.open_table(STATE)?;
         transaction.open_table(OWNER)?.insert((), owner.0)?;
         transaction.open_table(FORMAT)?.insert((), (LEDGER_FORMAT.version, RELEASE))?;
         transaction.commit()?;
+
         let store = Self { path: path.to_owned(), database, format: LEDGER_FORMAT.version };
         if !content.is_empty() {
             store.commit(content)?;
         }
-        fs::rename(&beside, path)?;
+
+        // The rename is atomic, but only durable once the directory is synced.
+        fs::rename(&temporary, path)?;
         if let Some(directory) = path.parent() {
             File::open(directory)?.sync_all()?;
         }
@@ -190,29 +197,11 @@ impl DiskStore {
             }
             Err(error) => return Err(error.into()),
         }
+
         // By default, redb checks nothing after a clean shutdown, and damage would pass as
         // committed data. Each page has a checksum.
         let database = Database::builder().set_check_integrity_on_open(true).open(path)?;
-        let transaction = database.begin_read()?;
-        let mut format = None;
-        if let Some(table) = existing(transaction.open_table(FORMAT))?
-            && let Some(stamp) = table.get(())?
-        {
-            let (version, written_by) = stamp.value();
-            LEDGER_FORMAT.check(version, Some(written_by)).map_err(StoreError::Newer)?;
-            format = Some(version);
-        }
-        let owner = match existing(transaction.open_table(OWNER))? {
-            Some(table) => table.get(())?.map(|owner| NodeId(owner.value())),
-            None => None,
-        };
-        let format = match owner {
-            Some(owner) if owner != node => return Err(StoreError::Foreign { owner }),
-            Some(_) => format.unwrap_or(2),
-            None if existing(transaction.open_table(ENTRIES))?.is_some() => 1,
-            None => return Err(StoreError::Empty),
-        };
-        drop(transaction);
+        let format = check_format_and_owner(&database, node)?;
         Ok(Self { path: path.to_owned(), database, format })
     }
 
@@ -228,11 +217,13 @@ impl DiskStore {
         let value = |key| -> Result<Option<Vec<u8>>, redb::Error> {
             Ok(state.get(key)?.map(|bytes| bytes.value().to_vec()))
         };
+
         let mut entries = Vec::new();
         for entry in transaction.open_table(ENTRIES)?.iter()? {
             let (index, bytes) = entry?;
             entries.push((index.value(), bytes.value().to_vec()));
         }
+
         Ok(Recovered {
             vote: value("vote")?,
             committed: value("committed")?,
@@ -244,6 +235,7 @@ impl DiskStore {
 
     fn commit(&self, batch: &[Write]) -> Result<(), redb::Error> {
         let transaction = self.database.begin_write()?;
+        // The tables borrow the transaction, and must be closed before the commit.
         {
             let mut entries = transaction.open_table(ENTRIES)?;
             let mut state = transaction.open_table(STATE)?;
@@ -267,21 +259,48 @@ impl DiskStore {
 
 impl Store for DiskStore {
     fn recover(&mut self) -> io::Result<Recovered> {
-        self.read().map_err(|error| named(&self.path, error))
+        self.read().map_err(|error| error_with_path(&self.path, error))
     }
 
     fn write(&mut self, batch: &[Write]) -> io::Result<()> {
-        self.commit(batch).map_err(|error| named(&self.path, error))
+        self.commit(batch).map_err(|error| error_with_path(&self.path, error))
     }
 }
 
-fn existing<T>(table: Result<T, TableError>) -> Result<Option<T>, TableError> {
+/// Checks that `node` may use a log, and returns its format. Formats 1 and 2 are not recorded in
+/// the file, and are recognized by their tables.
+fn check_format_and_owner(database: &Database, node: NodeId) -> Result<u32, StoreError> {
+    let transaction = database.begin_read()?;
+
+    let mut recorded_format = None;
+    if let Some(table) = optional_table(transaction.open_table(FORMAT))?
+        && let Some(stamp) = table.get(())?
+    {
+        let (version, written_by) = stamp.value();
+        LEDGER_FORMAT.check(version, Some(written_by)).map_err(StoreError::Newer)?;
+        recorded_format = Some(version);
+    }
+
+    let owner = match optional_table(transaction.open_table(OWNER))? {
+        Some(table) => table.get(())?.map(|owner| NodeId(owner.value())),
+        None => None,
+    };
+    match owner {
+        Some(owner) if owner != node => Err(StoreError::Foreign { owner }),
+        Some(_) => Ok(recorded_format.unwrap_or(2)),
+        None if optional_table(transaction.open_table(ENTRIES))?.is_some() => Ok(1),
+        None => Err(StoreError::Empty),
+    }
+}
+
+/// Turns the error for a missing table into `None`.
+fn optional_table<T>(table: Result<T, TableError>) -> Result<Option<T>, TableError> {
     match table {
         Err(TableError::TableDoesNotExist(_)) => Ok(None),
         table => table.map(Some),
     }
 }
 
-fn named(path: &Path, error: impl std::fmt::Display) -> io::Error {
+fn error_with_path(path: &Path, error: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("cannot use the ledger {}: {error}", path.display()))
 }

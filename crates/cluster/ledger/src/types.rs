@@ -3,7 +3,7 @@
 use openraft::EmptyNode;
 
 use crate::records::Payload;
-use crate::runtime::Virtual;
+use crate::runtime::VirtualRuntime;
 
 openraft::declare_raft_types!(
     /// The library's types as this crate uses them.
@@ -12,5 +12,5 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = u64,
         Node = EmptyNode,
-        AsyncRuntime = Virtual,
+        AsyncRuntime = VirtualRuntime,
 );
