@@ -5,10 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A queue of updates by subject. A newer update replaces the older one with the same key.
 #[derive(Debug, Clone)]
 pub(crate) struct Broadcasts<K, V> {
-    /// Each update with the number of times that it was sent.
-    entries: BTreeMap<K, (u32, V)>,
+    entries: BTreeMap<K, Entry<V>>,
     /// The same keys, least sent first.
     order: BTreeSet<(u32, K)>,
+}
+
+#[derive(Debug, Clone)]
+struct Entry<V> {
+    update: V,
+    times_sent: u32,
 }
 
 impl<K: Ord + Copy, V> Broadcasts<K, V> {
@@ -20,39 +25,43 @@ impl<K: Ord + Copy, V> Broadcasts<K, V> {
         self.entries.is_empty()
     }
 
-    pub(crate) fn insert(&mut self, key: K, updates: V) {
+    pub(crate) fn insert(&mut self, key: K, update: V) {
         self.remove(key);
-        self.entries.insert(key, (0, updates));
+        self.entries.insert(key, Entry { update, times_sent: 0 });
         self.order.insert((0, key));
     }
 
     pub(crate) fn remove(&mut self, key: K) {
-        if let Some((sent, _)) = self.entries.remove(&key) {
-            self.order.remove(&(sent, key));
+        if let Some(entry) = self.entries.remove(&key) {
+            self.order.remove(&(entry.times_sent, key));
         }
     }
 
     pub(crate) fn remove_range(&mut self, range: std::ops::RangeInclusive<K>) {
         let keys: Vec<K> = self.entries.range(range).map(|(&key, _)| key).collect();
-        keys.into_iter().for_each(|key| self.remove(key));
+        for key in keys {
+            self.remove(key);
+        }
     }
 
-    /// Passes updates to `take` until it refuses one, and drops those that were sent `most` times.
-    pub(crate) fn send(&mut self, most: u32, mut take: impl FnMut(K, &V) -> bool) {
-        let mut taken = Vec::new();
-        for &(sent, key) in &self.order {
-            if !self.entries.get(&key).is_some_and(|(_, updates)| take(key, updates)) {
+    /// Passes updates to `write` until it returns false, because its datagram is full. An update is
+    /// dropped once it was sent `sends_max` times.
+    pub(crate) fn send(&mut self, sends_max: u32, mut write: impl FnMut(K, &V) -> bool) {
+        let mut written = Vec::new();
+        for &(times_sent, key) in &self.order {
+            if !self.entries.get(&key).is_some_and(|entry| write(key, &entry.update)) {
                 break;
             }
-            taken.push((sent, key));
+            written.push((times_sent, key));
         }
-        for (sent, key) in taken {
-            self.order.remove(&(sent, key));
-            if sent + 1 >= most {
+
+        for (times_sent, key) in written {
+            self.order.remove(&(times_sent, key));
+            if times_sent + 1 >= sends_max {
                 self.entries.remove(&key);
             } else if let Some(entry) = self.entries.get_mut(&key) {
-                entry.0 = sent + 1;
-                self.order.insert((sent + 1, key));
+                entry.times_sent = times_sent + 1;
+                self.order.insert((entry.times_sent, key));
             }
         }
     }

@@ -13,7 +13,10 @@ use hyperscale_model::{Incarnation, NodeId, Version};
 use crate::metadata::{Metadata, Versioned};
 use crate::seal::PAYLOAD_BYTES_MAX;
 
+/// The first byte of each datagram.
 const FORMAT: u8 = 1;
+
+// Tags of the items that follow the header.
 const RECORD: u8 = 1;
 const METADATA: u8 = 2;
 
@@ -32,6 +35,7 @@ pub(crate) struct Record {
     pub(crate) belief: Belief,
 }
 
+/// The state that a record claims for its subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Belief {
     Alive,
@@ -40,31 +44,23 @@ pub(crate) enum Belief {
     Left,
 }
 
+/// The purpose of a datagram. Records and metadata can be attached to any kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Requests the receiver's identity and member list. `to` is the destination address, which the
     /// response echoes so that the sender can match it to a configured peer.
-    Join {
-        to: SocketAddr,
-    },
-    Welcome {
-        to: SocketAddr,
-    },
-    Ping {
-        number: u64,
-    },
-    Ack {
-        number: u64,
-    },
+    Join { to: SocketAddr },
+    /// The response to `Join`.
+    Welcome { to: SocketAddr },
+    /// A probe.
+    Ping { number: u64 },
+    /// The response to the `Ping` with this number.
+    Ack { number: u64 },
     /// Requests an indirect probe of `target`.
-    PingRequest {
-        number: u64,
-        target: NodeId,
-    },
+    PingRequest { number: u64, target: NodeId },
     /// The target of an indirect probe responded.
-    IndirectAck {
-        number: u64,
-    },
+    IndirectAck { number: u64 },
+    /// Only carries records and metadata.
     Gossip,
 }
 
@@ -79,7 +75,8 @@ pub(crate) struct Datagram {
 }
 
 /// The bytes are not a valid datagram.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the datagram is invalid")]
 pub(crate) struct Unreadable;
 
 /// Encodes a datagram within the payload size limit.
@@ -89,6 +86,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
+    /// Writes the header. `held` is the version of the receiver's metadata that the sender has.
     pub(crate) fn new(kind: Kind, sender: Identity, held: Option<(Incarnation, Version)>) -> Self {
         let mut writer = Self { bytes: vec![FORMAT] };
         match kind {
@@ -100,6 +98,7 @@ impl Writer {
             Kind::IndirectAck { number } => writer.u8(6).u64(number),
             Kind::Gossip => writer.u8(7),
         };
+
         writer.identity(sender);
         match held {
             Some((incarnation, version)) => writer.u8(1).u64(incarnation.0).u64(version.0),
@@ -110,7 +109,7 @@ impl Writer {
 
     /// Adds a record if there is room.
     pub(crate) fn record(&mut self, record: &Record) -> bool {
-        self.whole(|writer| {
+        self.write_if_fits(|writer| {
             writer.u8(RECORD).identity(record.subject);
             match record.belief {
                 Belief::Alive => writer.u8(1),
@@ -122,11 +121,11 @@ impl Writer {
     }
 
     /// Adds metadata if there is room.
-    pub(crate) fn metadata(&mut self, node: NodeId, of: &Versioned) -> bool {
-        let bytes = of.metadata.as_bytes();
+    pub(crate) fn metadata(&mut self, node: NodeId, update: &Versioned) -> bool {
+        let bytes = update.metadata.as_bytes();
         let Ok(len) = u16::try_from(bytes.len()) else { return false };
-        self.whole(|writer| {
-            writer.u8(METADATA).u64(node.0).u64(of.incarnation.0).u64(of.version.0);
+        self.write_if_fits(|writer| {
+            writer.u8(METADATA).u64(node.0).u64(update.incarnation.0).u64(update.version.0);
             writer.bytes.extend_from_slice(&len.to_be_bytes());
             writer.bytes.extend_from_slice(bytes);
         })
@@ -136,7 +135,8 @@ impl Writer {
         self.bytes
     }
 
-    fn whole(&mut self, write: impl FnOnce(&mut Self)) -> bool {
+    /// Runs `write`, and undoes it if the payload becomes too large. Returns whether it fit.
+    fn write_if_fits(&mut self, write: impl FnOnce(&mut Self)) -> bool {
         let before = self.bytes.len();
         write(self);
         let fits = self.bytes.len() <= PAYLOAD_BYTES_MAX;
@@ -180,23 +180,17 @@ impl Datagram {
         if reader.u8()? != FORMAT {
             return Err(Unreadable);
         }
-        let kind = match reader.u8()? {
-            1 => Kind::Join { to: reader.address()? },
-            2 => Kind::Welcome { to: reader.address()? },
-            3 => Kind::Ping { number: reader.u64()? },
-            4 => Kind::Ack { number: reader.u64()? },
-            5 => Kind::PingRequest { number: reader.u64()?, target: NodeId(reader.u64()?) },
-            6 => Kind::IndirectAck { number: reader.u64()? },
-            7 => Kind::Gossip,
-            _ => return Err(Unreadable),
-        };
+
+        let kind = reader.kind()?;
         let sender = reader.identity()?;
         let held = match reader.u8()? {
             0 => None,
             1 => Some((Incarnation(reader.u64()?), Version(reader.u64()?))),
             _ => return Err(Unreadable),
         };
-        let (mut records, mut metadata) = (Vec::new(), Vec::new());
+
+        let mut records = Vec::new();
+        let mut metadata = Vec::new();
         while !reader.rest.is_empty() {
             match reader.u8()? {
                 RECORD => records.push(reader.record()?),
@@ -231,6 +225,19 @@ impl Reader<'_> {
         self.take().map(u64::from_be_bytes)
     }
 
+    fn kind(&mut self) -> Result<Kind, Unreadable> {
+        Ok(match self.u8()? {
+            1 => Kind::Join { to: self.address()? },
+            2 => Kind::Welcome { to: self.address()? },
+            3 => Kind::Ping { number: self.u64()? },
+            4 => Kind::Ack { number: self.u64()? },
+            5 => Kind::PingRequest { number: self.u64()?, target: NodeId(self.u64()?) },
+            6 => Kind::IndirectAck { number: self.u64()? },
+            7 => Kind::Gossip,
+            _ => return Err(Unreadable),
+        })
+    }
+
     fn address(&mut self) -> Result<SocketAddr, Unreadable> {
         let ip = match self.u8()? {
             4 => IpAddr::V4(Ipv4Addr::from(self.take::<4>()?)),
@@ -262,7 +269,9 @@ impl Reader<'_> {
 
     fn metadata(&mut self) -> Result<(NodeId, Versioned), Unreadable> {
         let node = NodeId(self.u64()?);
-        let (incarnation, version) = (Incarnation(self.u64()?), Version(self.u64()?));
+        let incarnation = Incarnation(self.u64()?);
+        let version = Version(self.u64()?);
+
         let len = usize::from(self.u16()?);
         let (bytes, rest) = self.rest.split_at_checked(len).ok_or(Unreadable)?;
         self.rest = rest;

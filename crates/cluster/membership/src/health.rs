@@ -9,16 +9,16 @@ use std::time::Duration;
 
 /// Lifeguard's local health multiplier: a count of recent problems, 0 when healthy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Health(u32);
+pub(crate) struct LocalHealth(u32);
 
-impl Health {
+impl LocalHealth {
     const WORST: u32 = 8;
 
-    pub(crate) fn worse(&mut self, by: u32) {
+    pub(crate) fn worsen(&mut self, by: u32) {
         self.0 = (self.0 + by).min(Self::WORST);
     }
 
-    pub(crate) const fn better(&mut self) {
+    pub(crate) const fn improve(&mut self) {
         self.0 = self.0.saturating_sub(1);
     }
 
@@ -35,13 +35,13 @@ mod tests {
     #[test]
     fn troubles_stretch_timers_to_three_times_and_successes_restore_them() {
         let second = Duration::from_secs(1);
-        let mut health = Health::default();
+        let mut health = LocalHealth::default();
         assert_eq!(health.stretch(second), second);
 
-        health.worse(100);
+        health.worsen(100);
         assert_eq!(health.stretch(second), second * 3);
 
-        (0..8).for_each(|_| health.better());
+        (0..8).for_each(|_| health.improve());
         assert_eq!(health.stretch(second), second);
     }
 }

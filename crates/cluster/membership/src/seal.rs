@@ -21,7 +21,9 @@ use sha2::{Digest, Sha256};
 
 /// Maximum size of a datagram, small enough to avoid fragmentation on any path.
 pub const DATAGRAM_BYTES_MAX: usize = 1_200;
-const HEADER_BYTES: usize = 28;
+const KEY_ID_BYTES: usize = 4;
+const NONCE_BYTES: usize = 24;
+const HEADER_BYTES: usize = KEY_ID_BYTES + NONCE_BYTES;
 const CLOCK_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 /// Maximum size of a datagram's payload.
@@ -105,10 +107,9 @@ impl Keys {
 
     /// All keys, each with its position in the rotation.
     pub fn iter(&self) -> impl Iterator<Item = (KeySlot, &ClusterKey)> {
-        let of = |place: KeySlot| move |key| (place, key);
         std::iter::once((KeySlot::Current, &self.current))
-            .chain(self.previous.iter().map(of(KeySlot::Previous)))
-            .chain(self.next.iter().map(of(KeySlot::Next)))
+            .chain(self.previous.iter().map(|key| (KeySlot::Previous, key)))
+            .chain(self.next.iter().map(|key| (KeySlot::Next, key)))
     }
 
     fn find(&self, id: KeyId) -> Option<(KeySlot, &ClusterKey)> {
@@ -176,8 +177,11 @@ pub struct Sealer {
     keys: Keys,
     node: NodeId,
     boot_id: u64,
+    /// Number of datagrams sealed so far.
     counter: u64,
+    /// By sender and boot ID.
     windows: BTreeMap<(NodeId, u64), ReplayWindow>,
+    /// The newest timestamp of any evicted window, in milliseconds.
     floor: u64,
     windows_max: usize,
 }
@@ -186,26 +190,32 @@ pub struct Sealer {
 #[derive(Debug, Clone, Copy)]
 struct ReplayWindow {
     highest: u64,
-    /// Bit k: the one with counter `highest - k` has arrived.
-    window: u128,
+    /// Bit `k` is set if the datagram with the counter `highest - k` has arrived.
+    received: u128,
+    /// The newest timestamp among its datagrams.
     newest_ms: u64,
 }
 
 impl ReplayWindow {
+    /// Number of counters that a window covers.
+    const LENGTH: u64 = u128::BITS as u64;
+
+    /// Whether a counter is certainly new. One that is older than the window may be a replay.
     fn admits(&self, counter: u64) -> bool {
         match self.highest.checked_sub(counter) {
             None => true,
-            Some(age) => age < 128 && self.window >> age & 1 == 0,
+            Some(age) => age < Self::LENGTH && (self.received >> age) & 1 == 0,
         }
     }
 
-    fn note(&mut self, counter: u64, sent_ms: u64) {
+    /// Marks an admitted counter as received, and slides the window if it is the highest.
+    fn record(&mut self, counter: u64, sent_ms: u64) {
         if counter > self.highest {
             let ahead = counter - self.highest;
-            self.window = if ahead < 128 { self.window << ahead } else { 0 };
+            self.received = if ahead < Self::LENGTH { self.received << ahead } else { 0 };
             self.highest = counter;
         }
-        self.window |= 1 << (self.highest - counter);
+        self.received |= 1 << (self.highest - counter);
         self.newest_ms = self.newest_ms.max(sent_ms);
     }
 }
@@ -242,18 +252,16 @@ impl Sealer {
         if payload.len() > PAYLOAD_BYTES_MAX {
             return Err(refused);
         }
+
         self.counter += 1;
-        let mut nonce = [0; 24];
-        let (sender, rest) = nonce.split_at_mut(8);
-        let (boot_id, counter) = rest.split_at_mut(8);
-        sender.copy_from_slice(&self.node.0.to_be_bytes());
-        boot_id.copy_from_slice(&self.boot_id.to_be_bytes());
-        counter.copy_from_slice(&self.counter.to_be_bytes());
-        let clear = [&now.as_millis().to_be_bytes(), payload].concat();
+        let nonce =
+            Nonce { sender: self.node, boot_id: self.boot_id, counter: self.counter }.to_bytes();
+
+        let plaintext = [&now.as_millis().to_be_bytes(), payload].concat();
         let key = &self.keys.current;
         let sealed = key
             .cipher
-            .encrypt(&XNonce::from(nonce), Payload { msg: &clear, aad: &self.cluster })
+            .encrypt(&XNonce::from(nonce), Payload { msg: &plaintext, aad: &self.cluster })
             .map_err(|_opaque| refused)?;
         Ok([key.id.0.as_slice(), &nonce, &sealed].concat())
     }
@@ -267,18 +275,21 @@ impl Sealer {
         if datagram.len() > DATAGRAM_BYTES_MAX {
             return Err(OpenError::Size);
         }
-        let (id, rest) = datagram.split_first_chunk::<4>().ok_or(OpenError::Size)?;
-        let (nonce, sealed) = rest.split_first_chunk::<24>().ok_or(OpenError::Size)?;
+        let (id, rest) = datagram.split_first_chunk::<KEY_ID_BYTES>().ok_or(OpenError::Size)?;
+        let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(OpenError::Size)?;
         if sealed.len() < CLOCK_BYTES + TAG_BYTES {
             return Err(OpenError::Size);
         }
+
         let id = KeyId(*id);
-        let (place, key) = self.keys.find(id).ok_or(OpenError::UnknownKey(id))?;
-        let clear = key
+        let (slot, key) = self.keys.find(id).ok_or(OpenError::UnknownKey(id))?;
+        let plaintext = key
             .cipher
             .decrypt(nonce.into(), Payload { msg: sealed, aad: &self.cluster })
             .map_err(|_opaque| OpenError::Forged)?;
-        let (sent, payload) = clear.split_first_chunk::<8>().ok_or(OpenError::Forged)?;
+
+        let (sent, payload) =
+            plaintext.split_first_chunk::<CLOCK_BYTES>().ok_or(OpenError::Forged)?;
         let sent_ms = u64::from_be_bytes(*sent);
         if sent_ms.saturating_add(PAST_MS) < now.as_millis() {
             return Err(OpenError::Past);
@@ -286,38 +297,38 @@ impl Sealer {
         if sent_ms > now.as_millis().saturating_add(FUTURE_MS) {
             return Err(OpenError::Future);
         }
-        let [from, boot_id, counter] = split_nonce(nonce);
-        let from = NodeId(from);
-        self.note(from, boot_id, counter, sent_ms)?;
-        Ok(Opened { from, key: place, payload: payload.to_vec() })
+
+        // This comes last, so that only an authentic datagram can change the replay windows.
+        let nonce = Nonce::from_bytes(nonce);
+        self.accept_once(nonce, sent_ms)?;
+        Ok(Opened { from: nonce.sender, key: slot, payload: payload.to_vec() })
     }
 
-    fn note(
-        &mut self,
-        from: NodeId,
-        boot_id: u64,
-        counter: u64,
-        sent_ms: u64,
-    ) -> Result<(), OpenError> {
-        if let Some(window) = self.windows.get_mut(&(from, boot_id)) {
+    /// Records a nonce, or fails if it may have arrived before.
+    fn accept_once(&mut self, nonce: Nonce, sent_ms: u64) -> Result<(), OpenError> {
+        let Nonce { sender, boot_id, counter } = nonce;
+        if let Some(window) = self.windows.get_mut(&(sender, boot_id)) {
             if !window.admits(counter) {
                 return Err(OpenError::Replayed);
             }
-            window.note(counter, sent_ms);
+            window.record(counter, sent_ms);
             return Ok(());
         }
+
+        // The boot ID is either new, or its window was evicted.
         if sent_ms <= self.floor {
             return Err(OpenError::Replayed);
         }
-        let first = ReplayWindow { highest: counter, window: 1, newest_ms: sent_ms };
-        self.windows.insert((from, boot_id), first);
+
+        let first = ReplayWindow { highest: counter, received: 1, newest_ms: sent_ms };
+        self.windows.insert((sender, boot_id), first);
         if self.windows.len() > self.windows_max {
-            self.forget_oldest();
+            self.evict_oldest_window();
         }
         Ok(())
     }
 
-    fn forget_oldest(&mut self) {
+    fn evict_oldest_window(&mut self) {
         let oldest = self.windows.iter().min_by_key(|(_, window)| window.newest_ms);
         if let Some((&key, &ReplayWindow { newest_ms, .. })) = oldest {
             self.windows.remove(&key);
@@ -326,12 +337,28 @@ impl Sealer {
     }
 }
 
-/// Splits a nonce into three big-endian numbers.
-fn split_nonce(bytes: &[u8; 24]) -> [u64; 3] {
-    std::array::from_fn(|place| {
-        let word = bytes.iter().skip(place * 8).take(8);
-        word.fold(0, |number, &byte| number << 8 | u64::from(byte))
-    })
+/// Identifies one datagram. It is encoded as three big-endian numbers.
+#[derive(Debug, Clone, Copy)]
+struct Nonce {
+    sender: NodeId,
+    boot_id: u64,
+    counter: u64,
+}
+
+impl Nonce {
+    fn to_bytes(self) -> [u8; NONCE_BYTES] {
+        let words = [self.sender.0, self.boot_id, self.counter].map(u64::to_be_bytes);
+        let mut bytes = [0; NONCE_BYTES];
+        bytes.copy_from_slice(words.as_flattened());
+        bytes
+    }
+
+    fn from_bytes(bytes: &[u8; NONCE_BYTES]) -> Self {
+        let mut words = [[0; 8]; 3];
+        words.as_flattened_mut().copy_from_slice(bytes);
+        let [sender, boot_id, counter] = words.map(u64::from_be_bytes);
+        Self { sender: NodeId(sender), boot_id, counter }
+    }
 }
 
 #[cfg(test)]

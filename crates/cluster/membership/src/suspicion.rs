@@ -27,6 +27,7 @@ pub(crate) struct Bounds {
     pub(crate) cap: Duration,
 }
 
+/// The timeout of one suspect.
 #[derive(Debug, Clone)]
 pub(crate) struct Suspicion {
     started: Time,
@@ -34,8 +35,9 @@ pub(crate) struct Suspicion {
     /// Cluster size at the start of the suspicion.
     member_count: u32,
     accusers: BTreeSet<NodeId>,
-    first: NodeId,
+    first_accuser: NodeId,
     has_closed_link: bool,
+    /// Lower limit of the deadline, after a postponement.
     not_before: Time,
 }
 
@@ -46,7 +48,7 @@ impl Suspicion {
             bounds,
             member_count,
             accusers: [accuser].into(),
-            first: accuser,
+            first_accuser: accuser,
             has_closed_link: false,
             not_before: Time::ZERO,
         }
@@ -54,7 +56,7 @@ impl Suspicion {
 
     /// The first accuser that this node knows of.
     pub(crate) const fn accuser(&self) -> NodeId {
-        self.first
+        self.first_accuser
     }
 
     /// Adds an accuser. Returns whether it is new and within `ACCUSERS_MAX`.
@@ -78,7 +80,7 @@ impl Suspicion {
 
     /// Time at which the suspect is declared dead.
     pub(crate) fn deadline(&self) -> Time {
-        (self.started + self.wait()).max(self.not_before)
+        (self.started + self.timeout()).max(self.not_before)
     }
 
     /// The deadline while this node receives nothing at all, and so may itself be the cause.
@@ -89,18 +91,20 @@ impl Suspicion {
         self.deadline().max(self.started + self.bounds.cap)
     }
 
-    fn wait(&self) -> Duration {
+    /// The timeout falls from `longest` toward `base` with the logarithm of the confirmations.
+    fn timeout(&self) -> Duration {
         let Bounds { longest, base, shortest, cap } = self.bounds;
         let longest = longest.min(cap).max(base);
         if self.has_closed_link {
             return shortest;
         }
+
         // The first accuser does not count as a confirmation.
         let confirmations =
             u32::try_from(self.accusers.len()).unwrap_or(u32::MAX).saturating_sub(1);
-        let all = f64::from(self.member_count.max(1)).ln_1p();
-        let share = (f64::from(confirmations).ln_1p() / all).clamp(0.0, 1.0);
-        longest - (longest - base).mul_f64(share)
+        let log_members = f64::from(self.member_count.max(1)).ln_1p();
+        let certainty = (f64::from(confirmations).ln_1p() / log_members).clamp(0.0, 1.0);
+        longest - (longest - base).mul_f64(certainty)
     }
 }
 

@@ -1,4 +1,8 @@
 //! Attempts to reach configured peers and lost members.
+//!
+//! Probes only go to live members. Configured addresses, members that are known only from gossip,
+//! and dead members are *contacted* instead: with a backoff, within a common rate limit, and
+//! without any suspicion if they stay silent.
 
 use core::net::SocketAddr;
 use std::collections::BTreeSet;
@@ -6,33 +10,28 @@ use std::collections::BTreeSet;
 use hyperscale_model::{NodeId, Time};
 
 use super::{
-    Alarm, CONTACT_FIRST, CONTACT_LAST, CONTACT_RARELY, CONTACTS_MAX, Contact, Gone, MOVES_IN,
-    MOVES_MAX, Member, Membership, PEERS_MAX, Peer, Phase, can_be_reached,
+    Alarm, CONTACT_BACKOFF_MAX, CONTACT_BACKOFF_MIN, CONTACTS_MAX, Contact, ContactPermits,
+    Departure, Gone, MOVES_MAX, MOVES_WINDOW, Member, Membership, PEERS_MAX, Peer, Phase,
+    RARE_CONTACT_INTERVAL, can_be_reached,
 };
 use crate::datagram::Kind;
 use crate::io::{Event, Output, Refusal};
 
 impl Membership {
+    /// Replaces the configured peers, and starts to contact the new ones.
     pub(super) fn on_peers(&mut self, now: Time, addresses: BTreeSet<SocketAddr>) {
-        let mut wanted = addresses;
-        wanted.remove(&self.config.address);
-        let given = wanted.len();
-        wanted.retain(|&address| can_be_reached(address));
-        if wanted.len() < given {
-            self.refuse_peers(given - wanted.len(), Refusal::Address);
-        }
-        if wanted.len() > PEERS_MAX {
-            self.refuse_peers(wanted.len() - PEERS_MAX, Refusal::TooMany);
-            wanted = wanted.into_iter().take(PEERS_MAX).collect();
-        }
+        let wanted = self.usable_peers(addresses);
         if self.peers.keys().eq(wanted.iter()) {
             return;
         }
+
+        // Changes are limited, because the addresses may come from unstable or forged DNS records.
         let is_change = !self.peers.is_empty();
-        if is_change && self.peer_changes.take(now, MOVES_MAX, MOVES_IN).is_err() {
+        if is_change && self.peer_changes.take(now, MOVES_MAX, MOVES_WINDOW).is_err() {
             self.refuse_peers(wanted.len(), Refusal::TooManyMoves);
             return;
         }
+
         self.peers.retain(|address, _| wanted.contains(address));
         for address in wanted {
             if !self.peers.contains_key(&address) {
@@ -44,89 +43,128 @@ impl Membership {
         }
     }
 
+    /// Drops this node's own address, and refuses unreachable addresses and those over the limit.
+    fn usable_peers(&mut self, mut addresses: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
+        addresses.remove(&self.config.address);
+
+        let given = addresses.len();
+        addresses.retain(|&address| can_be_reached(address));
+        if addresses.len() < given {
+            self.refuse_peers(given - addresses.len(), Refusal::Address);
+        }
+
+        if addresses.len() > PEERS_MAX {
+            self.refuse_peers(addresses.len() - PEERS_MAX, Refusal::TooMany);
+            addresses = addresses.into_iter().take(PEERS_MAX).collect();
+        }
+        addresses
+    }
+
+    /// Asks to join at a configured address, unless a live member has it, and sets the next alarm.
     pub(super) fn contact_peer(&mut self, now: Time, address: SocketAddr) {
         let Some(peer) = self.peers.get(&address) else { return };
         if peer.contact.next_at > now {
             return;
         }
+
         let is_live = peer.node.is_some_and(|node| self.live_address(node).is_some());
         let contact = peer.contact;
         let next = if is_live {
             // Nothing to do unless that node dies; then another one may have the address.
-            Contact { next_at: now + CONTACT_RARELY, ..contact }
-        } else if self.may_contact(now) {
+            Contact { next_at: now + RARE_CONTACT_INTERVAL, ..contact }
+        } else if self.take_contact_permit(now) {
             self.send(Kind::Join { to: address }, address, None);
             self.next_contact(now, contact)
         } else {
-            Contact { next_at: self.contacts.0 + self.config.gossip_period, ..contact }
+            self.defer_contact(contact)
         };
+
         self.alarms.insert((next.next_at, Alarm::ContactPeer(address)));
         if let Some(peer) = self.peers.get_mut(&address) {
             peer.contact = next;
         }
     }
 
+    /// Pings an unconfirmed or dead member if that is due, and sets the next alarm.
     pub(super) fn contact_member(&mut self, now: Time, node: NodeId) {
-        let may = self.may_contact(now);
+        let has_permit = self.take_contact_permit(now);
         let Some(member) = self.members.get(&node) else { return };
-        let (address, phase) = (member.address, member.phase.clone());
-        let again = match phase {
+        let address = member.address;
+
+        let (phase, next_at) = match member.phase {
             Phase::Unconfirmed(contact) if contact.next_at <= now => {
-                let next = if may {
+                let next = if has_permit {
                     self.next_contact(now, contact)
                 } else {
-                    Contact { next_at: self.contacts.0 + self.config.gossip_period, ..contact }
+                    self.defer_contact(contact)
                 };
-                if let Some(member) = self.members.get_mut(&node) {
-                    member.phase = Phase::Unconfirmed(next);
-                }
-                Some(next.next_at)
+                (Phase::Unconfirmed(next), next.next_at)
             }
-            // It may only have been partitioned; the ping shows it that it is considered dead.
-            Phase::Gone(gone) if !gone.has_left && gone.contact_at <= now => {
-                let contact_at = now + CONTACT_RARELY;
-                if let Some(member) = self.members.get_mut(&node) {
-                    member.phase = Phase::Gone(Gone { contact_at, ..gone });
-                }
-                Some(contact_at)
+            // The member may only have been cut off. The ping tells it that it is considered dead.
+            Phase::Gone(gone) if gone.departure == Departure::Died && gone.contact_at <= now => {
+                let contact_at = now + RARE_CONTACT_INTERVAL;
+                (Phase::Gone(Gone { contact_at, ..gone }), contact_at)
             }
-            Phase::Unconfirmed(_) | Phase::Alive | Phase::Suspect(_) | Phase::Gone(_) => None,
+            // No contact is needed now, so the permit is returned.
+            Phase::Unconfirmed(_) | Phase::Alive | Phase::Suspect(_) | Phase::Gone(_) => {
+                if has_permit {
+                    self.contact_permits.used -= 1;
+                }
+                return;
+            }
         };
-        match again {
-            Some(at) => {
-                self.alarms.insert((at, Alarm::ContactMember(node)));
-                if may {
-                    let number = self.take_number();
-                    self.send(Kind::Ping { number }, address, Some(node));
-                }
-            }
-            None if may => self.contacts.1 -= 1, // Return the unused permit.
-            None => {}
+
+        // Only the phase's timer has changed, so there is nothing for `set_phase` to report.
+        if let Some(member) = self.members.get_mut(&node) {
+            member.phase = phase;
+        }
+        self.alarms.insert((next_at, Alarm::ContactMember(node)));
+
+        if has_permit {
+            let number = self.next_ping_number();
+            self.send(Kind::Ping { number }, address, Some(node));
         }
     }
 
-    /// Takes a contact permit for this period, if one is left.
-    pub(super) fn may_contact(&mut self, now: Time) -> bool {
-        if now >= self.contacts.0 + self.config.gossip_period {
-            self.contacts = (now, 0);
+    /// Takes a contact permit for this period. Returns false if none is left.
+    fn take_contact_permit(&mut self, now: Time) -> bool {
+        if now >= self.contact_period_end() {
+            self.contact_permits = ContactPermits { period_start: now, used: 0 };
         }
-        let may = self.contacts.1 < CONTACTS_MAX;
-        self.contacts.1 += u32::from(may);
-        may
+        if self.contact_permits.used >= CONTACTS_MAX {
+            return false;
+        }
+
+        self.contact_permits.used += 1;
+        true
+    }
+
+    fn contact_period_end(&self) -> Time {
+        self.contact_permits.period_start + self.config.gossip_period
+    }
+
+    /// Moves a contact that got no permit to the next period, without counting a try.
+    fn defer_contact(&self, contact: Contact) -> Contact {
+        Contact { next_at: self.contact_period_end(), ..contact }
     }
 
     /// The first contact is jittered, so that not all nodes send at once.
     pub(super) fn new_contact(&mut self, now: Time) -> Contact {
         let next_at = now + self.config.gossip_period.mul_f64(self.random.unit());
-        Contact { since: now, next_at, tries: 0, is_warned: false, mentioned: now }
+        Contact { since: now, next_at, tries: 0, is_warned: false, mentioned_at: now }
     }
 
-    pub(super) fn next_contact(&mut self, now: Time, contact: Contact) -> Contact {
-        let doubled = CONTACT_FIRST * (1 << contact.tries.min(8));
-        let longest = if contact.is_warned { CONTACT_RARELY } else { CONTACT_LAST };
-        let wait = if contact.is_warned { longest } else { doubled.min(longest) };
-        let spread = 0.75 + self.random.unit() / 2.0;
-        Contact { next_at: now + wait.mul_f64(spread), tries: contact.tries + 1, ..contact }
+    /// Counts a try, and schedules the next one with exponential backoff and a jitter of ±25%.
+    fn next_contact(&mut self, now: Time, contact: Contact) -> Contact {
+        let wait = if contact.is_warned {
+            RARE_CONTACT_INTERVAL
+        } else {
+            // The limit on the exponent only prevents an overflow.
+            (CONTACT_BACKOFF_MIN * (1 << contact.tries.min(8))).min(CONTACT_BACKOFF_MAX)
+        };
+
+        let jitter = 0.75 + self.random.unit() / 2.0;
+        Contact { next_at: now + wait.mul_f64(jitter), tries: contact.tries + 1, ..contact }
     }
 
     pub(super) fn warn_of_peer(&mut self, now: Time, address: SocketAddr) {

@@ -3,47 +3,61 @@
 use hyperscale_model::{NodeId, Time};
 
 use super::{
-    JUMP_MAX, MEMBERS_MAX, MOVES_IN, MOVES_MAX, Membership, Phase, Probe, RELAYS_MAX, Relay,
-    STALE_NOTICE_INTERVAL, Stage, can_be_reached,
+    INCARNATION_JUMP_MAX, MEMBERS_MAX, MOVES_MAX, MOVES_WINDOW, Membership, Phase, Probe,
+    ProbeStage, RELAYS_MAX, Relay, STALE_NOTICE_INTERVAL, can_be_reached,
 };
 use crate::datagram::{Belief, Datagram, Identity, Kind, Record, Writer};
 use crate::io::{MemberState, Output, Refusal};
 
 impl Membership {
+    /// Handles a datagram from the authenticated node `from`: checks its sender, merges the gossip
+    /// that it carries, and then responds to it.
     pub(super) fn on_datagram(&mut self, now: Time, from: NodeId, bytes: &[u8]) {
         let datagram = match Datagram::decode(bytes) {
             Ok(datagram) if datagram.sender.node == from => datagram,
             Ok(_) | Err(_) => return self.refuse(from, Refusal::Unreadable),
         };
+
         let sender = datagram.sender;
         if sender.node == self.config.node {
             self.on_own_datagram(&datagram);
             return;
         }
         if let Err(reason) = self.admit(now, sender) {
-            self.refuse(sender.node, reason);
-            self.notify_stale_sender(now, sender);
-            // After a partition, each side considers the other dead. Records about this node must
-            // be accepted even from the dead, or neither side would ever raise its incarnation.
-            let is_own = |record: &&Record| {
-                record.subject.node == self.config.node && record.belief == Belief::Dead
-            };
-            if let Some(record) = datagram.records.iter().find(is_own).copied() {
-                self.on_own_record(now, &record);
-            }
+            self.on_refused_datagram(now, &datagram, reason);
             return;
         }
-        self.note_silence(now);
+
+        self.record_arrival(now);
         if let Some(member) = self.members.get_mut(&sender.node) {
             member.held_version = datagram.held;
         }
         for record in &datagram.records {
             self.apply_record(now, record);
         }
-        for (node, said) in datagram.metadata {
-            self.apply_metadata(now, node, said);
+        for (node, update) in datagram.metadata {
+            self.apply_metadata(now, node, update);
         }
-        match datagram.kind {
+
+        self.on_message(now, sender, datagram.kind);
+    }
+
+    fn on_refused_datagram(&mut self, now: Time, datagram: &Datagram, reason: Refusal) {
+        self.refuse(datagram.sender.node, reason);
+        self.notify_stale_sender(now, datagram.sender);
+
+        // After a partition, each side considers the other dead. Records about this node must
+        // be accepted even from the dead, or neither side would ever raise its incarnation.
+        let own_death = datagram.records.iter().find(|record| {
+            record.subject.node == self.config.node && record.belief == Belief::Dead
+        });
+        if let Some(record) = own_death {
+            self.on_own_record(now, record);
+        }
+    }
+
+    fn on_message(&mut self, now: Time, sender: Identity, kind: Kind) {
+        match kind {
             Kind::Join { to } => self.welcome(sender, to),
             Kind::Welcome { to } => {
                 if let Some(peer) = self.peers.get_mut(&to) {
@@ -60,7 +74,8 @@ impl Membership {
         }
     }
 
-    /// Either a configured address is this node's own, or another node uses its ID.
+    /// Handles a datagram with this node's own ID. Either a configured address leads back to this
+    /// node, and is dropped, or another node uses the same ID.
     pub(super) fn on_own_datagram(&mut self, datagram: &Datagram) {
         match datagram.kind {
             Kind::Join { to } if datagram.sender.address == self.config.address => {
@@ -76,6 +91,7 @@ impl Membership {
         if !can_be_reached(sender.address) {
             return Err(Refusal::Address);
         }
+
         let Some(member) = self.members.get(&sender.node) else {
             if self.members.len() >= MEMBERS_MAX {
                 return Err(Refusal::TooMany);
@@ -83,15 +99,17 @@ impl Membership {
             self.set_phase(now, sender, Phase::Alive);
             return Ok(());
         };
+
+        // A higher incarnation has restarted or refuted, which overrides any earlier state.
         if sender.incarnation > member.incarnation {
-            self.check_raise(now, sender)?;
+            self.check_higher_incarnation(now, sender)?;
             self.set_phase(now, sender, Phase::Alive);
             return Ok(());
         }
-        let is_same = sender.incarnation == member.incarnation;
+
         match member.phase {
             Phase::Gone(_) => Err(Refusal::DeadIncarnation),
-            _ if !is_same => Err(Refusal::OldIncarnation),
+            _ if sender.incarnation < member.incarnation => Err(Refusal::OldIncarnation),
             Phase::Unconfirmed(_) => {
                 self.set_phase(now, sender, Phase::Alive);
                 Ok(())
@@ -104,13 +122,17 @@ impl Membership {
 
     /// Checks that a higher incarnation is plausible, and that the address does not change too
     /// often.
-    pub(super) fn check_raise(&mut self, now: Time, subject: Identity) -> Result<(), Refusal> {
+    pub(super) fn check_higher_incarnation(
+        &mut self,
+        now: Time,
+        subject: Identity,
+    ) -> Result<(), Refusal> {
         let Some(member) = self.members.get_mut(&subject.node) else { return Ok(()) };
-        if subject.incarnation.0.saturating_sub(member.incarnation.0) > JUMP_MAX {
+        if subject.incarnation.0.saturating_sub(member.incarnation.0) > INCARNATION_JUMP_MAX {
             return Err(Refusal::Jump);
         }
         if subject.address != member.address {
-            let moved = member.moves.take(now, MOVES_MAX, MOVES_IN);
+            let moved = member.moves.take(now, MOVES_MAX, MOVES_WINDOW);
             moved.map_err(|_until| Refusal::TooManyMoves)?;
         }
         Ok(())
@@ -124,6 +146,7 @@ impl Membership {
             MemberState::Dead => Belief::Dead,
             MemberState::Unconfirmed | MemberState::Alive | MemberState::Suspect => Belief::Alive,
         };
+
         let is_old = sender.incarnation < member.incarnation || belief == Belief::Dead;
         if is_old && member.next_stale_notice <= now && can_be_reached(sender.address) {
             member.next_stale_notice = now + STALE_NOTICE_INTERVAL;
@@ -134,10 +157,11 @@ impl Membership {
         }
     }
 
+    /// Completes a probe of this node, or forwards the acknowledgment of a relayed probe.
     pub(super) fn on_ack(&mut self, from: NodeId, number: u64) {
         if self.probes.get(&number).is_some_and(|probe| probe.target == from) {
-            if let Some(Probe { stage: Stage::Direct, .. }) = self.probes.remove(&number) {
-                self.health.better();
+            if let Some(Probe { stage: ProbeStage::Direct, .. }) = self.probes.remove(&number) {
+                self.health.improve();
             }
         } else if self.relays.get(&number).is_some_and(|relay| relay.target == from)
             && let Some(relay) = self.relays.remove(&number)
@@ -146,6 +170,7 @@ impl Membership {
         }
     }
 
+    /// Pings `target` for a member that got no direct response from it.
     pub(super) fn on_ping_request(
         &mut self,
         now: Time,
@@ -157,9 +182,11 @@ impl Membership {
         if self.relays.len() >= RELAYS_MAX {
             return; // As if the request had been lost.
         }
+
+        // Poor local health stretches the requester's timeouts by up to three times.
         let until = now + self.config.probe_period * 3;
-        let ours = self.take_number();
-        self.relays.insert(ours, Relay { requester, number, target, until });
-        self.send(Kind::Ping { number: ours }, address, Some(target));
+        let own_number = self.next_ping_number();
+        self.relays.insert(own_number, Relay { requester, number, target, until });
+        self.send(Kind::Ping { number: own_number }, address, Some(target));
     }
 }

@@ -1,12 +1,15 @@
 //! Datagrams that leave, with the gossip that they carry.
 
-use super::WELCOME_MAX;
 use core::net::SocketAddr;
 use std::collections::VecDeque;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use hyperscale_model::{NodeId, Time};
 
-use super::{Alarm, GOSSIP_ROUNDS, Membership, Phase, Presence, SAMPLE, below, record_of};
+use super::{
+    Alarm, GOSSIP_ROUNDS, Membership, Phase, Presence, SAMPLE_RECORDS, WELCOME_MAX, random_index,
+    record_of,
+};
 use crate::datagram::{Belief, Identity, Kind, Record, Writer};
 use crate::io::Output;
 use crate::metadata::Versioned;
@@ -15,38 +18,44 @@ impl Membership {
     /// Queues a record for gossip, replacing the records that it supersedes.
     pub(super) fn broadcast(&mut self, record: &Record) {
         let node = record.subject.node;
-        let key = match record.belief {
-            Belief::Suspect { accuser } => (node, accuser),
-            Belief::Alive | Belief::Dead | Belief::Left => (node, node),
+        let source = match record.belief {
+            Belief::Suspect { accuser } => accuser,
+            Belief::Alive | Belief::Dead | Belief::Left => node,
         };
-        let is_confirmation = key.0 != key.1
-            && self.members.get(&node).is_some_and(|member| match &member.phase {
-                Phase::Suspect(suspicion) => suspicion.accuser() != key.1,
-                _ => false,
-            });
+
+        // A further accuser confirms a suspicion. Its record is sent beside those of the earlier
+        // accusers, because each receiver counts them.
+        let is_confirmation = match self.members.get(&node).map(|member| &member.phase) {
+            Some(Phase::Suspect(suspicion)) => source != node && source != suspicion.accuser(),
+            _ => false,
+        };
         if !is_confirmation {
             self.updates.remove_range((node, NodeId(0))..=(node, NodeId(u64::MAX)));
         }
-        self.updates.insert(key, *record);
+        self.updates.insert((node, source), *record);
     }
 
-    pub(super) fn plan_gossip(&mut self, now: Time) {
+    /// Schedules the next gossip round if there are updates, and no round is scheduled yet.
+    pub(super) fn schedule_gossip(&mut self, now: Time) {
         let has_updates = !self.updates.is_empty() || !self.metadata_updates.is_empty();
-        if has_updates && self.gossip_at.is_none() && self.presence != Presence::Away {
+        if has_updates && self.gossip_at.is_none() && self.presence != Presence::Left {
             let at = now + self.config.gossip_period;
             self.gossip_at = Some(at);
             self.alarms.insert((at, Alarm::Gossip));
         }
     }
 
+    /// Sends the queued updates to `fanout` random members.
     pub(super) fn gossip(&mut self, fanout: usize) {
-        for node in self.some_live(fanout, None) {
+        for node in self.random_live_members(fanout, None) {
             if let Some(address) = self.live_address(node) {
                 self.send(Kind::Gossip, address, Some(node));
             }
         }
     }
 
+    /// Responds to a join with this node's metadata and the live members, in one or more datagrams.
+    /// `to` is the address at which the joiner has reached this node.
     pub(super) fn welcome(&mut self, joiner: Identity, to: SocketAddr) {
         let mut records: VecDeque<Record> = self
             .members
@@ -56,15 +65,13 @@ impl Membership {
             .filter(|record| matches!(record.belief, Belief::Alive | Belief::Suspect { .. }))
             .collect();
         // Start at random, so that each joining node misses different records if not all fit.
-        let start = below(&mut self.random, records.len());
+        let start = random_index(&mut self.random, records.len());
         records.rotate_left(start);
-        for sent in 0..WELCOME_MAX {
-            if sent > 0 && records.is_empty() {
-                break;
-            }
+
+        for index in 0..WELCOME_MAX {
             let held = self.metadata.get(&joiner.node).map(Versioned::order);
             let mut writer = Writer::new(Kind::Welcome { to }, self.identity(), held);
-            if sent == 0
+            if index == 0
                 && let Some(own) = self.metadata.get(&self.config.node)
             {
                 writer.metadata(self.config.node, own);
@@ -75,6 +82,10 @@ impl Membership {
                 records.pop_front();
             }
             self.outputs.push_back(Output::Datagram { to: joiner.address, bytes: writer.finish() });
+
+            if records.is_empty() {
+                break;
+            }
         }
     }
 
@@ -84,76 +95,96 @@ impl Membership {
 
     /// Sends a datagram, and fills its free space with updates that the receiver may lack.
     pub(super) fn send(&mut self, kind: Kind, to: SocketAddr, receiver: Option<NodeId>) {
-        let member = receiver.and_then(|node| Some((node, self.members.get(&node)?)));
         let held = receiver.and_then(|node| self.metadata.get(&node)).map(Versioned::order);
         let mut writer = Writer::new(kind, self.identity(), held);
-        let is_probe = matches!(kind, Kind::Ping { .. } | Kind::Ack { .. });
-        let mut is_live = false;
-        if let Some((node, member)) = member {
-            is_live = matches!(member.phase, Phase::Alive | Phase::Suspect(_));
-            // A suspicion of the receiver goes first, so that it can refute it.
-            if let Some(record) = record_of(node, member)
-                && matches!(record.belief, Belief::Suspect { .. } | Belief::Dead)
-            {
-                writer.record(&record);
-            }
-            if let Some(own) = self.metadata.get(&self.config.node)
-                && is_probe
-                && member.held_version.is_none_or(|held| held < own.order())
-            {
-                writer.metadata(self.config.node, own);
-            }
-        }
-        if is_live {
-            let most = self.transmissions();
-            self.updates.send(most, |_, record| writer.record(record));
-            let metadata = &self.metadata;
-            self.metadata_updates.send(most, |node, ()| {
-                metadata.get(&node).is_some_and(|said| writer.metadata(node, said))
-            });
-        }
-        if is_probe && is_live {
-            self.sample(&mut writer);
+        if let Some(receiver) = receiver {
+            self.attach_gossip(&mut writer, kind, receiver);
         }
         self.outputs.push_back(Output::Datagram { to, bytes: writer.finish() });
     }
 
-    pub(super) fn sample(&mut self, writer: &mut Writer) {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let after = self.members.range((Excluded(self.sampled), Unbounded));
-        let before = self.members.range(..=self.sampled);
+    /// Adds records and metadata to a datagram, the most urgent first, as far as they fit.
+    fn attach_gossip(&mut self, writer: &mut Writer, kind: Kind, receiver: NodeId) {
+        let Some(member) = self.members.get(&receiver) else { return };
+        let is_probe = matches!(kind, Kind::Ping { .. } | Kind::Ack { .. });
+
+        // A suspicion of the receiver goes first, so that the receiver can refute it.
+        if let Some(record) = record_of(receiver, member)
+            && matches!(record.belief, Belief::Suspect { .. } | Belief::Dead)
+        {
+            writer.record(&record);
+        }
+
+        // Probes repair the receiver's copy of this node's metadata, in case it missed the gossip.
+        if let Some(own) = self.metadata.get(&self.config.node)
+            && is_probe
+            && member.held_version.is_none_or(|held| held < own.order())
+        {
+            writer.metadata(self.config.node, own);
+        }
+
+        // Each update is sent a limited number of times, so none is spent on a silent node.
+        if !member.phase.is_live() {
+            return;
+        }
+        let sends_max = self.sends_per_update();
+        self.updates.send(sends_max, |_, record| writer.record(record));
+        self.metadata_updates.send(sends_max, |node, ()| {
+            self.metadata.get(&node).is_some_and(|update| writer.metadata(node, update))
+        });
+
+        if is_probe {
+            self.attach_sample(writer);
+        }
+    }
+
+    /// Adds the records of a few members, in rotation, to repair views that missed an update.
+    fn attach_sample(&mut self, writer: &mut Writer) {
+        let after = self.members.range((Excluded(self.last_sampled), Unbounded));
+        let before = self.members.range(..=self.last_sampled);
+        // Unconfirmed members have no record, so the search looks further, but within a limit.
         let records = after
             .chain(before)
-            .take(4 * SAMPLE)
+            .take(4 * SAMPLE_RECORDS)
             .filter_map(|(&node, member)| record_of(node, member));
-        let mut last = self.sampled;
-        for record in records.take(SAMPLE) {
+
+        for record in records.take(SAMPLE_RECORDS) {
             if !writer.record(&record) {
                 break;
             }
-            last = record.subject.node;
+            self.last_sampled = record.subject.node;
         }
-        self.sampled = last;
     }
 
     /// Number of times that an update is sent: enough to reach a cluster of this size, and for
     /// enough rounds to outlast a short outage.
-    pub(super) fn transmissions(&self) -> u32 {
+    pub(super) fn sends_per_update(&self) -> u32 {
+        // Gossip spreads exponentially, so the number grows with the logarithm of the size.
         let node_count = self.live.len() + 1;
-        let by_size = 3 * (usize::BITS - node_count.leading_zeros());
-        let in_round = self.config.gossip_fanout.min(self.live.len());
-        by_size.max(GOSSIP_ROUNDS * u32::try_from(in_round).unwrap_or(u32::MAX))
+        let for_cluster_size = 3 * (node_count.ilog2() + 1);
+
+        let per_round = self.config.gossip_fanout.min(self.live.len());
+        let for_outage = GOSSIP_ROUNDS * u32::try_from(per_round).unwrap_or(u32::MAX);
+        for_cluster_size.max(for_outage)
     }
 
-    pub(super) fn some_live(&mut self, count: usize, but: Option<NodeId>) -> Vec<NodeId> {
+    /// Chooses up to `count` distinct live members at random.
+    pub(super) fn random_live_members(
+        &mut self,
+        count: usize,
+        except: Option<NodeId>,
+    ) -> Vec<NodeId> {
+        let excludes_one = except.is_some_and(|node| self.live.binary_search(&node).is_ok());
+        let available = self.live.len() - usize::from(excludes_one);
+
         let mut chosen = Vec::with_capacity(count);
-        let available = self.live.len()
-            - usize::from(but.is_some_and(|node| self.live.binary_search(&node).is_ok()));
         while chosen.len() < count.min(available) {
-            let index = below(&mut self.random, self.live.len());
-            match self.live.get(index) {
-                Some(&node) if Some(node) != but && !chosen.contains(&node) => chosen.push(node),
-                _ => {}
+            let index = random_index(&mut self.random, self.live.len());
+            if let Some(&node) = self.live.get(index)
+                && Some(node) != except
+                && !chosen.contains(&node)
+            {
+                chosen.push(node);
             }
         }
         chosen

@@ -441,7 +441,7 @@ mod metadata {
             }
             let mut deliveries: Vec<&Versioned> = all.iter().chain(&all).collect();
             for place in (1..deliveries.len()).rev() {
-                deliveries.swap(place, below(&mut random, place + 1));
+                deliveries.swap(place, random_index(&mut random, place + 1));
             }
             let mut highest = (Incarnation::NONE, Version::NONE);
             for of in deliveries {
