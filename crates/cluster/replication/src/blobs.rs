@@ -34,11 +34,11 @@ use hyperscale_wire::{BLOB_CHUNK_BYTES, BlobTransfer, Message};
 pub const BLOB_BYTES_MAX: u64 = 64 << 20;
 
 /// Time after which a chunk is requested again.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Maximum number of chunks in flight.
 const WINDOW_MAX: usize = 32;
 /// A chunk that takes this much longer than the fastest one counts as queued.
-const QUEUEING: Duration = Duration::from_millis(100);
+const QUEUEING_DELAY: Duration = Duration::from_millis(100);
 
 /// Number of damaged arrivals after which a transfer counts as failed.
 const DAMAGED_MAX: u32 = 3;
@@ -70,14 +70,30 @@ impl fmt::Debug for Blobs {
     }
 }
 
+/// A request for a chunk that has not arrived yet.
+#[derive(Debug, Clone, Copy)]
+struct ChunkRequest {
+    offset: u64,
+    sent_at: Time,
+}
+
+/// The transfer of one blob.
+///
+/// | Event | Effect |
+/// |---|---|
+/// | The next chunk arrives | The window adapts to its delay, and is filled with requests. |
+/// | No chunk arrives in time | The transfer continues with a window of one chunk. |
+/// | The size or the hash is wrong | The transfer starts over at the next retry. |
+/// | The last chunk arrives, and the hash matches | The blob is held, and the transfer ends. |
 #[derive(Debug)]
 struct Fetch {
     from: NodeId,
+    /// The start of the blob, without gaps.
     received: Vec<u8>,
     /// Size of the blob, known from the first chunk.
     total: Option<u64>,
-    /// Chunks in flight, in order: offset, and time of the request.
-    asked: VecDeque<(u64, Time)>,
+    /// Ordered by offset.
+    in_flight: VecDeque<ChunkRequest>,
     /// Current limit on the chunks in flight.
     window: usize,
     /// Shortest response time of a chunk.
@@ -96,7 +112,7 @@ impl Fetch {
             from,
             received: Vec::new(),
             total: None,
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             window: 1,
             fastest: None,
             narrowed_at: 0,
@@ -114,48 +130,52 @@ impl Fetch {
 
     /// Requests the missing chunks again, starting with a window of one.
     fn restart(&mut self, now: Time, hash: BlobHash, outputs: &mut Vec<(NodeId, Message)>) {
-        self.asked.clear();
+        self.in_flight.clear();
         self.window = 1;
-        self.ask(now, hash, outputs);
+        self.request_chunks(now, hash, outputs);
     }
 
     /// Requests chunks until the window is full.
-    fn ask(&mut self, now: Time, hash: BlobHash, outputs: &mut Vec<(NodeId, Message)>) {
-        self.retry_at = now + RETRY;
-        while self.asked.len() < self.window {
-            let chunk = BLOB_CHUNK_BYTES as u64;
-            let next = self.asked.back().map(|(offset, _)| offset + chunk);
-            let offset = next.unwrap_or(self.received.len() as u64);
+    fn request_chunks(&mut self, now: Time, hash: BlobHash, outputs: &mut Vec<(NodeId, Message)>) {
+        self.retry_at = now + RETRY_AFTER;
+
+        while self.in_flight.len() < self.window {
+            let offset = match self.in_flight.back() {
+                Some(last) => last.offset + BLOB_CHUNK_BYTES as u64,
+                None => self.received.len() as u64,
+            };
             // The size is unknown until the first chunk arrives.
-            let is_there = self.total.map_or(self.asked.is_empty(), |total| offset < total);
-            if !is_there {
+            let chunk_exists = self.total.map_or(self.in_flight.is_empty(), |total| offset < total);
+            if !chunk_exists {
                 break;
             }
-            self.asked.push_back((offset, now));
-            outputs.push((
-                self.from,
-                Message::BlobTransfer(BlobTransfer::BlobRequest { hash, offset }),
-            ));
+
+            self.in_flight.push_back(ChunkRequest { offset, sent_at: now });
+            let request = BlobTransfer::BlobRequest { hash, offset };
+            outputs.push((self.from, Message::BlobTransfer(request)));
         }
     }
 
     /// Adapts the window to the response time of the oldest chunk in flight.
-    fn note_arrival(&mut self, now: Time, offset: u64) {
-        let Some((_, asked_at)) = self.asked.pop_front().filter(|(asked, _)| *asked == offset)
+    fn adapt_window(&mut self, now: Time, offset: u64) {
+        let Some(request) = self.in_flight.pop_front().filter(|request| request.offset == offset)
         else {
-            self.asked.clear();
+            // The chunk responds to a request from before a restart, so its delay is unknown.
+            self.in_flight.clear();
             return;
         };
-        let took = now.since(asked_at);
+
+        let took = now.since(request.sent_at);
         let fastest = self.fastest.map_or(took, |fastest| fastest.min(took));
         self.fastest = Some(fastest);
-        if took <= fastest + QUEUEING {
+
+        if took <= fastest + QUEUEING_DELAY {
             // Grow by only half per round trip, because the effect shows a round trip later.
-            let is_second = offset / BLOB_CHUNK_BYTES as u64 % 2 == 1;
-            self.window = (self.window + usize::from(is_second)).min(WINDOW_MAX);
+            let is_odd_chunk = (offset / BLOB_CHUNK_BYTES as u64) % 2 == 1;
+            self.window = (self.window + usize::from(is_odd_chunk)).min(WINDOW_MAX);
         } else if offset >= self.narrowed_at {
             self.window = (self.window * 3 / 4).max(1);
-            self.narrowed_at = self.asked.back().map_or(offset, |(last, _)| last + 1);
+            self.narrowed_at = self.in_flight.back().map_or(offset, |last| last.offset + 1);
         }
     }
 }
@@ -206,9 +226,12 @@ impl Blobs {
         if self.held.contains_key(&hash) {
             return;
         }
+
         let fetch = self.fetching.entry(hash).or_insert_with(|| Fetch::new(from, now));
         if fetch.from != from || fetch.retry_at <= now {
-            fetch.damaged = if fetch.from == from { fetch.damaged } else { 0 };
+            if fetch.from != from {
+                fetch.damaged = 0; // The new source may have an intact copy.
+            }
             fetch.from = from;
             fetch.fastest = None;
             fetch.restart(now, hash, &mut self.outputs);
@@ -227,6 +250,7 @@ impl Blobs {
         let Some(bytes) = self.held.get(&hash) else {
             return Message::BlobTransfer(BlobTransfer::BlobMissing { hash });
         };
+
         let total = bytes.len() as u64;
         let from = usize::try_from(offset.min(total)).unwrap_or(bytes.len());
         let to = from.saturating_add(BLOB_CHUNK_BYTES).min(bytes.len());
@@ -259,16 +283,21 @@ impl Blobs {
         if total > BLOB_BYTES_MAX {
             return Err(TransferError::TooLarge(total));
         }
-        if offset.saturating_add(bytes.len() as u64) > total || (bytes.is_empty() && total > 0) {
+
+        let exceeds_total = offset.saturating_add(bytes.len() as u64) > total;
+        let makes_no_progress = bytes.is_empty() && total > 0;
+        if exceeds_total || makes_no_progress {
             return fetch.on_damage(now).map(|()| None);
         }
+
         fetch.received.extend_from_slice(bytes);
         fetch.total = Some(total);
-        fetch.note_arrival(now, offset);
+        fetch.adapt_window(now, offset);
         if (fetch.received.len() as u64) < total {
-            fetch.ask(now, hash, &mut self.outputs);
+            fetch.request_chunks(now, hash, &mut self.outputs);
             return Ok(None);
         }
+
         if BlobHash::of(&fetch.received) != hash {
             return fetch.on_damage(now).map(|()| None);
         }
@@ -278,6 +307,7 @@ impl Blobs {
 
     /// Accepts a whole blob that another role of this process has verified. Returns it if it was
     /// being fetched.
+    // RENAME: on_verified_blob
     pub fn on_whole(&mut self, hash: BlobHash, bytes: Bytes) -> Option<Bytes> {
         self.fetching.remove(&hash)?;
         self.held.insert(hash, bytes.clone());
@@ -338,7 +368,7 @@ mod tests {
                         seeker.on_chunk(now, hash, offset, total, &bytes).unwrap();
                     }
                 }
-                now += RETRY;
+                now += RETRY_AFTER;
                 seeker.tick(now);
             }
 

@@ -1,4 +1,15 @@
-//! The other nodes of one cluster: bootstrap of its ledger, and replication of blobs.
+//! What gates and managers need around their ledger: founding it, choosing its voters, and copying
+//! the plans and data files (*blobs*) that its entries refer to.
+//!
+//! [`Peers`] is one node's view of the other nodes of its ledger. The role passes it link changes
+//! and status messages, and asks it what to send or propose. [`blobs::Blobs`] holds and transfers
+//! blobs, also for workers. Neither does any I/O, or knows what an entry or a blob means.
+//!
+//! ```text
+//! linked peer ─► spare (a Raft learner) ── has caught up, and a voter is needed ──► voter
+//!                  │                                                                  │
+//!                  └── removed, or long without a link ──► out ◄── removed, or surplus┘
+//! ```
 //!
 //! A ledger is founded once: by the node with the lowest ID, as soon as it is linked to each of the
 //! others and none of them knows of a ledger. A node that knows of one never founds another. One
@@ -31,10 +42,10 @@ use crate::voters::{VoterFacts, next_voters};
 
 /// Time for which a blob is kept after a peer's last request to keep it: much longer than it takes
 /// to commit the entry that refers to the blob.
-const KEEP: Duration = Duration::from_secs(600);
+const BLOB_RETENTION: Duration = Duration::from_secs(600);
 
 /// Interval at which the leader reviews the voters, which gives each change time to commit.
-const REVIEW: Duration = Duration::from_secs(1);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of spares: enough to grow from one voter to [`VOTERS_MAX`].
 const LEARNERS_MAX: usize = VOTERS_MAX - 1;
@@ -45,6 +56,20 @@ const WANTED_KEPT: Duration = Duration::from_secs(60);
 
 /// Time without a link after which a spare is removed from the ledger.
 const LEARNER_GRACE: Duration = Duration::from_secs(60);
+
+/// The software that a peer runs.
+#[derive(Debug)]
+struct PeerRelease {
+    version: String,
+    revision: Revision,
+}
+
+/// The wanted voters, and when they were last set.
+#[derive(Debug)]
+struct VoterTarget {
+    voters: WantedVoters,
+    set_at: Time,
+}
 
 /// The other nodes of a node's cluster.
 #[derive(Debug)]
@@ -57,30 +82,33 @@ pub struct Peers {
     /// Linked peers, each with its last status.
     linked: BTreeMap<NodeId, Option<PeerStatus>>,
     /// The last reported release of each linked peer, and of each voter that is away.
-    versions: BTreeMap<NodeId, (String, Revision)>,
+    versions: BTreeMap<NodeId, PeerRelease>,
+
     /// Whether the cluster's ledger has been started, as far as this node knows.
     is_founded: bool,
     /// Voters and spares; empty until they are known.
     electorate: Electorate,
     /// Removed nodes, most recent last.
     removed: Vec<NodeId>,
-    /// The wanted voters, and when they were last set.
-    wanted: Option<(WantedVoters, Time)>,
+    wanted: Option<VoterTarget>,
+
     /// This node's progress, which its status reports.
     progress: PeerProgress,
     /// Last index of this node's log at its start, if the driver has reported it.
     resumed_at: Option<u64>,
     /// The highest index that each peer has reported as applied.
-    witnessed: BTreeMap<NodeId, u64>,
+    applied_by_peer: BTreeMap<NodeId, u64>,
     certificate_ends: Option<WallTime>,
     /// Since when each spare has had no link.
-    unlinked: BTreeMap<NodeId, Time>,
+    unlinked_since: BTreeMap<NodeId, Time>,
     next_review: Time,
+
     health: OwnHealth,
     /// Datacenters that this node does not reach, if it is a gate.
     lost: Vec<DatacenterId>,
     /// Datacenters that it reaches.
     reached: Vec<ReachedLeader>,
+
     /// Blobs that an entry may refer to soon, with the time until which they are kept.
     kept: BTreeMap<BlobHash, Time>,
     /// The nodes that have reported each blob as missing.
@@ -104,9 +132,9 @@ impl Peers {
             wanted: None,
             progress: PeerProgress::default(),
             resumed_at: None,
-            witnessed: BTreeMap::new(),
+            applied_by_peer: BTreeMap::new(),
             certificate_ends: None,
-            unlinked: BTreeMap::new(),
+            unlinked_since: BTreeMap::new(),
             next_review: Time::ZERO,
             health: OwnHealth::default(),
             lost: Vec::new(),
@@ -133,7 +161,7 @@ impl Peers {
         let voters = &self.electorate.voters;
         self.versions.retain(|node, _| voters.contains(node) || self.linked.contains_key(node));
         let learners = &self.electorate.learners;
-        self.witnessed.retain(|node, _| voters.contains(node) || learners.contains_key(node));
+        self.applied_by_peer.retain(|node, _| voters.contains(node) || learners.contains_key(node));
     }
 
     /// Whether there is a link to a peer.
@@ -165,7 +193,7 @@ impl Peers {
             overload: self.health.overload,
             health: self.health,
             progress: Some(PeerProgress {
-                witnessed: self.witnessed.get(&peer).copied().unwrap_or(0),
+                witnessed: self.applied_by_peer.get(&peer).copied().unwrap_or(0),
                 ..self.progress
             }),
             certificate_ends: self.certificate_ends,
@@ -176,6 +204,7 @@ impl Peers {
     /// Whether a node was removed and may stop. Until it has lost its vote, the others may need it
     /// for just that change.
     #[must_use]
+    // RENAME: is_removal_complete
     pub fn is_out(&self, node: NodeId) -> bool {
         self.removed.contains(&node) && !self.electorate.voters.contains(&node)
     }
@@ -190,8 +219,11 @@ impl Peers {
         self.progress.applied = index;
     }
 
-    /// Sets, for the next status, whether this node has all data that it should and a majority of
-    /// the current voters has its own data; and the index up to which its history is complete.
+    /// Sets the state of this node's data for the next status.
+    ///
+    /// A node is *settled* if it has all data that it should, and a majority of the current voters
+    /// has its own data. `history` is the index up to which its history is complete.
+    // RENAME: set_replication_progress
     pub fn set_holdings(&mut self, is_settled: bool, history: u64) {
         self.progress.settled = is_settled.then_some(self.electorate.version);
         self.progress.history = history;
@@ -200,8 +232,9 @@ impl Peers {
     /// Whether a peer's status shows that this node has lost entries which it had applied.
     #[must_use]
     pub fn is_outdated_by(&self, status: &PeerStatus) -> bool {
-        let known = self.resumed_at.map(|resumed| resumed.max(self.progress.applied));
-        status.progress.zip(known).is_some_and(|(peer, known)| peer.witnessed > known)
+        let Some(resumed_at) = self.resumed_at else { return false };
+        let own_index = resumed_at.max(self.progress.applied);
+        status.progress.is_some_and(|peer| peer.witnessed > own_index)
     }
 
     /// What a linked peer has reported of its progress.
@@ -234,51 +267,58 @@ impl Peers {
 
     /// The overload state of each linked peer that has sent a status.
     pub fn overloads(&self) -> impl Iterator<Item = (NodeId, OverloadState)> {
-        let told = self.linked.iter();
-        told.filter_map(|(&node, status)| Some((node, status.as_ref()?.overload)))
+        self.told().map(|(node, status)| (node, status.overload))
     }
 
     /// Records the status of a linked peer.
     pub fn on_status(&mut self, from: NodeId, status: PeerStatus) {
-        if let Some(known) = self.linked.get_mut(&from) {
-            self.versions.insert(from, (status.software.clone(), status.revision));
-            // Remembered, because that peer may be gone by the time enough others without a ledger
-            // connect.
-            self.is_founded |= status.is_founded;
-            let witnessed = self.witnessed.entry(from).or_default();
-            *witnessed = status.progress.map_or(0, |progress| progress.applied).max(*witnessed);
-            *known = Some(status);
-        }
+        let Some(last_status) = self.linked.get_mut(&from) else { return };
+
+        let release = PeerRelease { version: status.software.clone(), revision: status.revision };
+        self.versions.insert(from, release);
+
+        // This is remembered, because the peer may be gone by the time that enough nodes without a
+        // ledger connect.
+        self.is_founded |= status.is_founded;
+
+        let applied = status.progress.map_or(0, |progress| progress.applied);
+        let highest_applied = self.applied_by_peer.entry(from).or_default();
+        *highest_applied = applied.max(*highest_applied);
+
+        *last_status = Some(status);
     }
 
     /// Sets the unreachable and the reachable datacenters for the next status.
+    // RENAME: set_reachability
     pub fn set_reach(&mut self, lost: Vec<DatacenterId>, reached: Vec<ReachedLeader>) {
-        (self.lost, self.reached) = (lost, reached);
+        self.lost = lost;
+        self.reached = reached;
     }
 
     /// The datacenters that each peer reports as reachable.
     pub fn reached_by(&self) -> impl Iterator<Item = (NodeId, &[ReachedLeader])> {
-        let told = self.linked.iter();
-        told.filter_map(|(&node, status)| Some((node, status.as_ref()?.reached.as_slice())))
+        self.told().map(|(node, status)| (node, status.reached.as_slice()))
     }
 
     /// Number of other voters that report a datacenter as lost.
     #[must_use]
+    // RENAME: voters_that_lost
     pub fn lost_by(&self, datacenter: &DatacenterId) -> usize {
-        let told = self.told().filter(|(peer, _)| self.votes(*peer));
-        told.filter(|(_, status)| status.lost.contains(datacenter)).count()
+        self.told()
+            .filter(|(peer, status)| self.votes(*peer) && status.lost.contains(datacenter))
+            .count()
     }
 
-    /// Peers that have sent their status, with the last one.
+    /// The last status of each linked peer that has sent one.
+    // RENAME: statuses
     pub fn told(&self) -> impl Iterator<Item = (NodeId, &PeerStatus)> {
-        let told = self.linked.iter();
-        told.filter_map(|(&node, status)| Some((node, status.as_ref()?)))
+        self.linked.iter().filter_map(|(&node, status)| Some((node, status.as_ref()?)))
     }
 
     /// The release of each linked peer and each voter that has reported one. That of a voter
     /// without a link is a lower bound: an earlier release could not open its data directory.
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        let known = self.versions.iter().map(|(&node, (version, _))| (node, version.as_str()));
+        let known = self.versions.iter().map(|(&node, release)| (node, release.version.as_str()));
         known.filter(|(node, _)| self.is_linked(*node) || self.electorate.voters.contains(node))
     }
 
@@ -286,14 +326,16 @@ impl Peers {
     /// voter that restarts, as one does during an upgrade.
     #[must_use]
     pub fn are_current(&self) -> bool {
-        let voters = self.versions().filter(|(node, _)| self.votes(*node)).count() + 1;
-        voters >= self.voters() && self.versions().all(|(_, version)| is_current(version))
+        // The additional voter is this node.
+        let known_voters = self.versions().filter(|(node, _)| self.votes(*node)).count() + 1;
+        known_voters >= self.voters() && self.versions().all(|(_, version)| is_current(version))
     }
 
     /// The lowest revision of all voters and spares; 0 while that of a voter is unknown.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        let known = self.versions().filter_map(|(node, _)| Some(self.versions.get(&node)?.1));
+        let known =
+            self.versions().filter_map(|(node, _)| Some(self.versions.get(&node)?.revision));
         let lowest = known.fold(Revision::CURRENT, Revision::min);
         if self.are_current() { lowest } else { Revision::default() }
     }
@@ -304,14 +346,27 @@ impl Peers {
     }
 
     /// The initial voters, if this node must found the ledger now. Returns them only once.
+    // RENAME: try_bootstrap
     pub fn found(&mut self) -> Option<Vec<NodeId>> {
-        let are_all_here = self.linked.len() + 1 == self.founders;
-        let is_unknown =
-            || self.linked.values().all(|status| status.as_ref().is_some_and(|s| !s.is_founded));
-        let is_first = || self.linked.keys().all(|peer| self.node < *peer);
-        if self.is_founded || !are_all_here || !is_unknown() || !is_first() {
+        let are_founders_linked = self.linked.len() + 1 == self.founders;
+        if self.is_founded || !are_founders_linked {
             return None;
         }
+
+        // A peer that has not sent its status yet may know of a ledger.
+        let all_report_no_ledger = self
+            .linked
+            .values()
+            .all(|status| status.as_ref().is_some_and(|status| !status.is_founded));
+        if !all_report_no_ledger {
+            return None;
+        }
+
+        // Only one node may found the ledger: the one with the lowest ID.
+        if !self.linked().all(|peer| self.node < peer) {
+            return None;
+        }
+
         self.is_founded = true;
         Some(std::iter::once(self.node).chain(self.linked.keys().copied()).collect())
     }
@@ -334,12 +389,16 @@ impl Peers {
 
     /// Sets the wanted voters, unless a newer version was set recently.
     pub fn set_wanted(&mut self, now: Time, wanted: WantedVoters) {
-        let is_older = |(known, at): &(WantedVoters, Time)| {
-            wanted.version < known.version && now < *at + WANTED_KEPT
-        };
-        if !self.wanted.as_ref().is_some_and(is_older) {
-            self.wanted = Some((wanted, now));
+        let is_outdated = self.wanted.as_ref().is_some_and(|known| {
+            wanted.version < known.voters.version && now < known.set_at + WANTED_KEPT
+        });
+        if !is_outdated {
+            self.wanted = Some(VoterTarget { voters: wanted, set_at: now });
         }
+    }
+
+    fn wanted_voters(&self) -> Option<&WantedVoters> {
+        self.wanted.as_ref().map(|target| &target.voters)
     }
 
     /// Whether this node commits entries without any other.
@@ -362,6 +421,7 @@ impl Peers {
 
     /// Number of voters, or of founders while the voters are unknown.
     #[must_use]
+    // RENAME: voter_count
     pub fn voters(&self) -> usize {
         match self.electorate.voters.len() {
             0 => self.founders,
@@ -369,7 +429,7 @@ impl Peers {
         }
     }
 
-    /// Whether a node votes, as far as that is known.
+    /// Whether a node votes. While the voters are unknown, a founder assumes that all nodes do.
     #[must_use]
     pub fn votes(&self, node: NodeId) -> bool {
         let voters = &self.electorate.voters;
@@ -384,6 +444,7 @@ impl Peers {
 
     /// Number of voters that this node reaches, including itself if it votes.
     #[must_use]
+    // RENAME: reachable_voter_count
     pub fn reached(&self) -> usize {
         let all = std::iter::once(self.node).chain(self.linked());
         all.filter(|node| self.votes(*node)).count()
@@ -393,11 +454,15 @@ impl Peers {
     #[must_use]
     pub fn next_review(&self) -> Option<Time> {
         let Electorate { voters, learners, is_changing, .. } = &self.electorate;
-        let is_settled = learners.is_empty() && !is_changing && self.new_peer().is_none();
-        let has_too_many = self.wanted.as_ref().is_some_and(|(it, _)| voters.len() > it.count);
-        let has_left = self.removed.iter().any(|node| voters.contains(node));
-        let is_due = !voters.is_empty() && (!is_settled || has_too_many || has_left);
-        is_due.then_some(self.next_review)
+        if voters.is_empty() {
+            return None;
+        }
+
+        let has_candidates = !learners.is_empty() || self.new_peer().is_some();
+        let has_too_many = self.wanted_voters().is_some_and(|wanted| voters.len() > wanted.count);
+        let has_removed_voter = self.removed.iter().any(|node| voters.contains(node));
+        let needs_review = *is_changing || has_candidates || has_too_many || has_removed_voter;
+        needs_review.then_some(self.next_review)
     }
 
     /// The change of voters or spares that the ledger's leader must make now, if any.
@@ -409,43 +474,71 @@ impl Peers {
         now: Time,
         owners: impl Iterator<Item = NodeId>,
     ) -> Option<ElectorateChange> {
-        let Electorate { voters, learners, version, .. } = &self.electorate;
-        if voters.is_empty() || now < self.next_review {
+        if self.electorate.voters.is_empty() || now < self.next_review {
             return None;
         }
-        self.next_review = now + REVIEW;
-        let is_here = |node: &NodeId| *node == self.node || self.linked.contains_key(node);
-        let is_out = |node: &NodeId| self.removed.contains(node);
-        // Releases that do not report it only replace voters, and never waited for it.
-        let progress = self.told().map(|(node, status)| (node, status.progress));
-        let settled = (progress.chain([(self.node, Some(self.progress))]))
-            .filter(|(_, progress)| progress.is_none_or(|it| it.settled == Some(*version)));
+        self.next_review = now + REVIEW_INTERVAL;
+
         let next = next_voters(&VoterFacts {
             leader: self.node,
             electorate: &self.electorate,
-            wanted: self.wanted.as_ref().map(|(wanted, _)| wanted),
+            wanted: self.wanted_voters(),
             removed: &self.removed,
-            here: self.linked().chain([self.node]).collect(),
-            settled: settled.map(|(node, _)| node).collect(),
+            reachable: self.linked().chain([self.node]).collect(),
+            settled: self.settled_nodes(),
             owners: &owners.collect(),
         });
         if let Some(next) = next {
             return Some(ElectorateChange::Vote(next));
         }
-        self.unlinked
+
+        self.track_unlinked_spares(now);
+        if let Some(spare) = self.spare_to_forget(now) {
+            return Some(ElectorateChange::Forget(spare));
+        }
+
+        if self.electorate.learners.len() >= LEARNERS_MAX {
+            return None;
+        }
+        self.new_peer().map(ElectorateChange::Learn)
+    }
+
+    /// The nodes, including this one, whose data is fully replicated under the current voters.
+    fn settled_nodes(&self) -> BTreeSet<NodeId> {
+        let is_settled = |progress: PeerProgress| progress.settled == Some(self.electorate.version);
+
+        // A release that reports no progress counts as settled. Such releases only replace voters,
+        // and never wait for their data.
+        let mut settled: BTreeSet<NodeId> = self
+            .told()
+            .filter(|(_, status)| status.progress.is_none_or(is_settled))
+            .map(|(node, _)| node)
+            .collect();
+        if is_settled(self.progress) {
+            settled.insert(self.node);
+        }
+        settled
+    }
+
+    /// Starts the grace period of each spare without a link, and cancels it for all other nodes.
+    fn track_unlinked_spares(&mut self, now: Time) {
+        let learners = &self.electorate.learners;
+        self.unlinked_since
             .retain(|node, _| learners.contains_key(node) && !self.linked.contains_key(node));
-        for learner in learners.keys().filter(|learner| !is_here(learner)) {
-            self.unlinked.entry(*learner).or_insert(now);
+
+        for &spare in learners.keys() {
+            if spare != self.node && !self.is_linked(spare) {
+                self.unlinked_since.entry(spare).or_insert(now);
+            }
         }
-        let is_over = |node: &NodeId| {
-            is_out(node)
-                || self.unlinked.get(node).is_some_and(|&since| now >= since + LEARNER_GRACE)
-        };
-        if let Some(&learner) = learners.keys().find(|learner| is_over(learner)) {
-            return Some(ElectorateChange::Forget(learner));
-        }
-        let new_peer = self.new_peer().filter(|_| learners.len() < LEARNERS_MAX);
-        new_peer.map(ElectorateChange::Learn)
+    }
+
+    /// A spare that was removed, or whose grace period is over.
+    fn spare_to_forget(&self, now: Time) -> Option<NodeId> {
+        self.electorate.learners.keys().copied().find(|spare| {
+            self.removed.contains(spare)
+                || self.unlinked_since.get(spare).is_some_and(|&since| now >= since + LEARNER_GRACE)
+        })
     }
 
     /// A linked peer that is neither a voter, nor a spare, nor removed.
@@ -458,17 +551,20 @@ impl Peers {
     }
 
     /// Keeps a blob for a while, even if nothing refers to it.
+    // RENAME: keep_blob
     pub fn keep(&mut self, now: Time, hash: BlobHash) {
-        self.kept.insert(hash, now + KEEP);
+        self.kept.insert(hash, now + BLOB_RETENTION);
     }
 
-    /// Whether the time to keep some blob has ended since the last call of [`Peers::kept`].
+    /// Whether the time to keep some blob has ended since the last call of [`Peers::kept_blobs`].
     #[must_use]
+    // RENAME: has_expired_blobs
     pub fn has_expired(&self, now: Time) -> bool {
         self.kept.values().any(|until| now >= *until)
     }
 
     /// Blobs that must not be dropped, even if nothing refers to them.
+    // RENAME: kept_blobs
     pub fn kept(&mut self, now: Time) -> impl Iterator<Item = BlobHash> {
         self.kept.retain(|_, until| now < *until);
         self.kept.keys().copied()
@@ -507,12 +603,13 @@ impl Peers {
         if blobs.get(hash).is_some() {
             return;
         }
+
         let absent = self.absent.entry(hash).or_default();
-        let is_good = |source: &NodeId| sources.contains(source) && !absent.contains(source);
-        if blobs.source(hash).is_some_and(|source| is_good(&source)) {
+        let may_have_blob = |source: &NodeId| sources.contains(source) && !absent.contains(source);
+        if blobs.source(hash).is_some_and(|source| may_have_blob(&source)) {
             return;
         }
-        match sources.iter().copied().find(is_good) {
+        match sources.iter().copied().find(may_have_blob) {
             Some(source) => blobs.fetch(now, hash, source),
             None => absent.clear(), // All sources are tried again on the next call.
         }

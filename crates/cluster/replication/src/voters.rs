@@ -15,11 +15,13 @@ use hyperscale_model::{Electorate, NodeId, WantedVoters};
 pub(crate) struct VoterFacts<'a> {
     pub(crate) leader: NodeId,
     pub(crate) electorate: &'a Electorate,
+    /// The number of voters that the operator has asked for, and the nodes that should vote.
     pub(crate) wanted: Option<&'a WantedVoters>,
+    /// Nodes that the operator has removed from the cluster.
     pub(crate) removed: &'a [NodeId],
     /// The leader and the nodes that are linked to it.
-    pub(crate) here: BTreeSet<NodeId>,
-    /// The nodes of `here` that have all data that they should under this electorate.
+    pub(crate) reachable: BTreeSet<NodeId>,
+    /// The reachable nodes that have all data that they should under this electorate.
     pub(crate) settled: BTreeSet<NodeId>,
     /// Nodes that replicate their own data to the voters.
     pub(crate) owners: &'a BTreeSet<NodeId>,
@@ -27,21 +29,31 @@ pub(crate) struct VoterFacts<'a> {
 
 /// The next set of voters, if it must change now.
 pub(crate) fn next_voters(facts: &VoterFacts<'_>) -> Option<BTreeSet<NodeId>> {
-    let VoterFacts { electorate, removed, here, settled, owners, .. } = facts;
+    let VoterFacts { electorate, removed, reachable, .. } = facts;
     let voters = electorate.staying();
-    let count = WantedVoters::count_or(facts.wanted, voters.len());
-    let mut next = voters.clone();
-    next.retain(|voter| here.contains(voter) || !removed.contains(voter));
-    if next.len() < voters.len() {
-        let free = count.min(voters.len()).saturating_sub(next.len());
-        next.extend(facts.successors(free));
-    } else if !electorate.is_changing {
-        next = facts.step(&voters, count)?;
-        let is_settled = has_majority(&voters, settled) && has_majority(&next, settled);
-        (is_settled && owners.is_subset(settled)).then_some(())?;
-    }
-    // Otherwise a leader was lost during a change, and this one completes it.
-    has_majority(&next, here).then_some(next)
+    let wanted_count = WantedVoters::count_or(facts.wanted, voters.len());
+
+    let mut survivors = voters.clone();
+    survivors.retain(|voter| reachable.contains(voter) || !removed.contains(voter));
+
+    let next = if survivors.len() < voters.len() {
+        // Voters that are both removed and unreachable are replaced at once.
+        let vacancies = wanted_count.min(voters.len()).saturating_sub(survivors.len());
+        survivors.extend(facts.successors(vacancies));
+        survivors
+    } else if electorate.is_changing {
+        // A leader was lost during a change, and this one completes it.
+        voters
+    } else {
+        let next = facts.planned_step(&voters, wanted_count)?;
+        if !facts.is_data_safe(&voters, &next) {
+            return None;
+        }
+        next
+    };
+
+    // The change can only be committed with a majority of the new voters.
+    has_majority(&next, reachable).then_some(next)
 }
 
 fn has_majority(voters: &BTreeSet<NodeId>, among: &BTreeSet<NodeId>) -> bool {
@@ -49,37 +61,59 @@ fn has_majority(voters: &BTreeSet<NodeId>, among: &BTreeSet<NodeId>) -> bool {
 }
 
 impl VoterFacts<'_> {
+    /// Whether the data beside the log is with a majority both before and after a change.
+    fn is_data_safe(&self, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) -> bool {
+        has_majority(before, &self.settled)
+            && has_majority(after, &self.settled)
+            && self.owners.is_subset(&self.settled)
+    }
+
+    /// Whether the wanted voters list this node.
     fn is_named(&self, node: NodeId) -> bool {
         self.wanted.is_some_and(|wanted| wanted.nodes.contains(&node))
     }
 
-    /// Up to `free` spares that become voters now. A named one keeps its slot while it catches up.
-    fn successors(&self, free: usize) -> Vec<NodeId> {
+    /// The spares that fill up to `vacancies` now. Named spares come first, and keep their vacancy
+    /// open while they catch up.
+    fn successors(&self, vacancies: usize) -> Vec<NodeId> {
         let Electorate { voters, learners, .. } = self.electorate;
-        let is_ready = |node: &NodeId| learners.get(node) == Some(&true);
-        let spares = self.here.iter().copied();
-        let spares = spares.filter(|node| !voters.contains(node) && !self.removed.contains(node));
-        let (named, others): (Vec<NodeId>, Vec<NodeId>) =
-            spares.partition(|node| self.is_named(*node));
-        let places = named.into_iter().chain(others.into_iter().filter(is_ready));
-        places.take(free).filter(is_ready).collect()
+        let has_caught_up = |node: &NodeId| learners.get(node) == Some(&true);
+
+        let (named, others): (Vec<NodeId>, Vec<NodeId>) = self
+            .reachable
+            .iter()
+            .copied()
+            .filter(|node| !voters.contains(node) && !self.removed.contains(node))
+            .partition(|node| self.is_named(*node));
+
+        let candidates = named.into_iter().chain(others.into_iter().filter(has_caught_up));
+        candidates.take(vacancies).filter(has_caught_up).collect()
     }
 
-    /// The voters with one added or dropped, toward `count`.
-    fn step(&self, voters: &BTreeSet<NodeId>, count: usize) -> Option<BTreeSet<NodeId>> {
+    /// The voters with one added or dropped, toward `count`. Adding comes first, so a removed voter
+    /// stays until a spare that is ready has joined.
+    fn planned_step(&self, voters: &BTreeSet<NodeId>, count: usize) -> Option<BTreeSet<NodeId>> {
         let mut next = voters.clone();
-        let (out, rest): (Vec<NodeId>, Vec<NodeId>) =
+        let (mut leaving, staying): (Vec<NodeId>, Vec<NodeId>) =
             voters.iter().partition(|voter| self.removed.contains(voter));
-        if let Some(&spare) = self.successors(count.saturating_sub(rest.len())).first() {
+
+        let vacancies = count.saturating_sub(staying.len());
+        if let Some(&spare) = self.successors(vacancies).first() {
             next.insert(spare);
             return Some(next);
         }
-        // If it names none of the voters, it was meant for an earlier ledger of the datacenter.
-        let has_too_many = rest.len() > count && rest.iter().any(|voter| self.is_named(*voter));
-        let surplus = rest.into_iter().filter(|voter| has_too_many && !self.is_named(*voter));
-        // The leader goes last, so that there is only one election.
-        let order = |voter: &NodeId| (self.here.contains(voter), *voter == self.leader);
-        next.remove(&out.into_iter().chain(surplus).min_by_key(order)?);
+
+        // A request that names none of the voters was meant for an earlier ledger of the
+        // datacenter, and must not shrink this one.
+        if staying.len() > count && staying.iter().any(|voter| self.is_named(*voter)) {
+            leaving.extend(staying.into_iter().filter(|voter| !self.is_named(*voter)));
+        }
+
+        // Unreachable voters go first. The leader goes last, so that there is only one election.
+        let dropped = leaving
+            .into_iter()
+            .min_by_key(|voter| (self.reachable.contains(voter), *voter == self.leader))?;
+        next.remove(&dropped);
         Some(next)
     }
 }
@@ -128,7 +162,7 @@ mod tests {
             electorate: &Electorate { voters: nodes(row.voters), learners, ..Default::default() },
             wanted: wanted.as_ref(),
             removed: &Vec::from_iter(nodes(row.removed)),
-            here: nodes(row.here),
+            reachable: nodes(row.here),
             settled: &nodes(row.here) - &nodes(row.unsettled),
             owners: &nodes(row.owners),
         })
