@@ -3,6 +3,12 @@
 //! If there are several problems, only the most severe one is reported. Problems that are shorter
 //! than the debounce time are ignored. If the severity varies during that time, the lowest one
 //! counts.
+//!
+//! ```text
+//! steady ── the level differs ──► pending ── debounce time ──► steady at the new level
+//!    ▲                               │
+//!    └────── the level returns ──────┘
+//! ```
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -11,6 +17,7 @@ use hyperscale_model::Time;
 
 /// A change of an alarm's level. `None` means that there is no problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: LevelChange
 pub struct Crossing<A> {
     /// The previously reported level.
     pub from: Option<A>,
@@ -18,9 +25,11 @@ pub struct Crossing<A> {
     pub to: Option<A>,
 }
 
+/// A deviation from the reported level that has not lasted for the debounce time yet.
 #[derive(Debug, Clone, Copy)]
 struct Pending<A> {
     since: Time,
+    /// Whether the observed levels are above or below the reported one.
     direction: Ordering,
     /// The observed level since then that is closest to the reported one.
     nearest: Option<A>,
@@ -44,24 +53,28 @@ impl<A: Ord + Copy> Alarm<A> {
     /// Records the most severe current problem. Returns the change to report, if any.
     pub fn observe(&mut self, now: Time, level: Option<A>) -> Option<Crossing<A>> {
         let direction = level.cmp(&self.reported);
-        let (since, nearest) = match self.pending {
-            Some(pending) if pending.direction == direction => match direction {
-                Ordering::Greater => (pending.since, pending.nearest.min(level)),
-                Ordering::Less | Ordering::Equal => (pending.since, pending.nearest.max(level)),
-            },
-            Some(_) | None => (now, level),
-        };
         if direction == Ordering::Equal {
             self.pending = None;
             return None;
         }
-        if now < since + self.debounce {
-            self.pending = Some(Pending { since, direction, nearest });
+
+        // The debounce time starts again when the level crosses to the other side.
+        let mut pending = match self.pending.take() {
+            Some(pending) if pending.direction == direction => pending,
+            Some(_) | None => Pending { since: now, direction, nearest: level },
+        };
+        pending.nearest = if direction == Ordering::Greater {
+            pending.nearest.min(level)
+        } else {
+            pending.nearest.max(level)
+        };
+
+        if now < pending.since + self.debounce {
+            self.pending = Some(pending);
             return None;
         }
-        self.pending = None;
-        let from = std::mem::replace(&mut self.reported, nearest);
-        Some(Crossing { from, to: nearest })
+        let from = std::mem::replace(&mut self.reported, pending.nearest);
+        Some(Crossing { from, to: pending.nearest })
     }
 
     /// The last reported level.
@@ -86,6 +99,7 @@ pub enum ManagersAlert {
 
 /// Health counts of a datacenter's managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: ManagerHealthCounts
 pub struct Managers {
     /// Total number of managers.
     pub all: u32,
@@ -106,8 +120,12 @@ impl Managers {
 
     /// The most severe problem; `None` if there is none, or if there are no managers.
     #[must_use]
+    // RENAME: worst_alert
     pub const fn trouble(&self) -> Option<ManagersAlert> {
-        let (all, unhealthy) = (self.all as u64, self.unhealthy as u64);
+        // With 64 bits, the products below cannot overflow.
+        let all = self.all as u64;
+        let unhealthy = self.unhealthy as u64;
+
         if all == 0 {
             None
         } else if unhealthy >= all {

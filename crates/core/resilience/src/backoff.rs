@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use hyperscale_model::SplitMix;
 
+/// Limits the exponent, so that the factor cannot overflow.
+const DOUBLINGS_MAX: u32 = 20;
+
 /// Full jitter: the k-th delay is uniform on `[0, min(cap, base · 2^k)]`
 /// (Brooker, "Exponential Backoff And Jitter", 2015).
 #[derive(Debug, Clone)]
@@ -33,7 +36,7 @@ impl Backoff {
 
     /// Returns the delay before the next retry, and doubles the range of the one after it.
     pub fn next_delay(&mut self) -> Duration {
-        let ceiling = self.base.saturating_mul(1 << self.tries.min(20)).min(self.cap);
+        let ceiling = self.base.saturating_mul(1 << self.tries.min(DOUBLINGS_MAX)).min(self.cap);
         self.tries = self.tries.saturating_add(1);
         ceiling.mul_f64(self.random.unit())
     }

@@ -24,18 +24,20 @@ pub struct BreakerConfig {
     pub within: Duration,
     /// Time for which the breaker stays open, and the timeout of a probe. A longer one leaves a
     /// recovered target idle; a shorter one sends more calls to a failing target.
-    pub rest: Duration,
+    pub cooldown: Duration,
 }
 
 impl BreakerConfig {
     /// Opens for 10 s after 3 errors within 30 s.
     pub const DEFAULT: Self =
-        Self { errors: 3, within: Duration::from_secs(30), rest: Duration::from_secs(10) };
+        Self { errors: 3, within: Duration::from_secs(30), cooldown: Duration::from_secs(10) };
 }
 
 /// Token of a permitted call. Pass it back with the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Call(u64);
+pub struct Call {
+    epoch: u64,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
@@ -52,6 +54,7 @@ enum State {
 pub struct Breaker {
     config: BreakerConfig,
     state: State,
+    /// Number of state changes so far.
     epoch: u64,
 }
 
@@ -74,25 +77,26 @@ impl Breaker {
                 return Err(next);
             }
             State::Open { .. } | State::Probing { .. } => {
-                self.enter(State::Probing { next_probe: now + self.config.rest });
+                self.enter(State::Probing { next_probe: now + self.config.cooldown });
             }
         }
-        Ok(Call(self.epoch))
+        Ok(Call { epoch: self.epoch })
     }
 
     /// Records a success, which closes the breaker if the call was its current probe.
     pub fn on_success(&mut self, call: Call) {
-        if call.0 == self.epoch && !self.is_closed() {
+        if call.epoch == self.epoch && !self.is_closed() {
             self.enter(State::Closed { errors: VecDeque::new() });
         }
     }
 
     /// Records a failure. Calls from before the last change of state are ignored.
     pub fn on_failure(&mut self, now: Time, call: Call) {
-        if call.0 != self.epoch {
+        if call.epoch != self.epoch {
             return;
         }
-        let open = State::Open { probe_at: now + self.config.rest };
+
+        let open = State::Open { probe_at: now + self.config.cooldown };
         match &mut self.state {
             State::Closed { errors } => {
                 let within = self.config.within;
@@ -115,7 +119,7 @@ impl Breaker {
 
     /// Whether calls are blocked: the breaker is open and no probe is due, or a probe is in flight.
     #[must_use]
-    pub fn rests(&self, now: Time) -> bool {
+    pub fn is_blocked(&self, now: Time) -> bool {
         match self.state {
             State::Closed { .. } => false,
             State::Open { probe_at: next } | State::Probing { next_probe: next } => now < next,
@@ -173,10 +177,11 @@ impl<K: Ord + Clone> Breakers<K> {
         self.breakers.get(target).is_none_or(Breaker::is_closed)
     }
 
-    /// [`Breaker::rests`] for one target.
+    /// [`Breaker::is_blocked`] for one target.
     #[must_use]
+    // RENAME: is_blocked
     pub fn rests(&self, now: Time, target: &K) -> bool {
-        self.breakers.get(target).is_some_and(|breaker| breaker.rests(now))
+        self.breakers.get(target).is_some_and(|breaker| breaker.is_blocked(now))
     }
 
     /// Records the result of a call that was made without [`Breakers::try_call`].
@@ -184,10 +189,12 @@ impl<K: Ord + Clone> Breakers<K> {
         if is_success && self.is_closed(target) {
             return;
         }
+
         let Ok(call) = self.try_call(now, target) else { return };
-        match is_success {
-            true => self.on_success(target, call),
-            false => self.on_failure(now, target, call),
+        if is_success {
+            self.on_success(target, call);
+        } else {
+            self.on_failure(now, target, call);
         }
     }
 

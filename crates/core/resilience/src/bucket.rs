@@ -22,6 +22,7 @@ pub struct Buckets<K> {
     rate: Rate,
     buckets_max: usize,
     buckets: BTreeMap<K, Bucket>,
+    /// Time at which full buckets are next removed.
     next_sweep: Time,
 }
 
@@ -45,19 +46,22 @@ impl<K: Ord> Buckets<K> {
     ///
     /// If the bucket is empty, or there are too many keys, returns the time to wait.
     pub fn take(&mut self, now: Time, key: K) -> Result<(), Duration> {
-        let of_one = Duration::from_secs(1) / self.rate.per_second;
-        let of_all = of_one * self.rate.burst;
+        let token_refill = Duration::from_secs(1) / self.rate.per_second;
+        let complete_refill = token_refill * self.rate.burst;
+
         if now >= self.next_sweep || self.buckets.len() >= self.buckets_max {
             self.buckets.retain(|_, bucket| bucket.full_at > now);
-            self.next_sweep = now + of_all;
+            self.next_sweep = now + complete_refill;
         }
         if self.buckets.len() >= self.buckets_max && !self.buckets.contains_key(&key) {
-            return Err(of_all); // This many keys at once indicate abuse.
+            return Err(complete_refill); // This many keys at once indicate abuse.
         }
+
         let bucket = self.buckets.entry(key).or_insert(Bucket { full_at: now });
-        // Each token delays the time at which the bucket is full by one token's refill time.
-        let full_at = bucket.full_at.max(now) + of_one;
-        let wait = full_at.since(now).saturating_sub(of_all);
+        // Each token delays the time at which the bucket is full by one token's refill time. If
+        // that is further away than a complete refill, the token does not exist yet.
+        let full_at = bucket.full_at.max(now) + token_refill;
+        let wait = full_at.since(now).saturating_sub(complete_refill);
         if wait > Duration::ZERO {
             return Err(wait);
         }

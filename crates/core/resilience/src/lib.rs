@@ -4,6 +4,16 @@
 //! or its own randomness, and none grows without a limit. They do not know roles, messages, or
 //! links.
 //!
+//! | Question | Types |
+//! |---|---|
+//! | How long should a node wait for a response? | [`Rtt`], [`AdaptiveTimeout`] |
+//! | Should it try again, and when? | [`Retry`], [`Backoff`] |
+//! | Should it call a failing target at all? | [`Breaker`], [`Breakers`] |
+//! | Is the node itself overloaded? | [`OverloadDetector`] |
+//! | Should it accept a request? | [`Shedder`], [`Buckets`] |
+//! | Should its senders slow down? | [`PressureGauge`] |
+//! | Has a problem lasted long enough to alert an operator? | [`Alarm`] |
+//!
 //! ```
 //! use hyperscale_model::Time;
 //! use hyperscale_resilience::{Breakers, BreakerConfig};

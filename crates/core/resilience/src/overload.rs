@@ -3,6 +3,10 @@
 //! Single outliers are ignored: the latency is the median of three values, and the state only
 //! changes after three equal results in a row, by one step. To improve, a value must be clearly
 //! below the limit, so that the state does not oscillate.
+//!
+//! ```text
+//! Healthy ⇄ Busy ⇄ Stressed ⇄ Overloaded
+//! ```
 
 use std::time::Duration;
 
@@ -20,7 +24,7 @@ pub struct OverloadConfig {
     pub resources: [f64; 3],
     /// Lower limit of the baseline, because doubling a tiny latency does not indicate load.
     pub baseline_min: Duration,
-    /// Hysteresis: the factor on all thresholds for moving to a better state.
+    /// Hysteresis: the factor on all thresholds for moving to a better state; at most 1.
     pub easing: f64,
     /// Number of consecutive samples needed to change the state.
     pub samples: u32,
@@ -52,22 +56,40 @@ pub struct OverloadSample {
     pub memory: f64,
 }
 
-/// Weights of a new sample in the moving averages of the latency (`FAST`) and its baseline
-/// (`SLOW`).
-const FAST: f64 = 0.3;
-const SLOW: f64 = 0.01;
+/// Weight of a new sample in the smoothed latency.
+const SMOOTHED_WEIGHT: f64 = 0.3;
+/// Weight of a new sample in the baseline, which is the node's usual latency.
+const BASELINE_WEIGHT: f64 = 0.01;
 
+/// A fast and a slow moving average of the latency, in seconds.
 #[derive(Debug, Clone, Copy)]
 struct Latency {
-    fast: f64,
-    slow: f64,
+    smoothed: f64,
+    baseline: f64,
 }
 
+/// The number of consecutive samples that were worse or better than the current state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trend {
-    Level,
+    Steady,
     Worse(u32),
     Better(u32),
+}
+
+impl Trend {
+    const fn after_worse_sample(self) -> Self {
+        match self {
+            Self::Worse(samples) => Self::Worse(samples.saturating_add(1)),
+            Self::Steady | Self::Better(_) => Self::Worse(1),
+        }
+    }
+
+    const fn after_better_sample(self) -> Self {
+        match self {
+            Self::Better(samples) => Self::Better(samples.saturating_add(1)),
+            Self::Steady | Self::Worse(_) => Self::Better(1),
+        }
+    }
 }
 
 /// Derives the overload state of one node from its samples.
@@ -79,7 +101,7 @@ pub struct OverloadDetector {
     latency: Option<Latency>,
     state: OverloadState,
     trend: Trend,
-    changes_from: Time,
+    earliest_change: Time,
 }
 
 impl OverloadDetector {
@@ -91,8 +113,8 @@ impl OverloadDetector {
             recent: [None; 3],
             latency: None,
             state: OverloadState::Healthy,
-            trend: Trend::Level,
-            changes_from: Time::ZERO,
+            trend: Trend::Steady,
+            earliest_change: Time::ZERO,
         }
     }
 
@@ -101,26 +123,27 @@ impl OverloadDetector {
         if let Some(latency) = sample.latency {
             self.smooth(latency);
         }
-        let is_worse = self.grade(&sample, 1.0) > self.state;
-        let is_better = self.grade(&sample, self.config.easing) < self.state;
-        self.trend = match self.trend {
-            Trend::Worse(n) if is_worse => Trend::Worse(n.saturating_add(1)),
-            Trend::Better(n) if is_better => Trend::Better(n.saturating_add(1)),
-            Trend::Level | Trend::Worse(_) | Trend::Better(_) if is_worse => Trend::Worse(1),
-            Trend::Level | Trend::Worse(_) | Trend::Better(_) if is_better => Trend::Better(1),
-            Trend::Level | Trend::Worse(_) | Trend::Better(_) => Trend::Level,
+
+        self.trend = if self.indicated_state(&sample, 1.0) > self.state {
+            self.trend.after_worse_sample()
+        } else if self.indicated_state(&sample, self.config.easing) < self.state {
+            self.trend.after_better_sample()
+        } else {
+            Trend::Steady
         };
-        let moved = match self.trend {
-            Trend::Worse(n) if n >= self.config.samples => self.state.worsened(),
-            Trend::Better(n) if n >= self.config.samples => self.state.eased(),
-            Trend::Level | Trend::Worse(_) | Trend::Better(_) => return None,
+
+        let next_state = match self.trend {
+            Trend::Worse(samples) if samples >= self.config.samples => self.state.worsened(),
+            Trend::Better(samples) if samples >= self.config.samples => self.state.eased(),
+            Trend::Steady | Trend::Worse(_) | Trend::Better(_) => return None,
         };
-        if now < self.changes_from {
+        if now < self.earliest_change {
             return None;
         }
-        self.state = moved;
-        self.changes_from = now + self.config.debounce;
-        Some(moved)
+
+        self.state = next_state;
+        self.earliest_change = now + self.config.debounce;
+        Some(next_state)
     }
 
     /// The state after the last sample.
@@ -129,32 +152,39 @@ impl OverloadDetector {
         self.state
     }
 
+    /// Adds the median of the last three latencies to both moving averages.
     fn smooth(&mut self, latency: Duration) {
         self.recent.rotate_left(1);
         self.recent[2] = Some(latency);
         let [Some(a), Some(b), Some(c)] = self.recent else { return };
         let median = a.max(b).min(a.min(b).max(c)).as_secs_f64();
-        let latency = self.latency.get_or_insert(Latency { fast: median, slow: median });
-        latency.fast += FAST * (median - latency.fast);
-        latency.slow += SLOW * (median - latency.slow);
+
+        let latency = self.latency.get_or_insert(Latency { smoothed: median, baseline: median });
+        latency.smoothed += SMOOTHED_WEIGHT * (median - latency.smoothed);
+        latency.baseline += BASELINE_WEIGHT * (median - latency.baseline);
     }
 
     /// The worst state that any signal indicates, with all thresholds multiplied by `easing`.
-    fn grade(&self, sample: &OverloadSample, easing: f64) -> OverloadState {
-        let grade = |value: f64, thresholds: [f64; 3]| {
-            let above = thresholds.iter().filter(|&&threshold| value >= threshold * easing).count();
-            OverloadState::ALL[above]
-        };
-        let by_latency = self.latency.map_or(OverloadState::Healthy, |latency| {
-            let baseline = latency.slow.max(self.config.baseline_min.as_secs_f64());
-            let absolute = self.config.latency.map(|threshold| threshold.as_secs_f64());
-            grade(latency.fast / baseline, self.config.over_baseline)
-                .max(grade(latency.fast, absolute))
-        });
-        by_latency
-            .max(grade(sample.cpu, self.config.resources))
-            .max(grade(sample.memory, self.config.resources))
+    fn indicated_state(&self, sample: &OverloadSample, easing: f64) -> OverloadState {
+        let by_cpu = state_at(sample.cpu, self.config.resources, easing);
+        let by_memory = state_at(sample.memory, self.config.resources, easing);
+        let by_resources = by_cpu.max(by_memory);
+        let Some(latency) = self.latency else { return by_resources };
+
+        let baseline = latency.baseline.max(self.config.baseline_min.as_secs_f64());
+        let by_slowdown = state_at(latency.smoothed / baseline, self.config.over_baseline, easing);
+
+        let thresholds = self.config.latency.map(|threshold| threshold.as_secs_f64());
+        let by_latency = state_at(latency.smoothed, thresholds, easing);
+
+        by_resources.max(by_slowdown).max(by_latency)
     }
+}
+
+/// The state that one signal indicates: a step worse for each threshold that it reaches.
+fn state_at(value: f64, thresholds: [f64; 3], easing: f64) -> OverloadState {
+    let reached = thresholds.iter().filter(|&&threshold| value >= threshold * easing).count();
+    OverloadState::ALL[reached]
 }
 
 #[cfg(test)]

@@ -2,6 +2,10 @@
 //!
 //! The level rises immediately and falls slowly, one step at a time and with a delay, so that it
 //! does not oscillate with the senders.
+//!
+//! ```text
+//! None ⇄ Throttle ⇄ Batch ⇄ Reject        (a rise can skip levels)
+//! ```
 
 use std::time::Duration;
 
@@ -29,14 +33,17 @@ impl PressureConfig {
         step: Duration::from_secs(1),
     };
 
-    /// The level at the fill ratio `share`, with all thresholds reduced by `lower`.
-    fn level(&self, share: f64, lower: f64) -> Pressure {
-        let [throttle, batch, reject] = self.rises_at.map(|threshold| share >= threshold - lower);
-        match (throttle, batch, reject) {
-            (_, _, true) => Pressure::Reject,
-            (_, true, false) => Pressure::Batch,
-            (true, false, false) => Pressure::Throttle,
-            (false, false, false) => Pressure::None,
+    /// The level at a fill ratio, with all thresholds reduced by `slack`.
+    fn level(&self, fill: f64, slack: f64) -> Pressure {
+        let [throttle, batch, reject] = self.rises_at.map(|threshold| threshold - slack);
+        if fill >= reject {
+            Pressure::Reject
+        } else if fill >= batch {
+            Pressure::Batch
+        } else if fill >= throttle {
+            Pressure::Throttle
+        } else {
+            Pressure::None
         }
     }
 }
@@ -46,33 +53,36 @@ impl PressureConfig {
 pub struct PressureGauge {
     config: PressureConfig,
     level: Pressure,
-    falls_from: Time,
+    earliest_fall: Time,
 }
 
 impl PressureGauge {
     /// Creates the gauge of an empty buffer.
     #[must_use]
     pub const fn new(config: PressureConfig) -> Self {
-        Self { config, level: Pressure::None, falls_from: Time::ZERO }
+        Self { config, level: Pressure::None, earliest_fall: Time::ZERO }
     }
 
-    /// Updates the level for a buffer that holds `used` of `room`. With a `room` of 0, it is full.
-    #[expect(clippy::cast_precision_loss, reason = "a share needs no more than an f64's 53 bits")]
-    pub fn read(&mut self, now: Time, used: u64, room: u64) -> Pressure {
-        let share = if room == 0 { 1.0 } else { used as f64 / room as f64 };
-        let rising = self.config.level(share, 0.0);
-        if rising > self.level {
-            self.level = rising;
-            self.falls_from = now + self.config.hold;
-        } else if now >= self.falls_from && self.config.level(share, self.config.slack) < self.level
+    /// Updates the level for a buffer that holds `used` of `capacity`. A capacity of 0 is full.
+    #[expect(clippy::cast_precision_loss, reason = "a ratio needs no more than an f64's 53 bits")]
+    // RENAME: update
+    pub fn read(&mut self, now: Time, used: u64, capacity: u64) -> Pressure {
+        let fill = if capacity == 0 { 1.0 } else { used as f64 / capacity as f64 };
+        let measured = self.config.level(fill, 0.0);
+
+        if measured > self.level {
+            self.level = measured;
+            self.earliest_fall = now + self.config.hold;
+        } else if now >= self.earliest_fall
+            && self.config.level(fill, self.config.slack) < self.level
         {
             self.level = self.level.eased();
-            self.falls_from = now + self.config.step;
+            self.earliest_fall = now + self.config.step;
         }
         self.level
     }
 
-    /// The result of the last [`Self::read`].
+    /// The result of the last [`Self::update`].
     #[must_use]
     pub const fn level(&self) -> Pressure {
         self.level

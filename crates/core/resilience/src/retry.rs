@@ -61,13 +61,12 @@ impl Retry {
             ErrorClass::Transient => Duration::ZERO,
             ErrorClass::Busy { retry_after } => retry_after,
         };
-        match self.retries_left.checked_sub(1) {
-            None => RetryDecision::GiveUp(GiveUp::BudgetSpent),
-            Some(left) => {
-                self.retries_left = left;
-                RetryDecision::After(at_least + self.backoff.next_delay())
-            }
+        if self.retries_left == 0 {
+            return RetryDecision::GiveUp(GiveUp::BudgetSpent);
         }
+
+        self.retries_left -= 1;
+        RetryDecision::After(at_least + self.backoff.next_delay())
     }
 
     /// The remaining retry budget.

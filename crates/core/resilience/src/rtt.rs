@@ -17,6 +17,10 @@ pub struct Rtt {
     measured_at: Time,
 }
 
+/// After the first samples, each one moves the mean by a sixteenth of their difference.
+const MEAN_DIVISOR: u32 = 16;
+/// After the first samples, each one moves the deviation by a quarter, as in RFC 6298.
+const DEVIATION_DIVISOR: u32 = 4;
 /// Age from which the quality of an estimate declines, reaching 0 at twice this age.
 const FRESH: Duration = Duration::from_secs(300);
 /// Number of samples needed for full quality.
@@ -35,8 +39,8 @@ impl Rtt {
     pub fn measure(&mut self, now: Time, rtt: Duration) {
         self.samples = self.samples.saturating_add(1);
         let error = self.mean.abs_diff(rtt);
-        self.deviation = towards(self.deviation, error, self.samples.min(4));
-        self.mean = towards(self.mean, rtt, self.samples.min(16));
+        self.deviation = towards(self.deviation, error, self.samples.min(DEVIATION_DIVISOR));
+        self.mean = towards(self.mean, rtt, self.samples.min(MEAN_DIVISOR));
         self.measured_at = now;
     }
 
@@ -74,9 +78,9 @@ impl Rtt {
     }
 }
 
-/// Moves `from` by `1/share` of its distance to `to`.
-fn towards(from: Duration, to: Duration, share: u32) -> Duration {
-    if to >= from { from + (to - from) / share } else { from - (from - to) / share }
+/// Moves `from` by `1/divisor` of its distance to `to`.
+fn towards(from: Duration, to: Duration, divisor: u32) -> Duration {
+    if to >= from { from + (to - from) / divisor } else { from - (from - to) / divisor }
 }
 
 #[cfg(test)]

@@ -115,9 +115,11 @@ impl Shedder {
     }
 
     fn refusal(&self, state: OverloadState, class: Class) -> Option<ShedReason> {
+        // Control messages have no limit, and are never refused.
         let max = self.config.max_of(class)?;
-        let passing = if class == Class::Dispatch { 0 } else { self.config.shed_max };
-        if is_shed(state, class) && self.in_flight(class) >= passing {
+
+        let max_while_shed = if class == Class::Dispatch { 0 } else { self.config.shed_max };
+        if is_shed(state, class) && self.in_flight(class) >= max_while_shed {
             return Some(ShedReason::Overload(state));
         }
         if self.in_flight(class) >= max {
