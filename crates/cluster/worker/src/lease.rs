@@ -17,9 +17,16 @@ use hyperscale_wire::{
     WorkerToManager,
 };
 
-use super::{Drain, Leader, MISSED_RENEWALS_MAX, REDIRECTS_MAX, Worker};
+use super::{Leader, Worker};
 use crate::attempt::{Attempt, Phase};
+use crate::drain::Drain;
 use crate::io::{EngineCommand, Event, Output};
+
+/// Maximum number of leader redirects that are followed between two renewals, because two deposed
+/// leaders may point to each other.
+pub(super) const REDIRECTS_MAX: u8 = 2;
+/// Number of renewal intervals without a grant after which the worker asks every manager.
+const MISSED_RENEWALS_MAX: u32 = 3;
 
 impl Worker {
     /// The leading manager, if the worker has a link to it.

@@ -1,5 +1,17 @@
 //! Memory protection: a worker refuses load instead of running out of memory.
 
+use std::time::Duration;
+
+use hyperscale_model::Time;
+use hyperscale_wire::StopMode;
+
+use crate::Worker;
+use crate::io::{Event, Output};
+
+/// Time for a killed attempt to free its memory: it reports its final metrics, and then its core
+/// drops its data.
+const FREED_WITHIN: Duration = Duration::from_secs(5);
+
 /// Percentage of the limit from which new attempts are refused.
 const SHORT_PERCENT: u64 = 85;
 /// Percentage of the limit from which the largest attempt is killed.
@@ -50,5 +62,30 @@ impl Memory {
             "a worker with {limit_mib} MiB of memory has room for {fit} more VUs, but needs \
              room for {vus}"
         ))
+    }
+}
+
+impl Worker {
+    pub(super) fn on_memory(&mut self, now: Time, memory: Memory) {
+        let was_short = std::mem::replace(&mut self.memory, memory).is_short();
+        if memory.is_short() != was_short {
+            self.next_renewal = now; // Report the changed number of usable cores immediately.
+        }
+
+        if memory.is_nearly_full() && now >= self.next_memory_kill {
+            self.kill_largest_attempt(now);
+        }
+    }
+
+    /// Frees memory by killing the running attempt with the most VUs.
+    fn kill_largest_attempt(&mut self, now: Time) {
+        let running = self.attempts.iter_mut().filter(|(_, attempt)| attempt.is_running());
+        let Some((&id, attempt)) = running.max_by_key(|(_, attempt)| attempt.vus) else { return };
+        attempt.was_killed_for_memory = true;
+        self.next_memory_kill = now + FREED_WITHIN;
+
+        let Memory { used, limit } = self.memory;
+        self.outputs.push(Output::Event(Event::MemoryShort { attempt: id, used, limit }));
+        self.stop(now, id, StopMode::Kill);
     }
 }

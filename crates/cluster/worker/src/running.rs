@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::WindowFigures;
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Time};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, LoadSteering};
@@ -14,12 +13,20 @@ use hyperscale_wire::{
     AttemptEnd, AttemptSummary, Message, StopMode, WorkerToManager, check_published,
 };
 
-use super::{
-    FINAL_METRICS_TIMEOUT, FINISHED_MAX, HANDOVER_LEAD, MOVE_LEAD, Worker, bad_plan,
-    windows_per_delta,
-};
+use super::Worker;
 use crate::attempt::{Attempt, Phase, Start, Stopping};
-use crate::io::{EngineCommand, EngineEvent, Event, Output};
+use crate::io::{EngineCommand, Event, Output};
+
+/// Time that the engine gets to report its final metrics after a kill.
+const FINAL_METRICS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for which an arrival rate continues after its handover has begun, so that the next attempt
+/// is ready.
+const HANDOVER_LEAD: Duration = Duration::from_secs(1);
+/// Replaces `HANDOVER_LEAD` when the leader moves load, because the next attempts may have to
+/// prepare on the same busy cores.
+const MOVE_LEAD: Duration = Duration::from_secs(2);
+/// Number of finished attempt IDs that are remembered, to ignore late offers.
+const FINISHED_MAX: usize = 1_000;
 
 impl Worker {
     /// Starts a prepared attempt. [`EngineCommand::Start`] describes the durations.
@@ -148,6 +155,19 @@ impl Worker {
         }
     }
 
+    /// Discards attempts that the engine has not ended by their stop deadline.
+    pub(super) fn discard_overdue(&mut self, now: Time) {
+        let is_overdue =
+            |attempt: &Attempt| attempt.stop_deadline().is_some_and(|deadline| now >= deadline);
+
+        for id in self.attempts_where(is_overdue) {
+            self.outputs.push(Output::Event(Event::StopIgnored { attempt: id }));
+            self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
+            let message = "the load did not stop within the limit (`--stop-limit`)".to_owned();
+            self.end(id, AttemptEnd::CoreLost { message }, BTreeMap::new(), None);
+        }
+    }
+
     /// The time after `limit`, or the time at which the worker leaves if that is sooner.
     fn deadline_after(&self, now: Time, limit: Duration) -> Time {
         let deadline = now + limit;
@@ -221,101 +241,6 @@ impl Worker {
         if self.attempts.is_empty() {
             self.blobs.retain(|_| false);
         }
-    }
-
-    pub(super) fn on_engine_event(&mut self, now: Time, event: EngineEvent) {
-        match event {
-            EngineEvent::CoreLost { core } => {
-                self.lost_cores.insert(core);
-                self.outputs.push(Output::Event(Event::CoreLost { core }));
-                self.next_renewal = now; // Inform the leader immediately.
-            }
-
-            EngineEvent::Prepared { attempt } => self.on_prepared(attempt),
-            EngineEvent::Unprepared { attempt, message } => {
-                if self.preparing_attempt(attempt).is_none() {
-                    return self.log_unexpected_event(attempt, "unprepared");
-                }
-                self.remove_and_refuse(attempt, bad_plan(message));
-            }
-
-            EngineEvent::Window { attempt, window, figures, draws_made } => {
-                self.on_window(now, attempt, window, *figures, draws_made);
-            }
-            EngineEvent::Progress { attempt, steps, setup_extensions } => {
-                if let Some(state) = self.attempts.get_mut(&attempt) {
-                    state.monitor.on_steps(steps, setup_extensions);
-                }
-            }
-            EngineEvent::TakenBack { attempt, draws } => self.on_taken_back(now, attempt, draws),
-            EngineEvent::RowsWanted { attempt, draws_made } => {
-                let Some(state) = self.attempts.get_mut(&attempt) else { return };
-                let is_urgent = state.on_rows_wanted(draws_made);
-                if is_urgent {
-                    self.report_to_leader(now);
-                }
-            }
-
-            EngineEvent::Ended { attempt, end, published, draws_made } => {
-                if !self.attempts.get(&attempt).is_some_and(Attempt::is_known_to_engine) {
-                    return self.log_unexpected_event(attempt, "the end of the attempt");
-                }
-                self.end(attempt, end, published, draws_made);
-                self.send_due_results(now, attempt);
-            }
-        }
-    }
-
-    /// Accepts the offer of an attempt, now that it can start.
-    fn on_prepared(&mut self, id: AttemptId) {
-        let leader = self.link_to_leader();
-        let Some(attempt) = self.preparing_attempt(id) else {
-            return self.log_unexpected_event(id, "prepared");
-        };
-        attempt.phase = Phase::Prepared;
-
-        let manager = leader.unwrap_or(attempt.offered_by);
-        let fence = attempt.assignment.fence;
-        self.send(manager, WorkerToManager::AttemptAccepted { attempt: id, fence });
-    }
-
-    /// Queues a window of metrics for the leader, and requests more draws if few are left.
-    fn on_window(
-        &mut self,
-        now: Time,
-        id: AttemptId,
-        window: u64,
-        stats: WindowFigures,
-        draws_made: u64,
-    ) {
-        // No window may follow the end, whose summary names the last delta.
-        if !self.attempts.get(&id).is_some_and(Attempt::is_running) {
-            return self.log_unexpected_event(id, "a window");
-        }
-
-        // Merging windows saves memory and traffic. It loses time resolution, but no requests.
-        let is_outbox_full = self.outbox_bytes() > self.config.outbox_bytes;
-        let Some(attempt) = self.attempts.get_mut(&id) else { return };
-        let length = attempt.assignment.window;
-        let pressure = attempt.pressure.max(attempt.leaders_pressure);
-        let span_max = if is_outbox_full { u32::MAX } else { windows_per_delta(pressure, length) };
-
-        attempt.monitor.on_window(now, &stats, length);
-        attempt.outbox.push(id, window, stats, span_max);
-        let needs_draws = attempt.on_drawn(draws_made);
-
-        self.send_due_results(now, id);
-        if needs_draws {
-            self.report_to_leader(now);
-        }
-    }
-
-    fn preparing_attempt(&mut self, id: AttemptId) -> Option<&mut Attempt> {
-        self.attempts.get_mut(&id).filter(|attempt| attempt.phase == Phase::Preparing)
-    }
-
-    fn log_unexpected_event(&mut self, attempt: AttemptId, what: &'static str) {
-        self.outputs.push(Output::Event(Event::UnexpectedEngineEvent { attempt, what }));
     }
 
     /// Ends an attempt, and keeps its summary until the leader has acknowledged it. If its

@@ -1,12 +1,15 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "tests look at a few messages of many")]
 
+use std::time::Duration;
+
 use hyperscale_metrics::{Recorder, Sample, WindowFigures};
 use hyperscale_model::{
-    AttemptNumber, DatacenterId, DeltaSeq, JobId, Outcome, ShardId, WorkflowIndex,
+    AttemptNumber, DatacenterId, DeltaSeq, JobId, Outcome, Pressure, ShardId, WorkflowIndex,
 };
 use hyperscale_plan::{Context, Load, Plan, RowLease, Secrets, Slice, StepIndex, Workflow};
 use hyperscale_wire::{
-    Assignment, AttemptPhase, BlobTransfer, ManagerToWorker, Message, Subject, WorkerToManager,
+    Assignment, AttemptEnd, AttemptPhase, BlobTransfer, ManagerToWorker, Message, StopMode,
+    Subject, WorkerToManager,
 };
 
 use super::*;

@@ -1,0 +1,126 @@
+//! Dispatches the messages that a worker receives from managers.
+//!
+//! Each command carries the *fencing token* of its leader. A newer leader has a higher token, so
+//! the worker rejects commands with a lower token than the highest that it has seen.
+
+use hyperscale_model::{Fence, NodeId, Time};
+use hyperscale_wire::{ManagerToWorker, Message, Witness};
+
+use crate::Worker;
+use crate::io::Output;
+
+impl Worker {
+    pub(super) fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
+        match message {
+            Message::ManagerToWorker(message) => self.on_manager_message(now, from, message),
+            Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
+            Message::DeltaAck { attempt, through, pressure, .. } => {
+                if let Some(state) = self.attempts.get_mut(&attempt) {
+                    state.pressure = pressure;
+                    state.outbox.acknowledge(through);
+                }
+                self.remove_acknowledged();
+            }
+            Message::Witness(Witness::ProcessSought { process }) => {
+                self.outputs.push(Output::Examine { process, asked_by: from });
+            }
+            // Managers forward this only to the worker that it names.
+            Message::Drain { .. } => self.on_drain(now),
+
+            // The driver connects to these managers itself.
+            Message::Managers { .. } | Message::Letter(_) => {}
+            // Not for this role; the link has already rejected them.
+            Message::GateToManager(_)
+            | Message::ManagerToGate(_)
+            | Message::WorkerToManager(_)
+            | Message::BetweenPeers(_)
+            | Message::GateToGate(_)
+            | Message::Delta(_)
+            | Message::Witness(Witness::ProcessEnded { .. })
+            | Message::StaleFence { .. } => {}
+        }
+    }
+
+    /// Executes a manager's command, unless its fencing token is that of a deposed leader.
+    fn on_manager_message(&mut self, now: Time, from: NodeId, message: ManagerToWorker) {
+        if let Some(fence) = fence_of(&message)
+            && !self.accept_fence(from, fence)
+        {
+            return;
+        }
+
+        match message {
+            ManagerToWorker::LeaseGranted {
+                sent_at,
+                fence: _,
+                lease,
+                stop,
+                forget,
+                steer,
+                hand_over,
+                orders,
+            } => {
+                // The lease counts from the request, so that a delayed grant cannot extend it.
+                self.extend_lease(now, sent_at + lease);
+
+                // A grant also carries the leader's commands for the attempts in the report.
+                for (attempt, mode) in stop {
+                    self.stop_for_leader(now, attempt, mode);
+                }
+                for attempt in forget {
+                    self.forget(attempt);
+                }
+                for (attempt, steering) in steer {
+                    self.steer(now, attempt, steering);
+                }
+                if self.is_draining() {
+                    for attempt in hand_over {
+                        self.hand_over(now, attempt);
+                    }
+                }
+                self.apply_orders(now, orders);
+            }
+            ManagerToWorker::NotLeader { leader: Some(leader) } => {
+                self.follow_redirect(now, leader)
+            }
+            ManagerToWorker::NotLeader { leader: None } => {}
+            ManagerToWorker::Lead { .. } => self.renew(now, from),
+
+            ManagerToWorker::OfferAttempt(assignment) => self.on_offer(now, from, *assignment),
+            ManagerToWorker::StartAttempt {
+                attempt,
+                start_in,
+                job_elapsed,
+                load_elapsed,
+                late,
+                ..
+            } => self.start(now, attempt, start_in, job_elapsed, load_elapsed, late),
+            ManagerToWorker::StopAttempt { attempt, mode, .. } => {
+                self.on_stop(now, from, attempt, mode)
+            }
+            ManagerToWorker::SteerAttempt { attempt, steering, .. } => {
+                self.steer(now, attempt, steering)
+            }
+            ManagerToWorker::LeaseRows { attempt, until, .. } => self.lease_rows(attempt, until),
+            ManagerToWorker::SupplyAttempt { attempt, order, .. } => {
+                self.apply_draw_order(now, attempt, order)
+            }
+            ManagerToWorker::AttemptEndedAck { attempt } => self.on_end_acknowledged(attempt),
+        }
+    }
+}
+
+/// The fencing token of a command; `None` for messages that need no authority.
+fn fence_of(message: &ManagerToWorker) -> Option<Fence> {
+    match message {
+        ManagerToWorker::LeaseGranted { fence, .. }
+        | ManagerToWorker::Lead { fence }
+        | ManagerToWorker::StartAttempt { fence, .. }
+        | ManagerToWorker::StopAttempt { fence, .. }
+        | ManagerToWorker::SteerAttempt { fence, .. }
+        | ManagerToWorker::LeaseRows { fence, .. }
+        | ManagerToWorker::SupplyAttempt { fence, .. } => Some(*fence),
+        ManagerToWorker::OfferAttempt(assignment) => Some(assignment.fence),
+        ManagerToWorker::NotLeader { .. } | ManagerToWorker::AttemptEndedAck { .. } => None,
+    }
+}
