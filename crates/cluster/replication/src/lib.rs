@@ -24,38 +24,24 @@
 //! leader has them or has a peer that does.
 
 pub mod blobs;
+mod retention;
+mod review;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::blobs::Blobs;
 use hyperscale_model::{
-    BlobHash, DatacenterId, Electorate, ElectorateChange, NodeId, OverloadState, OwnHealth, Time,
-    VOTERS_MAX, WallTime, WantedVoters,
+    BlobHash, DatacenterId, Electorate, NodeId, OverloadState, OwnHealth, Time, WallTime,
+    WantedVoters,
 };
 use hyperscale_wire::{
     BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, Revision, SOFTWARE, is_current,
 };
 
-use crate::voters::{VoterFacts, next_voters};
-
-/// Time for which a blob is kept after a peer's last request to keep it: much longer than it takes
-/// to commit the entry that refers to the blob.
-const BLOB_RETENTION: Duration = Duration::from_secs(600);
-
-/// Interval at which the leader reviews the voters, which gives each change time to commit.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Maximum number of spares: enough to grow from one voter to [`VOTERS_MAX`].
-const LEARNERS_MAX: usize = VOTERS_MAX - 1;
-
 /// Time for which an older version of the wanted voters, from a lagging gate, is ignored. It is
 /// limited because gates with a new ledger count their versions from the start.
 const WANTED_KEPT: Duration = Duration::from_secs(60);
-
-/// Time without a link after which a spare is removed from the ledger.
-const LEARNER_GRACE: Duration = Duration::from_secs(60);
 
 /// The software that a peer runs.
 #[derive(Debug)]
@@ -449,176 +435,13 @@ impl Peers {
         let all = std::iter::once(self.node).chain(self.linked());
         all.filter(|node| self.votes(*node)).count()
     }
-
-    /// Time of the leader's next review of the voters; `None` if there are no spares or changes.
-    #[must_use]
-    pub fn next_review(&self) -> Option<Time> {
-        let Electorate { voters, learners, is_changing, .. } = &self.electorate;
-        if voters.is_empty() {
-            return None;
-        }
-
-        let has_candidates = !learners.is_empty() || self.new_peer().is_some();
-        let has_too_many = self.wanted_voters().is_some_and(|wanted| voters.len() > wanted.count);
-        let has_removed_voter = self.removed.iter().any(|node| voters.contains(node));
-        let needs_review = *is_changing || has_candidates || has_too_many || has_removed_voter;
-        needs_review.then_some(self.next_review)
-    }
-
-    /// The change of voters or spares that the ledger's leader must make now, if any.
-    ///
-    /// The voters change by the rule of `voters.rs`; `owners` are the nodes that replicate their
-    /// own data to them. Any other node that connects becomes a spare.
-    pub fn review_electorate(
-        &mut self,
-        now: Time,
-        owners: impl Iterator<Item = NodeId>,
-    ) -> Option<ElectorateChange> {
-        if self.electorate.voters.is_empty() || now < self.next_review {
-            return None;
-        }
-        self.next_review = now + REVIEW_INTERVAL;
-
-        let next = next_voters(&VoterFacts {
-            leader: self.node,
-            electorate: &self.electorate,
-            wanted: self.wanted_voters(),
-            removed: &self.removed,
-            reachable: self.linked().chain([self.node]).collect(),
-            settled: self.settled_nodes(),
-            owners: &owners.collect(),
-        });
-        if let Some(next) = next {
-            return Some(ElectorateChange::Vote(next));
-        }
-
-        self.track_unlinked_spares(now);
-        if let Some(spare) = self.spare_to_forget(now) {
-            return Some(ElectorateChange::Forget(spare));
-        }
-
-        if self.electorate.learners.len() >= LEARNERS_MAX {
-            return None;
-        }
-        self.new_peer().map(ElectorateChange::Learn)
-    }
-
-    /// The nodes, including this one, whose data is fully replicated under the current voters.
-    fn settled_nodes(&self) -> BTreeSet<NodeId> {
-        let is_settled = |progress: PeerProgress| progress.settled == Some(self.electorate.version);
-
-        // A release that reports no progress counts as settled. Such releases only replace voters,
-        // and never wait for their data.
-        let mut settled: BTreeSet<NodeId> = self
-            .told()
-            .filter(|(_, status)| status.progress.is_none_or(is_settled))
-            .map(|(node, _)| node)
-            .collect();
-        if is_settled(self.progress) {
-            settled.insert(self.node);
-        }
-        settled
-    }
-
-    /// Starts the grace period of each spare without a link, and cancels it for all other nodes.
-    fn track_unlinked_spares(&mut self, now: Time) {
-        let learners = &self.electorate.learners;
-        self.unlinked_since
-            .retain(|node, _| learners.contains_key(node) && !self.linked.contains_key(node));
-
-        for &spare in learners.keys() {
-            if spare != self.node && !self.is_linked(spare) {
-                self.unlinked_since.entry(spare).or_insert(now);
-            }
-        }
-    }
-
-    /// A spare that was removed, or whose grace period is over.
-    fn spare_to_forget(&self, now: Time) -> Option<NodeId> {
-        self.electorate.learners.keys().copied().find(|spare| {
-            self.removed.contains(spare)
-                || self.unlinked_since.get(spare).is_some_and(|&since| now >= since + LEARNER_GRACE)
-        })
-    }
-
-    /// A linked peer that is neither a voter, nor a spare, nor removed.
-    fn new_peer(&self) -> Option<NodeId> {
-        let Electorate { voters, learners, .. } = &self.electorate;
-        let is_known = |node: &NodeId| {
-            voters.contains(node) || learners.contains_key(node) || self.removed.contains(node)
-        };
-        self.linked.keys().find(|node| !is_known(node)).copied()
-    }
-
-    /// Keeps a blob for a while, even if nothing refers to it.
-    // RENAME: keep_blob
-    pub fn keep(&mut self, now: Time, hash: BlobHash) {
-        self.kept.insert(hash, now + BLOB_RETENTION);
-    }
-
-    /// Whether the time to keep some blob has ended since the last call of [`Peers::kept_blobs`].
-    #[must_use]
-    // RENAME: has_expired_blobs
-    pub fn has_expired(&self, now: Time) -> bool {
-        self.kept.values().any(|until| now >= *until)
-    }
-
-    /// Blobs that must not be dropped, even if nothing refers to them.
-    // RENAME: kept_blobs
-    pub fn kept(&mut self, now: Time) -> impl Iterator<Item = BlobHash> {
-        self.kept.retain(|_, until| now < *until);
-        self.kept.keys().copied()
-    }
-
-    /// Handles a peer's request to keep a blob: returns the confirmation, or starts fetching it.
-    pub fn on_keep(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        hash: BlobHash,
-        blobs: &mut Blobs,
-    ) -> Option<Message> {
-        self.keep(now, hash);
-        if blobs.get(hash).is_some() {
-            return Some(Message::BetweenPeers(BetweenPeers::BlobKept { hash }));
-        }
-        blobs.fetch(now, hash, from);
-        None
-    }
-
-    /// Returns the confirmation for a newly stored blob, if its sender waits for one.
-    pub fn on_stored(&mut self, from: NodeId, hash: BlobHash) -> Option<Message> {
-        self.absent.remove(&hash);
-        let is_awaited = self.is_linked(from) && self.kept.contains_key(&hash);
-        is_awaited.then_some(Message::BetweenPeers(BetweenPeers::BlobKept { hash }))
-    }
-
-    /// Records that a node lacks a blob, so that another source is tried.
-    pub fn on_missing(&mut self, from: NodeId, hash: BlobHash) {
-        self.absent.entry(hash).or_default().insert(from);
-    }
-
-    /// Fetches a blob from the first of `sources` that may have it, unless such a fetch is running.
-    pub fn fetch(&mut self, now: Time, hash: BlobHash, sources: &[NodeId], blobs: &mut Blobs) {
-        if blobs.get(hash).is_some() {
-            return;
-        }
-
-        let absent = self.absent.entry(hash).or_default();
-        let may_have_blob = |source: &NodeId| sources.contains(source) && !absent.contains(source);
-        if blobs.source(hash).is_some_and(|source| may_have_blob(&source)) {
-            return;
-        }
-        match sources.iter().copied().find(may_have_blob) {
-            Some(source) => blobs.fetch(now, hash, source),
-            None => absent.clear(), // All sources are tried again on the next call.
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::iter::empty;
+
+    use hyperscale_model::ElectorateChange;
 
     use super::*;
 
