@@ -1,9 +1,21 @@
 //! Memory protection: a worker refuses load instead of running out of memory.
 
+use std::time::Duration;
+
+use hyperscale_model::Time;
+use hyperscale_wire::StopMode;
+
+use crate::Worker;
+use crate::io::{Event, Output};
+
+/// Time for a killed attempt to free its memory: it reports its final metrics, and then its core
+/// drops its data.
+const FREED_WITHIN: Duration = Duration::from_secs(5);
+
 /// Percentage of the limit from which new attempts are refused.
-const SHORT: u64 = 85;
+const SHORT_PERCENT: u64 = 85;
 /// Percentage of the limit from which the largest attempt is killed.
-const NEARLY_FULL: u64 = 95;
+const NEARLY_FULL_PERCENT: u64 = 95;
 
 /// Measured memory of one idle VU. Connections and variables add to it, which only the monitoring
 /// of actual usage catches.
@@ -20,16 +32,16 @@ impl Memory {
     /// Applies until the driver reports the usage.
     pub(crate) const UNKNOWN: Self = Self { used: 0, limit: u64::MAX };
 
-    const fn share_of_limit(self, percent: u64) -> u64 {
+    const fn percent_of_limit(self, percent: u64) -> u64 {
         self.limit / 100 * percent
     }
 
     pub(crate) const fn is_short(self) -> bool {
-        self.used >= self.share_of_limit(SHORT)
+        self.used >= self.percent_of_limit(SHORT_PERCENT)
     }
 
     pub(crate) const fn is_nearly_full(self) -> bool {
-        self.used >= self.share_of_limit(NEARLY_FULL)
+        self.used >= self.percent_of_limit(NEARLY_FULL_PERCENT)
     }
 
     pub(crate) fn describe(self) -> String {
@@ -38,15 +50,42 @@ impl Memory {
     }
 
     /// The reason for a refusal, if `vus` more VUs do not fit.
-    pub(crate) fn refuses(self, vus: u64) -> Option<String> {
-        let room = self.share_of_limit(SHORT).saturating_sub(self.used);
+    pub(crate) fn refusal_for(self, vus: u64) -> Option<String> {
+        let room = self.percent_of_limit(SHORT_PERCENT).saturating_sub(self.used);
         let fit = room / VU_BYTES;
-        (vus > fit).then(|| {
-            let limit = self.limit >> 20;
-            format!(
-                "a worker with {limit} MiB of memory has room for {fit} more VUs, but needs \
-                     room for {vus}"
-            )
-        })
+        if vus <= fit {
+            return None;
+        }
+
+        let limit_mib = self.limit >> 20;
+        Some(format!(
+            "a worker with {limit_mib} MiB of memory has room for {fit} more VUs, but needs \
+             room for {vus}"
+        ))
+    }
+}
+
+impl Worker {
+    pub(super) fn on_memory(&mut self, now: Time, memory: Memory) {
+        let was_short = std::mem::replace(&mut self.memory, memory).is_short();
+        if memory.is_short() != was_short {
+            self.next_renewal = now; // Report the changed number of usable cores immediately.
+        }
+
+        if memory.is_nearly_full() && now >= self.next_memory_kill {
+            self.kill_largest_attempt(now);
+        }
+    }
+
+    /// Frees memory by killing the running attempt with the most VUs.
+    fn kill_largest_attempt(&mut self, now: Time) {
+        let running = self.attempts.iter_mut().filter(|(_, attempt)| attempt.is_running());
+        let Some((&id, attempt)) = running.max_by_key(|(_, attempt)| attempt.vus) else { return };
+        attempt.was_killed_for_memory = true;
+        self.next_memory_kill = now + FREED_WITHIN;
+
+        let Memory { used, limit } = self.memory;
+        self.outputs.push(Output::Event(Event::MemoryShort { attempt: id, used, limit }));
+        self.stop(now, id, StopMode::Kill);
     }
 }
