@@ -17,7 +17,7 @@ use hyperscale_plan::{Secrets, Tls};
 use crate::failure::Failure;
 use crate::retry_after::parse_retry_after;
 use crate::stream::{self, Origin, Stream};
-use crate::{clock, race, tls};
+use crate::{clock, happy_eyeballs, tls};
 
 /// Time limit for the TCP connection, and again for the TLS handshake.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -35,7 +35,9 @@ pub async fn connect(origin: &Origin, settings: &Tls) -> Result<Stream, Failure>
     let addresses: Vec<_> =
         found.map_err(|error| Failure::new(Outcome::Dns, error.to_string()))?.collect();
     let start = clock::now();
-    let stream = race::first(&addresses, OPEN_WITHIN, |to| stream::connect(to, None)).await?;
+    let stream =
+        happy_eyeballs::first_connection(&addresses, OPEN_WITHIN, |to| stream::connect(to, None))
+            .await?;
     let secured = Stream::secure(stream, start, connector.as_ref(), &origin.host, OPEN_WITHIN);
     secured.await.map(|(stream, _)| stream)
 }

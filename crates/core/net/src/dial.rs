@@ -14,13 +14,13 @@ use tokio_rustls::TlsConnector;
 
 use crate::datagram::DatagramSocket;
 use crate::failure::Failure;
-use crate::proxy::{Configured, Environment, ProxyServer};
+use crate::proxy::{ConfiguredProxy, Environment, ProxyServer};
 use crate::resolve::Resolver;
 use crate::stream::{ConnectTimings, Origin, Stream};
-use crate::targets::{Targets, shown};
+use crate::targets::{Targets, describe_target};
 use crate::tls::Tickets;
 use crate::unsent::{Unsent, any_address};
-use crate::{clock, race, stream, tls, tunnel};
+use crate::{clock, happy_eyeballs, stream, tls, tunnel};
 
 /// Protocols that a TLS handshake offers (ALPN), the preferred one first.
 pub type AlpnProtocols = &'static [&'static [u8]];
@@ -83,7 +83,7 @@ pub struct Dialer {
     owner: String,
     pub(crate) settings: NetSettings,
     pub(crate) secrets: Secrets,
-    proxy: Option<Configured>,
+    proxy: Option<ConfiguredProxy>,
     environment: OnceCell<Environment>,
     pub(crate) resolver: Resolver,
     targets: Rc<Targets>,
@@ -162,7 +162,7 @@ impl Dialer {
         }
     }
 
-    pub(crate) fn proxy_for(&self, origin: &Origin, traffic: Traffic) -> Option<&Configured> {
+    pub(crate) fn proxy_for(&self, origin: &Origin, traffic: Traffic) -> Option<&ConfiguredProxy> {
         let environment = || self.environment.get().filter(|_| traffic != Traffic::Other);
         self.proxy.as_ref().or_else(|| environment()?.proxy_for(origin))
     }
@@ -227,12 +227,16 @@ impl Dialer {
         let addresses = self.addresses(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
         let start = clock::now();
         let connect = |address| stream::connect(address, self.resolver.source(address));
-        let mut stream = race::first(&addresses, *connect_timeout, connect).await?;
+        let mut stream =
+            happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;
         let is_forwarded = traffic == Traffic::Http1 && self.forwarder(origin).is_some();
         if let Some(proxy) = proxy.filter(|_| !is_forwarded) {
             let failed = |why: String| {
                 let Origin { host, port, .. } = &proxy.origin;
-                Failure::new(Outcome::Connect, format!("{}: {why}", shown(host, None, *port)))
+                Failure::new(
+                    Outcome::Connect,
+                    format!("{}: {why}", describe_target(host, None, *port)),
+                )
             };
             let tunnel = Box::pin(tunnel::open(&mut stream, proxy, origin));
             (tokio::time::timeout(*connect_timeout, tunnel).await)
@@ -266,7 +270,9 @@ impl Dialer {
         self.targets.check(host, address).map_err(|why| self.refused(why))?;
         let source = Some(local).filter(|_| !self.settings.source_ips.is_empty());
         let connect = |address| stream::connect(address, source);
-        race::first(&[address], self.settings.connect_timeout, connect).await.map(Stream::Tcp)
+        happy_eyeballs::first_connection(&[address], self.settings.connect_timeout, connect)
+            .await
+            .map(Stream::Tcp)
     }
 
     /// Upgrades a plaintext connection to TLS, and returns the handshake time. Resumes sessions
@@ -330,7 +336,8 @@ impl Dialer {
         let Origin { host, port, .. } = origin;
         match self.settings.blocked.iter().find(|rule| rule.fits(host, ip, *port)) {
             Some(rule) => {
-                let why = format!("{} is blocked by the test: {rule}", shown(host, ip, *port));
+                let why =
+                    format!("{} is blocked by the test: {rule}", describe_target(host, ip, *port));
                 Err(Failure {
                     kind: crate::failure::FailureKind::Blocked,
                     ..Failure::new(Outcome::Connect, why)

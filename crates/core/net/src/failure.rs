@@ -50,7 +50,7 @@ pub enum FailureKind {
 
 /// Whether the server has refused the client's certificate, or the lack of one. With TLS 1.3, the
 /// client learns of it only after its side of the handshake has ended.
-fn is_refusal(error: &std::io::Error) -> bool {
+fn is_client_certificate_refusal(error: &std::io::Error) -> bool {
     use rustls::AlertDescription as Alert;
     matches!(
         error.get_ref().and_then(|cause| cause.downcast_ref()),
@@ -73,7 +73,8 @@ impl Failure {
     /// The failure for an error on an open connection.
     #[must_use]
     pub fn of_io(error: &std::io::Error) -> Self {
-        let outcome = if is_refusal(error) { Outcome::Tls } else { Outcome::Reset };
+        let outcome =
+            if is_client_certificate_refusal(error) { Outcome::Tls } else { Outcome::Reset };
         Self::new(outcome, error.to_string())
     }
 

@@ -9,10 +9,10 @@ mod dial;
 #[cfg(feature = "dtls")]
 mod dtls;
 mod failure;
+mod happy_eyeballs;
 mod proxy;
 #[cfg(feature = "http3")]
 mod quic;
-mod race;
 mod resolve;
 mod retry_after;
 mod stream;

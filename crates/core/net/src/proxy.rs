@@ -89,14 +89,14 @@ impl ProxyServer {
 }
 
 /// A configured proxy. If it is invalid, only the connections that need it fail.
-pub(crate) type Configured = Result<ProxyServer, String>;
+pub(crate) type ConfiguredProxy = Result<ProxyServer, String>;
 
 /// The proxies of `HTTP_PROXY`, `HTTPS_PROXY`, and `NO_PROXY`, by the rules of Go, which k6
 /// follows.
 #[derive(Debug)]
 pub(crate) struct Environment {
-    plain: Option<Configured>,
-    tls: Option<Configured>,
+    plain: Option<ConfiguredProxy>,
+    tls: Option<ConfiguredProxy>,
     exceptions: Vec<TargetRule>,
 }
 
@@ -123,7 +123,7 @@ impl Environment {
         (plain.is_some() || tls.is_some()).then_some(Self { plain, tls, exceptions })
     }
 
-    pub(crate) fn proxy_for(&self, origin: &Origin) -> Option<&Configured> {
+    pub(crate) fn proxy_for(&self, origin: &Origin) -> Option<&ConfiguredProxy> {
         let Origin { is_tls, host, port } = origin;
         let proxy = if *is_tls { &self.tls } else { &self.plain }.as_ref()?;
         let ip = host.parse::<IpAddr>().ok();

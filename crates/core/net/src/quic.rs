@@ -11,7 +11,7 @@ use crate::dial::{AlpnProtocols, Dialer, Traffic};
 use crate::failure::Failure;
 use crate::stream::{ConnectTimings, Origin};
 use crate::unsent::any_address;
-use crate::{clock, race};
+use crate::{clock, happy_eyeballs};
 
 const HTTP3: AlpnProtocols = &[b"h3"];
 
@@ -36,7 +36,7 @@ impl Dialer {
         let start = clock::now();
         let limit = self.settings.connect_timeout + self.settings.tls_timeout;
         let connect = |address| self.quic_to(address, name, config.clone());
-        let connection = race::first(&addresses, limit, connect).await?;
+        let connection = happy_eyeballs::first_connection(&addresses, limit, connect).await?;
         Ok((connection, ConnectTimings { connect: clock::now() - start, tls: None }))
     }
 

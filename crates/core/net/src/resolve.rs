@@ -50,7 +50,9 @@ impl Resolver {
     pub(crate) async fn resolve(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
         let Origin { host, port, .. } = origin;
         let addresses = match (self.settings.addresses_of(host, *port), host.parse()) {
-            (Some(fixed), _) => self.of_family(host, fixed.iter().map(|address| address.at(*port))),
+            (Some(fixed), _) => {
+                self.filter_by_family(host, fixed.iter().map(|address| address.at(*port)))
+            }
             (None, Ok(ip)) => return Ok(vec![SocketAddr::new(ip, *port)]),
             (None, Err(_)) => self.addresses(host).await,
         }?;
@@ -58,7 +60,7 @@ impl Resolver {
             0 => SocketAddr::new(address.ip(), *port),
             _ => *address,
         };
-        let is_preferred = |address: &SocketAddr| is_of(self.settings.dns.prefer, address);
+        let is_preferred = |address: &SocketAddr| is_in_family(self.settings.dns.prefer, address);
         let (mut in_order, mut others): (Vec<_>, Vec<_>) =
             addresses.iter().map(with_port).partition(is_preferred);
         if in_order.is_empty() {
@@ -109,7 +111,7 @@ impl Resolver {
             }
         }
         let addresses = match tokio::net::lookup_host((host, 0)).await {
-            Ok(found) => self.of_family(host, found),
+            Ok(found) => self.filter_by_family(host, found),
             Err(error) => {
                 let message = format!("cannot resolve `{host}`: {error}");
                 Err(match Unsent::of_lookup(&error) {
@@ -122,14 +124,14 @@ impl Resolver {
         addresses
     }
 
-    fn of_family(
+    fn filter_by_family(
         &self,
         host: &str,
         addresses: impl Iterator<Item = SocketAddr>,
     ) -> Result<Rc<[SocketAddr]>, Failure> {
         let mut wanted: Vec<SocketAddr> = Vec::new();
         for address in addresses {
-            if is_of(self.settings.dns.family, &address) && !wanted.contains(&address) {
+            if is_in_family(self.settings.dns.family, &address) && !wanted.contains(&address) {
                 wanted.push(address);
             }
         }
@@ -141,7 +143,7 @@ impl Resolver {
     }
 }
 
-const fn is_of(family: DnsFamily, address: &SocketAddr) -> bool {
+const fn is_in_family(family: DnsFamily, address: &SocketAddr) -> bool {
     match family {
         DnsFamily::Auto => true,
         DnsFamily::V4 => address.is_ipv4(),

@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::failure::{Failure, FailureKind};
 use crate::unsent::Unsent;
-use crate::{clock, race, tls};
+use crate::{clock, happy_eyeballs, tls};
 
 /// Size of the read buffer that the VUs of a core share.
 pub const SCRATCH_BYTES: usize = 64 << 10;
@@ -30,7 +30,7 @@ pub const SCRATCH_BYTES: usize = 64 << 10;
 const MANY_CONNECTIONS: usize = 4_096;
 static OPENED: AtomicUsize = AtomicUsize::new(0);
 /// No system gives a lower port to a client.
-const PORT_OF_CLIENTS_MIN: u16 = 1_024;
+const EPHEMERAL_PORT_MIN: u16 = 1_024;
 
 /// The destination of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub(crate) async fn connect(
             Failure { message, ..Failure::of_opening(&error) }
         })?;
     }
-    let stream = connect_to_other(socket, address).await.map_err(|error| {
+    let stream = connect_unless_self(socket, address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
             _ => Unsent::of_connecting(&error, address)
@@ -108,9 +108,9 @@ pub(crate) async fn connect(
 
 /// If a local port is closed and the socket happens to get the same one, TCP connects it to itself.
 /// It would then take what it sends for the answer.
-async fn connect_to_other(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpStream> {
+async fn connect_unless_self(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpStream> {
     let stream = socket.connect(address).await?;
-    if address.port() >= PORT_OF_CLIENTS_MIN && stream.local_addr()? == address {
+    if address.port() >= EPHEMERAL_PORT_MIN && stream.local_addr()? == address {
         // A reset frees the port at once, for a server that is about to start.
         stream.set_zero_linger()?;
         return Err(Errno::CONNREFUSED.into());
@@ -139,7 +139,9 @@ impl Stream {
         (connect_timeout, tls_timeout): (Duration, Duration),
     ) -> Result<(Self, ConnectTimings), Failure> {
         let start = clock::now();
-        let stream = race::first(&[address], connect_timeout, |to| connect(to, None)).await?;
+        let stream =
+            happy_eyeballs::first_connection(&[address], connect_timeout, |to| connect(to, None))
+                .await?;
         Self::secure(stream, start, connector, &origin.host, tls_timeout).await
     }
 
@@ -391,7 +393,7 @@ mod tests {
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let own = socket.local_addr().unwrap();
 
-        let error = connect_to_other(socket, own).await.unwrap_err();
+        let error = connect_unless_self(socket, own).await.unwrap_err();
 
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }

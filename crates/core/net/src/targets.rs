@@ -40,7 +40,7 @@ impl Addresses {
         all.extend(more.into_iter().take(room));
     }
 
-    fn have(&self, ip: IpAddr, port: u16) -> bool {
+    fn contains(&self, ip: IpAddr, port: u16) -> bool {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         // Nodes of this machine may be known by another of its addresses.
         all.iter()
@@ -78,7 +78,7 @@ impl Targets {
                 Some("a port of this node")
             }
             _ if self.nodes.iter().any(|node| node.fits(host, Some(ip), port))
-                || self.cluster.have(ip, port) =>
+                || self.cluster.contains(ip, port) =>
             {
                 Some("a node of this cluster")
             }
@@ -113,7 +113,7 @@ impl Targets {
         match self.deny.iter().find(|rule| rule.fits(host, ip, port)) {
             Some(rule) => Err(format!(
                 "the worker does not allow {}: it was started with `--deny-target {rule}`",
-                shown(host, ip, port)
+                describe_target(host, ip, port)
             )),
             None => Ok(()),
         }
@@ -123,12 +123,12 @@ impl Targets {
         if self.allow.is_empty() || self.allow.iter().any(|rule| rule.fits(host, ip, port)) {
             return Ok(());
         }
-        let target = shown(host, ip, port);
+        let target = describe_target(host, ip, port);
         Err(format!("the worker does not allow {target}: it is not in `--allow-target`"))
     }
 }
 
-pub(crate) fn shown(host: &str, ip: Option<IpAddr>, port: u16) -> String {
+pub(crate) fn describe_target(host: &str, ip: Option<IpAddr>, port: u16) -> String {
     match ip {
         Some(ip) => format!("{host} ({})", SocketAddr::new(ip, port)),
         None => format!("{host}, port {port}"),

@@ -61,7 +61,7 @@ pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, Stri
         .with_protocol_versions(&versions)
         .map_err(|error| format!("no TLS version is enabled: {error}"))?;
     let config = if settings.insecure {
-        let anything = Arc::new(AnyName { provider, roots: None });
+        let anything = Arc::new(AnyNameVerifier { provider, roots: None });
         builder.dangerous().with_custom_certificate_verifier(anything)
     } else {
         builder.with_root_certificates(roots(settings)?)
@@ -81,7 +81,7 @@ pub(crate) fn ignoring_names(
 ) -> Result<TlsConnector, String> {
     let mut config = ClientConfig::clone(connector.config());
     let provider = Arc::clone(config.crypto_provider());
-    let verifier = AnyName { provider, roots: Some(roots(settings)?) };
+    let verifier = AnyNameVerifier { provider, roots: Some(roots(settings)?) };
     config.dangerous().set_certificate_verifier(Arc::new(verifier));
     Ok(TlsConnector::from(Arc::new(config)))
 }
@@ -230,12 +230,12 @@ pub(crate) fn explain(error: &io::Error) -> String {
 /// Accepts a certificate for any name, and without `roots` from any issuer. Handshake signatures
 /// are still verified.
 #[derive(Debug)]
-struct AnyName {
+struct AnyNameVerifier {
     provider: Arc<CryptoProvider>,
     roots: Option<RootCertStore>,
 }
 
-impl ServerCertVerifier for AnyName {
+impl ServerCertVerifier for AnyNameVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

@@ -5,21 +5,21 @@
 
 mod cpu_quota;
 pub mod limits;
+mod liveness_lock;
 pub mod memory;
 mod ports;
 mod signals;
 mod timer;
 pub mod usage;
-mod vital_sign;
 
 use std::io;
 use std::path::PathBuf;
 
 pub use crate::cpu_quota::{CpuQuota, Throttling};
+pub use crate::liveness_lock::VitalSign;
 pub use crate::ports::{ephemeral_ports, take_next_free_port};
 pub use crate::signals::is_signal_ignored;
 pub use crate::timer::Timer;
-pub use crate::vital_sign::VitalSign;
 
 /// The program that opens an address in the user's browser.
 pub const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };

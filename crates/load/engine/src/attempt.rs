@@ -33,7 +33,7 @@ enum Phase {
 const SHIFT_MAX: Duration = Duration::from_millis(500);
 
 /// Preparation yields after this time, so that other attempts on the core can run.
-const TURN: Duration = Duration::from_millis(1);
+const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(crate) struct Attempt {
     pub(crate) run: Rc<Run>,
@@ -48,16 +48,16 @@ impl Attempt {
         work: Arc<Work>,
         slice: Slice,
         shared: Shared,
-        common: &Rc<CoreState>,
+        core_state: &Rc<CoreState>,
         runtimes: Runtimes,
     ) -> Result<Self, String> {
         let workflow = work.plan.workflow(work.workflow()).ok_or("unknown workflow")?;
         let (runtime, policy) = runtime_for(runtimes, workflow)
             .ok_or("this worker does not know the language of the test")?;
-        let mut run = Run::new(work, slice, policy, shared, common)?;
+        let mut run = Run::new(work, slice, policy, shared, core_state)?;
         let program = runtime.load(&run)?;
         run.lifecycle = program.lifecycle();
-        run.sampler = Sampler::of(&run.work, policy, |test| program.describe(&run, test));
+        run.sampler = Sampler::for_attempt(&run.work, policy, |test| program.describe(&run, test));
         Ok(Self {
             run: Rc::new(run),
             program,
@@ -84,7 +84,7 @@ impl Attempt {
             let Some(saved) = saved.filter(|_| !run.is_stopping()) else { break };
             self.prepared.borrow_mut().insert(number, saved);
             run.progress().step();
-            if clock::now() - turn > TURN {
+            if clock::now() - turn > YIELD_INTERVAL {
                 yield_now().await;
                 turn = clock::now();
             }
@@ -115,7 +115,7 @@ impl Attempt {
             if self.program.outpost().is_some() {
                 // The core must serve further commands meanwhile.
                 let program = Rc::clone(&self.program);
-                tokio::task::spawn_local(async move { close_outpost(&*program).await });
+                tokio::task::spawn_local(async move { close_external_process(&*program).await });
             }
             let aborted =
                 self.run.stop.aborted.take().map(|(abort, why)| RunEnd::Aborted(abort, why));
@@ -140,7 +140,7 @@ impl Attempt {
         let first = OpenWindow::at(job_zero, run.work.window, clock::now());
         run.extras.window.set(Some(first));
         let windows = Reporter::new(Rc::clone(run), Rc::clone(&self.program), first);
-        let windows = tokio::task::spawn_local(windows.report_each());
+        let windows = tokio::task::spawn_local(windows.report_every_window());
         while clock::now() < at && run.stop.get().is_none() {
             tokio::select! {
                 () = clock::sleep_until(at) => {}
@@ -160,7 +160,7 @@ impl Attempt {
         let scrapes = crate::record::scrapes::start(run, job_zero);
         let outcome = executor::execute(run, &self.program, self.prepared.take(), begin).await;
         drop(scrapes);
-        close_outpost(&*self.program).await;
+        close_external_process(&*self.program).await;
         self.phase.set(Phase::Over);
         run.changed.notify_waiters();
         windows.abort();
@@ -194,7 +194,7 @@ impl Attempt {
     }
 }
 
-async fn close_outpost(program: &dyn Program) {
+async fn close_external_process(program: &dyn Program) {
     if let Some(outpost) = program.outpost() {
         outpost.close().await;
     }

@@ -22,7 +22,7 @@ use crate::run::CoreState;
 /// Capacity of a core's command queue.
 pub(crate) const COMMANDS_MAX: usize = 256;
 /// Interval of a core's heartbeat.
-const BEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A core thread could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -35,9 +35,9 @@ pub(crate) struct Core {
     pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) thread: JoinHandle<()>,
     /// Heartbeat counter: it rises as long as the thread polls its tasks.
-    pub(crate) beats: Arc<AtomicU64>,
-    pub(crate) last_beats: u64,
-    /// Time since `beats` last rose.
+    pub(crate) heartbeats: Arc<AtomicU64>,
+    pub(crate) last_heartbeats: u64,
+    /// Time since `heartbeats` last rose.
     pub(crate) silence: Duration,
     pub(crate) is_lost: bool,
 }
@@ -46,10 +46,10 @@ impl Core {
     /// Returns whether the thread runs and had a heartbeat within `silence_max`. `passed` is the
     /// time since the last check.
     pub(crate) fn is_alive(&mut self, passed: Duration, silence_max: Duration) -> bool {
-        let beats = self.beats.load(Ordering::Relaxed);
+        let heartbeats = self.heartbeats.load(Ordering::Relaxed);
         self.silence =
-            if beats == self.last_beats { self.silence + passed } else { Duration::ZERO };
-        self.last_beats = beats;
+            if heartbeats == self.last_heartbeats { self.silence + passed } else { Duration::ZERO };
+        self.last_heartbeats = heartbeats;
         !self.thread.is_finished() && self.silence < silence_max
     }
 }
@@ -64,7 +64,7 @@ pub(crate) fn spawn(
     let (config, bodies) = (config.clone(), Arc::clone(bodies));
     let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
     let shared_beats = Arc::new(AtomicU64::new(0));
-    let beats = Arc::clone(&shared_beats);
+    let heartbeats = Arc::clone(&shared_beats);
     let (started, has_started) = std::sync::mpsc::sync_channel(1);
     let thread = Builder::new().name(format!("load-{core}")).spawn(move || {
         // A `LocalSet` would be a second scheduler, and cost system calls whenever the core wakes
@@ -80,7 +80,7 @@ pub(crate) fn spawn(
         runtime.block_on(async {
             tokio::select! {
                 () = serve(core, config, bodies, receiver, events) => {}
-                () = beat(&beats) => {}
+                () = beat(&heartbeats) => {}
             }
         });
     })?;
@@ -90,17 +90,17 @@ pub(crate) fn spawn(
     Ok(Core {
         commands,
         thread,
-        beats: shared_beats,
-        last_beats: 0,
+        heartbeats: shared_beats,
+        last_heartbeats: 0,
         silence: Duration::ZERO,
         is_lost: false,
     })
 }
 
-async fn beat(beats: &AtomicU64) {
+async fn beat(heartbeats: &AtomicU64) {
     loop {
-        beats.fetch_add(1, Ordering::Relaxed);
-        tokio::time::sleep(BEAT).await;
+        heartbeats.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
@@ -111,7 +111,7 @@ pub(crate) async fn serve(
     mut commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<CoreEvent>,
 ) {
-    let common = Rc::new(CoreState {
+    let core_state = Rc::new(CoreState {
         core,
         events: events.clone(),
         protocols: config.protocols,
@@ -130,7 +130,8 @@ pub(crate) async fn serve(
         match command {
             Command::Prepare { work, slice, shared } => {
                 let (attempt, secrets) = (work.attempt, work.secrets.clone());
-                let message = match Attempt::new(work, slice, shared, &common, config.runtimes) {
+                let message = match Attempt::new(work, slice, shared, &core_state, config.runtimes)
+                {
                     Ok(known) => {
                         let known = Rc::new(known);
                         attempts.insert(attempt, Rc::clone(&known));
@@ -149,8 +150,8 @@ pub(crate) async fn serve(
                     tokio::task::spawn_local(known.drive(job_zero, load_zero, at, late));
                 }
             }
-            Command::Lease { until } => common.lease.renew(until),
-            Command::Letter { job, bytes } => {
+            Command::Lease { until } => core_state.lease.renew(until),
+            Command::FromCoordinator { job, bytes } => {
                 let of_job = attempts.iter().filter(|(attempt, _)| attempt.shard.job == job);
                 of_job.for_each(|(_, known)| known.deliver(&bytes));
             }

@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 
 use crate::config::EngineConfig;
 use crate::core::{Core, CoreError};
+use crate::merger::{AttemptUpdate, Merger};
 use crate::messages::{Command, CoreEvent, CoreMessage, Shared};
 use crate::progress::Progress;
 use crate::runtime::{Runtimes, runtime_for};
 use crate::schedule::draws::Draws;
-use crate::windows::{AttemptUpdate, Windows};
 use crate::work::{RunEnd, Stop, Work};
 use crate::{core, progress};
 
@@ -30,7 +30,7 @@ pub struct LostCores {
 }
 
 /// Maximum time that counts between two heartbeat checks.
-pub(crate) const CHECK_MAX: Duration = Duration::from_secs(2);
+pub(crate) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// Runs attempts on the core threads, and merges their results.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub struct Engine {
     /// Time of the last check for hung threads.
     checked: Instant,
     attempts: BTreeMap<AttemptId, RunningAttempt>,
-    windows: Windows,
+    merger: Merger,
 }
 
 /// An attempt that has been sent to cores.
@@ -74,7 +74,7 @@ impl Engine {
             stop_limit: config.stop_limit,
             checked: clock::now(),
             attempts: BTreeMap::new(),
-            windows: Windows::default(),
+            merger: Merger::default(),
         };
         Ok((engine, receiver))
     }
@@ -90,7 +90,7 @@ impl Engine {
             cores.truncate(policy.useful_cores(&work.slice, &workflow.load, cores.len()));
         }
         let slices = work.slice.split_evenly(cores.len());
-        let draws = Draws::of(&work).map(Arc::new);
+        let draws = Draws::for_attempt(&work).map(Arc::new);
         let workflow = work.plan.workflow(work.workflow());
         let iterations = workflow.and_then(|workflow| workflow.load.iterations()).map(|_| 0);
         let work = Arc::new(work);
@@ -98,7 +98,7 @@ impl Engine {
         let progress = Arc::clone(&shared.progress);
         self.attempts
             .insert(attempt, RunningAttempt { cores: cores.clone(), draws, iterations, progress });
-        self.windows.expect(attempt, &cores);
+        self.merger.expect(attempt, &cores);
         (cores.iter().zip(slices)).all(|(core, slice)| {
             let (work, shared) = (Arc::clone(&work), shared.clone());
             self.send_to_core(*core, Command::Prepare { work, slice, shared })
@@ -142,7 +142,7 @@ impl Engine {
         // Letters must leave room for commands that cannot be repeated.
         let has_room =
             self.core(core).is_some_and(|it| it.commands.capacity() > core::COMMANDS_MAX / 2);
-        if !has_room || !self.send_to_core(core, Command::Letter { job, bytes }) {
+        if !has_room || !self.send_to_core(core, Command::FromCoordinator { job, bytes }) {
             tracing::debug!("letter dropped, core busy");
         }
     }
@@ -211,7 +211,7 @@ impl Engine {
         // `lost` detects a core that accepts no commands.
         self.stop(attempt, Stop::Silent, Duration::ZERO);
         self.attempts.remove(&attempt);
-        self.windows.forget(attempt);
+        self.merger.forget(attempt);
     }
 
     /// Merges a message from a core into the results of its attempt.
@@ -224,7 +224,7 @@ impl Engine {
             // One core may have given its load back, and only a whole attempt can be replaced.
             self.stop(attempt, Stop::Now, self.stop_limit);
         }
-        let mut updates = self.windows.on(event);
+        let mut updates = self.merger.merge(event);
         for update in &mut updates {
             if let (
                 AttemptUpdate::Window(_, window),
@@ -248,7 +248,7 @@ impl Engine {
     pub fn lost(&mut self) -> LostCores {
         let now = clock::now();
         // If the whole process was frozen, its cores could not send heartbeats either.
-        let passed = now.saturating_duration_since(self.checked).min(CHECK_MAX);
+        let passed = now.saturating_duration_since(self.checked).min(CHECK_INTERVAL_MAX);
         self.checked = now;
         let mut cores = Vec::new();
         for (number, core) in (0..).zip(&mut self.cores) {

@@ -21,7 +21,7 @@ pub(crate) struct Shared {
     /// The iterations, if the policy shares them.
     pub(crate) iterations: Arc<OnceLock<Arc<Iterations>>>,
     /// See `Run::shared`.
-    pub(crate) of_runtime: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
+    pub(crate) runtime_state: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
     /// Present if the attempt draws unique rows.
     pub(crate) draws: Option<Arc<Draws>>,
     pub(crate) progress: Arc<progress::Counters>,
@@ -33,7 +33,7 @@ pub(crate) enum Command {
     Prepare { work: Arc<Work>, slice: Slice, shared: Shared },
     Start { attempt: AttemptId, job_zero: Instant, load_zero: Instant, at: Instant, late: Duration },
     Lease { until: Instant },
-    Letter { job: JobId, bytes: Vec<u8> },
+    FromCoordinator { job: JobId, bytes: Vec<u8> },
     Steer { attempt: AttemptId, steering: Arc<LoadSteering> },
     Rows { attempt: AttemptId, batches: Arc<[Batch]>, supply: Supply },
     HandOver { attempt: AttemptId, at: Duration, by: Instant },
@@ -68,7 +68,7 @@ pub(crate) enum CoreMessage {
         ended_vus: Option<u32>,
     },
     RowsWanted,
-    Letter(Vec<u8>),
+    ToCoordinator(Vec<u8>),
     /// `stop` is the kind of stop, if there was one.
     Ended {
         end: RunEnd,

@@ -1,12 +1,12 @@
 //! The metrics, samples, and logs that a core records, and their reporting by window.
 
-pub(crate) mod collected;
 pub(crate) mod credentials;
 pub(crate) mod examples;
+pub(crate) mod extras;
 pub(crate) mod iteration_series;
-mod late;
 pub(crate) mod log;
 pub(crate) mod open_requests;
+mod protocol_metrics;
 pub(crate) mod reporter;
 pub(crate) mod sampler;
 pub(crate) mod scrapes;

@@ -1,7 +1,7 @@
 //! The state of an attempt on one core.
 
+mod external_process;
 pub(crate) mod load_clock;
-mod outpost;
 pub(crate) mod stop;
 pub(crate) mod unique_rows;
 pub(crate) mod vu_counts;
@@ -28,8 +28,8 @@ use tokio::sync::{Notify, mpsc};
 use crate::messages::{CoreEvent, CoreMessage, Shared};
 use crate::policy::{Lifecycle, Policy};
 use crate::progress::Counters;
-use crate::record::collected::WindowExtras;
 use crate::record::examples::Examples;
+use crate::record::extras::WindowExtras;
 use crate::record::iteration_series::IterationSeries;
 use crate::record::log::TestLog;
 use crate::record::sampler::Sampler;
@@ -72,7 +72,7 @@ pub struct Run {
     pub(crate) policy: Policy,
     pub(crate) lifecycle: Lifecycle,
     shared: Shared,
-    common: Rc<CoreState>,
+    core_state: Rc<CoreState>,
     /// The clients of the core, with the settings of the test.
     pub protocols: Protocols,
     /// Each iteration has a cookie jar of its own.
@@ -117,12 +117,12 @@ impl Run {
         slice: Slice,
         policy: Policy,
         shared: Shared,
-        common: &Rc<CoreState>,
+        core_state: &Rc<CoreState>,
     ) -> Result<Self, String> {
         let plan = &work.plan;
         let workflow = plan.workflow(work.workflow()).ok_or("unknown workflow")?;
         let owner = work.attempt.to_string();
-        let dialer = Rc::new(Dialer::new(owner, &plan.net, &work.secrets, &common.targets));
+        let dialer = Rc::new(Dialer::new(owner, &plan.net, &work.secrets, &core_state.targets));
         if policy.uses_proxy_variables {
             dialer.use_environment();
         }
@@ -130,7 +130,7 @@ impl Run {
         let run = u64::try_from(job & u128::from(u64::MAX)).unwrap_or_default();
         let of_protocols = hyperscale_protocol::Shared {
             dialer,
-            scratch: Rc::clone(&common.scratch),
+            scratch: Rc::clone(&core_state.scratch),
             run,
             late: Default::default(),
         };
@@ -160,7 +160,7 @@ impl Run {
             rows: RowDraws::new(shared.draws.clone(), &work),
             vus: VuCounts::default(),
             stop: StopState::default(),
-            lease: Rc::clone(&common.lease),
+            lease: Rc::clone(&core_state.lease),
             iterations_done,
             has_fixed_count: workflow.load.kind() == LoadKind::Iterations,
             iterations,
@@ -175,19 +175,19 @@ impl Run {
             published: RefCell::default(),
             log: TestLog::default(),
             shared,
-            common: Rc::clone(common),
+            core_state: Rc::clone(core_state),
             work,
         })
     }
 
     /// State of the runtime that all cores of the attempt share. Only one type can be shared.
     pub fn shared<T: Default + Send + Sync + 'static>(&self) -> Option<Arc<T>> {
-        Arc::clone(self.shared.of_runtime.get_or_init(|| Arc::new(T::default()))).downcast().ok()
+        Arc::clone(self.shared.runtime_state.get_or_init(|| Arc::new(T::default()))).downcast().ok()
     }
 
     /// Receives logs and requests, if a client displays them.
     pub fn transcript(&self) -> Option<&Transcript> {
-        self.common.transcript.as_ref()
+        self.core_state.transcript.as_ref()
     }
 
     /// Sends a screenshot to the gate, unless its path has one. False if a job has no room for it.
@@ -197,19 +197,19 @@ impl Run {
 
     /// The worker's memory for large responses.
     pub fn bodies(&self) -> &Arc<BodyBudget> {
-        &self.common.bodies
+        &self.core_state.bodies
     }
 
     pub(crate) fn registry(&self) -> Registry {
-        self.common.protocols
+        self.core_state.protocols
     }
 
     pub(crate) fn scraper(&self) -> Option<NewScraper> {
-        self.common.scraper
+        self.core_state.scraper
     }
 
     pub(crate) fn stop_limit(&self) -> Duration {
-        self.common.stop_limit
+        self.core_state.stop_limit
     }
 
     pub(crate) fn progress(&self) -> &Counters {
@@ -238,13 +238,14 @@ impl Run {
 
     /// Requests more rows from the worker, once per shortage.
     pub(crate) fn request_rows(&self) {
-        self.rows
-            .report(|| self.common.events.try_send(self.event(CoreMessage::RowsWanted)).is_ok());
+        self.rows.report(|| {
+            self.core_state.events.try_send(self.event(CoreMessage::RowsWanted)).is_ok()
+        });
     }
 
     pub(crate) fn on_rows(&self, batches: &[Batch], supply: Supply) {
         if self.rows.starved(clock::now()).is_some() {
-            self.count_time(|_| {});
+            self.count_load_until_now();
         }
         self.rows.on_lease(batches, supply);
         self.changed.notify_one();
@@ -261,12 +262,12 @@ impl Run {
         self.vus.begin_iteration();
     }
 
-    pub(crate) fn end_iteration(&self, vu: u64, was_cut: bool) {
+    pub(crate) fn end_iteration(&self, vu: u64, was_interrupted: bool) {
         if let Some(sampler) = &self.sampler {
-            sampler.end_iteration(vu, was_cut);
+            sampler.end_iteration(vu, was_interrupted);
         }
-        self.recorder.borrow_mut().iteration(was_cut);
-        self.vus.end_iteration(was_cut);
+        self.recorder.borrow_mut().iteration(was_interrupted);
+        self.vus.end_iteration(was_interrupted);
     }
 
     /// Writes a line to the transcript or the worker's log. Lines beyond a rate limit are dropped.
@@ -308,7 +309,7 @@ impl Run {
     }
 
     fn event(&self, message: CoreMessage) -> CoreEvent {
-        CoreEvent { core: self.common.core, attempt: self.work.attempt, message }
+        CoreEvent { core: self.core_state.core, attempt: self.work.attempt, message }
     }
 
     /// Runs `count`, and attributes all that it records to the window that contains `due`.
@@ -336,7 +337,11 @@ impl Run {
 
     /// The context for building requests.
     pub fn context(&self) -> Context<'_> {
-        self.protocols.context(self.common.protocols, &self.work.blobs, &self.common.plugins)
+        self.protocols.context(
+            self.core_state.protocols,
+            &self.work.blobs,
+            &self.core_state.plugins,
+        )
     }
 
     /// The workflow of the attempt.
@@ -381,15 +386,20 @@ impl Run {
     }
 
     /// Counts the load up to now, and then applies a change that affects only later load.
-    pub(crate) fn count_time(&self, change: impl FnOnce(&mut Tally)) {
+    pub(crate) fn update_tally(&self, change: impl FnOnce(&mut Tally)) {
         let (now, mut tally) = (clock::now(), self.tally.borrow_mut());
         tally.starved = self.rows.starved(now);
         tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
         change(&mut tally);
     }
 
+    /// Brings the tally up to date.
+    pub(crate) fn count_load_until_now(&self) {
+        self.update_tally(|_| {});
+    }
+
     pub(crate) fn take_counts(&self) -> LoadCounts {
-        self.count_time(|_| {});
+        self.count_load_until_now();
         self.tally.borrow_mut().take()
     }
 
@@ -410,7 +420,7 @@ impl Run {
 
     pub(crate) fn steer(&self, steering: LoadSteering) {
         if steering.version > self.clock.steering.borrow().version {
-            self.count_time(|_| {});
+            self.count_load_until_now();
             *self.clock.steering.borrow_mut() = steering;
             if self.clock.is_paused_at(clock::now()) {
                 self.clock.is_paused.set(true); // Pause at once; the executor resumes.
@@ -483,7 +493,7 @@ impl Run {
 
     /// Returns whether the message queue has room.
     pub(crate) fn can_send(&self) -> bool {
-        self.common.events.capacity() > 0
+        self.core_state.events.capacity() > 0
     }
 
     pub(crate) async fn send(&self, message: CoreMessage) {
@@ -491,7 +501,7 @@ impl Run {
             return;
         }
         let event = self.event(message);
-        if self.common.events.send(event).await.is_err() {
+        if self.core_state.events.send(event).await.is_err() {
             // The receiver is gone: the process is exiting.
             self.set_stopping(Stop::Silent, clock::now());
         }

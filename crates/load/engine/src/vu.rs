@@ -110,7 +110,7 @@ pub struct Vu {
     )]
     timers: Option<Box<Vec<(SeriesIndex, Instant)>>>,
     /// Total time that it has waited for the lease.
-    unleased: Duration,
+    without_lease: Duration,
     /// Requests that stay open as long as a stream, by stream number.
     #[expect(clippy::box_collection, reason = "few VUs have any, and each task must stay small")]
     streams: Option<Box<BTreeMap<u64, InFlight>>>,
@@ -147,7 +147,7 @@ impl Vu {
             random,
             has_stopped: false,
             timers: None,
-            unleased: Duration::ZERO,
+            without_lease: Duration::ZERO,
             streams: None,
             group: None,
             helpers: Vec::new(),
@@ -176,27 +176,29 @@ impl Vu {
     }
 
     /// Counts the end of an iteration, at the time at which its first request was due.
-    pub(crate) fn count_iteration(&mut self, was_cut: bool) {
-        let was_cut = !std::mem::take(&mut self.iteration.is_resting) && was_cut;
+    pub(crate) fn count_iteration(&mut self, was_interrupted: bool) {
+        let was_interrupted = !std::mem::take(&mut self.iteration.is_resting) && was_interrupted;
         let (run, due) = (&self.run, self.iteration.first_due.unwrap_or_else(clock::now));
-        let (has_failed, unsent) =
-            (self.iteration.failed_by.is_some(), self.iteration.unsent.filter(|_| !was_cut));
+        let (has_failed, unsent) = (
+            self.iteration.failed_by.is_some(),
+            self.iteration.unsent.filter(|_| !was_interrupted),
+        );
         run.as_due_at(due, || {
-            run.end_iteration(self.number, was_cut);
-            if has_failed || (!was_cut && unsent.is_none()) {
+            run.end_iteration(self.number, was_interrupted);
+            if has_failed || (!was_interrupted && unsent.is_none()) {
                 run.record(
                     run.series.failed(self.iteration.failed_by),
                     f64::from(u8::from(has_failed)),
                 );
             }
         });
-        match (unsent, self.iteration.limit.take().filter(|_| !was_cut)) {
+        match (unsent, self.iteration.limit.take().filter(|_| !was_interrupted)) {
             (Some(cause), _) => run.count_as_missing(cause, due),
             (None, Some(limit)) => run.tally.borrow_mut().counts.limit(limit),
             (None, None) => {}
         }
-        if was_cut {
-            self.cut_timers();
+        if was_interrupted {
+            self.interrupt_timers();
         }
     }
 
@@ -269,7 +271,7 @@ impl Vu {
 
     /// Waits until the VU may start no further iteration.
     pub async fn until_leaving(&self) {
-        self.control.until_free(|| true).await;
+        self.control.wait_while(|| true).await;
     }
 
     /// Counts time in which the VU was being created as lag, and not as latency.

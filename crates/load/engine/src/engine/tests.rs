@@ -17,13 +17,13 @@ use tokio::runtime::LocalOptions;
 use super::*;
 use crate::core::{COMMANDS_MAX, serve};
 use crate::engine::Engine;
+use crate::merger::AttemptUpdate;
 use crate::policy::Lifecycle;
 use crate::run::Run;
 use crate::runtime::{Program, Runtime};
 use crate::vu::behavior::{Behavior, SavedVu};
 use crate::vu::lifecycle::Spawner;
 use crate::vu::{Flow, Vu};
-use crate::windows::AttemptUpdate;
 use crate::work::{RunEnd, Stop, Work};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -230,8 +230,16 @@ fn engine_of_tasks() -> (Engine, mpsc::Receiver<CoreEvent>) {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let bodies = Arc::new(BodyBudget::new(0));
         tokio::task::spawn_local(serve(core, config(2), bodies, queue, events.clone()));
-        let (thread, beats, silence) = (std::thread::spawn(|| ()), Arc::default(), Duration::ZERO);
-        engine.cores.push(Core { commands, thread, beats, last_beats: 0, silence, is_lost: false });
+        let (thread, heartbeats, silence) =
+            (std::thread::spawn(|| ()), Arc::default(), Duration::ZERO);
+        engine.cores.push(Core {
+            commands,
+            thread,
+            heartbeats,
+            last_heartbeats: 0,
+            silence,
+            is_lost: false,
+        });
     }
     (engine, receiver)
 }

@@ -21,25 +21,25 @@ struct OpenRequest {
 
 /// The slot of a request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ticket(u32);
+pub(crate) struct RequestSlot(u32);
 
 impl OpenRequests {
-    pub(crate) fn begin(&mut self, step: StepIndex, start: Instant) -> Ticket {
+    pub(crate) fn begin(&mut self, step: StepIndex, start: Instant) -> RequestSlot {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
         });
         self.slots[slot as usize] = Some(OpenRequest { start, step, is_pending: true });
-        Ticket(slot)
+        RequestSlot(slot)
     }
 
-    pub(crate) fn end(&mut self, Ticket(slot): Ticket) {
+    pub(crate) fn end(&mut self, RequestSlot(slot): RequestSlot) {
         self.slots[slot as usize] = None;
         self.free.push(slot);
     }
 
     /// Leaves a request out of [`Self::pending`], although it stays open.
-    pub(crate) fn note_answered(&mut self, Ticket(slot): Ticket) {
+    pub(crate) fn note_answered(&mut self, RequestSlot(slot): RequestSlot) {
         if let Some(request) = &mut self.slots[slot as usize] {
             request.is_pending = false;
         }

@@ -32,7 +32,7 @@ impl Reporter {
         Self { run, program, windows, strain }
     }
 
-    pub(crate) async fn report_each(mut self) {
+    pub(crate) async fn report_every_window(mut self) {
         loop {
             let (due, busy) = (self.windows.moved_to(clock::now()).end, clock::thread_busy());
             clock::sleep_until(due).await;
@@ -52,7 +52,7 @@ impl Reporter {
         let now = clock::now();
         let is_needed =
             self.run.plan().thresholds.iter().any(Threshold::aborts_on_pending_requests);
-        if is_needed && self.run.lease.holds(now) {
+        if is_needed && self.run.lease.is_valid_at(now) {
             self.run.extras.open_requests.borrow().pending(now)
         } else {
             PendingRequests::default()
@@ -62,7 +62,7 @@ impl Reporter {
     pub(crate) async fn report(&mut self, at: Instant, is_last: bool) {
         let run = &self.run;
         run.request_rows();
-        run.count_late();
+        run.count_late_results();
         if let Some(sampler) = &run.sampler {
             if is_last {
                 self.program.flush_samples(run, sampler);

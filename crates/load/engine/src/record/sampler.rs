@@ -85,7 +85,7 @@ const fn metric(
 }
 
 impl Sampler {
-    pub(crate) fn of(
+    pub(crate) fn for_attempt(
         work: &Arc<Work>,
         policy: Policy,
         describe: impl FnOnce(&mut SampledTest),
@@ -196,8 +196,9 @@ impl Sampler {
         }
     }
 
-    pub(crate) fn end_iteration(&self, vu: u64, was_cut: bool) {
-        let Some(start) = self.iterations.borrow_mut().remove(&vu).filter(|_| !was_cut) else {
+    pub(crate) fn end_iteration(&self, vu: u64, was_interrupted: bool) {
+        let Some(start) = self.iterations.borrow_mut().remove(&vu).filter(|_| !was_interrupted)
+        else {
             return;
         };
         let took = milliseconds(clock::now().saturating_duration_since(start));

@@ -43,7 +43,7 @@ async fn repeat(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
     let mut scraper = new_scraper(&scrape, &run.protocols);
     let timeout = scrape.every.max(TIMEOUT_MIN);
     loop {
-        run.lease.held().await;
+        run.lease.until_valid().await;
         let began = clock::now();
         let fetched = tokio::select! {
             fetched = scraper.fetch() => fetched,

@@ -23,7 +23,7 @@ pub(crate) struct Tally {
     pub(crate) failing: u64,
     /// The cause, if the latest of these setups failed because the generator could not send a
     /// request.
-    pub(crate) failing_for: Option<LoadCause>,
+    pub(crate) failure_cause: Option<LoadCause>,
     /// VUs that have waited long for unique rows or shared iterations, with the cause.
     pub(crate) starved: Option<(LoadCause, u64)>,
     /// After a stop, the VUs that still finish an iteration. The gate accounts for the others.
@@ -59,22 +59,22 @@ impl Tally {
 
     /// Counts the interval up to the load time `to`, in which only the lease may have changed.
     pub(crate) fn advance(&mut self, share: Share<'_>, to: Duration, lapsed: Duration) {
-        let unleased = lapsed.saturating_sub(std::mem::replace(&mut self.lapsed, lapsed));
+        let without_lease = lapsed.saturating_sub(std::mem::replace(&mut self.lapsed, lapsed));
         let (frozen, to) = (std::mem::take(&mut self.frozen), to.min(share.load.duration()));
         let Some(from) = self.position.filter(|from| *from < to) else { return };
         self.position = Some(to);
-        let unleased = unleased.min(to - from);
-        self.counts.without_lease += unleased;
-        self.has_lacked_lease |= !unleased.is_zero();
-        let frozen = frozen.saturating_sub(unleased);
+        let without_lease = without_lease.min(to - from);
+        self.counts.without_lease += without_lease;
+        self.has_lacked_lease |= !without_lease.is_zero();
+        let frozen = frozen.saturating_sub(without_lease);
         match share.load.kind() {
-            LoadKind::Looping => self.count_vus(share, (from, to), unleased, frozen),
+            LoadKind::Looping => self.count_vus(share, (from, to), without_lease, frozen),
             LoadKind::Iterations => {
                 let vus = share.load.cores_max(share.slice);
-                self.counts.record_pause(LoadCause::NoLeader, vus, unleased);
+                self.counts.record_pause(LoadCause::NoLeader, vus, without_lease);
                 self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
                 if let Some((cause @ LoadCause::RowsLate, vus)) = self.starved {
-                    let time = (to - from).saturating_sub(unleased + frozen);
+                    let time = (to - from).saturating_sub(without_lease + frozen);
                     self.counts.record_pause(cause, vus, time);
                 }
             }
@@ -86,7 +86,7 @@ impl Tally {
         &mut self,
         Share { load, slice, amount }: Share<'_>,
         (from, to): (Duration, Duration),
-        unleased: Duration,
+        without_lease: Duration,
         frozen: Duration,
     ) {
         let length = (to.as_micros() - from.as_micros()).max(1);
@@ -110,7 +110,7 @@ impl Tally {
         counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
         let mut left = wanted;
         // Without a lease, nothing can be drawn either.
-        let starved = self.starved.filter(|_| unleased.is_zero());
+        let starved = self.starved.filter(|_| without_lease.is_zero());
         let ended = self.ended.iter().copied().chain(starved).filter(|_| self.finishing.is_none());
         for (cause, vus) in ended.chain([failing]) {
             let missing = of_vus(vus).min(left);
@@ -118,7 +118,9 @@ impl Tally {
             left -= missing;
         }
         let running = u128::from(left);
-        for (cause, time) in [(LoadCause::NoLeader, unleased), (LoadCause::GeneratorLate, frozen)] {
+        for (cause, time) in
+            [(LoadCause::NoLeader, without_lease), (LoadCause::GeneratorLate, frozen)]
+        {
             let missing =
                 u64::try_from(running * time.as_micros() / length).unwrap_or(left).min(left);
             counts.miss(cause, missing);
@@ -129,7 +131,7 @@ impl Tally {
 
     /// The cause and the number of VUs whose setup is being retried.
     pub(crate) fn failing_vus(&self) -> (LoadCause, u64) {
-        (self.failing_for.unwrap_or(LoadCause::VuFailed), self.failing)
+        (self.failure_cause.unwrap_or(LoadCause::VuFailed), self.failing)
     }
 
     /// Takes the counts of a window.

@@ -13,7 +13,7 @@ use crate::work::Stop;
 pub(crate) struct StopRequest {
     pub(crate) stop: Stop,
     /// Deadline for running iterations, which are then cut.
-    pub(crate) cut_by: Instant,
+    pub(crate) interrupt_by: Instant,
     /// Deadline for everything, including cleanup.
     pub(crate) by: Instant,
 }
@@ -36,11 +36,11 @@ impl StopState {
     /// last third of the time.
     pub(crate) fn tighten(&self, stop: Stop, by: Instant, has_clean_up: bool) {
         let left = by.saturating_duration_since(clock::now());
-        let cut_by = if has_clean_up { by - left / 3 } else { by };
-        let before = self.get().unwrap_or(StopRequest { stop, cut_by, by });
+        let interrupt_by = if has_clean_up { by - left / 3 } else { by };
+        let before = self.get().unwrap_or(StopRequest { stop, interrupt_by, by });
         self.stopping.set(Some(StopRequest {
             stop: stop.max(before.stop),
-            cut_by: cut_by.min(before.cut_by),
+            interrupt_by: interrupt_by.min(before.interrupt_by),
             by: by.min(before.by),
         }));
     }

@@ -34,8 +34,8 @@ impl VuCounts {
         self.peak.update(|peak| peak.max(self.active.get()));
     }
 
-    pub(crate) fn end_iteration(&self, was_cut: bool) {
-        if was_cut { &self.cut } else { &self.completed }.update(|count| count + 1);
+    pub(crate) fn end_iteration(&self, was_interrupted: bool) {
+        if was_interrupted { &self.cut } else { &self.completed }.update(|count| count + 1);
         self.active.update(|active| active - 1);
     }
 

@@ -77,7 +77,7 @@ impl VuPool {
             let lag = now - intended;
             if !schedule.is_sent(&due, run.clock.amount()) {
                 run.tally.borrow_mut().counts.miss(LoadCause::ScaledDown, 1);
-            } else if !run.lease.holds(now) {
+            } else if !run.lease.is_valid_at(now) {
                 self.drop_start(LoadCause::NoLeader, lag);
             } else if !schedule.allows(&due, lag) {
                 let was_due_before_start =

@@ -36,7 +36,7 @@ pub(crate) enum NoRows {
 
 impl Draws {
     /// `None` if the workflow draws nothing.
-    pub(crate) fn of(work: &Work) -> Option<Self> {
+    pub(crate) fn for_attempt(work: &Work) -> Option<Self> {
         let unique = UniqueRows::of(&work.plan, work.workflow());
         let RowLease { slice, from, until, batches, .. } = work.rows.clone();
         if batches.is_some() {

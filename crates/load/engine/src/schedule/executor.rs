@@ -45,11 +45,11 @@ pub(crate) async fn execute(
     pool.follow_pauses();
     let mut quota = None;
     match kind {
-        LoadKind::Looping => pool.loop_vus(begin).await,
+        LoadKind::Looping => pool.run_looping_vus(begin).await,
         LoadKind::Iterations => quota = pool.iterate().await,
         LoadKind::Arrivals => pool.arrive(begin).await,
     }
-    pool.settle().await;
+    pool.drain().await;
     pool.count_unstarted(quota);
     pool.failure.map_or(Ok(()), Err)
 }

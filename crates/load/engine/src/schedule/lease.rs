@@ -28,7 +28,7 @@ impl Lease {
     }
 
     /// Returns whether load may be sent. `now` must not be in the future.
-    pub(crate) fn holds(&self, now: Instant) -> bool {
+    pub(crate) fn is_valid_at(&self, now: Instant) -> bool {
         self.until.get().is_some_and(|until| now < until)
     }
 
@@ -43,10 +43,10 @@ impl Lease {
     }
 
     /// Waits until the lease is valid, and returns that instant.
-    pub(crate) async fn held(&self) -> Instant {
+    pub(crate) async fn until_valid(&self) -> Instant {
         loop {
             let now = clock::now();
-            if self.holds(now) {
+            if self.is_valid_at(now) {
                 return now;
             }
             self.renewed.notified().await;

@@ -44,22 +44,22 @@ impl Ramp {
         self.added = self.added.min(wanted);
         vus.range(before..wanted.max(before)).for_each(|(_, vu)| self.count_end(vu));
         for (&number, vu) in vus.range_mut(wanted.min(before)..before) {
-            match vu.cut_at {
+            match vu.interrupt_at {
                 _ if vu.exit.is_some() => self.forget_end(vu),
                 None => {
                     vu.control.leave();
-                    self.cuts.push_back((*vu.cut_at.insert(now + grace), number));
+                    self.cuts.push_back((*vu.interrupt_at.insert(now + grace), number));
                 }
                 // It was wanted again only during a pause.
-                Some(at) if at <= now => vu.control.cut(),
+                Some(at) if at <= now => vu.control.interrupt(),
                 Some(_) => {}
             }
         }
         while let Some((at, number)) = self.cuts.pop_front_if(|(at, _)| *at <= now) {
             if let Some(vu) =
-                vus.get(&number).filter(|vu| number >= wanted && vu.cut_at == Some(at))
+                vus.get(&number).filter(|vu| number >= wanted && vu.interrupt_at == Some(at))
             {
-                vu.control.cut();
+                vu.control.interrupt();
             }
         }
     }
@@ -78,10 +78,10 @@ impl Ramp {
             };
             match vus.get_mut(&number) {
                 None => return Some(number),
-                Some(vu) if vu.cut_at.is_none() => {}
+                Some(vu) if vu.interrupt_at.is_none() => {}
                 Some(vu) if vu.exit.is_none() => {
-                    if vu.control.keep() {
-                        vu.cut_at = None;
+                    if vu.control.cancel_leave() {
+                        vu.interrupt_at = None;
                     }
                 }
                 Some(vu) => {
@@ -112,7 +112,7 @@ impl Ramp {
 }
 
 impl VuPool {
-    pub(crate) async fn loop_vus(&mut self, begin: StartPoint) {
+    pub(crate) async fn run_looping_vus(&mut self, begin: StartPoint) {
         let run = Rc::clone(&self.run);
         let skip = |to, cause| run.tally.borrow_mut().skip_until(run.share(), to, cause);
         if let Some(received_at) = begin.received_at {
@@ -131,7 +131,7 @@ impl VuPool {
         while !self.is_over() && !self.is_stopped() {
             if run.rows.are_used_up() && self.tasks.is_empty() {
                 // No VU could run another iteration.
-                run.count_time(|_| {});
+                run.count_load_until_now();
                 return skip(self.load.duration(), LoadCause::RowsUsedUp);
             }
             let (now, is_paused) = (clock::now(), run.clock.is_paused.get());
@@ -145,7 +145,7 @@ impl VuPool {
                 }
             }
             if run.tally.borrow().ended != ramp.ended {
-                run.count_time(|tally| tally.ended.clone_from(&ramp.ended));
+                run.update_tally(|tally| tally.ended.clone_from(&ramp.ended));
             }
             let step = (is_ramp && !is_paused).then(|| now + RAMP_STEP);
             let cut = ramp.cuts.front().map(|(at, _)| *at);
@@ -173,14 +173,17 @@ mod tests {
     /// A look at every VU must find nothing left to do.
     #[track_caller]
     fn check(ramp: &Ramp, vus: &Vus, now: Instant, is_paused: bool) {
-        let is_cut = |vu: &PooledVu| format!("{:?}", vu.control).contains("Now");
+        let is_interrupted = |vu: &PooledVu| format!("{:?}", vu.control).contains("Now");
         for vu in (0..ramp.wanted).filter(|_| !is_paused).map(|number| &vus[&number]) {
-            let is_kept = vu.cut_at.is_none() && !vu.control.is_leaving();
-            assert!(is_kept || (is_cut(vu) && vu.exit.is_none()), "a wanted VU does not run");
+            let is_kept = vu.interrupt_at.is_none() && !vu.control.is_leaving();
+            assert!(
+                is_kept || (is_interrupted(vu) && vu.exit.is_none()),
+                "a wanted VU does not run"
+            );
         }
         for (_, vu) in vus.range(ramp.wanted..).filter(|(_, vu)| vu.exit.is_none()) {
-            let at = vu.cut_at.unwrap();
-            assert!(vu.control.is_leaving() && is_cut(vu) == (at <= now));
+            let at = vu.interrupt_at.unwrap();
+            assert!(vu.control.is_leaving() && is_interrupted(vu) == (at <= now));
             assert!(at <= now || ramp.cuts[0].0 <= at, "nothing wakes the executor for a cut");
         }
         let (mut ended, mut counted) = (Vec::new(), ramp.ended.clone());
@@ -204,9 +207,9 @@ mod tests {
 
                 ramp.want(wanted, &mut vus, now, grace);
                 while !is_paused && let Some(number) = ramp.next_to_spawn(&mut vus) {
-                    let new = PooledVu { control: Rc::default(), exit: None, cut_at: None };
+                    let new = PooledVu { control: Rc::default(), exit: None, interrupt_at: None };
                     let old = vus.insert(number, new);
-                    assert!(old.is_none_or(|old| old.exit.is_some() && old.cut_at.is_some()));
+                    assert!(old.is_none_or(|old| old.exit.is_some() && old.interrupt_at.is_some()));
                 }
 
                 check(&ramp, &vus, now, is_paused);

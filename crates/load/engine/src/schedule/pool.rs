@@ -49,7 +49,7 @@ pub(crate) struct VuPool {
     /// VUs that have ended early, by cause.
     pub(crate) ended: Vec<(LoadCause, u64)>,
     /// Set once no further iteration starts.
-    is_settling: bool,
+    is_draining: bool,
     /// The error that ends the load.
     pub(crate) failure: Option<String>,
 }
@@ -59,7 +59,7 @@ pub(crate) struct PooledVu {
     /// Present once its task has ended. A VU that returns resumes from it.
     pub(crate) exit: Option<VuExit>,
     /// The deadline of a VU that a ramp or scaling has removed.
-    pub(crate) cut_at: Option<Instant>,
+    pub(crate) interrupt_at: Option<Instant>,
 }
 
 impl PooledVu {
@@ -86,7 +86,7 @@ impl VuPool {
             sessions: BTreeMap::new(),
             tasks,
             ended: Vec::new(),
-            is_settling: false,
+            is_draining: false,
             failure: None,
         }
     }
@@ -99,7 +99,7 @@ impl VuPool {
             None => self.prepared.remove(&number),
         };
         Rc::clone(&self.program).spawn(vu, saved, Spawner { tasks: &mut self.tasks, quota });
-        let pooled = PooledVu { control: Rc::clone(&control), exit: None, cut_at: None };
+        let pooled = PooledVu { control: Rc::clone(&control), exit: None, interrupt_at: None };
         self.vus.insert(number, pooled);
         control
     }
@@ -116,8 +116,8 @@ impl VuPool {
     }
 
     pub(crate) fn on_exit(&mut self, exit: Result<VuExit, tokio::task::JoinError>) {
-        if self.is_settling {
-            self.run.count_time(|tally| tally.finishing = Some(self.tasks.len() as u64));
+        if self.is_draining {
+            self.run.update_tally(|tally| tally.finishing = Some(self.tasks.len() as u64));
         }
         match exit {
             Ok(exit) => {
@@ -129,7 +129,7 @@ impl VuPool {
             Err(error) if error.is_panic() => {
                 self.failure.get_or_insert_with(|| "the task of a VU panicked".to_owned());
             }
-            Err(_) => {} // Aborted by `settle`.
+            Err(_) => {} // Aborted by `drain`.
         }
     }
 
@@ -213,20 +213,20 @@ impl VuPool {
 
     /// Lets running iterations finish within the workflow's `graceful_stop`, then cuts them and
     /// gives their cleanup the same time. The deadline of a stop overrides the plan.
-    pub(crate) async fn settle(&mut self) {
+    pub(crate) async fn drain(&mut self) {
         let grace = self.run.workflow().graceful_stop.min(self.run.stop_limit());
-        self.is_settling = true;
-        self.run.count_time(|tally| tally.finishing = Some(self.tasks.len() as u64));
+        self.is_draining = true;
+        self.run.update_tally(|tally| tally.finishing = Some(self.tasks.len() as u64));
         for vu in self.vus.values().filter(|vu| vu.exit.is_none()) {
             vu.control.leave();
         }
         self.let_finish(grace, |stopping| match stopping.stop {
-            Stop::Graceful => Some(stopping.cut_by),
+            Stop::Graceful => Some(stopping.interrupt_by),
             Stop::Now | Stop::Silent => None,
         })
         .await;
         for vu in self.vus.values().filter(|vu| vu.exit.is_none()) {
-            vu.control.cut();
+            vu.control.interrupt();
         }
         // Without cleanup, a cut VU ends the next time its task is polled.
         if self.run.lifecycle.has_clean_up {
@@ -249,7 +249,7 @@ impl VuPool {
         allowed: impl Fn(StopRequest) -> Option<Instant>,
     ) {
         let limit = clock::now() + grace;
-        let cut = |vu: &PooledVu| Some((vu.cut_at?, Rc::clone(&vu.control)));
+        let cut = |vu: &PooledVu| Some((vu.interrupt_at?, Rc::clone(&vu.control)));
         let mut cuts: Vec<_> = self.vus.values().filter_map(cut).collect();
         cuts.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
         while !self.tasks.is_empty() {
@@ -263,7 +263,7 @@ impl VuPool {
             }
             // VUs that a ramp has removed keep their own deadline.
             while let Some((_, control)) = cuts.pop_if(|(at, _)| *at <= clock::now()) {
-                control.cut();
+                control.interrupt();
             }
             self.wait(Some(cuts.last().map_or(limit, |(at, _)| limit.min(*at)))).await;
         }

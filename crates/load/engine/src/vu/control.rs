@@ -68,16 +68,16 @@ impl Control {
     }
 
     /// Undoes [`Self::leave`]. Returns false if the VU is already cut.
-    pub(crate) fn keep(&self) -> bool {
-        let is_cut = self.leave.get() == Leave::Now;
-        if !is_cut {
+    pub(crate) fn cancel_leave(&self) -> bool {
+        let is_interrupted = self.leave.get() == Leave::Now;
+        if !is_interrupted {
             self.leave.set(Leave::No);
         }
-        !is_cut
+        !is_interrupted
     }
 
     /// Interrupts the VU: the future that it is running is dropped.
-    pub(crate) fn cut(&self) {
+    pub(crate) fn interrupt(&self) {
         self.leave.set(Leave::Now);
         self.wake();
     }
@@ -134,7 +134,7 @@ impl Control {
     }
 
     /// Waits until `is_held` returns false, or the VU must exit.
-    pub(crate) async fn until_free(&self, is_held: impl Fn() -> bool) {
+    pub(crate) async fn wait_while(&self, is_held: impl Fn() -> bool) {
         poll_fn(|cx| {
             if self.is_leaving() || !is_held() {
                 return Poll::Ready(());
@@ -173,7 +173,7 @@ impl Control {
     }
 
     /// Runs a future until the VU is cut. The caller pins it, or it would be stored twice.
-    pub(crate) async fn until_cut<T>(
+    pub(crate) async fn until_interrupted<T>(
         &self,
         mut work: Pin<&mut impl Future<Output = T>>,
     ) -> Option<T> {

@@ -85,7 +85,7 @@ impl Deferred {
         request: Ready,
         timeouts: Timeouts,
     ) -> (Duration, Option<Failure>) {
-        let start = self.call.run.lease.held().await;
+        let start = self.call.run.lease.until_valid().await;
         self.resume_at(start);
         let trace = &self.call.trace;
         if self.ended.take().is_some() {
@@ -230,7 +230,9 @@ async fn within(
             return Err(Failure::new(outcome, format!("no {what} within {limit:?}")));
         }
         let until_check = (deadline - now).min(silence);
-        if let Some(result) = watchdog.limit(now, until_check, None, watched.as_mut()).await {
+        if let Some(result) =
+            watchdog.run_with_timeout(now, until_check, None, watched.as_mut()).await
+        {
             return result;
         }
         now = clock::now();

@@ -45,7 +45,7 @@ pub fn exchange<C: Caller>(
 ) -> impl Future<Output = C::Output> {
     async move {
         let now = clock::now();
-        let mut start = match vu.as_mut().run.lease.holds(now) {
+        let mut start = match vu.as_mut().run.lease.is_valid_at(now) {
             true => now,
             false => now + Box::pin(vu.as_mut().wait_for_lease(now)).await,
         };
@@ -62,7 +62,9 @@ pub fn exchange<C: Caller>(
                 let sending = ready.call(&call.run.protocols, sessions, &mut pending.answer);
                 let (timeout, first_byte_limit) =
                     (caller.options().timeout, first_byte_limit_of(caller.options(), &call));
-                let result = watchdog.limit(start, timeout, first_byte_limit, pin!(sending)).await;
+                let result = watchdog
+                    .run_with_timeout(start, timeout, first_byte_limit, pin!(sending))
+                    .await;
                 end_try(result, &mut pending.answer, caller.options(), &call)
             };
             let (again, is_refused) = match caller.refusal(vu, &call.trace, is_renewed) {
@@ -121,7 +123,7 @@ async fn wait_for_retry<C: Caller>(
     call.start = at;
     clock::sleep_until(at).await;
     call.start = clock::now();
-    if !vu.run.lease.holds(call.start) {
+    if !vu.run.lease.is_valid_at(call.start) {
         call.note_answered();
         let waited = vu.wait_for_lease(call.start).await;
         (call.from, call.start) = (call.from + waited, call.start + waited);
@@ -171,7 +173,7 @@ fn conclude<C: Caller>(
             .for_each(|header| call.run.mask_authorization(header));
         let failed =
             FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
-        outcome = with_doubt(&call.trace, outcome, &mut message);
+        outcome = outcome_with_uncertain_effect(&call.trace, outcome, &mut message);
         match caller.retry().and_then(|retry| failed.alone(retry, tries)) {
             Some(Ok(delay)) => {
                 sample(failed.outcome, Try::Repeated);
@@ -212,9 +214,9 @@ impl Vu {
     /// Waits until the lease is renewed, and returns the time that this took. That time is excluded
     /// from all of the VU's measurements, because the target did not cause it.
     async fn wait_for_lease(&mut self, since: Instant) -> Duration {
-        let waited = self.run.lease.held().await.saturating_duration_since(since);
+        let waited = self.run.lease.until_valid().await.saturating_duration_since(since);
         self.iteration.intended = self.iteration.intended.map(|intended| intended + waited);
-        self.unleased += waited;
+        self.without_lease += waited;
         for call in self.streams.iter_mut().flat_map(|streams| streams.values_mut()) {
             (call.from, call.start) = (call.from + waited, call.start + waited);
         }
@@ -377,7 +379,7 @@ fn end_try(
 }
 
 /// A call that may have taken effect in one try is not refused, whatever a later try says.
-fn with_doubt(trace: &Trace, outcome: Outcome, message: &mut String) -> Outcome {
+fn outcome_with_uncertain_effect(trace: &Trace, outcome: Outcome, message: &mut String) -> Outcome {
     match trace.effect.get() {
         Some(Effect::Unknown) => {
             if !trace.is_tentative.get() {

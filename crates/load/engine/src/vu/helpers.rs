@@ -54,7 +54,7 @@ impl Vu {
     }
 
     fn copy_state_to(&mut self, helper: &mut Self, intended: Option<Instant>) {
-        (helper.position, helper.unleased) = (self.position, self.unleased);
+        (helper.position, helper.without_lease) = (self.position, self.without_lease);
         helper.iteration = IterationState {
             intended,
             failed_by: self.iteration.failed_by,
@@ -71,6 +71,6 @@ impl Vu {
         self.iteration.failed_by = self.iteration.failed_by.or(helper.iteration.failed_by);
         self.iteration.unsent = self.iteration.unsent.or(helper.iteration.unsent.take());
         self.iteration.limit = self.iteration.limit.or(helper.iteration.limit.take());
-        self.unleased = self.unleased.max(helper.unleased);
+        self.without_lease = self.without_lease.max(helper.without_lease);
     }
 }

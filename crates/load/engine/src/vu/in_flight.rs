@@ -13,7 +13,7 @@ use hyperscale_protocol::{
 };
 use hyperscale_protocol_http::Ready;
 
-use crate::record::open_requests::Ticket;
+use crate::record::open_requests::RequestSlot;
 use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
 use crate::run::Run;
@@ -35,7 +35,7 @@ pub struct InFlight {
     /// The times and byte counts of its current try.
     pub trace: Trace,
     /// Present from the start of a request until it is counted.
-    open: Option<(Ticket, Option<PartIndex>)>,
+    open: Option<(RequestSlot, Option<PartIndex>)>,
     /// The previous try, if that failed. Boxed because few calls have one, and each VU's task must
     /// stay small.
     pub(crate) failed: Option<Box<Sample>>,
@@ -69,8 +69,8 @@ impl InFlight {
 
     /// Marks a request whose latency may stop growing before it is counted.
     pub(crate) fn note_answered(&self) {
-        if let Some((ticket, _)) = self.open {
-            self.run.extras.open_requests.borrow_mut().note_answered(ticket);
+        if let Some((slot, _)) = self.open {
+            self.run.extras.open_requests.borrow_mut().note_answered(slot);
         }
     }
 
@@ -81,15 +81,15 @@ impl InFlight {
 
     /// Counts the request under another name, or not at all.
     pub(crate) fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
-        let Some((ticket, part)) = self.open.take() else { return };
+        let Some((slot, part)) = self.open.take() else { return };
         let mut recorder = self.run.recorder.borrow_mut();
         recorder.unstart(self.step, part);
         match to {
             Some((step, part)) => {
                 recorder.start(step, Some(part));
-                (self.step, self.open) = (step, Some((ticket, Some(part))));
+                (self.step, self.open) = (step, Some((slot, Some(part))));
             }
-            None => self.run.extras.open_requests.borrow_mut().end(ticket),
+            None => self.run.extras.open_requests.borrow_mut().end(slot),
         }
     }
 
@@ -138,15 +138,15 @@ impl InFlight {
 
     /// Undoes the start of a request that the generator could not send.
     pub(crate) fn withdraw(&mut self) {
-        let Some((ticket, part)) = self.open.take() else { return };
-        self.run.extras.open_requests.borrow_mut().end(ticket);
+        let Some((slot, part)) = self.open.take() else { return };
+        self.run.extras.open_requests.borrow_mut().end(slot);
         self.run.recorder.borrow_mut().withdraw(self.step, part);
     }
 
     fn count(&mut self, sample: &Sample, end: Instant) {
-        let Some((ticket, part)) = self.open.take() else { return };
+        let Some((slot, part)) = self.open.take() else { return };
         let Self { run, step, trace, .. } = &*self;
-        run.extras.open_requests.borrow_mut().end(ticket);
+        run.extras.open_requests.borrow_mut().end(slot);
         run.as_due_at(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
             (0..trace.resent.get()).for_each(|_| recorder.retry(*step, part));

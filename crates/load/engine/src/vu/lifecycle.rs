@@ -99,7 +99,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
         while cause.is_none() && vu.next_iteration(quota).await {
             vu.begun += 1;
             run.begin_iteration(vu.number);
-            let ended = control.until_cut(pin!(timed_iteration(&mut vu))).await;
+            let ended = control.until_interrupted(pin!(timed_iteration(&mut vu))).await;
             vu.count_iteration(ended.is_none());
             if ended.is_some() && !vu.iteration.has_requested && run.lifecycle.has_requests {
                 run.recorder.borrow_mut().idle_iteration();
@@ -133,14 +133,14 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
         if run.lifecycle.has_stop {
             vu.iteration.intended = None;
             vu.leave_iteration();
-            control.until_cut(pin!(vu.stop())).await;
-            vu.cut_timers();
+            control.until_interrupted(pin!(vu.stop())).await;
+            vu.interrupt_timers();
             vu.end_iteration(true);
         }
         if let Some(close) = vu.net.sessions.others.close() {
             let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));
             // Connections that do not close in time are dropped.
-            let _ended = control.until_cut(pin!(close)).await;
+            let _ended = control.until_interrupted(pin!(close)).await;
         }
         exit_of(&mut vu, quota, cause)
     }
@@ -178,9 +178,9 @@ async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), Option<LoadC
     let (mut tries, start) = (0, clock::now());
     let result = loop {
         vu.leave_iteration();
-        let ended = control.until_cut(pin!(vu.start())).await;
+        let ended = control.until_interrupted(pin!(vu.start())).await;
         tries += 1;
-        vu.cut_timers();
+        vu.interrupt_timers();
         vu.net.sessions.others.end_setup(ended == Some(Flow::Next));
         let is_unfinished = ended != Some(Flow::Next) && !vu.has_stopped;
         if tries == 1
@@ -194,13 +194,13 @@ async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), Option<LoadC
         match ended {
             Some(Flow::EndIteration) if !is_over => {
                 if tries == 1 {
-                    run.count_time(|tally| {
+                    run.update_tally(|tally| {
                         tally.failing += 1;
-                        tally.failing_for = vu.iteration.unsent;
+                        tally.failure_cause = vu.iteration.unsent;
                     });
                 }
                 let pause = pin!(clock::sleep_until(clock::now() + SETUP_PAUSE));
-                control.until_cut(pause).await;
+                control.until_interrupted(pause).await;
             }
             Some(Flow::Next) => break Ok(()),
             None if tries == 1 => break Err(None),
@@ -208,7 +208,7 @@ async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), Option<LoadC
         }
     };
     if tries > 1 {
-        run.count_time(|tally| tally.failing -= 1);
+        run.update_tally(|tally| tally.failing -= 1);
     }
     vu.iteration.limit = None;
     result
@@ -261,7 +261,7 @@ impl Vu {
     async fn next_turn(&self, run: &Run, quota: Quota) -> Option<Option<u64>> {
         let mut waits_since = None;
         loop {
-            self.control.until_free(|| run.clock.is_paused.get()).await;
+            self.control.wait_while(|| run.clock.is_paused.get()).await;
             let has_more = match quota {
                 Quota::Each(times) => self.begun < times,
                 Quota::Shared => run.rows.has_iterations() || run.iterations.has_more(),
@@ -288,7 +288,7 @@ impl Vu {
                 Err(NoRows::NotLeased) => {
                     waits_since.get_or_insert_with(clock::now);
                     run.rows.waiting.update(|vus| vus + 1);
-                    self.control.until_free(|| run.rows.are_awaited()).await;
+                    self.control.wait_while(|| run.rows.are_awaited()).await;
                     run.rows.waiting.update(|vus| vus - 1);
                 }
             }

@@ -11,7 +11,7 @@ impl Vu {
     /// The VU's clock, which stops while it waits for the lease.
     fn own_time(&self) -> Instant {
         let now = clock::now();
-        now.checked_sub(self.unleased).unwrap_or(now)
+        now.checked_sub(self.without_lease).unwrap_or(now)
     }
 
     /// Starts a timer, if the test records the duration.
@@ -31,19 +31,19 @@ impl Vu {
         let Some((_, start)) = series.and_then(|_| self.timers.as_mut()?.pop()) else { return };
         if self.iteration.unsent.is_none() {
             let seconds = self.own_time().saturating_duration_since(start).as_secs_f64();
-            self.run.as_due_at(start + self.unleased, || self.run.record(series, seconds));
+            self.run.as_due_at(start + self.without_lease, || self.run.record(series, seconds));
         }
     }
 
     /// Records the ages of all timers that a stop has cut. Without a lease they are discarded,
     /// because they were waiting for the cluster. A group that was cut has no further try.
-    pub(crate) fn cut_timers(&mut self) {
+    pub(crate) fn interrupt_timers(&mut self) {
         self.group = None;
         let (now, run) = (self.own_time(), &self.run);
         let open = self.timers.iter_mut().flat_map(|timers| timers.drain(..));
-        for (series, start) in open.filter(|_| run.lease.holds(clock::now())) {
+        for (series, start) in open.filter(|_| run.lease.is_valid_at(clock::now())) {
             let age = now.saturating_duration_since(start);
-            run.as_due_at(start + self.unleased, || {
+            run.as_due_at(start + self.without_lease, || {
                 run.recorder.borrow_mut().cut_short(series, age)
             });
         }

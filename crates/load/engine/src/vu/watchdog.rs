@@ -35,7 +35,7 @@ pub(crate) struct Watchdog {
 impl Watchdog {
     /// Runs a future until `limit` after `start`, or until the first-byte timeout; returns `None`
     /// after a timeout. The caller pins the future, or it would be stored twice.
-    pub(crate) async fn limit<T>(
+    pub(crate) async fn run_with_timeout<T>(
         &mut self,
         start: Instant,
         limit: Duration,

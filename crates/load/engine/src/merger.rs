@@ -11,7 +11,7 @@ use crate::work::RunEnd;
 
 /// The attempts whose cores have not all ended.
 #[derive(Debug, Default)]
-pub(crate) struct Windows {
+pub(crate) struct Merger {
     attempts: BTreeMap<AttemptId, AttemptMerger>,
 }
 
@@ -60,7 +60,7 @@ pub enum AttemptUpdate {
     },
 }
 
-impl Windows {
+impl Merger {
     /// Expects an attempt on these cores.
     pub(crate) fn expect(&mut self, attempt: AttemptId, cores: &[u32]) {
         let merger = AttemptMerger {
@@ -83,7 +83,7 @@ impl Windows {
     }
 
     /// Merges a message from a core, and returns the updates that result.
-    pub(crate) fn on(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
+    pub(crate) fn merge(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
         let Some(merger) = self.attempts.get_mut(&event.attempt) else { return Vec::new() };
         let mut updates = Vec::new();
         match event.message {
@@ -114,7 +114,7 @@ impl Windows {
                 }
                 merger.release(&mut updates);
             }
-            CoreMessage::Letter(bytes) => {
+            CoreMessage::ToCoordinator(bytes) => {
                 updates.push(AttemptUpdate::Letter { core: event.core, bytes })
             }
             CoreMessage::RowsWanted => updates.push(AttemptUpdate::RowsWanted),
@@ -189,7 +189,7 @@ mod tests {
         let (job, part) = (JobId::from_u128(1), PartIndex(0));
         let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
-        let mut windows = Windows::default();
+        let mut windows = Merger::default();
         windows.expect(attempt, &[0, 1]);
         let report = |window, vus, ended_vus| {
             let figures = Box::new(WindowFigures { vus, ..WindowFigures::default() });
@@ -201,7 +201,7 @@ mod tests {
             let ended = CoreMessage::Ended { end, published: BTreeMap::new(), stop: None };
             let whole = whole.iter().map(|&window| report(window, 1, None));
             for message in whole.chain([report(last, 0, Some(1)), ended]) {
-                for update in windows.on(CoreEvent { core, attempt, message }) {
+                for update in windows.merge(CoreEvent { core, attempt, message }) {
                     if let AttemptUpdate::Window(window, figures) = update {
                         joined.push((window, figures.vus));
                     }

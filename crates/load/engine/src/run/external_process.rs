@@ -38,7 +38,7 @@ impl Run {
 
     /// Sends a letter to the coordinator of the test. The sender repeats one that is lost.
     pub fn send_letter(&self, bytes: Vec<u8>) {
-        if self.common.events.try_send(self.event(CoreMessage::Letter(bytes))).is_err() {
+        if self.core_state.events.try_send(self.event(CoreMessage::ToCoordinator(bytes))).is_err() {
             tracing::debug!("letter dropped, worker busy");
         }
     }

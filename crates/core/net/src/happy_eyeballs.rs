@@ -16,7 +16,7 @@ use crate::failure::{Failure, FailureKind};
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// The first connection that opens within `limit`. The other attempts are dropped.
-pub(crate) async fn first<T, F: Future<Output = Result<T, Failure>>>(
+pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
     addresses: &[SocketAddr],
     limit: Duration,
     connect: impl Fn(SocketAddr) -> F,
@@ -87,7 +87,7 @@ mod tests {
                 port => Ok(port),
             }
         };
-        first(&addresses, limit, connect).await.map_err(|failure| failure.message)
+        first_connection(&addresses, limit, connect).await.map_err(|failure| failure.message)
     }
 
     #[tokio::test]
@@ -108,7 +108,9 @@ mod tests {
         for ports in [[OPEN, REFUSING], [REFUSING, OPEN]] {
             let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
 
-            let failure = first(&addresses, Duration::from_secs(3_600), connect).await.unwrap_err();
+            let failure = first_connection(&addresses, Duration::from_secs(3_600), connect)
+                .await
+                .unwrap_err();
 
             assert_eq!(failure.kind, FailureKind::Unsent(Unsent::NoPorts));
         }

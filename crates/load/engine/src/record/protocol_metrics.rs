@@ -22,7 +22,7 @@ impl Run {
         self.recorder.borrow_mut().series(key, metric.kind)
     }
 
-    pub(crate) fn count_late(&self) {
+    pub(crate) fn count_late_results(&self) {
         let mut known = std::collections::BTreeMap::new();
         for Late { step, failure, values } in self.protocols.late().take() {
             if let Some(failure) = failure {
