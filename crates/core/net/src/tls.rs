@@ -1,32 +1,26 @@
 //! TLS towards the target.
 
+mod handshake_error;
+mod verifier;
+
 use std::cell::OnceCell;
-use std::io;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_plan::{Secrets, Tls, TlsVersion};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ClientSessionMemoryCache, Resumption};
-use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature_with_raw_key};
+use rustls::crypto::ring;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{
-    CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
-};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsConnector;
 
-use crate::failure::FailureKind;
+pub(crate) use self::handshake_error::{explain, kind_of};
+use self::verifier::AnyNameVerifier;
 
 /// Sessions that a VU keeps. rustls counts eight for each server.
 const TICKETS_MAX: usize = 64;
-/// What rustls offers with ring.
-const SUPPORTED: &str = "Hyperscale offers TLS 1.2 and 1.3 with ECDHE and AES-GCM or ChaCha20, and \
-                         takes keys of RSA (2048 bits or more), P-256, P-384, and Ed25519";
 
 /// The TLS sessions of one VU. No other VU resumes them: that would spare the target most of the
 /// cost of a new client.
@@ -165,144 +159,6 @@ pub fn system_roots_pem() -> String {
         format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
     });
     pem.collect()
-}
-
-/// The cause of a handshake error.
-pub(crate) fn kind_of(error: &io::Error) -> FailureKind {
-    match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
-        // The signature is bad if a trusted authority only has the same name, such as `localhost`.
-        Some(rustls::Error::InvalidCertificate(
-            CertificateError::UnknownIssuer
-            | CertificateError::BadSignature
-            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-        )) => FailureKind::UnknownAuthority,
-        Some(rustls::Error::InvalidCertificate(_)) => FailureKind::InvalidCertificate,
-        None if error.kind() == io::ErrorKind::UnexpectedEof => FailureKind::ClosedInHandshake,
-        _ => FailureKind::Other,
-    }
-}
-
-/// Explains a handshake error, with advice on how to fix it.
-pub(crate) fn explain(error: &io::Error) -> String {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-    match cause {
-        _ if kind_of(error) == FailureKind::UnknownAuthority => {
-            "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
-                .to_owned()
-        }
-        Some(rustls::Error::InvalidCertificate(CertificateError::Other(why))) => {
-            match why.0.downcast_ref() {
-                Some(webpki::Error::CaUsedAsEndEntity) => {
-                    "the server's own certificate is a CA certificate; create it with \
-                     `-addext basicConstraints=CA:FALSE`"
-                        .to_owned()
-                }
-                Some(webpki::Error::UnsupportedCertVersion) => {
-                    "the certificate is of X.509 version 1, which cannot be verified; create it with \
-                     `-addext subjectAltName=DNS:HOST`"
-                        .to_owned()
-                }
-                _ => format!("invalid certificate: {why}"),
-            }
-        }
-        Some(
-            error @ (rustls::Error::PeerIncompatible(_)
-            | rustls::Error::AlertReceived(
-                AlertDescription::HandshakeFailure
-                | AlertDescription::InsufficientSecurity
-                | AlertDescription::ProtocolVersion,
-            )),
-        ) => format!(
-            "{error}; the server may need a client certificate, or another version, cipher, or key: \
-             {SUPPORTED}"
-        ),
-        Some(rustls::Error::InvalidMessage(_)) => {
-            "the server does not use TLS on this port; use `http://`".to_owned()
-        }
-        Some(rustls::Error::InvalidCertificate(why)) => {
-            format!("invalid certificate: {why}")
-        }
-        Some(error) => error.to_string(),
-        None => format!("the TLS handshake failed: {error}"),
-    }
-}
-
-/// Accepts a certificate for any name, and without `roots` from any issuer. Handshake signatures
-/// are still verified.
-#[derive(Debug)]
-struct AnyNameVerifier {
-    provider: Arc<CryptoProvider>,
-    roots: Option<RootCertStore>,
-}
-
-impl ServerCertVerifier for AnyNameVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if let Some(roots) = &self.roots {
-            rustls::client::verify_server_cert_signed_by_trust_anchor(
-                &rustls::server::ParsedCertificate::try_from(certificate)?,
-                roots,
-                intermediates,
-                now,
-                self.provider.signature_verification_algorithms.all,
-            )?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let key = public_key(certificate)?;
-        let key = webpki::RawPublicKeyEntity::try_from(&key)
-            .map_err(|_invalid| CertificateError::BadEncoding)?;
-        // In TLS 1.2, a scheme does not name its curve, so it has several algorithms.
-        let schemes = self.provider.signature_verification_algorithms.mapping.iter();
-        let is_valid = (schemes.filter(|(scheme, _)| *scheme == signature.scheme))
-            .flat_map(|(_, algorithms)| *algorithms)
-            .any(|algorithm| {
-                key.verify_signature(*algorithm, message, signature.signature()).is_ok()
-            });
-        is_valid
-            .then(HandshakeSignatureValid::assertion)
-            .ok_or(CertificateError::BadSignature.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature_with_raw_key(
-            message,
-            &public_key(certificate)?,
-            signature,
-            algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-/// The key of a certificate. As a trust anchor, webpki also reads X.509 v1 and unknown extensions.
-fn public_key(
-    certificate: &CertificateDer<'_>,
-) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
-    let anchor = webpki::anchor_from_trusted_cert(certificate);
-    Ok(webpki::spki_for_anchor(&anchor.map_err(|_invalid| CertificateError::BadEncoding)?))
 }
 
 #[cfg(test)]

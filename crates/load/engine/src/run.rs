@@ -1,7 +1,9 @@
 //! The state of an attempt on one core.
 
+mod accounting;
 mod external_process;
 pub(crate) mod load_clock;
+mod recording;
 pub(crate) mod stop;
 pub(crate) mod unique_rows;
 pub(crate) mod vu_counts;
@@ -12,16 +14,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, LoadCause, LoadCounts, Recorder, Screenshot, SeriesIndex};
-use hyperscale_model::{Abort, Outcome, SplitMix};
+use hyperscale_metrics::Recorder;
+use hyperscale_model::{Abort, SplitMix};
 use hyperscale_net::{Dialer, Targets, clock};
-use hyperscale_plan::credentials::Redactor;
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    Batch, CheckIndex, Load, LoadKind, LoadSteering, LocalIndex, Plan, Scrape, Slice, StepIndex,
-    Supply, Transcript, Workflow,
+    Batch, Load, LoadKind, LoadSteering, LocalIndex, Plan, Scrape, Slice, Supply, Transcript,
+    Workflow,
 };
-use hyperscale_protocol::{BodyBudget, Context, Notes, PluginRule, Registry, Scraper};
+use hyperscale_protocol::{BodyBudget, Context, PluginRule, Registry, Scraper};
 use hyperscale_protocol_http::Protocols;
 use tokio::sync::{Notify, mpsc};
 
@@ -33,7 +34,7 @@ use crate::record::extras::WindowExtras;
 use crate::record::iteration_series::IterationSeries;
 use crate::record::log::TestLog;
 use crate::record::sampler::Sampler;
-use crate::record::tally::{Share, Tally};
+use crate::record::tally::Tally;
 use crate::run::load_clock::LoadClock;
 use crate::run::stop::StopState;
 use crate::run::unique_rows::RowDraws;
@@ -190,11 +191,6 @@ impl Run {
         self.core_state.transcript.as_ref()
     }
 
-    /// Sends a screenshot to the gate, unless its path has one. False if a job has no room for it.
-    pub fn save(&self, screenshot: Screenshot) -> bool {
-        self.extras.screenshots.borrow_mut().keep(screenshot)
-    }
-
     /// The worker's memory for large responses.
     pub fn bodies(&self) -> &Arc<BodyBudget> {
         &self.core_state.bodies
@@ -251,36 +247,6 @@ impl Run {
         self.changed.notify_one();
     }
 
-    pub(crate) fn begin_iteration(&self, vu: u64) {
-        if let Some(sampler) = &self.sampler {
-            sampler.begin_iteration(vu);
-        }
-        // Each of a fixed number of iterations is due when it begins.
-        if self.has_fixed_count {
-            self.tally.borrow_mut().counts.due += 1;
-        }
-        self.vus.begin_iteration();
-    }
-
-    pub(crate) fn end_iteration(&self, vu: u64, was_interrupted: bool) {
-        if let Some(sampler) = &self.sampler {
-            sampler.end_iteration(vu, was_interrupted);
-        }
-        self.recorder.borrow_mut().iteration(was_interrupted);
-        self.vus.end_iteration(was_interrupted);
-    }
-
-    /// Writes a line to the transcript or the worker's log. Lines beyond a rate limit are dropped.
-    pub fn log(&self, line: &str) {
-        let shows_credentials =
-            self.policy.prints_undeclared_credentials && self.transcript().is_some();
-        let masked = |bytes_max| match shows_credentials {
-            true => self.work.secrets.mask_cut(line.as_bytes(), bytes_max),
-            false => self.redactor().mask_cut(line.as_bytes(), bytes_max),
-        };
-        self.log.write(&self.work, self.transcript(), masked);
-    }
-
     /// Returns whether a stop or an abort has been requested.
     pub fn is_stopping(&self) -> bool {
         self.stop.get().is_some()
@@ -292,42 +258,8 @@ impl Run {
         self.changed.notify_one();
     }
 
-    /// Counts the result of a check, and adds it to the VU's transcript notes, if given.
-    pub fn count_check(&self, notes: Option<&mut Notes>, check: CheckIndex, passed: bool) {
-        self.recorder.borrow_mut().check(check, passed);
-        if let Some(sampler) = &self.sampler {
-            sampler.check(check, passed);
-        }
-        if let Some(notes) = notes {
-            notes.checks.push((check, passed));
-        }
-    }
-
-    pub(crate) fn keep_example(&self, example: Exchange, start: Instant) {
-        let at = self.clock.job_time(start).unwrap_or_default();
-        self.extras.examples.borrow_mut().keep(Exchange { at, ..example });
-    }
-
     fn event(&self, message: CoreMessage) -> CoreEvent {
         CoreEvent { core: self.core_state.core, attempt: self.work.attempt, message }
-    }
-
-    /// Runs `count`, and attributes all that it records to the window that contains `due`.
-    #[inline]
-    pub fn as_due_at<T>(&self, due: Instant, count: impl FnOnce() -> T) -> T {
-        let window = self.extras.window.get().filter(|open| !open.contains(due));
-        let before =
-            self.recorder.borrow_mut().set_due_window(window.map(|open| open.number_of(due)));
-        let counted = count();
-        self.recorder.borrow_mut().set_due_window(before);
-        counted
-    }
-
-    /// Records a value, if the test records the metric. Gauges need [`Self::record_now`].
-    pub fn record(&self, series: Option<SeriesIndex>, value: f64) {
-        if let Some(series) = series {
-            self.recorder.borrow_mut().record(series, Duration::ZERO, value);
-        }
     }
 
     /// The plan of the job.
@@ -360,62 +292,9 @@ impl Run {
         })
     }
 
-    /// Notes the time at which missing load was due.
-    pub(crate) fn miss_since(&self, due: Instant) {
-        self.tally.borrow_mut().counts.miss_since(self.clock.job_time(due).unwrap_or_default());
-    }
-
-    /// Counts a VU's load since an instant as missing: one iteration, or the elapsed time if VUs
-    /// loop.
-    pub fn count_as_missing(&self, cause: LoadCause, since: Instant) {
-        let load = &self.workflow().load;
-        let amount = match load.kind() {
-            LoadKind::Looping => {
-                let [from, to] =
-                    [since, clock::now()].map(|at| self.clock.load_time(at).min(load.duration()));
-                u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(u64::MAX)
-            }
-            LoadKind::Iterations | LoadKind::Arrivals => 1,
-        };
-        self.tally.borrow_mut().counts.miss(cause, amount);
-        self.miss_since(since);
-    }
-
-    pub(crate) fn share(&self) -> Share<'_> {
-        Share { load: &self.workflow().load, slice: &self.slice, amount: self.clock.amount() }
-    }
-
-    /// Counts the load up to now, and then applies a change that affects only later load.
-    pub(crate) fn update_tally(&self, change: impl FnOnce(&mut Tally)) {
-        let (now, mut tally) = (clock::now(), self.tally.borrow_mut());
-        tally.starved = self.rows.starved(now);
-        tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
-        change(&mut tally);
-    }
-
-    /// Brings the tally up to date.
-    pub(crate) fn count_load_until_now(&self) {
-        self.update_tally(|_| {});
-    }
-
-    pub(crate) fn take_counts(&self) -> LoadCounts {
-        self.count_load_until_now();
-        self.tally.borrow_mut().take()
-    }
-
     pub(crate) fn hand_over(&self, at: Duration, by: Instant) {
         self.handover.set(Some((at, by)));
         self.changed.notify_one();
-    }
-
-    /// Records a value of a custom metric or a protocol metric, with the current time and as a
-    /// sample.
-    pub fn record_now(&self, series: SeriesIndex, value: f64) {
-        let job_time = self.clock.job_time(clock::now()).unwrap_or_default();
-        self.recorder.borrow_mut().record(series, job_time, value);
-        if let Some(sampler) = &self.sampler {
-            sampler.value(&self.recorder.borrow(), series, value);
-        }
     }
 
     pub(crate) fn steer(&self, steering: LoadSteering) {
@@ -454,17 +333,6 @@ impl Run {
         }
     }
 
-    /// Masks a fetched token from now on. It is added while a request is sent, so a redactor cannot
-    /// learn it from that request.
-    pub fn mask_authorization(&self, header: &Rc<str>) {
-        self.extras.credentials.add_authorization(header);
-    }
-
-    /// Returns a redactor for text that leaves this core.
-    pub fn redactor(&self) -> Redactor {
-        self.extras.credentials.redactor(&self.work)
-    }
-
     /// Aborts the job on behalf of the test. The first abort determines the reason.
     pub fn abort(&self, abort: Abort, message: String, stop: Stop) {
         self.stop
@@ -472,23 +340,6 @@ impl Run {
             .borrow_mut()
             .get_or_insert_with(|| (abort, self.redactor().mask(&message)));
         self.set_stopping(stop, clock::now() + self.stop_limit());
-    }
-
-    /// Keeps an example of a failure that has no request to show, unless there are enough examples.
-    pub fn keep_error(&self, step: StepIndex, outcome: Outcome, error: &str, at: Instant) {
-        if self.extras.examples.borrow().wants(step, outcome) {
-            let example = Exchange {
-                step,
-                outcome,
-                at: Duration::ZERO,
-                latency: Duration::ZERO,
-                request: String::new(),
-                answer: String::new(),
-                error: self.redactor().mask_cut(error.as_bytes(), Exchange::TEXT_BYTES_MAX),
-                screenshot: String::new(),
-            };
-            self.keep_example(example, at);
-        }
     }
 
     /// Returns whether the message queue has room.

@@ -11,6 +11,7 @@ pub(crate) mod lifecycle;
 mod pacing;
 pub(crate) mod retry;
 mod timers;
+mod transcribe;
 pub(crate) mod watchdog;
 
 use std::collections::BTreeMap;

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_plan::{Check, RequestEntry, StepIndex};
+use hyperscale_plan::{Check, StepIndex};
 use hyperscale_protocol::contract::Effect;
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Notes, Trace};
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace};
 use hyperscale_protocol_http::Ready;
 
 use crate::record::sampler::{Try, Unmeasured};
@@ -291,57 +291,13 @@ impl Vu {
         // Without a pause, a VU that sends nothing would occupy the whole core.
         clock::sleep_until(start + UNSENT_PAUSE).await;
     }
-
-    /// Writes a request to the transcript.
-    pub(super) fn transcribe(
-        &mut self,
-        call: &InFlight,
-        tries: u32,
-        (outcome, error): (Outcome, &str),
-        end: Instant,
-    ) {
-        let Self { run, locals, net, .. } = self;
-        let (Some(transcript), Some(notes)) = (run.transcript(), &mut net.notes) else { return };
-        let (secrets, trace) = (&run.work.secrets, &call.trace);
-        let Notes { exchanges, page, checks, first, .. } = notes.finish(secrets, &net.kept);
-
-        let mut redactor = run.redactor();
-        redactor.learn_from(first.as_deref().unwrap_or_default());
-        redactor.learn_from(&net.kept.head);
-        exchanges.iter().for_each(|(_, response)| redactor.learn_from(response.as_bytes()));
-        for (name, value) in run.workflow().locals.iter().zip(locals.iter()) {
-            value.iter().for_each(|value| redactor.learn_field(name, &value.to_string()));
-        }
-        let exchanges = exchanges
-            .iter()
-            .map(|(request, response)| (redactor.mask(request), redactor.mask(response)));
-
-        let first = first.filter(|_| transcript.has_whole_exchanges);
-        transcript.request(RequestEntry {
-            workflow: run.work.workflow(),
-            step: call.step,
-            part: call.part_name(),
-            attempt: tries + 1,
-            outcome,
-            error: redactor.mask(error),
-            exchanges: exchanges.collect(),
-            page: page.map(|page| redactor.mask(&page)),
-            latency: end.saturating_duration_since(call.from),
-            first_byte: trace.answered().map(|at| at.saturating_duration_since(call.start)),
-            connect: trace.connect.get(),
-            tls: trace.tls.get(),
-            checks,
-            variables: transcript::variables(&run.workflow().locals, locals, &redactor),
-            whole: first.map(|request| transcript::whole(request, &net.kept)),
-        });
-    }
 }
 
 /// A transcript shows responses that the test does not read, too.
 const fn keep_for_transcript(keep: Keep, is_transcribed: bool) -> Keep {
     match keep {
         Keep::All(limit) if limit >= KEPT_BYTES_MAX => keep,
-        _ if is_transcribed => crate::record::transcript::KEEP,
+        _ if is_transcribed => transcript::KEEP,
         _ => keep,
     }
 }

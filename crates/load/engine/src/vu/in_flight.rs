@@ -1,25 +1,21 @@
 //! A request in flight, which is counted exactly once however it ends.
 
-use std::rc::Rc;
-use std::time::{Duration, Instant};
+mod failure_example;
 
-use hyperscale_metrics::{Exchange, PartIndex, Progress, Sample};
+use std::rc::Rc;
+use std::time::Instant;
+
+use hyperscale_metrics::{PartIndex, Progress, Sample};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
-use hyperscale_protocol::{
-    KeptResponse, Trace, page_text, readable_body, server_times, with_response_version,
-    without_credentials,
-};
+use hyperscale_protocol::{Trace, server_times};
 use hyperscale_protocol_http::Ready;
 
 use crate::record::open_requests::RequestSlot;
 use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
 use crate::run::Run;
-
-/// How much of a body is searched for credentials that the rest of an example may repeat.
-const SEARCHED_BYTES_MAX: usize = 32 << 10;
 
 /// A call in progress. If it is a request and its VU is cut, it counts with the outcome of its
 /// previous try, or as cancelled if there was none.
@@ -217,59 +213,6 @@ impl InFlight {
             bytes_in: trace.bytes_in.get(),
             bytes_out: trace.bytes_out.get(),
         }
-    }
-
-    /// Keeps an example of a failure, unless there are enough examples.
-    pub(crate) fn keep_example(
-        &self,
-        prepared: &Ready,
-        (outcome, message): (Outcome, &str),
-        kept: &KeptResponse,
-    ) {
-        let Self { run, step, start, .. } = self;
-        run.extras
-            .credentials
-            .last_failed_request
-            .replace(prepared.unmasked_text(Exchange::TEXT_BYTES_MAX));
-
-        let screenshot = self.trace.take_screenshot();
-        let screenshot =
-            screenshot.filter(|_| run.extras.examples.borrow().wants_screenshot(*step, outcome));
-        if screenshot.is_none() && !run.extras.examples.borrow().wants(*step, outcome) {
-            return;
-        }
-
-        let (response_body, is_whole) = readable_body(kept);
-        let mut redactor = run.redactor();
-        redactor.learn_from(&prepared.unmasked_text(SEARCHED_BYTES_MAX));
-        redactor.learn_from(&kept.head);
-        redactor.learn_from(&response_body[..response_body.len().min(SEARCHED_BYTES_MAX)]);
-
-        let text = |bytes: &[u8]| redactor.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
-        // One extra byte reveals that the text is truncated.
-        let (head, body) = prepared.head_and_body(Exchange::TEXT_BYTES_MAX + 1);
-        let mut request = without_credentials(&with_response_version(head, &kept.head));
-        request.extend(body);
-        let mut response = text(&without_credentials(&kept.head));
-        let page = page_text(kept, redactor.known(), Exchange::TEXT_BYTES_MAX);
-        let shown = page.map(|page| text(page.as_bytes())).unwrap_or_else(|| {
-            // Dropping the last byte of a truncated body lets masking know that a secret may be cut
-            // there.
-            let shown = if is_whole { usize::MAX } else { response_body.len().saturating_sub(1) };
-            redactor.mask_cut(&response_body, shown.min(Exchange::TEXT_BYTES_MAX))
-        });
-        response.push_str(&shown);
-        let example = Exchange {
-            step: *step,
-            outcome,
-            at: Duration::ZERO,
-            latency: clock::now().saturating_duration_since(*start),
-            request: text(&request),
-            answer: response,
-            error: text(message.as_bytes()),
-            screenshot: screenshot.unwrap_or_default(),
-        };
-        run.keep_example(example, *start);
     }
 }
 

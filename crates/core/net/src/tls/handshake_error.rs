@@ -1,0 +1,71 @@
+//! Classifies the errors of TLS handshakes, and explains them to the user.
+
+use std::io;
+
+use rustls::{AlertDescription, CertificateError};
+
+use crate::failure::FailureKind;
+
+/// What rustls offers with ring.
+const SUPPORTED: &str = "Hyperscale offers TLS 1.2 and 1.3 with ECDHE and AES-GCM or ChaCha20, and \
+                         takes keys of RSA (2048 bits or more), P-256, P-384, and Ed25519";
+
+/// The cause of a handshake error.
+pub(crate) fn kind_of(error: &io::Error) -> FailureKind {
+    match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+        // The signature is bad if a trusted authority only has the same name, such as `localhost`.
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer
+            | CertificateError::BadSignature
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        )) => FailureKind::UnknownAuthority,
+        Some(rustls::Error::InvalidCertificate(_)) => FailureKind::InvalidCertificate,
+        None if error.kind() == io::ErrorKind::UnexpectedEof => FailureKind::ClosedInHandshake,
+        _ => FailureKind::Other,
+    }
+}
+
+/// Explains a handshake error, with advice on how to fix it.
+pub(crate) fn explain(error: &io::Error) -> String {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    match cause {
+        _ if kind_of(error) == FailureKind::UnknownAuthority => {
+            "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
+                .to_owned()
+        }
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(why))) => {
+            match why.0.downcast_ref() {
+                Some(webpki::Error::CaUsedAsEndEntity) => {
+                    "the server's own certificate is a CA certificate; create it with \
+                     `-addext basicConstraints=CA:FALSE`"
+                        .to_owned()
+                }
+                Some(webpki::Error::UnsupportedCertVersion) => {
+                    "the certificate is of X.509 version 1, which cannot be verified; create it with \
+                     `-addext subjectAltName=DNS:HOST`"
+                        .to_owned()
+                }
+                _ => format!("invalid certificate: {why}"),
+            }
+        }
+        Some(
+            error @ (rustls::Error::PeerIncompatible(_)
+            | rustls::Error::AlertReceived(
+                AlertDescription::HandshakeFailure
+                | AlertDescription::InsufficientSecurity
+                | AlertDescription::ProtocolVersion,
+            )),
+        ) => format!(
+            "{error}; the server may need a client certificate, or another version, cipher, or key: \
+             {SUPPORTED}"
+        ),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            "the server does not use TLS on this port; use `http://`".to_owned()
+        }
+        Some(rustls::Error::InvalidCertificate(why)) => {
+            format!("invalid certificate: {why}")
+        }
+        Some(error) => error.to_string(),
+        None => format!("the TLS handshake failed: {error}"),
+    }
+}

@@ -1,0 +1,74 @@
+//! Keeps the tally of a run: the load that was due, and the part of it that is missing.
+
+use std::time::Instant;
+
+use hyperscale_metrics::{LoadCause, LoadCounts};
+use hyperscale_net::clock;
+use hyperscale_plan::LoadKind;
+
+use super::Run;
+use crate::record::tally::{Share, Tally};
+
+impl Run {
+    pub(crate) fn begin_iteration(&self, vu: u64) {
+        if let Some(sampler) = &self.sampler {
+            sampler.begin_iteration(vu);
+        }
+        // Each of a fixed number of iterations is due when it begins.
+        if self.has_fixed_count {
+            self.tally.borrow_mut().counts.due += 1;
+        }
+        self.vus.begin_iteration();
+    }
+
+    pub(crate) fn end_iteration(&self, vu: u64, was_interrupted: bool) {
+        if let Some(sampler) = &self.sampler {
+            sampler.end_iteration(vu, was_interrupted);
+        }
+        self.recorder.borrow_mut().iteration(was_interrupted);
+        self.vus.end_iteration(was_interrupted);
+    }
+
+    /// Notes the time at which missing load was due.
+    pub(crate) fn miss_since(&self, due: Instant) {
+        self.tally.borrow_mut().counts.miss_since(self.clock.job_time(due).unwrap_or_default());
+    }
+
+    /// Counts a VU's load since an instant as missing: one iteration, or the elapsed time if VUs
+    /// loop.
+    pub fn count_as_missing(&self, cause: LoadCause, since: Instant) {
+        let load = &self.workflow().load;
+        let amount = match load.kind() {
+            LoadKind::Looping => {
+                let [from, to] =
+                    [since, clock::now()].map(|at| self.clock.load_time(at).min(load.duration()));
+                u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(u64::MAX)
+            }
+            LoadKind::Iterations | LoadKind::Arrivals => 1,
+        };
+        self.tally.borrow_mut().counts.miss(cause, amount);
+        self.miss_since(since);
+    }
+
+    pub(crate) fn share(&self) -> Share<'_> {
+        Share { load: &self.workflow().load, slice: &self.slice, amount: self.clock.amount() }
+    }
+
+    /// Counts the load up to now, and then applies a change that affects only later load.
+    pub(crate) fn update_tally(&self, change: impl FnOnce(&mut Tally)) {
+        let (now, mut tally) = (clock::now(), self.tally.borrow_mut());
+        tally.starved = self.rows.starved(now);
+        tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
+        change(&mut tally);
+    }
+
+    /// Brings the tally up to date.
+    pub(crate) fn count_load_until_now(&self) {
+        self.update_tally(|_| {});
+    }
+
+    pub(crate) fn take_counts(&self) -> LoadCounts {
+        self.count_load_until_now();
+        self.tally.borrow_mut().take()
+    }
+}

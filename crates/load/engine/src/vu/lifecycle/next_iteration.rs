@@ -1,0 +1,94 @@
+//! Decides when a VU starts its next iteration, and which number and rows that iteration gets.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use hyperscale_net::clock;
+
+use super::Quota;
+use crate::run::Run;
+use crate::schedule::draws::NoRows;
+use crate::vu::Vu;
+
+impl Vu {
+    /// Waits for the next iteration, and returns false if there is none. The iteration's number
+    /// determines its rows and random choices, and its draw determines its unique rows.
+    pub(super) async fn next_iteration(&mut self, quota: Quota) -> bool {
+        let run = Rc::clone(&self.run);
+        let (row, draw) = match quota {
+            Quota::Assigned => {
+                let Some(start) = self.control.next_start().await else { return false };
+                let now = clock::now();
+                if !start.was_queued {
+                    run.recorder.borrow_mut().lag(now.saturating_duration_since(start.due));
+                }
+                self.position.continues_session = start.continues_session;
+                // The time that a new VU needs for its setup is lag, not latency.
+                let is_new = self.begun == 0 && run.lifecycle.has_start;
+                self.iteration.intended = Some(if is_new { now } else { start.intended });
+                (start.number, start.draw)
+            }
+            Quota::Unlimited | Quota::Each(_) | Quota::Shared => {
+                let Some(draw) = self.next_turn(&run, quota).await else { return false };
+                let Some(number) = self.take_number(&run, quota, draw) else { return false };
+                (number, draw)
+            }
+        };
+        self.prepare_iteration(row, draw);
+        true
+    }
+
+    /// Waits until the load is not paused and rows are available. Returns the draw, if one is
+    /// needed, or `None` if there is no further iteration.
+    async fn next_turn(&self, run: &Run, quota: Quota) -> Option<Option<u64>> {
+        let mut waits_since = None;
+        loop {
+            self.control.wait_while(|| run.clock.is_paused.get()).await;
+            let has_more = match quota {
+                Quota::Each(times) => self.begun < times,
+                Quota::Shared => run.rows.has_iterations() || run.iterations.has_more(),
+                Quota::Unlimited | Quota::Assigned => true,
+            };
+            if self.control.is_leaving() || !has_more {
+                return None;
+            }
+            if let Some(start) = self.take_delayed_start() {
+                Box::pin(self.delay_iteration(start)).await;
+                continue;
+            }
+            match run.draw() {
+                Ok(draw) => {
+                    if run.rows.are_needed() {
+                        // The iteration was due when the wait for rows began.
+                        let waited =
+                            waits_since.map_or(Duration::ZERO, |since| clock::now() - since);
+                        run.recorder.borrow_mut().lag(waited);
+                    }
+                    return Some(draw);
+                }
+                Err(NoRows::UsedUp) => return None,
+                Err(NoRows::NotLeased) => {
+                    waits_since.get_or_insert_with(clock::now);
+                    run.rows.waiting.update(|vus| vus + 1);
+                    self.control.wait_while(|| run.rows.are_awaited()).await;
+                    run.rows.waiting.update(|vus| vus - 1);
+                }
+            }
+        }
+    }
+
+    /// The number, within the whole load, of the iteration that begins; `None` if another core took
+    /// the last one.
+    fn take_number(&self, run: &Run, quota: Quota, draw: Option<u64>) -> Option<u64> {
+        match quota {
+            Quota::Shared if run.rows.has_iterations() => run.rows.iteration(draw?),
+            Quota::Shared => run.iterations.take(),
+            Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
+                // VUs interleave their numbers, so that each number belongs to one iteration of one
+                // VU.
+                let vus = u64::from(run.workflow().vus_at_ceiling().max(1));
+                Some(self.begun.saturating_mul(vus).saturating_add(self.position.vu))
+            }
+        }
+    }
+}
