@@ -13,6 +13,9 @@ const SAMPLE_BYTES: usize = 1_024;
 /// Western words have few non-ASCII bytes in a row; Cyrillic and Chinese ones have only those.
 const ACCENTS_IN_A_ROW_MAX: usize = 3;
 
+/// Size of the buffer through which other encodings are converted to UTF-8.
+const CHUNK_BYTES: usize = 16 << 10;
+
 /// A character encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Encoding(Scheme);
@@ -40,8 +43,12 @@ impl Encoding {
     #[must_use]
     pub fn encode(self, mut text: &str) -> Vec<u8> {
         let Scheme::Web(encoding) = self.0 else { return text.into() };
-        let (mut encoder, mut bytes) = (encoding.new_encoder(), Vec::new());
+
+        let mut encoder = encoding.new_encoder();
+        let mut bytes = Vec::new();
         loop {
+            // The encoder writes only into spare capacity. The margin lets it make progress even if
+            // a character grows, or needs an escape sequence.
             bytes.reserve(text.len() + 16);
             let (result, read) =
                 encoder.encode_from_utf8_to_vec_without_replacement(text, &mut bytes, true);
@@ -54,7 +61,7 @@ impl Encoding {
         }
     }
 
-    fn of_mark(bytes: &[u8]) -> Option<Self> {
+    fn from_byte_order_mark(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0xff, 0xfe, 0, 0, ..] => Some(Self(Scheme::Utf32Le)),
             [0, 0, 0xfe, 0xff, ..] => Some(Self(Scheme::Utf32Be)),
@@ -64,12 +71,15 @@ impl Encoding {
 
     /// Detects UTF-16 and UTF-32 by the zero bytes of ASCII characters, which other text never has.
     /// The file must begin with such a character.
-    fn of_zeros(bytes: &[u8]) -> Self {
+    fn from_zero_bytes(bytes: &[u8]) -> Self {
         let units = bytes[..bytes.len().min(SAMPLE_BYTES)].as_chunks::<2>().0;
         let is_often_zero = |at: usize| {
             let zeros = units.iter().filter(|unit| unit[at] == 0).count();
             zeros * 4 > units.len()
         };
+
+        // ASCII in UTF-16 has a zero in one byte of each pair, and in UTF-32 in both. "Often" is
+        // more than a quarter of the pairs, which leaves room for other characters.
         Self(match (is_often_zero(0), is_often_zero(1), bytes) {
             (true, true, [1..=u8::MAX, 0, 0, 0, ..]) => Scheme::Utf32Le,
             (true, true, [0, 0, 0, 1..=u8::MAX, ..]) => Scheme::Utf32Be,
@@ -128,7 +138,7 @@ pub struct DecodeError {
 ///
 /// If the bytes are none of these.
 pub fn decode(bytes: &[u8]) -> Result<Text<'_>, DecodeError> {
-    decode_as(bytes, Encoding::of_zeros(bytes))
+    decode_as(bytes, Encoding::from_zero_bytes(bytes))
 }
 
 /// Like [`decode`], but also reads Windows-1252, in which Excel and Notepad save Western text.
@@ -146,6 +156,8 @@ pub fn decode_or_guess(bytes: &[u8]) -> Result<Text<'_>, DecodeError> {
     })
 }
 
+/// Returns whether bytes look like Windows-1252. They must have no multibyte character of UTF-8,
+/// which would suggest damaged Unicode, no unassigned byte, and no long run of accented letters.
 fn is_western(bytes: &[u8]) -> bool {
     let is_unassigned = |byte: &u8| matches!(byte, 0 | 0x81 | 0x8d | 0x8f | 0x90 | 0x9d);
     bytes.utf8_chunks().all(|chunk| chunk.valid().is_ascii())
@@ -159,15 +171,17 @@ fn is_western(bytes: &[u8]) -> bool {
 ///
 /// If the bytes are not valid in it.
 pub fn decode_as(bytes: &[u8], encoding: Encoding) -> Result<Text<'_>, DecodeError> {
-    let encoding = Encoding::of_mark(bytes).unwrap_or(encoding);
+    let encoding = Encoding::from_byte_order_mark(bytes).unwrap_or(encoding);
     let decoded = match encoding.0 {
         Scheme::Web(web) if web == UTF_8 => str::from_utf8(bytes)
             .map(Cow::Borrowed)
             .map_err(|error| line_at(bytes, error.valid_up_to())),
         Scheme::Web(web) => transcode(bytes, web).map(Cow::Owned),
-        Scheme::Utf32Le => utf_32(bytes, u32::from_le_bytes).map(Cow::Owned),
-        Scheme::Utf32Be => utf_32(bytes, u32::from_be_bytes).map(Cow::Owned),
+        Scheme::Utf32Le => decode_utf_32(bytes, u32::from_le_bytes).map(Cow::Owned),
+        Scheme::Utf32Be => decode_utf_32(bytes, u32::from_be_bytes).map(Cow::Owned),
     };
+
+    // Remove the marks at both ends without allocating another string.
     let text = match decoded.map_err(|line| DecodeError { line, encoding })? {
         Cow::Borrowed(text) => {
             text.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(END_OF_FILE).into()
@@ -185,11 +199,12 @@ pub fn decode_as(bytes: &[u8], encoding: Encoding) -> Result<Text<'_>, DecodeErr
 /// worst case, which is three times the file's size.
 fn transcode(mut bytes: &[u8], encoding: &'static encoding_rs::Encoding) -> Result<String, usize> {
     let mut decoder = encoding.new_decoder_without_bom_handling();
-    let (mut text, mut piece) = (String::new(), "\0".repeat(16 << 10));
+    let mut text = String::new();
+    let mut chunk = "\0".repeat(CHUNK_BYTES);
     loop {
         let (result, read, written) =
-            decoder.decode_to_str_without_replacement(bytes, &mut piece, true);
-        text.push_str(&piece[..written]);
+            decoder.decode_to_str_without_replacement(bytes, &mut chunk, true);
+        text.push_str(&chunk[..written]);
         bytes = &bytes[read..];
         match result {
             DecoderResult::InputEmpty => return Ok(text),
@@ -199,10 +214,11 @@ fn transcode(mut bytes: &[u8], encoding: &'static encoding_rs::Encoding) -> Resu
     }
 }
 
-fn utf_32(bytes: &[u8], number: fn([u8; 4]) -> u32) -> Result<String, usize> {
+/// Returns the text, or the line of the first error.
+fn decode_utf_32(bytes: &[u8], code_point_of: fn([u8; 4]) -> u32) -> Result<String, usize> {
     let mut text = String::new();
     for unit in bytes.chunks(4) {
-        match unit.try_into().ok().map(number).and_then(char::from_u32) {
+        match unit.try_into().ok().map(code_point_of).and_then(char::from_u32) {
             Some(character) => text.push(character),
             None => return Err(line_at(text.as_bytes(), text.len())),
         }

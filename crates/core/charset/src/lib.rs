@@ -1,5 +1,8 @@
-//! The shared reader of user-written text files. It handles byte order marks, UTF-16 and UTF-32 as
-//! PowerShell and spreadsheets save them, and the line endings of all systems.
+//! Decodes the text files that users write, and escapes text for other formats.
+//!
+//! [`read`] loads a file, and [`decode()`] turns bytes into a [`Text`] with its [`Encoding`]. They
+//! handle byte order marks, UTF-16 and UTF-32 as PowerShell and spreadsheets save them, and the line
+//! endings of all systems. A [`DecodeError`] names the first invalid line.
 //!
 //! [`cookie`] has the rules for cookies that scripts and cookie jars share. [`hex`] writes bytes as
 //! hexadecimal digits, and [`markup`] escapes text for HTML and XML.
