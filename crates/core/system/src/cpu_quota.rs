@@ -44,6 +44,7 @@ pub struct Throttling(Vec<Option<Counters>>);
 
 #[derive(Debug, Clone, Copy)]
 struct Counters {
+    /// The number of periods in which the group was throttled.
     periods: u64,
     time: Duration,
 }
@@ -63,18 +64,25 @@ impl CpuQuota {
 
     /// `memberships` is the text of `/proc/self/cgroup`.
     fn find(memberships: &str, mounts: &[Mount]) -> Self {
-        let groups = memberships.lines().filter_map(membership).filter_map(|(version, path)| {
-            let mounts = mounts.iter().filter(|mount| mount.version == version);
-            let below = mounts.filter_map(|mount| Some((mount, mount.path_to(path)?)));
-            // The mount that shows the most groups above the process.
-            let (mount, below) = below.max_by_key(|(_, below)| below.components().count())?;
-            let directories = below.ancestors().map(|group| mount.directory.join(group));
-            Some(directories.filter_map(move |directory| Group::read(&directory, version)))
-        });
-        Self { groups: groups.flatten().collect(), is_known: !memberships.is_empty() }
+        let mut groups = Vec::new();
+        for (version, path) in memberships.lines().filter_map(parse_membership) {
+            // A hierarchy can be mounted several times. Use the mount that shows the most groups
+            // above the process, because their limits apply too.
+            let widest = mounts
+                .iter()
+                .filter(|mount| mount.version == version)
+                .filter_map(|mount| Some((mount, mount.path_to(path)?)))
+                .max_by_key(|(_, relative_path)| relative_path.components().count());
+            let Some((mount, relative_path)) = widest else { continue };
+
+            for group in relative_path.ancestors() {
+                groups.extend(Group::read(&mount.directory.join(group), version));
+            }
+        }
+        Self { groups, is_known: !memberships.is_empty() }
     }
 
-    /// Whether the system tells of quotas at all.
+    /// Whether the system reports quotas at all.
     #[must_use]
     pub const fn is_known(&self) -> bool {
         self.is_known
@@ -96,12 +104,7 @@ impl CpuQuota {
     #[must_use]
     pub fn throttled(&self, from: &Throttling, to: &Throttling) -> Duration {
         let readings = self.groups.iter().zip(from.0.iter().zip(&to.0));
-        let times = readings.filter_map(|(group, (from, to))| {
-            let (from, to) = ((*from)?, (*to)?);
-            let periods = u32::try_from(to.periods.saturating_sub(from.periods)).ok()?;
-            // The kernel adds up the time of all cores, which can exceed the periods themselves.
-            Some(to.time.saturating_sub(from.time).min(group.period.saturating_mul(periods)))
-        });
+        let times = readings.filter_map(|(group, (&from, &to))| group.throttled(from?, to?));
         times.max().unwrap_or_default()
     }
 }
@@ -116,10 +119,12 @@ impl Group {
             Version::One => format!("{} {}", file("cpu.cfs_quota_us")?, file("cpu.cfs_period_us")?),
             Version::Two => file("cpu.max")?,
         };
+
         let mut times = text.split_whitespace().map(|micros| {
             micros.parse().ok().filter(|micros| *micros > 0).map(Duration::from_micros)
         });
-        let (quota, period) = (times.next()??, times.next()??);
+        let quota = times.next()??;
+        let period = times.next()??;
         Some(Self { quota, period, stat: directory.join("cpu.stat") })
     }
 
@@ -127,11 +132,21 @@ impl Group {
         let text = read_to_string(&self.stat).ok()?;
         let counter = |name: &str| {
             let mut pairs = text.lines().filter_map(|line| line.split_once(' '));
-            pairs.find(|(key, _)| *key == name)?.1.trim().parse::<u64>().ok()
+            let (_, value) = pairs.find(|(key, _)| *key == name)?;
+            value.trim().parse::<u64>().ok()
         };
+
+        // Version 2 counts in microseconds, and version 1 in nanoseconds.
         let time = (counter("throttled_usec").map(Duration::from_micros))
             .or_else(|| counter("throttled_time").map(Duration::from_nanos))?;
         Some(Counters { periods: counter("nr_throttled")?, time })
+    }
+
+    /// The time between two readings for which this group's limit stopped the process.
+    fn throttled(&self, from: Counters, to: Counters) -> Option<Duration> {
+        let periods = u32::try_from(to.periods.saturating_sub(from.periods)).ok()?;
+        // The kernel adds up the time of all cores, which can exceed the periods themselves.
+        Some(to.time.saturating_sub(from.time).min(self.period.saturating_mul(periods)))
     }
 }
 
@@ -148,8 +163,9 @@ fn has_cpu(controllers: &str) -> bool {
 }
 
 /// A line of `/proc/self/cgroup`, such as `3:cpu,cpuacct:/docker/a` or `0::/pod/app`.
-fn membership(line: &str) -> Option<(Version, &Path)> {
-    let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+fn parse_membership(line: &str) -> Option<(Version, &Path)> {
+    let (_hierarchy, rest) = line.split_once(':')?;
+    let (controllers, path) = rest.split_once(':')?;
     let version = match controllers {
         "" => Version::Two,
         _ if has_cpu(controllers) => Version::One,
@@ -158,24 +174,36 @@ fn membership(line: &str) -> Option<(Version, &Path)> {
     Some((version, Path::new(path)))
 }
 
-/// Lines of `mountinfo` read `ID PARENT DEVICE ROOT DIRECTORY … - TYPE SOURCE OPTIONS`.
+/// Returns the mounts in the text of `/proc/self/mountinfo` that can have the CPU controller.
 fn mounts(mountinfo: &str) -> Vec<Mount> {
-    let path = |field: &str| {
-        let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-        let unescape = |text: String, (escape, plain)| text.replace(escape, plain);
-        PathBuf::from(escapes.into_iter().fold(field.to_owned(), unescape))
+    mountinfo.lines().filter_map(parse_mount).collect()
+}
+
+/// Parses a line of the form `ID PARENT DEVICE ROOT DIRECTORY … - TYPE SOURCE OPTIONS`.
+fn parse_mount(line: &str) -> Option<Mount> {
+    let (location, filesystem) = line.split_once(" - ")?;
+
+    let mut fields = filesystem.split(' ');
+    let kind = fields.next()?;
+    let options = fields.nth(1)?;
+    let version = match kind {
+        "cgroup2" => Version::Two,
+        "cgroup" if has_cpu(options) => Version::One,
+        _ => return None,
     };
-    let mounts = mountinfo.lines().filter_map(|line| {
-        let (location, system) = line.split_once(" - ")?;
-        let (mut location, mut system) = (location.split(' ').skip(3), system.split(' '));
-        let version = match (system.next()?, system.nth(1)?) {
-            ("cgroup2", _) => Version::Two,
-            ("cgroup", options) if has_cpu(options) => Version::One,
-            _ => return None,
-        };
-        Some(Mount { version, root: path(location.next()?), directory: path(location.next()?) })
-    });
-    mounts.collect()
+
+    let mut paths = location.split(' ').skip(3).map(unescape_path);
+    Some(Mount { version, root: paths.next()?, directory: paths.next()? })
+}
+
+/// Undoes the octal escapes of `mountinfo`. The backslash comes last, so that it starts no escape.
+fn unescape_path(field: &str) -> PathBuf {
+    field
+        .replace("\\040", " ")
+        .replace("\\011", "\t")
+        .replace("\\012", "\n")
+        .replace("\\134", "\\")
+        .into()
 }
 
 #[cfg(test)]

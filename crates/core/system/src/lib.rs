@@ -1,7 +1,14 @@
-//! What differs between Linux and macOS. Other crates use only what both have.
+//! Hides the differences between Linux and macOS. Other crates use only what both systems have.
 //!
-//! Most figures come from `/proc` and `/sys`. Where these are missing, as on macOS and in some
-//! sandboxes, a figure is `None`, never 0, so that a report can say what was not measured.
+//! - [`CpuQuota`], [`memory`], and [`usage`] measure what this process may use and does use. Workers
+//!   need them to tell an overloaded load generator from a slow target.
+//! - [`limits`] and [`take_next_free_port`] set resource limits, and allow many connections.
+//! - [`Timer`] is the most precise timer of the system.
+//! - [`LivenessLock`] lets a process prove that another one on the same machine has ended.
+//!
+//! Most measurements come from `/proc` and `/sys`. Where these are missing, as on macOS and in some
+//! sandboxes, a value is `None`, never 0, so that a report can say what was not measured. This crate
+//! knows nothing about tests or clusters.
 
 mod cpu_quota;
 pub mod limits;
@@ -28,7 +35,7 @@ pub const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-ope
 ///
 /// # Errors
 ///
-/// If the system does not tell.
+/// If the system does not report the path.
 pub fn own_program() -> io::Result<PathBuf> {
     if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }

@@ -33,10 +33,20 @@ pub fn raise_descriptor_limit() -> io::Result<()> {
 /// The soft limits to try, highest first. macOS reports no hard limit, but can refuse values above
 /// a maximum of its own, which is 10,240 or more.
 fn higher_limits(limit: Rlimit) -> impl Iterator<Item = Option<u64>> {
-    let [soft, hard] = [limit.current, limit.maximum].map(|it| it.unwrap_or(u64::MAX));
-    let lower = (0..8).rev().map(|doublings| 10_240 << doublings).filter(move |it| *it < hard);
-    let all = [limit.maximum].into_iter().chain(lower.map(Some));
-    all.filter(move |it| it.unwrap_or(u64::MAX) > soft)
+    const MACOS_LIMIT_MIN: u64 = 10_240;
+    /// The highest fallback is then about 1.3 million.
+    const DOUBLINGS_MAX: u32 = 7;
+
+    // `None` means unlimited.
+    let soft = limit.current.unwrap_or(u64::MAX);
+    let hard = limit.maximum.unwrap_or(u64::MAX);
+
+    let fallbacks = (0..=DOUBLINGS_MAX)
+        .rev()
+        .map(|doublings| MACOS_LIMIT_MIN << doublings)
+        .filter(move |fallback| *fallback < hard);
+    let candidates = [limit.maximum].into_iter().chain(fallbacks.map(Some));
+    candidates.filter(move |candidate| candidate.unwrap_or(u64::MAX) > soft)
 }
 
 /// Hides keys and secrets from other users: new files and directories are accessible only to their
@@ -47,7 +57,7 @@ fn higher_limits(limit: Rlimit) -> impl Iterator<Item = Option<u64>> {
 /// If core dumps cannot be turned off.
 pub fn keep_private() -> io::Result<()> {
     umask(Mode::RWXG | Mode::RWXO);
-    lower(Resource::Core, 0)
+    lower_soft_limit(Resource::Core, 0)
 }
 
 /// Lets the system end this process, without a core dump, when it has used this much. Only Linux
@@ -57,12 +67,12 @@ pub fn keep_private() -> io::Result<()> {
 ///
 /// If a limit cannot be set.
 pub fn confine(cpu_seconds: u64, memory_bytes: u64) -> io::Result<()> {
-    lower(Resource::Core, 0)?;
-    lower(Resource::Cpu, cpu_seconds)?;
-    if cfg!(target_os = "linux") { lower(Resource::Data, memory_bytes) } else { Ok(()) }
+    lower_soft_limit(Resource::Core, 0)?;
+    lower_soft_limit(Resource::Cpu, cpu_seconds)?;
+    if cfg!(target_os = "linux") { lower_soft_limit(Resource::Data, memory_bytes) } else { Ok(()) }
 }
 
-fn lower(resource: Resource, to: u64) -> io::Result<()> {
+fn lower_soft_limit(resource: Resource, to: u64) -> io::Result<()> {
     let limit = getrlimit(resource);
     let current = Some(limit.current.map_or(to, |current| current.min(to)));
     Ok(setrlimit(resource, Rlimit { current, ..limit })?)

@@ -12,6 +12,7 @@ const PREFIX: &str = "hyperscale-alive-";
 
 /// The lock file of this process. Dropping it removes the file.
 #[derive(Debug)]
+// RENAME: LivenessLock
 pub struct VitalSign {
     path: PathBuf,
     _lock: File,
@@ -27,8 +28,10 @@ impl VitalSign {
         let path = path_of(directory, token);
         let file = File::create_new(&path)?;
         let locked = file.lock();
-        let sign = Self { path, _lock: file };
-        locked.map(|()| sign)
+
+        // If locking has failed, dropping this removes the file, which would otherwise prove a death.
+        let lock = Self { path, _lock: file };
+        locked.map(|()| lock)
     }
 
     /// Whether the process with this token has certainly ended.
@@ -40,8 +43,9 @@ impl VitalSign {
     /// Removes the files of processes that have ended, as far as this user may.
     pub fn remove_abandoned(directory: &Path) {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-        let own = entries.filter(|it| it.file_name().to_string_lossy().starts_with(PREFIX));
-        for path in own.map(|entry| entry.path()).filter(|path| is_abandoned(path)) {
+        let lock_files =
+            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX));
+        for path in lock_files.map(|entry| entry.path()).filter(|path| is_abandoned(path)) {
             drop(std::fs::remove_file(path)); // Those of other users are theirs to remove.
         }
     }
@@ -66,7 +70,7 @@ fn path_of(directory: &Path, token: u64) -> PathBuf {
 
 fn is_abandoned(path: &Path) -> bool {
     // Opening a pipe of that name would block.
-    let is_file = path.symlink_metadata().is_ok_and(|it| it.is_file());
+    let is_file = path.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
     is_file && File::open(path).is_ok_and(|file| file.try_lock_shared().is_ok())
 }
 

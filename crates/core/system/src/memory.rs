@@ -66,8 +66,27 @@ struct Container {
     usage: PathBuf,
     stat: PathBuf,
     /// The keys in `stat` for the page cache, which the kernel can reclaim.
-    files: [&'static str; 2],
+    page_cache_keys: [&'static str; 2],
 }
+
+/// The names that differ between the versions of cgroups.
+struct CgroupLayout {
+    limit_file: &'static str,
+    usage_file: &'static str,
+    page_cache_keys: [&'static str; 2],
+}
+
+const CGROUP_V1: CgroupLayout = CgroupLayout {
+    limit_file: "memory.limit_in_bytes",
+    usage_file: "memory.usage_in_bytes",
+    page_cache_keys: ["total_inactive_file", "total_active_file"],
+};
+
+const CGROUP_V2: CgroupLayout = CgroupLayout {
+    limit_file: "memory.max",
+    usage_file: "memory.current",
+    page_cache_keys: ["inactive_file", "active_file"],
+};
 
 impl MemoryGauge {
     /// `limit` replaces that of the container or the machine.
@@ -83,12 +102,14 @@ impl MemoryGauge {
         if let Some(container) = &self.container {
             return container.read();
         }
+
         let status = std::fs::read_to_string("/proc/self/status").ok()?;
         let limit = match self.limit {
             Some(limit) => limit,
-            None => machine()?,
+            None => machine_memory()?,
         };
-        // One that has ended has no memory left.
+
+        // A child that has ended has no memory left.
         let of_child =
             |id| private_bytes(&std::fs::read_to_string(format!("/proc/{id}/status")).ok()?);
         let ids = children().clone();
@@ -124,47 +145,54 @@ impl Container {
 
     /// The tightest limit of the groups that a process is in, by the text of `/proc/self/cgroup`.
     fn find(groups: &str, root: &Path) -> Option<Self> {
-        let mut tightest: Option<Self> = None;
+        let mut limited = Vec::new();
         for line in groups.lines() {
-            let mut parts = line.splitn(3, ':').skip(1);
-            let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
-            let is_v1 = controllers.split(',').any(|controller| controller == "memory");
-            let (base, limit, usage, files) = if is_v1 {
-                let (limit, usage) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
-                (root.join("memory"), limit, usage, ["total_inactive_file", "total_active_file"])
+            // A line reads `ID:CONTROLLERS:PATH`. Version 2 lists no controllers.
+            let Some((_id, rest)) = line.split_once(':') else { continue };
+            let Some((controllers, path)) = rest.split_once(':') else { continue };
+            let (base, layout) = if controllers.split(',').any(|name| name == "memory") {
+                (root.join("memory"), CGROUP_V1)
             } else if controllers.is_empty() {
-                let files = ["inactive_file", "active_file"];
-                (root.to_owned(), "memory.max", "memory.current", files)
+                (root.to_owned(), CGROUP_V2)
             } else {
                 continue;
             };
-            // A container often sees its own group as the root.
+
+            // The limits of outer groups apply too, and a container often sees its own as the root.
             let own = base.join(path.trim_start_matches('/'));
             for group in own.ancestors().take_while(|group| group.starts_with(&base)) {
-                // The root group lacks this file, and `max` means unlimited.
-                let Ok(text) = std::fs::read_to_string(group.join(limit)) else { continue };
-                let Ok(limit) = text.trim().parse() else { continue };
-                if tightest.as_ref().is_none_or(|known| limit < known.limit) {
-                    let (usage, stat) = (group.join(usage), group.join("memory.stat"));
-                    tightest = Some(Self { limit, usage, stat, files });
-                }
+                limited.extend(Self::of_group(group, &layout));
             }
         }
+
         // Without a limit, cgroup v1 reports one that exceeds the machine's memory.
-        let machine = machine()?;
-        tightest.filter(|container| container.limit < machine)
+        let machine_bytes = machine_memory()?;
+        let tightest = limited.into_iter().min_by_key(|container| container.limit);
+        tightest.filter(|container| container.limit < machine_bytes)
+    }
+
+    /// Returns `None` without a limit: the root group lacks the file, and `max` means unlimited.
+    fn of_group(directory: &Path, layout: &CgroupLayout) -> Option<Self> {
+        let limit = std::fs::read_to_string(directory.join(layout.limit_file)).ok()?;
+        Some(Self {
+            limit: limit.trim().parse().ok()?,
+            usage: directory.join(layout.usage_file),
+            stat: directory.join("memory.stat"),
+            page_cache_keys: layout.page_cache_keys,
+        })
     }
 
     fn read(&self) -> Option<Memory> {
         let usage: u64 = std::fs::read_to_string(&self.usage).ok()?.trim().parse().ok()?;
         let stat = std::fs::read_to_string(&self.stat).ok()?;
-        let files: u64 = self.files.iter().filter_map(|name| read_field(&stat, name)).sum();
-        Some(Memory { used: usage.saturating_sub(files), limit: self.limit })
+        let page_cache: u64 =
+            self.page_cache_keys.iter().filter_map(|name| read_field(&stat, name)).sum();
+        Some(Memory { used: usage.saturating_sub(page_cache), limit: self.limit })
     }
 }
 
 /// Total memory of the machine, in bytes.
-fn machine() -> Option<u64> {
+fn machine_memory() -> Option<u64> {
     Some(read_field(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")? << 10)
 }
 
@@ -176,8 +204,13 @@ fn private_bytes(status: &str) -> Option<u64> {
 
 /// The number after a name at the start of a line.
 pub(crate) fn read_field(text: &str, name: &str) -> Option<u64> {
-    let mut lines = text.lines().map(str::split_whitespace);
-    lines.find_map(|mut words| (words.next()? == name).then(|| words.next()?.parse().ok())?)
+    text.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        if words.next()? != name {
+            return None;
+        }
+        words.next()?.parse().ok()
+    })
 }
 
 #[cfg(test)]

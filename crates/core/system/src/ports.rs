@@ -5,8 +5,8 @@ use std::os::fd::AsRawFd as _;
 
 use tokio::net::TcpSocket;
 
-/// The first and the last port that outgoing connections get. Unless the system tells, the range
-/// covers the defaults of both Linux and macOS.
+/// The first and the last port that outgoing connections get. If the system does not report them,
+/// the range covers the defaults of both Linux and macOS.
 #[must_use]
 pub fn ephemeral_ports() -> (u16, u16) {
     let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
@@ -32,9 +32,11 @@ pub fn take_next_free_port(socket: &TcpSocket) -> io::Result<()> {
     if !cfg!(target_os = "linux") {
         return Err(io::ErrorKind::Unsupported.into());
     }
+
     // The upper half is the last port, and the lower the first. The system's range still applies.
     let range: u32 = 0xffff_0000;
-    let (value, bytes) = ((&raw const range).cast(), u32::BITS / 8);
+    let value = (&raw const range).cast();
+    let bytes = u32::BITS / 8;
     #[expect(unsafe_code, reason = "no safe wrapper has this option")]
     // SAFETY: the socket is open, and `value` points to as many bytes as are stated.
     let status = unsafe {

@@ -9,7 +9,7 @@ use crate::memory::read_field;
 /// The unit of times in `/proc`, the same on all architectures that Linux supports today.
 const TICK_MS: u64 = 10;
 
-/// What this process uses. Each figure is `None` if the system does not tell.
+/// What this process uses. Each value is `None` if the system does not report it.
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessUsage {
     /// User and system time.
@@ -23,7 +23,7 @@ pub struct ProcessUsage {
 }
 
 impl ProcessUsage {
-    /// Reads the current figures.
+    /// Reads the current values.
     #[must_use]
     pub fn read() -> Self {
         let status = read_to_string("/proc/self/status").unwrap_or_default();
@@ -58,12 +58,14 @@ pub struct MachineUsage {
 }
 
 impl MachineUsage {
-    /// Reads the current figures, which takes milliseconds.
+    /// Reads the current values, which takes milliseconds.
     #[must_use]
     pub fn read() -> Option<Self> {
+        // The first line reads `cpu USER NICE SYSTEM IDLE IOWAIT …`.
         let stat = read_to_string("/proc/stat").ok()?;
         let idle = stat.split_whitespace().skip(4).take(2).map(ticks).sum::<Option<_>>()?;
-        // A process can end at any moment.
+
+        // A process can end at any moment, so unreadable entries are skipped.
         let processes = read_dir("/proc").ok()?.flatten().filter_map(|entry| {
             let id = entry.file_name().to_str()?.parse().ok()?;
             Some((id, Stat::parse(&read_to_string(entry.path().join("stat")).ok()?)?))
@@ -75,11 +77,12 @@ impl MachineUsage {
     #[must_use]
     pub fn of_tree(&self, root: u32) -> Duration {
         let all = &self.processes;
-        let is_below = |id: u32| {
-            let line = std::iter::successors(Some(id), |id| Some(all.get(id)?.parent));
-            line.take(all.len()).any(|id| id == root)
+        let is_in_tree = |id: u32| {
+            // The processes were not read at one instant, so the limit guards against a cycle.
+            let ancestors = std::iter::successors(Some(id), |id| Some(all.get(id)?.parent));
+            ancestors.take(all.len()).any(|id| id == root)
         };
-        let tree = all.iter().filter(|(id, _)| is_below(**id));
+        let tree = all.iter().filter(|(id, _)| is_in_tree(**id));
         tree.map(|(_, stat)| stat.own + stat.of_ended_children).sum()
     }
 }
@@ -95,7 +98,11 @@ struct Stat {
 impl Stat {
     /// The second field is the program's name in parentheses, which may contain anything.
     fn parse(stat: &str) -> Option<Self> {
-        let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+        let (_, after_name) = stat.rsplit_once(')')?;
+
+        // In proc(5), these fields begin with number 3. The parent is number 4, and the user and
+        // system times of the process and of its ended children are numbers 14 to 17.
+        let mut fields = after_name.split_whitespace();
         let parent = fields.nth(1)?.parse().ok()?;
         let mut times = fields.skip(9).map(ticks);
         let mut user_and_system = || Some(times.next()?? + times.next()??);
