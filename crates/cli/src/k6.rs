@@ -59,7 +59,7 @@ pub(crate) fn compile(
     let compiled = hyperscale_k6::compile(loaded, &pairs(sets, "--set")?);
     let (compiled, script) = compiled.map_err(|error| failure(dialect, error))?;
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
-        .map_err(|why| failure(dialect, CompileError::Options(why)))?;
+        .map_err(|error| failure(dialect, CompileError::Options(error.to_string())))?;
     for notice in &script.notices {
         if let (Notice::Refusal(why), Dialect::K6) = (notice, script.dialect()) {
             return Err(Failure::new(Exit::Invalid, why));

@@ -280,7 +280,8 @@ async fn exchange(wanted: &PingRequest, args: &PingArgs, hop: &mut Hop) -> Resul
     hop.addresses = addresses.iter().map(|address| address.ip().to_string()).collect();
     let connector = if is_tls {
         let settings = Tls { insecure: args.insecure, ..Tls::default() };
-        Some(probe_connector(&settings).map_err(|why| PhaseError { phase: "tls", why })?)
+        let connector = probe_connector(&settings);
+        Some(connector.map_err(|error| PhaseError { phase: "tls", why: error.to_string() })?)
     } else {
         None
     };

@@ -1,4 +1,7 @@
 //! AWS Signature Version 4.
+//!
+//! The client and the server each bring a request into a canonical form, and sign its hash with a
+//! key that is derived from the secret. The two forms must match byte for byte.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +42,11 @@ pub struct Signer {
     pub token: Option<String>,
 }
 
+/// A credential has a control character, so it cannot be part of a header.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the credentials for AWS contain a line break")]
+pub struct InvalidCredentials;
+
 impl std::fmt::Debug for Signer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Signer").field("service", &self.service).finish_non_exhaustive()
@@ -57,7 +65,7 @@ impl Signer {
     /// in what a `+` is.
     pub fn normalize(&self, url: &mut Url) {
         if self.service == "s3" {
-            url.set_path(&self.path(url));
+            url.set_path(&self.canonical_path(url));
         }
         if url.query().is_some() {
             let pairs: Vec<String> = query_pairs(url).map(|pair| pair.join("=")).collect();
@@ -77,50 +85,32 @@ impl Signer {
         headers: &mut Vec<(String, String)>,
         content: impl FnOnce() -> String,
         now_ms: u64,
-    ) -> Result<(), String> {
-        let Self { region, service, key_id, secret, token } = self;
-        if [region, service, key_id]
-            .into_iter()
-            .chain(token)
-            .any(|it| it.contains(char::is_control))
-        {
-            return Err("the credentials for AWS contain a line break".to_owned());
+    ) -> Result<(), InvalidCredentials> {
+        let Self { region, service, key_id, token, .. } = self;
+        let mut sent_in_headers = [region, service, key_id].into_iter().chain(token);
+        if sent_in_headers.any(|value| value.contains(char::is_control)) {
+            return Err(InvalidCredentials);
         }
+
         let time = calendar::format(now_ms.cast_signed(), "%Y%m%dT%H%M%SZ");
-        let is_replaced = |name: &str| match &*name.to_ascii_lowercase() {
-            "x-amz-security-token" => token.is_some(),
-            name => ["authorization", "x-amz-date"].contains(&name),
-        };
-        headers.retain(|(name, _)| !is_replaced(name));
-        let given = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(CONTENT_HASH));
-        let content = given.map(|(_, hash)| hash.clone()).unwrap_or_else(|| {
-            let hash = content();
-            headers.push((CONTENT_HASH.to_owned(), hash.clone()));
-            hash
-        });
+        self.remove_earlier_signature(headers);
+        let body_hash = ensure_content_hash(headers, content);
         headers.push(("x-amz-date".to_owned(), time.clone()));
-        headers.extend(token.clone().map(|token| ("x-amz-security-token".to_owned(), token)));
-        let mut signed = BTreeMap::<String, Vec<String>>::new();
-        for (name, value) in &*headers {
-            let words: Vec<&str> = value.split_ascii_whitespace().collect();
-            signed.entry(name.to_ascii_lowercase()).or_default().push(words.join(" "));
+        if let Some(token) = token {
+            headers.push(("x-amz-security-token".to_owned(), token.clone()));
         }
-        signed.retain(|name, _| !UNSIGNED.contains(&&**name));
-        let host = || vec![url[Position::BeforeHost..Position::AfterPort].to_owned()];
-        signed.entry("host".to_owned()).or_insert_with(host);
+
+        let signed = canonical_headers(headers, url);
         let names = signed.keys().map(String::as_str).collect::<Vec<_>>().join(";");
         let lines: String =
             signed.iter().map(|(name, values)| format!("{name}:{}\n", values.join(","))).collect();
-        let (path, query) = (self.path(url), query(url));
-        let request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{content}");
-        let scope = format!("{}/{region}/{service}/aws4_request", &time[..8]);
-        let text =
-            format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", content_hash([request.as_bytes()]));
-        let mac = |key: Vec<u8>, part: &str| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
-        };
-        let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), mac);
-        let signature = hex::encode(&mac(key, &text));
+        let path = self.canonical_path(url);
+        let query = canonical_query(url);
+        let canonical_request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{body_hash}");
+
+        let date = &time[.."YYYYMMDD".len()];
+        let scope = format!("{date}/{region}/{service}/aws4_request");
+        let signature = self.signature(&canonical_request, &time, &scope);
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={names}, Signature={signature}"
         );
@@ -128,16 +118,44 @@ impl Signer {
         Ok(())
     }
 
+    /// Removes the headers that [`Self::sign`] replaces.
+    fn remove_earlier_signature(&self, headers: &mut Vec<(String, String)>) {
+        headers.retain(|(name, _)| match &*name.to_ascii_lowercase() {
+            "authorization" | "x-amz-date" => false,
+            "x-amz-security-token" => self.token.is_none(),
+            _ => true,
+        });
+    }
+
+    /// Signs a request with a key that is derived from the secret and each part of the scope.
+    fn signature(&self, canonical_request: &str, time: &str, scope: &str) -> String {
+        let request_hash = content_hash([canonical_request.as_bytes()]);
+        let string_to_sign = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{request_hash}");
+
+        let mut key = format!("AWS4{}", self.secret).into_bytes();
+        for part in scope.split('/') {
+            key = hmac_sha256(&key, part);
+        }
+        hex::encode(&hmac_sha256(&key, &string_to_sign))
+    }
+
     /// S3 signs a path that is encoded once. All other services encode it again, and leave out its
     /// empty segments.
-    fn path(&self, url: &Url) -> String {
-        let (parts, is_s3) = (url.path().split('/'), self.service == "s3");
-        let last = parts.clone().count() - 1;
-        let parts = parts.enumerate().filter_map(|(at, part)| match is_s3 {
-            true => Some(encoded(&percent_decode_str(part).collect::<Vec<u8>>())),
-            false => (!part.is_empty() || at == 0 || at == last).then(|| encoded(part.as_bytes())),
-        });
-        parts.collect::<Vec<_>>().join("/")
+    fn canonical_path(&self, url: &Url) -> String {
+        let is_s3 = self.service == "s3";
+        let segments = url.path().split('/');
+        let last = segments.clone().count() - 1;
+
+        let mut canonical = Vec::new();
+        for (index, segment) in segments.enumerate() {
+            if is_s3 {
+                canonical.push(reencoded(segment));
+            } else if !segment.is_empty() || index == 0 || index == last {
+                // Empty segments at the ends are the leading and the trailing slash.
+                canonical.push(encoded(segment.as_bytes()));
+            }
+        }
+        canonical.join("/")
     }
 }
 
@@ -145,12 +163,11 @@ fn query_pairs(url: &Url) -> impl Iterator<Item = [String; 2]> {
     let pairs = url.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
     pairs.map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        [name, value]
-            .map(|it| encoded(&percent_decode_str(&it.replace('+', " ")).collect::<Vec<u8>>()))
+        [name, value].map(|text| reencoded(&text.replace('+', " ")))
     })
 }
 
-fn query(url: &Url) -> String {
+fn canonical_query(url: &Url) -> String {
     let mut pairs: Vec<_> = query_pairs(url).collect();
     pairs.sort();
     pairs.iter().map(|pair| pair.join("=")).collect::<Vec<_>>().join("&")
@@ -158,4 +175,42 @@ fn query(url: &Url) -> String {
 
 fn encoded(bytes: &[u8]) -> String {
     percent_encode(bytes, RESERVED).to_string()
+}
+
+/// Normalizes the percent-encoding of a text.
+fn reencoded(text: &str) -> String {
+    encoded(&percent_decode_str(text).collect::<Vec<u8>>())
+}
+
+/// Returns the hash of the body from the headers. If they have none, computes and adds it.
+fn ensure_content_hash(
+    headers: &mut Vec<(String, String)>,
+    compute: impl FnOnce() -> String,
+) -> String {
+    let given = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(CONTENT_HASH));
+    if let Some((_, hash)) = given {
+        return hash.clone();
+    }
+
+    let hash = compute();
+    headers.push((CONTENT_HASH.to_owned(), hash.clone()));
+    hash
+}
+
+/// Returns the values of the signed headers by lowercase name, with their white space collapsed.
+fn canonical_headers(headers: &[(String, String)], url: &Url) -> BTreeMap<String, Vec<String>> {
+    let mut signed = BTreeMap::<String, Vec<String>>::new();
+    for (name, value) in headers {
+        let words: Vec<&str> = value.split_ascii_whitespace().collect();
+        signed.entry(name.to_ascii_lowercase()).or_default().push(words.join(" "));
+    }
+    signed.retain(|name, _| !UNSIGNED.contains(&name.as_str()));
+
+    let host = || vec![url[Position::BeforeHost..Position::AfterPort].to_owned()];
+    signed.entry("host".to_owned()).or_insert_with(host);
+    signed
+}
+
+fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {
+    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
 }

@@ -1,4 +1,4 @@
-//! The HTTP client for everything that is not load: gates, Kubernetes, and receivers of metrics.
+//! The HTTP client for everything that is not load: gates, Kubernetes, and metrics backends.
 //!
 //! Each request has a connection of its own. This traffic is rare, and a pool would add stale
 //! connections as a cause of failures.
@@ -17,6 +17,7 @@ use hyperscale_plan::{Secrets, Tls};
 use crate::failure::Failure;
 use crate::retry_after::parse_retry_after;
 use crate::stream::{self, Origin, Stream};
+use crate::tls::TlsConfigError;
 use crate::{clock, happy_eyeballs, tls};
 
 /// Time limit for the TCP connection, and again for the TLS handshake.
@@ -29,11 +30,16 @@ const OPEN_WITHIN: Duration = Duration::from_secs(10);
 ///
 /// With the outcome `dns`, `connect`, or `tls`.
 pub async fn connect(origin: &Origin, settings: &Tls) -> Result<Stream, Failure> {
-    let connector = origin.is_tls.then(|| tls::connector(settings, &Secrets::default()));
-    let connector = connector.transpose().map_err(|why| Failure::new(Outcome::Tls, why))?;
+    let connector = if origin.is_tls {
+        Some(tls::connector(settings, &Secrets::default()).map_err(TlsConfigError::into_failure)?)
+    } else {
+        None
+    };
+
     let found = tokio::net::lookup_host((origin.host.as_str(), origin.port)).await;
     let addresses: Vec<_> =
         found.map_err(|error| Failure::new(Outcome::Dns, error.to_string()))?.collect();
+
     let start = clock::now();
     let stream =
         happy_eyeballs::first_connection(&addresses, OPEN_WITHIN, |to| stream::connect(to, None))

@@ -13,12 +13,12 @@ use rustls::ClientConfig;
 use tokio_rustls::TlsConnector;
 
 use crate::datagram::DatagramSocket;
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureKind};
 use crate::proxy::{ConfiguredProxy, Environment, ProxyServer};
 use crate::resolve::Resolver;
 use crate::stream::{ConnectTimings, Origin, Stream};
-use crate::targets::{Targets, describe_target};
-use crate::tls::Tickets;
+use crate::targets::{TargetDenied, Targets, describe_target};
+use crate::tls::{Tickets, TlsConfigError};
 use crate::unsent::{Unsent, any_address};
 use crate::{clock, happy_eyeballs, stream, tls, tunnel};
 
@@ -95,7 +95,7 @@ pub struct Dialer {
     #[cfg(feature = "http3")]
     pub(crate) endpoints: RefCell<Vec<(IpAddr, quinn::Endpoint)>>,
     #[cfg(feature = "dtls")]
-    pub(crate) dtls: OnceCell<Result<crate::dtls::Setup, String>>,
+    pub(crate) dtls: OnceCell<Result<crate::dtls::Setup, crate::dtls::SetupError>>,
 }
 
 impl fmt::Debug for Dialer {
@@ -133,19 +133,22 @@ impl Dialer {
     /// The same dialer, or one with other certificates.
     #[must_use]
     pub fn with_tls(self: &Rc<Self>, own: Option<&TlsOverride>) -> Rc<Self> {
-        const KEY: &str = "the key of a client";
+        /// Settings refer to a private key by the name of a secret.
+        const KEY_SECRET: &str = "the key of a client";
         let Some(TlsOverride { ca, identity }) = own else { return Rc::clone(self) };
-        let (mut settings, mut secrets) = (self.settings.clone(), self.secrets.clone());
+
+        let mut settings = self.settings.clone();
+        let mut secrets = self.secrets.clone();
         settings.tls.ca = ca.clone().or(settings.tls.ca);
         if let Some((cert, key)) = identity {
-            (settings.tls.cert, settings.tls.key_secret) =
-                (Some(cert.clone()), Some(KEY.to_owned()));
-            secrets.0.insert(KEY.to_owned(), key.clone());
+            settings.tls.cert = Some(cert.clone());
+            settings.tls.key_secret = Some(KEY_SECRET.to_owned());
+            secrets.0.insert(KEY_SECRET.to_owned(), key.clone());
         }
         Rc::new(Self::new(self.owner.clone(), &settings, &secrets, &self.targets))
     }
 
-    /// A dialer that trusts these authorities (PEM), unless the test names its own. Without any, it
+    /// A dialer that trusts these CAs (PEM), unless the test names its own. Without any, it
     /// accepts every certificate.
     #[must_use]
     pub fn trusting(&self, authorities: Option<String>) -> Self {
@@ -162,9 +165,12 @@ impl Dialer {
         }
     }
 
+    /// Returns the test's proxy, or else the one that the environment names for web traffic.
     pub(crate) fn proxy_for(&self, origin: &Origin, traffic: Traffic) -> Option<&ConfiguredProxy> {
-        let environment = || self.environment.get().filter(|_| traffic != Traffic::Other);
-        self.proxy.as_ref().or_else(|| environment()?.proxy_for(origin))
+        if self.proxy.is_some() || traffic == Traffic::Other {
+            return self.proxy.as_ref();
+        }
+        self.environment.get()?.proxy_for(origin)
     }
 
     /// The TLS settings of its connections.
@@ -212,25 +218,20 @@ impl Dialer {
         tickets: Option<&Tickets>,
     ) -> Result<(Stream, ConnectTimings), Failure> {
         let NetSettings { connect_timeout, tls_timeout, tls, .. } = &self.settings;
-        let connector = origin.is_tls.then(|| self.connector(offer)).transpose();
-        let mut connector = connector.map_err(|message| Failure::new(Outcome::Tls, message))?;
-        if let Some(tickets) = tickets.filter(|_| tls.resume) {
-            connector = connector.map(|connector| tickets.resuming(&connector));
-        }
-        let proxy = self.proxy_for(origin, traffic).map(Result::as_ref).transpose();
-        let proxy = proxy.map_err(|why| Failure::new(Outcome::Connect, why))?;
-        if proxy.is_some() {
-            let checked = self.targets.check_proxied(&origin.host, origin.port);
-            checked.map_err(|why| self.refused(why))?;
-            self.check_blocked(origin, origin.host.parse().ok())?;
-        }
+        let connector = self.connector_for(origin, offer, tickets)?;
+        let proxy = self.checked_proxy(origin, traffic)?;
         let addresses = self.addresses(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
+
         let start = clock::now();
         let connect = |address| stream::connect(address, self.resolver.source(address));
         let mut stream =
             happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;
+
+        // A proxy needs a tunnel, unless it forwards each request itself.
         let is_forwarded = traffic == Traffic::Http1 && self.forwarder(origin).is_some();
-        if let Some(proxy) = proxy.filter(|_| !is_forwarded) {
+        if let Some(proxy) = proxy
+            && !is_forwarded
+        {
             let failed = |why: String| {
                 let Origin { host, port, .. } = &proxy.origin;
                 Failure::new(
@@ -243,8 +244,47 @@ impl Dialer {
                 .map_err(|_elapsed| failed(format!("no tunnel within {connect_timeout:?}")))?
                 .map_err(|error| failed(error.to_string()))?;
         }
+
         let name = tls.server_name.as_deref().unwrap_or(&origin.host);
         Stream::secure(stream, start, connector.as_ref(), name, *tls_timeout).await
+    }
+
+    /// Returns the connector for an origin that uses TLS. It resumes sessions if the test allows it.
+    fn connector_for(
+        &self,
+        origin: &Origin,
+        offer: AlpnProtocols,
+        tickets: Option<&Tickets>,
+    ) -> Result<Option<TlsConnector>, Failure> {
+        if !origin.is_tls {
+            return Ok(None);
+        }
+
+        let connector = self.connector(offer).map_err(TlsConfigError::into_failure)?;
+        Ok(Some(match tickets {
+            Some(tickets) if self.settings.tls.resume => tickets.resuming(&connector),
+            Some(_) | None => connector,
+        }))
+    }
+
+    /// Returns the proxy for a connection. With a proxy, only the proxy's addresses are resolved and
+    /// checked later, so this checks that the origin itself is allowed.
+    fn checked_proxy(
+        &self,
+        origin: &Origin,
+        traffic: Traffic,
+    ) -> Result<Option<&ProxyServer>, Failure> {
+        let proxy = match self.proxy_for(origin, traffic) {
+            None => return Ok(None),
+            Some(Err(error)) => return Err(Failure::new(Outcome::Connect, error.to_string())),
+            Some(Ok(proxy)) => proxy,
+        };
+
+        self.targets
+            .check_proxied(&origin.host, origin.port)
+            .map_err(|denied| self.refused(&denied))?;
+        self.check_blocked(origin, origin.host.parse().ok())?;
+        Ok(Some(proxy))
     }
 
     /// Opens a plaintext connection to another port of a host, between the same addresses as an
@@ -265,10 +305,12 @@ impl Dialer {
         if self.proxy_for(&origin, Traffic::Other).is_some() {
             return Ok(self.dial(&origin, &[]).await?.0);
         }
+
         let address = SocketAddr::new(peer, port);
         self.check_blocked(&origin, Some(peer))?;
-        self.targets.check(host, address).map_err(|why| self.refused(why))?;
-        let source = Some(local).filter(|_| !self.settings.source_ips.is_empty());
+        self.targets.check(host, address).map_err(|denied| self.refused(&denied))?;
+
+        let source = if self.settings.source_ips.is_empty() { None } else { Some(local) };
         let connect = |address| stream::connect(address, source);
         happy_eyeballs::first_connection(&[address], self.settings.connect_timeout, connect)
             .await
@@ -288,34 +330,44 @@ impl Dialer {
         tickets: Option<&Tickets>,
         verify: Verify,
     ) -> Result<(Stream, Option<Duration>), Failure> {
-        let failed = |message: String| Failure::new(Outcome::Tls, message);
         let Stream::Tcp(stream) = stream else {
-            return Err(failed("TLS has begun already".to_owned()));
+            return Err(Failure::new(Outcome::Tls, "TLS has begun already"));
         };
+
         let NetSettings { tls_timeout, tls, .. } = &self.settings;
-        let connector = match verify {
-            Verify::IfCaIsSet if tls.ca.is_none() => {
-                tls::connector(&Tls { insecure: true, ..tls.clone() }, &self.secrets)
-            }
-            Verify::Issuer if !tls.insecure => {
-                self.connector(&[]).and_then(|it| tls::ignoring_names(&it, tls))
-            }
-            Verify::IfCaIsSet | Verify::Issuer | Verify::Always => self.connector(&[]),
-        };
-        let mut connector = connector.map_err(failed)?;
+        let mut connector =
+            self.connector_for_upgrade(verify).map_err(TlsConfigError::into_failure)?;
         if let Some(tickets) = tickets {
             connector = tickets.resuming(&connector);
         }
+
         let name = tls.server_name.as_deref().unwrap_or(host);
         let secured = Stream::secure(stream, clock::now(), Some(&connector), name, *tls_timeout);
         secured.await.map(|(stream, opened)| (stream, opened.tls))
     }
 
+    fn connector_for_upgrade(&self, verify: Verify) -> Result<TlsConnector, TlsConfigError> {
+        let settings = &self.settings.tls;
+        match verify {
+            Verify::IfCaIsSet if settings.ca.is_none() => {
+                tls::connector(&Tls { insecure: true, ..settings.clone() }, &self.secrets)
+            }
+            Verify::Issuer if !settings.insecure => {
+                tls::ignoring_names(&self.connector(&[])?, settings)
+            }
+            Verify::IfCaIsSet | Verify::Issuer | Verify::Always => self.connector(&[]),
+        }
+    }
+
     /// The addresses of an origin that the test and the worker allow, in the order to try them.
     pub(crate) async fn addresses(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
         self.check_blocked(origin, None)?;
-        let (mut allowed, mut blocked, mut denied) = (Vec::new(), None, None);
-        for address in self.resolver.resolve(origin).await? {
+        let addresses = self.resolver.resolve(origin).await?;
+
+        let mut allowed = Vec::new();
+        let mut blocked = None;
+        let mut denied = None;
+        for address in addresses {
             if let Err(failure) = self.check_blocked(origin, Some(address.ip())) {
                 blocked = Some(failure);
             } else if let Err(why) = self.targets.check(&origin.host, address) {
@@ -324,9 +376,11 @@ impl Dialer {
                 allowed.push(address);
             }
         }
+
+        // Forbidden addresses are an error only if no other address remains.
         match (blocked, denied) {
             (Some(failure), _) if allowed.is_empty() => Err(failure),
-            (_, Some(why)) if allowed.is_empty() => Err(self.refused(why)),
+            (_, Some(why)) if allowed.is_empty() => Err(self.refused(&why)),
             _ => Ok(allowed),
         }
     }
@@ -338,10 +392,7 @@ impl Dialer {
             Some(rule) => {
                 let why =
                     format!("{} is blocked by the test: {rule}", describe_target(host, ip, *port));
-                Err(Failure {
-                    kind: crate::failure::FailureKind::Blocked,
-                    ..Failure::new(Outcome::Connect, why)
-                })
+                Err(Failure { kind: FailureKind::Blocked, ..Failure::new(Outcome::Connect, why) })
             }
             None => Ok(()),
         }
@@ -356,6 +407,7 @@ impl Dialer {
         let addresses = self.addresses(origin).await?;
         let no_address = || Failure::new(Outcome::Dns, "no IP address to send to");
         let address = addresses.into_iter().next().ok_or_else(no_address)?;
+
         let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
         let socket = UdpSocket::bind((source, 0)).map_err(|error| Failure::of_opening(&error))?;
         let connected = socket.connect(address);
@@ -364,7 +416,8 @@ impl Dialer {
     }
 
     /// Builds the failure for a denied target, and logs the first one for the operator.
-    fn refused(&self, why: String) -> Failure {
+    fn refused(&self, denied: &TargetDenied) -> Failure {
+        let why = denied.to_string();
         if !self.has_refused.replace(true) {
             let reason = self.secrets.mask(&why);
             tracing::warn!(attempt = self.owner, reason, "target refused");
@@ -374,20 +427,23 @@ impl Dialer {
 
     /// The TLS connector, created lazily because reading the system's certificates takes
     /// milliseconds.
-    pub(crate) fn connector(&self, offer: AlpnProtocols) -> Result<TlsConnector, String> {
-        let mut made = self.tls.borrow_mut();
-        if let Some((_, known)) = made.iter().find(|(known, _)| *known == offer) {
+    pub(crate) fn connector(&self, offer: AlpnProtocols) -> Result<TlsConnector, TlsConfigError> {
+        let mut connectors = self.tls.borrow_mut();
+        if let Some((_, known)) = connectors.iter().find(|(known, _)| *known == offer) {
             return Ok(known.clone());
         }
-        let mut config = match made.first() {
+
+        // The connectors differ only in ALPN, so a new one can copy the settings of any other.
+        let mut config = match connectors.first() {
             Some((_, other)) => ClientConfig::clone(other.config()),
             None => {
                 ClientConfig::clone(tls::connector(&self.settings.tls, &self.secrets)?.config())
             }
         };
         config.alpn_protocols = offer.iter().map(|name| name.to_vec()).collect();
+
         let connector = TlsConnector::from(Arc::new(config));
-        made.push((offer, connector.clone()));
+        connectors.push((offer, connector.clone()));
         Ok(connector)
     }
 }

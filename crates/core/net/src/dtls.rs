@@ -1,4 +1,12 @@
-//! DTLS towards the target.
+//! DTLS sessions with a target.
+//!
+//! The `dimpl` library is a state machine without I/O. [`Dtls`] feeds it datagrams and the time,
+//! and sends the datagrams that it produces.
+//!
+//! | State | Event | Next state |
+//! |---|---|---|
+//! | handshake | The library reports the connection. | `is_connected` |
+//! | any | The server sends `close_notify`, or an idle session fails. | `is_closed` |
 
 mod handshake;
 
@@ -19,12 +27,13 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
 use crate::datagram::DatagramSocket;
 use crate::failure::Failure;
+use crate::tls::TlsConfigError;
 use crate::{clock, tls};
 
 /// The read buffer that the VUs of a core share.
 type Scratch = RefCell<Box<[u8]>>;
 
-/// The library's timers are much shorter. If it has none, it names a time in ten years.
+/// A longer wait means that the library has no timer, for which it names a time in ten years.
 const TIMER_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// What all sessions of a dialer share.
@@ -34,61 +43,71 @@ pub(crate) struct Setup {
     verifier: Option<Arc<WebPkiServerVerifier>>,
 }
 
+/// The TLS settings cannot be used for DTLS.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SetupError {
+    #[error(transparent)]
+    Settings(#[from] TlsConfigError),
+    #[error("cannot create a certificate: {0}")]
+    SelfSigned(#[from] rcgen::Error),
+    /// The library's error type does not implement `Error`, so it cannot be the source.
+    #[error("DTLS needs a `tls.key` of P-256 or P-384: {0}")]
+    UnsupportedKey(dimpl::CryptoError),
+    #[error("cannot verify certificates: {0}")]
+    Verifier(#[from] rustls::client::VerifierBuilderError),
+}
+
 impl Setup {
-    fn new(settings: &Tls, secrets: &Secrets) -> Result<Self, String> {
-        let certificate =
-            match (&settings.cert, settings.key_secret.as_ref().and_then(|key| secrets.0.get(key)))
-            {
-                (Some(cert), Some(key)) => DtlsCertificate {
-                    certificate: CertificateDer::from_pem_slice(cert.as_bytes())
-                        .map_err(|error| format!("cannot read `tls.cert`: {error}"))?
-                        .to_vec(),
-                    private_key: PrivateKeyDer::from_pem_slice(key.as_bytes())
-                        .map_err(|error| format!("cannot read `tls.key`: {error}"))?
-                        .secret_der()
-                        .to_vec(),
-                },
-                // The library needs a certificate even if the server requests none.
-                _ => {
-                    let made = rcgen::generate_simple_self_signed(["hyperscale".to_owned()]);
-                    let made =
-                        made.map_err(|error| format!("cannot create a certificate: {error}"))?;
-                    DtlsCertificate {
-                        certificate: made.cert.der().to_vec(),
-                        private_key: made.signing_key.serialize_der(),
-                    }
-                }
-            };
+    fn new(settings: &Tls, secrets: &Secrets) -> Result<Self, SetupError> {
+        let certificate = client_certificate(settings, secrets)?;
+
         // Validate the key here: the library would panic on an unsupported one.
-        (dimpl::crypto::rust_crypto::default_provider().key_provider)
-            .load_private_key(&certificate.private_key)
-            .map_err(|error| format!("DTLS needs a `tls.key` of P-256 or P-384: {error}"))?;
-        let verifier = (!settings.insecure).then(|| {
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
-            let builder = WebPkiServerVerifier::builder_with_provider(
-                Arc::new(tls::roots(settings)?),
-                provider,
-            );
-            builder.build().map_err(|error| format!("cannot verify certificates: {error}"))
-        });
-        Ok(Self { certificate, verifier: verifier.transpose()? })
+        let keys = dimpl::crypto::rust_crypto::default_provider().key_provider;
+        keys.load_private_key(&certificate.private_key).map_err(SetupError::UnsupportedKey)?;
+
+        if settings.insecure {
+            return Ok(Self { certificate, verifier: None });
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let roots = Arc::new(tls::roots(settings)?);
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
+        Ok(Self { certificate, verifier: Some(verifier) })
     }
 
     fn verify(&self, certificate: &[u8], name: &str) -> Result<(), Failure> {
         let Some(verifier) = &self.verifier else { return Ok(()) };
-        let name = ServerName::try_from(name).map_err(failed)?;
+        let name = ServerName::try_from(name).map_err(tls_failure)?;
         let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_millis()));
         let verified = verifier.verify_server_cert(&certificate.into(), &[], &name, &[], now);
-        verified.map(drop).map_err(|error| failed(tls::explain(&io::Error::other(error))))
+        verified.map(drop).map_err(|error| tls_failure(tls::explain(&io::Error::other(error))))
     }
 }
 
-fn failed(why: impl fmt::Display) -> Failure {
+/// Returns the test's client certificate, or else a self-signed one: the library needs a certificate
+/// even if the server requests none.
+fn client_certificate(settings: &Tls, secrets: &Secrets) -> Result<DtlsCertificate, SetupError> {
+    let key = settings.key_secret.as_ref().and_then(|name| secrets.0.get(name));
+    let (Some(cert), Some(key)) = (&settings.cert, key) else {
+        let generated = rcgen::generate_simple_self_signed(["hyperscale".to_owned()])?;
+        return Ok(DtlsCertificate {
+            certificate: generated.cert.der().to_vec(),
+            private_key: generated.signing_key.serialize_der(),
+        });
+    };
+
+    let cert = CertificateDer::from_pem_slice(cert.as_bytes())
+        .map_err(TlsConfigError::UnreadableCertificate)?;
+    let key =
+        PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(TlsConfigError::UnreadableKey)?;
+    Ok(DtlsCertificate { certificate: cert.to_vec(), private_key: key.secret_der().to_vec() })
+}
+
+fn tls_failure(why: impl fmt::Display) -> Failure {
     Failure::new(Outcome::Tls, why.to_string())
 }
 
 /// A closed port shows up as an error on the next send or receive.
-fn lost(error: io::Error) -> Failure {
+fn socket_failure(error: io::Error) -> Failure {
     Failure::new(Outcome::Connect, error.to_string())
 }
 
@@ -97,7 +116,7 @@ pub struct Dtls {
     socket: DatagramSocket,
     engine: dimpl::Dtls,
     /// The engine's next retransmission timer.
-    wake: Instant,
+    next_timer: Instant,
     peer_certificate: Option<Vec<u8>>,
     received: VecDeque<Vec<u8>>,
     is_connected: bool,
@@ -137,7 +156,7 @@ impl Dtls {
         if self.engine.send_application_data(message).map_err(|error| self.failure(&error))?
             < message.len()
         {
-            return Err(failed("the DTLS session does not take the message"));
+            return Err(tls_failure("the DTLS session does not take the message"));
         }
         self.flush(scratch).await
     }
@@ -171,14 +190,14 @@ impl Dtls {
         if self.is_closed {
             return Err(Failure::new(Outcome::Reset, "the server ended the DTLS session"));
         }
-        let read = match self.wake.checked_duration_since(clock::now()) {
+        let read = match self.next_timer.checked_duration_since(clock::now()) {
             Some(wait) if wait > TIMER_MAX => Some(self.socket.read(scratch).await),
             Some(wait) if !wait.is_zero() => {
                 tokio::time::timeout(wait, self.socket.read(scratch)).await.ok()
             }
             _ => None,
         };
-        self.handle(read.transpose().map_err(lost)?, scratch).await
+        self.handle(read.transpose().map_err(socket_failure)?, scratch).await
     }
 
     /// Gives the engine the time, and the datagram that was just read.
@@ -192,43 +211,46 @@ impl Dtls {
         self.flush(scratch).await
     }
 
+    /// Handles all output of the engine, which ends with the time of its next timer.
     async fn flush(&mut self, scratch: &Scratch) -> Result<(), Failure> {
         let mut unsent = Vec::new();
-        self.wake = loop {
+        self.next_timer = loop {
             match self.engine.poll_output(&mut scratch.borrow_mut()) {
-                Output::Packet(packet) => {
-                    match unsent.is_empty().then(|| self.socket.try_send(packet)) {
-                        Some(Ok(())) => {}
-                        Some(Err(error)) if error.kind() != ErrorKind::WouldBlock => {
-                            return Err(lost(error));
-                        }
-                        Some(Err(_)) | None => unsent.push(packet.to_vec()),
+                // Once a packet has to wait, all later ones wait too, to keep their order.
+                Output::Packet(packet) if !unsent.is_empty() => unsent.push(packet.to_vec()),
+                Output::Packet(packet) => match self.socket.try_send(packet) {
+                    Ok(()) => {}
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                        unsent.push(packet.to_vec())
                     }
-                }
+                    Err(error) => return Err(socket_failure(error)),
+                },
                 Output::ApplicationData(message) => self.received.push_back(message.to_vec()),
                 Output::PeerCert(certificate) => self.peer_certificate = Some(certificate.to_vec()),
                 Output::Connected => self.is_connected = true,
                 Output::CloseNotify => self.is_closed = true,
                 Output::BufferTooSmall { needed } => {
-                    return Err(failed(format!("a DTLS record has {needed} bytes")));
+                    return Err(tls_failure(format!("a DTLS record has {needed} bytes")));
                 }
-                Output::Timeout(wake) => break wake,
+                Output::Timeout(next_timer) => break next_timer,
                 _ => {}
             }
         };
+
+        // These packets were copied, because other VUs use the shared buffer during a wait.
         for packet in unsent {
-            self.socket.send(&packet).await.map_err(lost)?;
+            self.socket.send(&packet).await.map_err(socket_failure)?;
         }
         Ok(())
     }
 
     fn failure(&self, error: &dimpl::Error) -> Failure {
-        match self.is_connected {
-            true => Failure::new(Outcome::Reset, format!("the DTLS session failed: {error}")),
-            false => failed(format!(
-                "the DTLS handshake failed: {error}; Hyperscale takes certificates of P-256 and P-384, and \
-                 with `psk` the cipher PSK_AES128_CCM_8"
-            )),
+        if self.is_connected {
+            return Failure::new(Outcome::Reset, format!("the DTLS session failed: {error}"));
         }
+        tls_failure(format!(
+            "the DTLS handshake failed: {error}; Hyperscale takes certificates of P-256 and P-384, \
+             and with `psk` the cipher PSK_AES128_CCM_8"
+        ))
     }
 }

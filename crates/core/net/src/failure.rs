@@ -32,7 +32,7 @@ pub enum FailureKind {
     Unsent(Unsent),
     /// Nothing listens on the port.
     Refused,
-    /// No trusted authority has signed the server's certificate.
+    /// No trusted CA has signed the server's certificate.
     UnknownAuthority,
     /// The server's certificate is invalid in another way.
     InvalidCertificate,

@@ -25,11 +25,17 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
     let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
     let mut attempts = Vec::new();
     let mut failure = Failure::new(Outcome::Dns, "no IP address to connect to");
+
     for (index, address) in addresses.iter().enumerate() {
         attempts.push((*address, Box::pin(connect(*address))));
+
+        // With a short limit, the head start shrinks so that every address gets its turn.
         let is_last = index + 1 == addresses.len();
         let until = if is_last { deadline } else { clock::now() + HEAD_START.min(limit / count) };
         let mut timer = pin!(clock::sleep_until(until));
+
+        // A failure or the timer starts the next address. After the last address, the wait goes on
+        // until all attempts have failed or the deadline has passed.
         while !attempts.is_empty() {
             let next = poll_fn(|cx| match poll_any(&mut attempts, cx) {
                 Poll::Ready(result) => Poll::Ready(Some(result)),
@@ -38,10 +44,10 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
             match next.await {
                 Some(Ok(connection)) => return Ok(connection),
                 // Another address would present the same bad certificate.
-                Some(Err(this)) if this.outcome == Outcome::Tls => return Err(this),
+                Some(Err(latest)) if latest.outcome == Outcome::Tls => return Err(latest),
                 // The address that the generator could not try may be the one that works.
                 Some(Err(_)) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
-                Some(Err(this)) => failure = this,
+                Some(Err(latest)) => failure = latest,
                 None => break,
             }
             if !is_last {
@@ -49,6 +55,8 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
             }
         }
     }
+
+    // Attempts that are still running have timed out.
     Err(attempts.first().map_or(failure, |(address, _)| {
         Failure::new(Outcome::Connect, format!("{address}: no connection within {limit:?}"))
     }))
@@ -60,7 +68,8 @@ fn poll_any<F: Future>(
     cx: &mut Context<'_>,
 ) -> Poll<F::Output> {
     for index in 0..attempts.len() {
-        if let Poll::Ready(result) = attempts[index].1.as_mut().poll(cx) {
+        let (_, attempt) = &mut attempts[index];
+        if let Poll::Ready(result) = attempt.as_mut().poll(cx) {
             attempts.remove(index);
             return Poll::Ready(result);
         }

@@ -1,5 +1,21 @@
-//! Connections to targets: DNS, TCP, TLS, proxies, and the worker's target rules. Independent of
-//! application protocols.
+//! Opens connections to the targets of a load test, for any application protocol.
+//!
+//! A [`Dialer`] has the network settings of one test on one core. It turns an [`Origin`] into a
+//! [`Stream`] in these steps:
+//!
+//! 1. It chooses a proxy, if the test or the environment names one.
+//! 2. It resolves the host name, with a cache that the VUs of the core share.
+//! 3. It checks each address against the test's block list and the operator's [`Targets`].
+//! 4. It connects to the first address that responds, and opens a tunnel if the proxy needs one.
+//! 5. It performs the TLS handshake.
+//!
+//! The dialer also opens UDP sockets, DTLS sessions, and QUIC connections. Each error is a
+//! [`Failure`] with the outcome under which the request counts. [`Unsent`] marks the failures that
+//! the load generator has caused itself, which must not count against the target.
+//!
+//! Traffic that is not load uses the small HTTP client in [`control`]. [`aws`] signs requests, and
+//! [`clock`] reads the time. This crate records no metrics, and knows nothing about the scheduling
+//! of load or about test languages.
 
 pub mod aws;
 pub mod clock;
@@ -29,8 +45,8 @@ pub use crate::failure::{Failure, FailureKind};
 pub use crate::proxy::{ParseProxyError, ProxyServer};
 pub use crate::retry_after::parse_retry_after;
 pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
-pub use crate::targets::{Addresses, Targets};
+pub use crate::targets::{Addresses, TargetDenied, Targets};
 pub use crate::tls::{
-    Tickets, check_client_certificate, connector, probe_connector, system_roots_pem,
+    Tickets, TlsConfigError, check_client_certificate, connector, probe_connector, system_roots_pem,
 };
 pub use crate::unsent::Unsent;

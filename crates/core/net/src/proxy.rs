@@ -48,35 +48,42 @@ impl FromStr for ProxyServer {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (scheme, _) = text.split_once("://").ok_or(ParseProxyError::Scheme)?;
-        let (kind, port) = match &*scheme.to_ascii_lowercase() {
+        let (kind, default_port) = match &*scheme.to_ascii_lowercase() {
             "http" => (ProxyKind::Connect, 80),
             "socks5" | "socks5h" => (ProxyKind::Socks5, 1080),
             _ => return Err(ParseProxyError::Scheme),
         };
+
         let url = Url::parse(text).map_err(ParseProxyError::Url)?;
         let host = url.host_str().ok_or(ParseProxyError::Url(url::ParseError::EmptyHost))?;
         if !url[url::Position::BeforePath..].trim_end_matches('/').is_empty() {
             return Err(ParseProxyError::Path);
         }
+
+        // The credentials are stored as `user:password`, so a colon in the user would be ambiguous.
         let decoded = |text| percent_decode_str(text).decode_utf8();
         let credentials = match (decoded(url.username()), decoded(url.password().unwrap_or(""))) {
             (Ok(user), Ok(password)) if user.is_empty() && password.is_empty() => None,
             (Ok(user), Ok(password)) if !user.contains(':') => Some(format!("{user}:{password}")),
             _ => return Err(ParseProxyError::Credentials),
         };
-        let (host, port) = (host.trim_matches(['[', ']']).to_owned(), url.port().unwrap_or(port));
+
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let port = url.port().unwrap_or(default_port);
         Ok(Self { origin: Origin { is_tls: false, host, port }, kind, credentials })
     }
 }
 
 impl ProxyServer {
     /// The proxy of a plan.
-    pub(crate) fn of_plan(proxy: &Proxy, secrets: &Secrets) -> Result<Self, String> {
+    pub(crate) fn of_plan(proxy: &Proxy, secrets: &Secrets) -> Result<Self, ProxyConfigError> {
         let Proxy { host, port, kind, credentials_secret } = proxy.clone();
-        let value = |name: String| {
-            secrets.0.get(&name).cloned().ok_or_else(|| format!("the secret `{name}` has no value"))
+        let credentials = match credentials_secret {
+            Some(name) => {
+                Some(secrets.0.get(&name).ok_or(ProxyConfigError::MissingSecret(name))?.clone())
+            }
+            None => None,
         };
-        let credentials = credentials_secret.map(value).transpose()?;
         Ok(Self { origin: Origin { is_tls: false, host, port }, kind, credentials })
     }
 
@@ -89,7 +96,16 @@ impl ProxyServer {
 }
 
 /// A configured proxy. If it is invalid, only the connections that need it fail.
-pub(crate) type ConfiguredProxy = Result<ProxyServer, String>;
+pub(crate) type ConfiguredProxy = Result<ProxyServer, ProxyConfigError>;
+
+/// The proxy that a test or the environment names cannot be used.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum ProxyConfigError {
+    #[error("the secret `{0}` has no value")]
+    MissingSecret(String),
+    #[error("the proxy in {variable} {source}")]
+    InvalidVariable { variable: &'static str, source: ParseProxyError },
+}
 
 /// The proxies of `HTTP_PROXY`, `HTTPS_PROXY`, and `NO_PROXY`, by the rules of Go, which k6
 /// follows.
@@ -101,25 +117,17 @@ pub(crate) struct Environment {
 }
 
 impl Environment {
-    /// `None` if no proxy is set.
+    /// Reads each variable in uppercase, or else in lowercase. Returns `None` if no proxy is set.
     pub(crate) fn read(variable: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         let value = |name: &str| {
             let names = [name.to_owned(), name.to_ascii_lowercase()];
             names.iter().filter_map(|name| variable(name)).find(|value| !value.is_empty())
         };
-        let proxy = |name: &str| {
-            let text = value(name)?;
-            let url = if text.contains("://") { text } else { format!("http://{text}") };
-            Some(url.parse().map_err(|error| format!("the proxy in {name} {error}")))
-        };
-        let (plain, tls) = (proxy("HTTP_PROXY"), proxy("HTTPS_PROXY"));
-        let entries = value("NO_PROXY").unwrap_or_default();
-        let rules = entries.split(',').map(str::trim).flat_map(|entry| {
-            // `.example.com` matches subdomains; `example.com` also matches the domain itself.
-            [entry.to_owned(), format!("*.{}", entry.trim_start_matches('.'))]
-        });
-        // Other programs read the variable too, so entries that we cannot parse are ignored.
-        let exceptions = rules.flat_map(|rule| rule.parse()).collect();
+        let proxy = |name| value(name).map(|text| parse_proxy_variable(name, text));
+
+        let plain = proxy("HTTP_PROXY");
+        let tls = proxy("HTTPS_PROXY");
+        let exceptions = parse_exceptions(&value("NO_PROXY").unwrap_or_default());
         (plain.is_some() || tls.is_some()).then_some(Self { plain, tls, exceptions })
     }
 
@@ -132,6 +140,22 @@ impl Environment {
             || self.exceptions.iter().any(|rule| rule.fits(host, ip, *port));
         (!is_direct).then_some(proxy)
     }
+}
+
+/// Parses the value of a proxy variable, in which the scheme is optional.
+fn parse_proxy_variable(variable: &'static str, text: String) -> ConfiguredProxy {
+    let url = if text.contains("://") { text } else { format!("http://{text}") };
+    url.parse().map_err(|source| ProxyConfigError::InvalidVariable { variable, source })
+}
+
+/// Parses the value of `NO_PROXY`.
+fn parse_exceptions(entries: &str) -> Vec<TargetRule> {
+    let rules = entries.split(',').map(str::trim).flat_map(|entry| {
+        // `.example.com` matches subdomains; `example.com` also matches the domain itself.
+        [entry.to_owned(), format!("*.{}", entry.trim_start_matches('.'))]
+    });
+    // Other programs read the variable too, so entries that we cannot parse are ignored.
+    rules.flat_map(|rule| rule.parse()).collect()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 use crate::dial::{AlpnProtocols, Dialer, Traffic};
 use crate::failure::Failure;
 use crate::stream::{ConnectTimings, Origin};
+use crate::tls::TlsConfigError;
 use crate::unsent::any_address;
 use crate::{clock, happy_eyeballs};
 
@@ -25,14 +26,16 @@ impl Dialer {
         if self.proxy_for(origin, Traffic::Web).is_some() {
             return Err(Failure::new(Outcome::Connect, "HTTP/3 does not go through a proxy"));
         }
-        let refused = |why: String| Failure::new(Outcome::Tls, why);
-        let connector = self.connector(HTTP3).map_err(refused)?;
+
+        let connector = self.connector(HTTP3).map_err(TlsConfigError::into_failure)?;
         let tls = QuicClientConfig::try_from(Arc::clone(connector.config())).map_err(|_error| {
-            refused("HTTP/3 needs TLS 1.3, which the test excludes".to_owned())
+            Failure::new(Outcome::Tls, "HTTP/3 needs TLS 1.3, which the test excludes")
         })?;
         let config = ClientConfig::new(Arc::new(tls));
         let name = self.settings.tls.server_name.as_deref().unwrap_or(&origin.host);
         let addresses = self.addresses(origin).await?;
+
+        // QUIC has one handshake for the connection and for TLS, so it gets both timeouts.
         let start = clock::now();
         let limit = self.settings.connect_timeout + self.settings.tls_timeout;
         let connect = |address| self.quic_to(address, name, config.clone());
@@ -46,14 +49,14 @@ impl Dialer {
         name: &str,
         config: ClientConfig,
     ) -> Result<Connection, Failure> {
-        let lost = |why: String| Failure::new(Outcome::Connect, why);
+        let connect_failure = |why: String| Failure::new(Outcome::Connect, why);
         let connecting = (self.endpoint(address))
             .map_err(|error| Failure::of_opening(&error))?
             .connect_with(config, address, name)
-            .map_err(|error| lost(error.to_string()))?;
+            .map_err(|error| connect_failure(error.to_string()))?;
         connecting.await.map_err(|error| match error {
             ConnectionError::TransportError(error) => Failure::new(Outcome::Tls, error.to_string()),
-            error => lost(error.to_string()),
+            error => connect_failure(error.to_string()),
         })
     }
 

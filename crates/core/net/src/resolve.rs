@@ -24,7 +24,9 @@ pub(crate) struct Resolver {
     settings: NetSettings,
     /// The lock makes VUs wait for a running lookup instead of starting another.
     names: RefCell<BTreeMap<String, Rc<Mutex<Option<CachedLookup>>>>>,
+    /// The round-robin counter for the addresses of targets.
     turn: RefCell<usize>,
+    /// The round-robin counter for local addresses.
     source_turn: RefCell<usize>,
     random: RefCell<SplitMix>,
 }
@@ -56,6 +58,8 @@ impl Resolver {
             (None, Ok(ip)) => return Ok(vec![SocketAddr::new(ip, *port)]),
             (None, Err(_)) => self.addresses(host).await,
         }?;
+
+        // Port 0 marks an address from DNS, whereas the test's own entries can replace the port.
         let with_port = |address: &SocketAddr| match address.port() {
             0 => SocketAddr::new(address.ip(), *port),
             _ => *address,
@@ -66,21 +70,24 @@ impl Resolver {
         if in_order.is_empty() {
             in_order.append(&mut others);
         }
-        let first = match self.settings.dns.select {
-            DnsSelect::First => 0,
-            DnsSelect::RoundRobin => {
-                let mut turn = self.turn.borrow_mut();
-                *turn = turn.wrapping_add(1);
-                turn.wrapping_sub(1) % in_order.len()
-            }
-            DnsSelect::Random => {
-                let drawn = self.random.borrow_mut().below(in_order.len() as u64);
-                usize::try_from(drawn).unwrap_or(0)
-            }
-        };
+
+        // Connections are spread over the preferred addresses. The others are only a fallback.
+        let first = self.select_first(in_order.len());
         in_order.rotate_left(first);
         in_order.append(&mut others);
         Ok(in_order)
+    }
+
+    /// Returns the index of the address to try first. `count` must not be zero.
+    fn select_first(&self, count: usize) -> usize {
+        match self.settings.dns.select {
+            DnsSelect::First => 0,
+            DnsSelect::RoundRobin => self.turn.replace_with(|turn| turn.wrapping_add(1)) % count,
+            DnsSelect::Random => {
+                let drawn = self.random.borrow_mut().below(count as u64);
+                usize::try_from(drawn).unwrap_or(0)
+            }
+        }
     }
 
     /// The local address to connect from, round-robin; `None` lets the system choose.
@@ -95,13 +102,14 @@ impl Resolver {
 
     /// The cached or freshly resolved addresses of a host, with port 0.
     async fn addresses(&self, host: &str) -> Result<Rc<[SocketAddr]>, Failure> {
-        let name = {
+        let entry = {
             let mut names = self.names.borrow_mut();
             Rc::clone(names.entry(host.to_owned()).or_default())
         };
-        let mut name = name.lock().await;
+        let mut cached = entry.lock().await;
+
         let now = clock::now();
-        if let Some(found) = &*name {
+        if let Some(found) = &*cached {
             let ttl = match found.addresses {
                 Ok(_) => self.settings.dns.ttl,
                 Err(_) => Some(FAILURE_TTL),
@@ -110,6 +118,7 @@ impl Resolver {
                 return found.addresses.clone();
             }
         }
+
         let addresses = match tokio::net::lookup_host((host, 0)).await {
             Ok(found) => self.filter_by_family(host, found),
             Err(error) => {
@@ -120,10 +129,11 @@ impl Resolver {
                 })
             }
         };
-        *name = Some(CachedLookup { at: now, addresses: addresses.clone() });
+        *cached = Some(CachedLookup { at: now, addresses: addresses.clone() });
         addresses
     }
 
+    /// Returns the distinct addresses of the test's IP family. The list is never empty.
     fn filter_by_family(
         &self,
         host: &str,

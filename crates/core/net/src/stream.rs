@@ -28,7 +28,7 @@ pub const SCRATCH_BYTES: usize = 64 << 10;
 /// system. Linux keeps half of them for servers, so a connection to a local one that is down does
 /// not get that server's port.
 const MANY_CONNECTIONS: usize = 4_096;
-static OPENED: AtomicUsize = AtomicUsize::new(0);
+static CONNECTIONS_OPENED: AtomicUsize = AtomicUsize::new(0);
 /// No system gives a lower port to a client.
 const EPHEMERAL_PORT_MIN: u16 = 1_024;
 
@@ -81,8 +81,9 @@ pub(crate) async fn connect(
 ) -> Result<TcpStream, Failure> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = socket.map_err(|error| Failure::of_opening(&error))?;
-    let are_many = OPENED.load(Ordering::Relaxed) >= MANY_CONNECTIONS;
-    if are_many && let Err(error) = hyperscale_system::take_next_free_port(&socket) {
+
+    let has_many_connections = CONNECTIONS_OPENED.load(Ordering::Relaxed) >= MANY_CONNECTIONS;
+    if has_many_connections && let Err(error) = hyperscale_system::take_next_free_port(&socket) {
         tracing::trace!(%error, "the system chooses local ports in its own way");
     }
     if let Some(source) = source {
@@ -91,6 +92,7 @@ pub(crate) async fn connect(
             Failure { message, ..Failure::of_opening(&error) }
         })?;
     }
+
     let stream = connect_unless_self(socket, address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
@@ -99,15 +101,16 @@ pub(crate) async fn connect(
         };
         Failure { kind, ..Failure::new(Outcome::Connect, format!("{address}: {error}")) }
     })?;
-    if !are_many {
-        OPENED.fetch_add(1, Ordering::Relaxed);
+
+    if !has_many_connections {
+        CONNECTIONS_OPENED.fetch_add(1, Ordering::Relaxed);
     }
     stream.set_nodelay(true).map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
     Ok(stream)
 }
 
 /// If a local port is closed and the socket happens to get the same one, TCP connects it to itself.
-/// It would then take what it sends for the answer.
+/// It would then take what it sends for the response.
 async fn connect_unless_self(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpStream> {
     let stream = socket.connect(address).await?;
     if address.port() >= EPHEMERAL_PORT_MIN && stream.local_addr()? == address {
@@ -169,6 +172,7 @@ impl Stream {
         let Some(connector) = connector else {
             return Ok((Self::Tcp(stream), ConnectTimings { connect, tls: None }));
         };
+
         let failed = |message: String| Failure::new(Outcome::Tls, message);
         let name =
             ServerName::try_from(name.to_owned()).map_err(|error| failed(error.to_string()))?;
@@ -181,6 +185,7 @@ impl Stream {
             }
             Err(_) => return Err(failed(format!("no TLS session within {timeout:?}"))),
         };
+
         let tls = Some(clock::now() - start - connect);
         Ok((Self::Tls(Box::new(stream)), ConnectTimings { connect, tls }))
     }
@@ -189,16 +194,14 @@ impl Stream {
     #[must_use]
     pub fn alpn(&self) -> Option<&[u8]> {
         let Self::Tls(stream) = self else { return None };
-        stream.get_ref().1.alpn_protocol()
+        let (_, tls) = stream.get_ref();
+        tls.alpn_protocol()
     }
 
     /// The local address; `None` if the connection is lost.
     #[must_use]
     pub fn local_address(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Tcp(stream) => stream.local_addr().ok(),
-            Self::Tls(stream) => stream.get_ref().0.local_addr().ok(),
-        }
+        self.tcp().local_addr().ok()
     }
 
     /// The remote address and TLS parameters.
@@ -221,7 +224,7 @@ impl Stream {
     #[must_use]
     pub fn session(&self) -> Option<Session> {
         let Self::Tls(stream) = self else { return None };
-        let tls = stream.get_ref().1;
+        let (_, tls) = stream.get_ref();
         let shown = |protocol: &[u8]| String::from_utf8_lossy(protocol).into_owned();
         let chain = tls.peer_certificates().unwrap_or_default();
         Some(Session {

@@ -3,6 +3,13 @@
 //! Rules are checked for each connection, after DNS resolution: a name that is harmless when a test
 //! is accepted can resolve to any address when it runs. Connections for redirects and to proxies
 //! are checked too.
+//!
+//! The first of these rules that matches decides:
+//!
+//! 1. A target in `--deny-target` is denied.
+//! 2. A target whose address or network is in `--allow-target` is allowed.
+//! 3. Link-local addresses and the cluster's own ports are denied.
+//! 4. Any other target is allowed, unless `--allow-target` is set and does not name it.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -23,6 +30,21 @@ pub struct Targets {
     pub nodes: Vec<TargetRule>,
     /// Listen addresses that the cluster's nodes advertise.
     pub cluster: Addresses,
+}
+
+/// The worker does not allow a target. The message names the responsible setting.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum TargetDenied {
+    #[error("the worker does not allow {target}: it was started with `--deny-target {rule}`")]
+    ByRule { target: String, rule: TargetRule },
+    #[error(
+        "the worker does not allow {host} ({address}), {description}; start it with \
+         `--allow-target {address}` to allow it"
+    )]
+    Protected { host: String, address: SocketAddr, description: &'static str },
+    #[error("the worker does not allow {target}: it is not in `--allow-target`")]
+    NotListed { target: String },
 }
 
 /// A shared set of addresses that grows while tests run.
@@ -55,7 +77,7 @@ impl Targets {
     /// # Errors
     ///
     /// If the target is not allowed. The message names the responsible setting.
-    pub fn check(&self, host: &str, address: SocketAddr) -> Result<(), String> {
+    pub fn check(&self, host: &str, address: SocketAddr) -> Result<(), TargetDenied> {
         let ip = match address.ip().to_canonical() {
             // The system treats the unspecified address as localhost.
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
@@ -63,34 +85,41 @@ impl Targets {
             ip => ip,
         };
         let port = address.port();
-        let at = SocketAddr::new(ip, port);
         self.check_denied(host, Some(ip), port)?;
+
         // A name may resolve to anything, so only an address rule overrides the default denials.
-        let is_lifted =
+        let is_allowed_by_address =
             self.allow.iter().any(|rule| rule.is_network() && rule.fits(host, Some(ip), port));
-        if is_lifted {
+        if is_allowed_by_address {
             return Ok(());
         }
-        let protected = match ip {
-            IpAddr::V4(ip) if ip.is_link_local() => Some("a link-local address"),
-            IpAddr::V6(ip) if ip.is_unicast_link_local() => Some("a link-local address"),
-            _ if self.own_ports.contains(&port) && is_this_machine(ip) => {
-                Some("a port of this node")
-            }
-            _ if self.nodes.iter().any(|node| node.fits(host, Some(ip), port))
-                || self.cluster.contains(ip, port) =>
-            {
-                Some("a node of this cluster")
-            }
-            _ => None,
-        };
-        if let Some(protected) = protected {
-            return Err(format!(
-                "the worker does not allow {host} ({at}), {protected}; start it with \
-                 `--allow-target {at}` to allow it"
-            ));
+
+        if let Some(description) = self.describe_if_protected(host, ip, port) {
+            let address = SocketAddr::new(ip, port);
+            return Err(TargetDenied::Protected { host: host.to_owned(), address, description });
         }
         self.check_allowed(host, Some(ip), port)
+    }
+
+    /// Describes an address that is denied by default. Link-local addresses include the metadata
+    /// services of clouds, which hand out the machine's credentials.
+    fn describe_if_protected(&self, host: &str, ip: IpAddr, port: u16) -> Option<&'static str> {
+        let is_link_local = match ip {
+            IpAddr::V4(ip) => ip.is_link_local(),
+            IpAddr::V6(ip) => ip.is_unicast_link_local(),
+        };
+
+        if is_link_local {
+            Some("a link-local address")
+        } else if self.own_ports.contains(&port) && is_this_machine(ip) {
+            Some("a port of this node")
+        } else if self.nodes.iter().any(|node| node.fits(host, Some(ip), port))
+            || self.cluster.contains(ip, port)
+        {
+            Some("a node of this cluster")
+        } else {
+            None
+        }
     }
 
     /// Checks a host that is reached through a proxy. The proxy resolves its name, so network rules
@@ -99,7 +128,7 @@ impl Targets {
     /// # Errors
     ///
     /// As [`Self::check`].
-    pub fn check_proxied(&self, host: &str, port: u16) -> Result<(), String> {
+    pub fn check_proxied(&self, host: &str, port: u16) -> Result<(), TargetDenied> {
         match host.parse::<IpAddr>() {
             Ok(ip) => self.check(host, SocketAddr::new(ip, port)),
             Err(_) => {
@@ -109,22 +138,21 @@ impl Targets {
         }
     }
 
-    fn check_denied(&self, host: &str, ip: Option<IpAddr>, port: u16) -> Result<(), String> {
+    fn check_denied(&self, host: &str, ip: Option<IpAddr>, port: u16) -> Result<(), TargetDenied> {
         match self.deny.iter().find(|rule| rule.fits(host, ip, port)) {
-            Some(rule) => Err(format!(
-                "the worker does not allow {}: it was started with `--deny-target {rule}`",
-                describe_target(host, ip, port)
-            )),
+            Some(rule) => Err(TargetDenied::ByRule {
+                target: describe_target(host, ip, port),
+                rule: rule.clone(),
+            }),
             None => Ok(()),
         }
     }
 
-    fn check_allowed(&self, host: &str, ip: Option<IpAddr>, port: u16) -> Result<(), String> {
+    fn check_allowed(&self, host: &str, ip: Option<IpAddr>, port: u16) -> Result<(), TargetDenied> {
         if self.allow.is_empty() || self.allow.iter().any(|rule| rule.fits(host, ip, port)) {
             return Ok(());
         }
-        let target = describe_target(host, ip, port);
-        Err(format!("the worker does not allow {target}: it is not in `--allow-target`"))
+        Err(TargetDenied::NotListed { target: describe_target(host, ip, port) })
     }
 }
 
@@ -227,12 +255,12 @@ mod tests {
         assert!(is_allowed(&targets, "shop.example.com", "192.0.2.1:443"));
         assert!(!is_allowed(&targets, "example.org", "192.0.2.1:443"));
         let check = |host, address: &str| targets.check(host, address.parse().unwrap());
-        let error = check("shop.example.com", "10.9.1.1:443").unwrap_err();
+        let error = check("shop.example.com", "10.9.1.1:443").unwrap_err().to_string();
         assert!(error.contains("`--deny-target 10.9.0.0/16`"), "{error}");
-        let error = check("pay.example.com", "192.0.2.1:443").unwrap_err();
+        let error = check("pay.example.com", "192.0.2.1:443").unwrap_err().to_string();
         assert!(error.contains("`--deny-target pay.example.com`"), "{error}");
         assert!(check("shop.example.com", "192.0.2.1:25").is_err());
-        let error = check("example.org", "192.0.2.1:443").unwrap_err();
+        let error = check("example.org", "192.0.2.1:443").unwrap_err().to_string();
         assert!(error.contains("it is not in `--allow-target`"), "{error}");
     }
 

@@ -1,5 +1,6 @@
-//! TLS towards the target.
+//! Builds TLS connectors from the settings of a test: versions, trusted CAs, and client certificate.
 
+mod config_error;
 mod handshake_error;
 mod verifier;
 
@@ -10,12 +11,13 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_plan::{Secrets, Tls, TlsVersion};
 use rustls::client::{ClientSessionMemoryCache, Resumption};
 use rustls::crypto::ring;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsConnector;
 
+pub use self::config_error::TlsConfigError;
 pub(crate) use self::handshake_error::{explain, kind_of};
 use self::verifier::AnyNameVerifier;
 
@@ -42,21 +44,15 @@ impl Tickets {
 /// # Errors
 ///
 /// If the certificates or versions cannot be used.
-pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, String> {
+pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, TlsConfigError> {
     let provider = Arc::new(ring::default_provider());
-    let versions: Vec<&'static rustls::SupportedProtocolVersion> =
-        [(TlsVersion::V1_2, &rustls::version::TLS12), (TlsVersion::V1_3, &rustls::version::TLS13)]
-            .into_iter()
-            .filter(|(version, _)| settings.min.is_none_or(|min| *version >= min))
-            .filter(|(version, _)| settings.max.is_none_or(|max| *version <= max))
-            .map(|(_, supported)| supported)
-            .collect();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&versions)
-        .map_err(|error| format!("no TLS version is enabled: {error}"))?;
+        .with_protocol_versions(&enabled_versions(settings))
+        .map_err(TlsConfigError::NoVersion)?;
+
     let config = if settings.insecure {
-        let anything = Arc::new(AnyNameVerifier { provider, roots: None });
-        builder.dangerous().with_custom_certificate_verifier(anything)
+        let accept_all = Arc::new(AnyNameVerifier { provider, roots: None });
+        builder.dangerous().with_custom_certificate_verifier(accept_all)
     } else {
         builder.with_root_certificates(roots(settings)?)
     };
@@ -64,15 +60,25 @@ pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, Stri
         None => config.with_no_client_auth(),
         Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
     };
+
     config.resumption = Resumption::disabled();
     Ok(TlsConnector::from(Arc::new(config)))
+}
+
+fn enabled_versions(settings: &Tls) -> Vec<&'static rustls::SupportedProtocolVersion> {
+    [(TlsVersion::V1_2, &rustls::version::TLS12), (TlsVersion::V1_3, &rustls::version::TLS13)]
+        .into_iter()
+        .filter(|(version, _)| settings.min.is_none_or(|min| *version >= min))
+        .filter(|(version, _)| settings.max.is_none_or(|max| *version <= max))
+        .map(|(_, supported)| supported)
+        .collect()
 }
 
 /// The same connector, which verifies who issued a certificate, but not the names in it.
 pub(crate) fn ignoring_names(
     connector: &TlsConnector,
     settings: &Tls,
-) -> Result<TlsConnector, String> {
+) -> Result<TlsConnector, TlsConfigError> {
     let mut config = ClientConfig::clone(connector.config());
     let provider = Arc::clone(config.crypto_provider());
     let verifier = AnyNameVerifier { provider, roots: Some(roots(settings)?) };
@@ -85,7 +91,7 @@ pub(crate) fn ignoring_names(
 /// # Errors
 ///
 /// If the certificates or versions cannot be used.
-pub fn probe_connector(settings: &Tls) -> Result<TlsConnector, String> {
+pub fn probe_connector(settings: &Tls) -> Result<TlsConnector, TlsConfigError> {
     let connector = connector(settings, &Secrets::default())?;
     let mut config = ClientConfig::clone(connector.config());
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -97,48 +103,53 @@ pub fn probe_connector(settings: &Tls) -> Result<TlsConnector, String> {
 /// # Errors
 ///
 /// If they cannot be read or do not belong together.
-pub fn check_client_certificate(settings: &Tls, secrets: &Secrets) -> Result<(), String> {
+pub fn check_client_certificate(settings: &Tls, secrets: &Secrets) -> Result<(), TlsConfigError> {
     client_identity(settings, secrets).map(drop)
 }
 
-fn client_identity(settings: &Tls, secrets: &Secrets) -> Result<Option<SingleCertAndKey>, String> {
+/// Returns the client certificate with its key, if the test has one.
+fn client_identity(
+    settings: &Tls,
+    secrets: &Secrets,
+) -> Result<Option<SingleCertAndKey>, TlsConfigError> {
     let (Some(cert), Some(key)) = (&settings.cert, &settings.key_secret) else { return Ok(None) };
     let chain = CertificateDer::pem_slice_iter(cert.as_bytes())
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| format!("cannot read `tls.cert`: {error}"))?;
-    let key = secrets.0.get(key).ok_or_else(|| format!("the secret `{key}` has no value"))?;
-    if key.contains("ENCRYPTED") {
-        let message = "`tls.key` is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`";
-        return Err(message.to_owned());
-    }
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| match error {
-        pem::Error::NoItemsFound => "`tls.key` has no private key in PEM format".to_owned(),
-        error => format!("cannot read `tls.key`: {error}"),
-    })?;
-    let key = (ring::default_provider().key_provider)
-        .load_private_key(key)
-        .map_err(|error| format!("cannot use `tls.key`: {error}"))?;
-    // rustls compares them too, but refuses all certificates of X.509 v1, which is what
-    // `openssl x509 -req` makes. The public key is in the certificate byte for byte.
+        .map_err(TlsConfigError::UnreadableCertificate)?;
+    let key_pem = secrets.0.get(key).ok_or_else(|| TlsConfigError::MissingSecret(key.clone()))?;
+    let key = signing_key(key_pem)?;
+
+    // rustls can check that the key fits the certificate, but it refuses all certificates of X.509
+    // v1, which `openssl x509 -req` makes. The public key is in the certificate byte for byte.
     let is_pair = chain.first().zip(key.public_key()).is_some_and(|(certificate, public)| {
         certificate.windows(public.len()).any(|part| part == public.as_ref())
     });
     if !is_pair {
-        return Err("`tls.key` does not belong to the certificate in `tls.cert`".to_owned());
+        return Err(TlsConfigError::KeyMismatch);
     }
     Ok(Some(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
 }
 
-pub(crate) fn roots(settings: &Tls) -> Result<RootCertStore, String> {
+fn signing_key(key_pem: &str) -> Result<Arc<dyn SigningKey>, TlsConfigError> {
+    if key_pem.contains("ENCRYPTED") {
+        return Err(TlsConfigError::EncryptedKey);
+    }
+
+    let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|error| match error {
+        pem::Error::NoItemsFound => TlsConfigError::NoKey,
+        error => TlsConfigError::UnreadableKey(error),
+    })?;
+    ring::default_provider().key_provider.load_private_key(key).map_err(TlsConfigError::UnusableKey)
+}
+
+/// Returns the trusted CAs: those in `tls.ca`, or else those of the system.
+pub(crate) fn roots(settings: &Tls) -> Result<RootCertStore, TlsConfigError> {
     let mut roots = RootCertStore::empty();
     match &settings.ca {
         Some(pem) => {
             for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-                let certificate =
-                    certificate.map_err(|error| format!("cannot read `tls.ca`: {error}"))?;
-                roots
-                    .add(certificate)
-                    .map_err(|error| format!("cannot use a certificate in `tls.ca`: {error}"))?;
+                let certificate = certificate.map_err(TlsConfigError::UnreadableCa)?;
+                roots.add(certificate).map_err(TlsConfigError::UnusableCa)?;
             }
         }
         None => {
@@ -153,9 +164,10 @@ pub(crate) fn roots(settings: &Tls) -> Result<RootCertStore, String> {
 #[must_use]
 pub fn system_roots_pem() -> String {
     let found = rustls_native_certs::load_native_certs().certs;
-    let usable = found.iter().filter(|it| webpki::anchor_from_trusted_cert(it).is_ok());
-    let pem = usable.map(|it| {
-        let text = BASE64_STANDARD.encode(it);
+    let usable =
+        found.iter().filter(|certificate| webpki::anchor_from_trusted_cert(certificate).is_ok());
+    let pem = usable.map(|certificate| {
+        let text = BASE64_STANDARD.encode(certificate);
         format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
     });
     pem.collect()
@@ -177,6 +189,7 @@ mod tests {
         let (cert, key_secret) = (Some(cert.to_owned()), Some("key".to_owned()));
         let secrets = Secrets([("key".to_owned(), key.to_owned())].into());
         check_client_certificate(&Tls { cert, key_secret, ..Tls::default() }, &secrets)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -12,12 +12,19 @@ use crate::stream::Origin;
 /// The largest head of a proxy's response.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-const SOCKS: u8 = 5;
+const SOCKS_VERSION: u8 = 5;
+const RESERVED: u8 = 0;
+const SUCCEEDED: u8 = 0;
+const CONNECT: u8 = 1;
+
+// The authentication methods of SOCKS5, and the version of the exchange for passwords.
 const NO_AUTHENTICATION: u8 = 0;
 const PASSWORD: u8 = 2;
-const CONNECT: u8 = 1;
+const PASSWORD_VERSION: u8 = 1;
+
+// The address types of SOCKS5.
 const IPV4: u8 = 1;
-const NAME: u8 = 3;
+const DOMAIN_NAME: u8 = 3;
 const IPV6: u8 = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +52,7 @@ pub(crate) async fn open(
     origin: &Origin,
 ) -> Result<(), TunnelError> {
     match proxy.kind {
-        ProxyKind::Connect => http(stream, proxy, origin).await,
+        ProxyKind::Connect => http_connect(stream, proxy, origin).await,
         ProxyKind::Socks5 => {
             socks_greeting(stream, proxy).await?;
             socks_connect(stream, origin).await
@@ -53,8 +60,8 @@ pub(crate) async fn open(
     }
 }
 
-/// RFC 9110, section 9.3.6.
-async fn http(
+/// Opens a tunnel with the `CONNECT` method (RFC 9110, section 9.3.6).
+async fn http_connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     proxy: &ProxyServer,
     Origin { host, port, .. }: &Origin,
@@ -64,9 +71,11 @@ async fn http(
     if !to.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid host name").into());
     }
+
     let credentials = proxy.authorization_line();
     let request = format!("CONNECT {to} HTTP/1.1\r\nhost: {to}\r\n{credentials}\r\n");
     stream.write_all(request.as_bytes()).await?;
+
     loop {
         match read_status(stream).await? {
             100..200 => {}
@@ -87,6 +96,7 @@ async fn read_status(stream: &mut (impl AsyncRead + Unpin)) -> Result<u16, Tunne
         }
         head.push(stream.read_u8().await?);
     }
+
     let line = head.split_inclusive(|&byte| byte == b'\n').next().unwrap_or_default();
     let mut response = httparse::Response::new(&mut []);
     match (response.parse(line), response.code) {
@@ -95,35 +105,38 @@ async fn read_status(stream: &mut (impl AsyncRead + Unpin)) -> Result<u16, Tunne
     }
 }
 
-/// RFC 1928, section 3, and RFC 1929.
+/// Agrees on an authentication method (RFC 1928, section 3), and logs in if needed (RFC 1929).
 async fn socks_greeting(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     proxy: &ProxyServer,
 ) -> Result<(), TunnelError> {
     let credentials = proxy.credentials.as_ref().and_then(|pair| pair.split_once(':'));
+
+    // The second byte is the number of methods that follow.
     let offer: &[u8] = match credentials {
-        Some(_) => &[SOCKS, 2, NO_AUTHENTICATION, PASSWORD],
-        None => &[SOCKS, 1, NO_AUTHENTICATION],
+        Some(_) => &[SOCKS_VERSION, 2, NO_AUTHENTICATION, PASSWORD],
+        None => &[SOCKS_VERSION, 1, NO_AUTHENTICATION],
     };
     stream.write_all(offer).await?;
+
     match (stream.read_u16().await?.to_be_bytes(), credentials) {
-        ([SOCKS, NO_AUTHENTICATION], _) => Ok(()),
-        ([SOCKS, PASSWORD], Some((user, password))) => {
-            stream
-                .write_all(&[vec![1], length_prefixed(user)?, length_prefixed(password)?].concat())
-                .await?;
+        ([SOCKS_VERSION, NO_AUTHENTICATION], _) => Ok(()),
+        ([SOCKS_VERSION, PASSWORD], Some((user, password))) => {
+            let login =
+                [vec![PASSWORD_VERSION], length_prefixed(user)?, length_prefixed(password)?];
+            stream.write_all(&login.concat()).await?;
             match stream.read_u16().await?.to_be_bytes() {
-                [_, 0] => Ok(()),
+                [_, SUCCEEDED] => Ok(()),
                 _ => Err(TunnelError::WrongCredentials),
             }
         }
-        ([SOCKS, _], Some(_)) => Err(TunnelError::WrongCredentials),
-        ([SOCKS, _], None) => Err(TunnelError::NoCredentials),
+        ([SOCKS_VERSION, _], Some(_)) => Err(TunnelError::WrongCredentials),
+        ([SOCKS_VERSION, _], None) => Err(TunnelError::NoCredentials),
         _ => Err(TunnelError::Invalid("SOCKS5")),
     }
 }
 
-/// RFC 1928, sections 4 to 6.
+/// Asks the proxy to connect to the origin (RFC 1928, sections 4 to 6).
 async fn socks_connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     origin: &Origin,
@@ -131,19 +144,23 @@ async fn socks_connect(
     let (kind, address) = match origin.host.parse() {
         Ok(IpAddr::V4(ip)) => (IPV4, ip.octets().to_vec()),
         Ok(IpAddr::V6(ip)) => (IPV6, ip.octets().to_vec()),
-        Err(_) => (NAME, length_prefixed(&origin.host)?),
+        Err(_) => (DOMAIN_NAME, length_prefixed(&origin.host)?),
     };
-    let request = [&[SOCKS, CONNECT, 0, kind][..], &address, &origin.port.to_be_bytes()].concat();
+    let request =
+        [&[SOCKS_VERSION, CONNECT, RESERVED, kind][..], &address, &origin.port.to_be_bytes()]
+            .concat();
     stream.write_all(&request).await?;
+
     let address_bytes = match stream.read_u32().await?.to_be_bytes() {
-        [SOCKS, 0, _, IPV4] => 4,
-        [SOCKS, 0, _, IPV6] => 16,
-        [SOCKS, 0, _, NAME] => usize::from(stream.read_u8().await?),
-        [SOCKS, reply @ 1..=255, ..] => return Err(TunnelError::Reply(reply)),
+        [SOCKS_VERSION, SUCCEEDED, _, IPV4] => 4,
+        [SOCKS_VERSION, SUCCEEDED, _, IPV6] => 16,
+        [SOCKS_VERSION, SUCCEEDED, _, DOMAIN_NAME] => usize::from(stream.read_u8().await?),
+        [SOCKS_VERSION, reply @ 1..=255, ..] => return Err(TunnelError::Reply(reply)),
         _ => return Err(TunnelError::Invalid("SOCKS5")),
     };
-    // The proxy's own address and port.
-    stream.read_exact(&mut vec![0; address_bytes + 2]).await?;
+
+    // The reply ends with the proxy's own address and port, which are not part of the tunnel's data.
+    stream.read_exact(&mut vec![0; address_bytes + size_of::<u16>()]).await?;
     Ok(())
 }
 

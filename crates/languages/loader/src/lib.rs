@@ -119,7 +119,7 @@ fn compile_file(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, L
 
 fn with_valid_certificate(compiled: Compiled) -> Result<Compiled, LoadError> {
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
-        .map_err(LoadError::Certificate)?;
+        .map_err(|error| LoadError::Certificate(error.to_string()))?;
     Ok(compiled)
 }
 

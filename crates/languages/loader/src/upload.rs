@@ -137,7 +137,8 @@ impl Upload {
         let (mut compiled, script) = Loaded::new(Path::new(self.name()), None, settings, &no_fetch)
             .and_then(|loaded| hyperscale_k6::compile(loaded, &[]))
             .map_err(|error| error.to_string())?;
-        hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)?;
+        hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
+            .map_err(|error| error.to_string())?;
         for notice in &script.notices {
             if let (Notice::Refusal(why), Dialect::K6) = (notice, script.dialect()) {
                 return Err(why.clone());

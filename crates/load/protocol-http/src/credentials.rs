@@ -46,7 +46,9 @@ impl Credentials {
             Self::Aws(signer) => {
                 signer.normalize(url);
                 let content = || aws::content_hash([body]);
-                return signer.sign((method, url), headers, content, clock::wall_millis());
+                return signer
+                    .sign((method, url), headers, content, clock::wall_millis())
+                    .map_err(|error| error.to_string());
             }
         };
         headers.extend(value.map(|value| ("authorization".to_owned(), value.to_owned())));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use dimpl::{Config, PskResolver};
 use hyperscale_plan::TlsVersion;
 
-use super::{Dtls, Scratch, Setup, failed};
+use super::{Dtls, Scratch, Setup, tls_failure};
 use crate::clock;
 use crate::dial::{Dialer, Psk};
 use crate::failure::Failure;
@@ -31,59 +31,67 @@ impl Dialer {
         psk: Option<&Psk>,
         scratch: &Scratch,
     ) -> Result<(Box<Dtls>, Duration), Failure> {
-        let (settings, timeout) = (&self.settings.tls, self.settings.tls_timeout);
-        let setup = || {
-            self.dtls.get_or_init(|| Setup::new(settings, &self.secrets)).as_ref().map_err(failed)
-        };
-        let (socket, config) = (self.udp(origin).await?, Config::builder());
-        let mut engine = match psk {
-            Some(_) if settings.min == Some(TlsVersion::V1_3) => {
-                return Err(failed("`psk` needs DTLS 1.2, which `tls.min` excludes"));
-            }
-            Some(psk) => {
-                let config = config.with_psk_client(psk.identity.clone(), Arc::new(psk.clone()));
-                dimpl::Dtls::new_12_psk(Arc::new(config.build().map_err(failed)?), clock::now())
-            }
-            None => {
-                let new = match (settings.min, settings.max) {
-                    (Some(TlsVersion::V1_3), _) => dimpl::Dtls::new_13,
-                    (_, Some(TlsVersion::V1_2)) => dimpl::Dtls::new_12,
-                    _ => dimpl::Dtls::new_auto,
-                };
-                new(
-                    Arc::new(config.build().map_err(failed)?),
-                    setup()?.certificate.clone(),
-                    clock::now(),
-                )
-            }
-        };
-        engine.set_active(true);
+        let socket = self.udp(origin).await?;
+        let mut engine = self.dtls_engine(psk)?;
+        engine.set_active(true); // The active side is the client.
+
         let start = clock::now();
         let mut session = Box::new(Dtls {
             socket,
             engine,
-            wake: start,
+            next_timer: start,
             peer_certificate: None,
             received: VecDeque::new(),
             is_connected: false,
             is_closed: false,
         });
+
         let handshake = async {
             while !session.is_connected {
                 session.advance(scratch).await?;
             }
             Ok(())
         };
-        let late = |_elapsed| failed(format!("no DTLS session within {timeout:?}"));
-        tokio::time::timeout(timeout, handshake).await.map_err(late)??;
+        let timeout = self.settings.tls_timeout;
+        let timed_out = |_elapsed| tls_failure(format!("no DTLS session within {timeout:?}"));
+        tokio::time::timeout(timeout, handshake).await.map_err(timed_out)??;
+
+        // The library only reports the certificate. With a pre-shared key, the server needs none.
         if psk.is_none() {
-            let certificate = session
-                .peer_certificate
-                .take()
-                .ok_or_else(|| failed("the server has no certificate"))?;
-            setup()?
-                .verify(&certificate, settings.server_name.as_deref().unwrap_or(&origin.host))?;
+            let Some(certificate) = session.peer_certificate.take() else {
+                return Err(tls_failure("the server has no certificate"));
+            };
+            let name = self.settings.tls.server_name.as_deref().unwrap_or(&origin.host);
+            self.dtls_setup()?.verify(&certificate, name)?;
         }
         Ok((session, clock::now() - start))
+    }
+
+    /// Creates the library's state machine for the DTLS versions that the test allows.
+    fn dtls_engine(&self, psk: Option<&Psk>) -> Result<dimpl::Dtls, Failure> {
+        let settings = &self.settings.tls;
+        if let Some(psk) = psk {
+            if settings.min == Some(TlsVersion::V1_3) {
+                return Err(tls_failure("`psk` needs DTLS 1.2, which `tls.min` excludes"));
+            }
+            let builder =
+                Config::builder().with_psk_client(psk.identity.clone(), Arc::new(psk.clone()));
+            let config = Arc::new(builder.build().map_err(tls_failure)?);
+            return Ok(dimpl::Dtls::new_12_psk(config, clock::now()));
+        }
+
+        let new_engine = match (settings.min, settings.max) {
+            (Some(TlsVersion::V1_3), _) => dimpl::Dtls::new_13,
+            (_, Some(TlsVersion::V1_2)) => dimpl::Dtls::new_12,
+            _ => dimpl::Dtls::new_auto,
+        };
+        let config = Arc::new(Config::builder().build().map_err(tls_failure)?);
+        Ok(new_engine(config, self.dtls_setup()?.certificate.clone(), clock::now()))
+    }
+
+    /// Returns the certificate and the verifier, which are created for the first session.
+    fn dtls_setup(&self) -> Result<&Setup, Failure> {
+        let setup = self.dtls.get_or_init(|| Setup::new(&self.settings.tls, &self.secrets));
+        setup.as_ref().map_err(tls_failure)
     }
 }

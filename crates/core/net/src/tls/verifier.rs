@@ -45,6 +45,7 @@ impl ServerCertVerifier for AnyNameVerifier {
         let key = public_key(certificate)?;
         let key = webpki::RawPublicKeyEntity::try_from(&key)
             .map_err(|_invalid| CertificateError::BadEncoding)?;
+
         // In TLS 1.2, a scheme does not name its curve, so it has several algorithms.
         let schemes = self.provider.signature_verification_algorithms.mapping.iter();
         let is_valid = (schemes.filter(|(scheme, _)| *scheme == signature.scheme))
@@ -52,9 +53,11 @@ impl ServerCertVerifier for AnyNameVerifier {
             .any(|algorithm| {
                 key.verify_signature(*algorithm, message, signature.signature()).is_ok()
             });
-        is_valid
-            .then(HandshakeSignatureValid::assertion)
-            .ok_or(CertificateError::BadSignature.into())
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(

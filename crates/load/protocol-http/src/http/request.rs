@@ -231,7 +231,9 @@ impl PreparedRequest {
                 _ => aws::content_hash(body.parts().iter().map(|part| &part[..])),
             };
             signer.normalize(&mut url);
-            signer.sign((&method, &url), &mut headers, content, now).map_err(EvalError)?;
+            signer
+                .sign((&method, &url), &mut headers, content, now)
+                .map_err(|error| EvalError(error.to_string()))?;
         }
         let redirects = step.redirects;
         let closes = headers.iter().any(|(name, value)| is_close(name, Some(value)));

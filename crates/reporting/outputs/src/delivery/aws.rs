@@ -51,7 +51,9 @@ impl Signer {
         };
         let mut lines = headers.iter().map(line).collect();
         let content = || aws::content_hash([body]);
-        self.0.sign((method.as_str(), url), &mut lines, content, clock::wall_millis())?;
+        self.0
+            .sign((method.as_str(), url), &mut lines, content, clock::wall_millis())
+            .map_err(|error| error.to_string())?;
         let header = |(name, value): (String, String)| {
             Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?))
         };

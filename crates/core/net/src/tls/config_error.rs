@@ -1,0 +1,39 @@
+//! The errors in the TLS settings of a test.
+
+use hyperscale_model::Outcome;
+use rustls_pki_types::pem;
+
+use crate::failure::Failure;
+
+/// The TLS settings cannot be used. Each message includes that of its source.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum TlsConfigError {
+    #[error("no TLS version is enabled: {0}")]
+    NoVersion(#[source] rustls::Error),
+    #[error("cannot read `tls.cert`: {0}")]
+    UnreadableCertificate(#[source] pem::Error),
+    #[error("the secret `{0}` has no value")]
+    MissingSecret(String),
+    #[error("`tls.key` is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`")]
+    EncryptedKey,
+    #[error("`tls.key` has no private key in PEM format")]
+    NoKey,
+    #[error("cannot read `tls.key`: {0}")]
+    UnreadableKey(#[source] pem::Error),
+    #[error("cannot use `tls.key`: {0}")]
+    UnusableKey(#[source] rustls::Error),
+    #[error("`tls.key` does not belong to the certificate in `tls.cert`")]
+    KeyMismatch,
+    #[error("cannot read `tls.ca`: {0}")]
+    UnreadableCa(#[source] pem::Error),
+    #[error("cannot use a certificate in `tls.ca`: {0}")]
+    UnusableCa(#[source] rustls::Error),
+}
+
+impl TlsConfigError {
+    /// Returns the failure of a connection that needs these settings.
+    pub(crate) fn into_failure(self) -> Failure {
+        Failure::new(Outcome::Tls, self.to_string())
+    }
+}
