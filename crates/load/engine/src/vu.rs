@@ -1,4 +1,8 @@
 //! A virtual user (VU): a task that runs one iteration after another over its own connections.
+//!
+//! [`Vu`] is the state that all test languages share. `lifecycle` has its task, `control` the
+//! signals from its executor, and `exchange` its calls. A worker may have millions of VUs, so state
+//! that few of them need is boxed.
 
 pub(crate) mod behavior;
 pub(crate) mod caller;
@@ -38,6 +42,10 @@ use crate::work::Stop;
 /// Pause after a request that could not be sent, so that the VU does not spin.
 pub const UNSENT_PAUSE: Duration = Duration::from_millis(10);
 
+/// The kinds of seeds, which give a VU and an iteration of the same number different sequences.
+const SEED_OF_VU: u64 = 0;
+const SEED_OF_ITERATION: u64 = 1;
+
 /// Control flow after a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
@@ -76,7 +84,7 @@ pub struct IterationState {
     pub first_due: Option<Instant>,
     /// The cause, if the generator could not send one of its requests.
     pub unsent: Option<LoadCause>,
-    /// Its work is done, so a stop no longer cuts it.
+    /// Its work is done, so a stop no longer interrupts it.
     pub(crate) is_resting: bool,
     /// The kind of step that failed the iteration, if any.
     pub failed_by: Option<FailedBy>,
@@ -104,7 +112,7 @@ pub struct Vu {
     /// The test ended the VU on purpose, not after a failure.
     pub has_stopped: bool,
     watchdog: Watchdog,
-    /// The iteration and the groups whose durations are being measured, the innermost last.
+    /// The timers of the iteration and of its open groups, the innermost last.
     #[expect(
         clippy::box_collection,
         reason = "the fastest tests have none, and each task must stay small"
@@ -129,12 +137,14 @@ impl AsMut<Self> for Vu {
 impl Vu {
     pub(crate) fn new(run: Rc<Run>, control: Rc<Control>, number: u64) -> Self {
         let vu = run.slice.global(number).unwrap_or(number);
-        let random = SplitMix::new(run.seed_of(vu, 0));
+        let random = SplitMix::new(run.seed_of(vu, SEED_OF_VU));
         let locals = vec![None; run.workflow().locals.len()];
+
         let kept = KeptResponse::new(run.bodies());
-        let is_noted = run.transcript().is_some_and(|transcript| transcript.has_requests);
-        let notes = is_noted.then(Box::default);
+        let is_transcribed = run.transcript().is_some_and(|transcript| transcript.has_requests);
+        let notes = is_transcribed.then(Box::default);
         let net = Net { sessions: Sessions::default(), kept, notes, provisional: None };
+
         Self {
             run,
             control,
@@ -158,13 +168,18 @@ impl Vu {
     /// Resets the per-iteration state. `row` is the iteration's number within the whole load.
     pub(crate) fn prepare_iteration(&mut self, row: u64, draw: Option<u64>) {
         let run = Rc::clone(&self.run);
-        (self.iteration.has_requested, self.iteration.failed_by) = (false, None);
-        (self.iteration.first_due, self.iteration.unsent) = (None, None);
+        self.iteration.has_requested = false;
+        self.iteration.failed_by = None;
+        self.iteration.first_due = None;
+        self.iteration.unsent = None;
+
         self.position.is_in_iteration = true;
         self.position.iteration = self.begun;
         self.position.row = row;
         self.position.draw = draw;
-        self.random = SplitMix::new(run.seed_of(row, 1));
+        self.random = SplitMix::new(run.seed_of(row, SEED_OF_ITERATION));
+
+        // The iterations of a recorded session share their variables and cookies.
         if self.position.continues_session {
             return;
         }
@@ -178,49 +193,56 @@ impl Vu {
 
     /// Counts the end of an iteration, at the time at which its first request was due.
     pub(crate) fn count_iteration(&mut self, was_interrupted: bool) {
-        let was_interrupted = !std::mem::take(&mut self.iteration.is_resting) && was_interrupted;
-        let (run, due) = (&self.run, self.iteration.first_due.unwrap_or_else(clock::now));
-        let (has_failed, unsent) = (
-            self.iteration.failed_by.is_some(),
-            self.iteration.unsent.filter(|_| !was_interrupted),
-        );
+        // An iteration that was in its final think time has done all its work.
+        let was_resting = std::mem::take(&mut self.iteration.is_resting);
+        let was_interrupted = !was_resting && was_interrupted;
+        let run = &self.run;
+        let due = self.iteration.first_due.unwrap_or_else(clock::now);
+        let has_failed = self.iteration.failed_by.is_some();
+        let unsent = self.iteration.unsent;
+
         run.as_due_at(due, || {
             run.end_iteration(self.number, was_interrupted);
-            if has_failed || (!was_interrupted && unsent.is_none()) {
-                run.record(
-                    run.series.failed(self.iteration.failed_by),
-                    f64::from(u8::from(has_failed)),
-                );
+
+            // An incomplete iteration might still have failed, so it does not count as a success.
+            let is_complete = !was_interrupted && unsent.is_none();
+            if has_failed || is_complete {
+                let series = run.series.failed(self.iteration.failed_by);
+                run.record(series, f64::from(u8::from(has_failed)));
             }
         });
-        match (unsent, self.iteration.limit.take().filter(|_| !was_interrupted)) {
-            (Some(cause), _) => run.count_as_missing(cause, due),
-            (None, Some(limit)) => run.tally.borrow_mut().counts.limit(limit),
-            (None, None) => {}
-        }
+
+        let limit = self.iteration.limit.take();
         if was_interrupted {
             self.interrupt_timers();
+        } else if let Some(cause) = unsent {
+            run.count_as_missing(cause, due);
+        } else if let Some(limit) = limit {
+            run.tally.borrow_mut().counts.limit(limit);
         }
     }
 
     /// Closes the connections of its requests, also those of its helpers. Cookies and sockets stay.
     pub fn drop_connections(&mut self) {
-        let (sessions, mut none) = (&mut self.net.sessions, Sessions::default());
-        // Lending replaces the shared connections, and the jar with them.
-        *none.jar() = sessions.jar().clone();
-        none.lend_to(sessions);
-        none.swap_connections(sessions);
+        let sessions = &mut self.net.sessions;
+        let mut unconnected = Sessions::default();
+
+        // Lending replaces the shared connections, but also the cookie jar, so that is copied first.
+        *unconnected.jar() = sessions.jar().clone();
+        unconnected.lend_to(sessions);
+        unconnected.swap_connections(sessions);
+
         self.helpers.iter_mut().for_each(Self::drop_connections);
     }
 
     /// Notifies the protocols of the end of an iteration and records provisional values, also for
     /// its helpers.
-    pub(crate) fn end_iteration(&mut self, is_whole: bool) {
-        self.net.sessions.others.end_iteration(is_whole);
+    pub(crate) fn end_iteration(&mut self, is_complete: bool) {
+        self.net.sessions.others.end_iteration(is_complete);
         if let Some(values) = self.net.provisional.take() {
             values.values().for_each(|&(series, value)| self.run.record_now(series, value));
         }
-        self.helpers.iter_mut().for_each(|helper| helper.end_iteration(is_whole));
+        self.helpers.iter_mut().for_each(|helper| helper.end_iteration(is_complete));
     }
 
     /// Applies the workflow's `on_error` to a failed request. `can_continue` is false if later
@@ -231,6 +253,7 @@ impl Vu {
             // was not sent.
             return Flow::EndIteration;
         }
+
         let flow = match self.run.workflow().on_error {
             OnError::Continue if can_continue => return Flow::Next,
             OnError::Continue | OnError::EndIteration => Flow::EndIteration,
@@ -242,6 +265,7 @@ impl Vu {
                 Flow::EndVu
             }
         };
+
         self.run.record(self.run.series.failed_steps.get(&step).copied(), 1.0);
         self.note_failed(FailedBy::Request);
         flow
@@ -264,6 +288,7 @@ impl Vu {
 
     /// Ends an iteration with a think time. That is outside its duration, and ends early if the
     /// VU has to leave.
+    // RENAME: final_think_time
     pub async fn rest(&mut self, time: Duration) {
         self.stop_timer(self.run.series.duration);
         self.iteration.is_resting = true;

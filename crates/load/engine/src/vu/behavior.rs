@@ -11,8 +11,8 @@ pub type SavedVu = Box<dyn Any>;
 
 /// A VU of a runtime, which wraps the engine's [`Vu`].
 ///
-/// Each future may be dropped at any await point, when the VU is cut. The futures are part of the
-/// VU's task, so they should box large states that are rarely needed.
+/// Each future may be dropped at any await point, when the VU is interrupted. The futures are part
+/// of the VU's task, so they should box large states that are rarely needed.
 pub trait Behavior: DerefMut<Target = Vu> + 'static {
     /// Runs before the first iteration. If it returns [`Flow::EndIteration`], it is retried after a
     /// delay.
@@ -23,7 +23,7 @@ pub trait Behavior: DerefMut<Target = Vu> + 'static {
     /// Runs one iteration.
     fn iterate(&mut self) -> impl Future<Output = Flow>;
 
-    /// Runs after an iteration that failed or was cut.
+    /// Runs after an iteration that failed or was interrupted.
     fn clean_up(&mut self) -> impl Future<Output = Flow> {
         ready(Flow::Next)
     }

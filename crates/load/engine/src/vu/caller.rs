@@ -44,6 +44,7 @@ pub trait Caller {
 
     /// Returns a message for the transcript if the response demands new credentials. The call is
     /// then repeated once, after [`Self::renew_credentials`]. `is_renewed` is set for that repetition.
+    // RENAME: credentials_refusal
     fn refusal(
         &self,
         _vu: &mut Self::Vu,
@@ -69,7 +70,8 @@ pub trait Caller {
     ) {
     }
 
-    /// Records the partial measurements of a try whose VU was cut.
+    /// Records the partial measurements of a try whose VU was interrupted.
+    // RENAME: on_interrupted
     fn on_cut(&self, _call: &InFlight, _answer: &mut Answer<'_>) {}
 }
 
@@ -106,6 +108,7 @@ pub struct TryResult {
     /// The protocol's outcome, with the reason if the server refused the call.
     pub result: Result<(Outcome, String), Failure>,
     /// The try timed out.
+    // RENAME: has_timed_out
     pub is_late: bool,
     /// End of the try, excluding time that the protocol reports as its own overhead.
     pub end: Instant,
@@ -123,6 +126,7 @@ impl TryResult {
     }
 }
 
+/// Returns the cause of missing load, if the generator itself is responsible for a failure.
 pub(crate) const fn unsent_cause(failure: &Failure) -> Option<LoadCause> {
     let FailureKind::Unsent(why) = failure.kind else { return None };
     Some(match why {

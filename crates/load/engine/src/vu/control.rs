@@ -1,4 +1,16 @@
 //! The signals that an executor sends to a VU.
+//!
+//! The executor and the VU run on the same thread, and share a [`Control`]. Its `Leave` state tells
+//! the VU when to exit:
+//!
+//! | State | Signal | Next state |
+//! |---|---|---|
+//! | `No` | `leave` | `AfterIteration` |
+//! | `AfterIteration` | `cancel_leave` | `No` |
+//! | any | `interrupt` | `Now`, which is final |
+//!
+//! An arrival rate also assigns iterations here. When it replays a recording, a VU is reserved for
+//! one session, and is not *idle* (free for other starts) until that session is complete.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -67,7 +79,7 @@ impl Control {
         }
     }
 
-    /// Undoes [`Self::leave`]. Returns false if the VU is already cut.
+    /// Undoes [`Self::leave`]. Returns false if the VU is already interrupted.
     pub(crate) fn cancel_leave(&self) -> bool {
         let is_interrupted = self.leave.get() == Leave::Now;
         if !is_interrupted {
@@ -102,18 +114,25 @@ impl Control {
         let mut session = self.session.borrow_mut();
         let session = session.get_or_insert_default();
         let is_free = std::mem::take(&mut session.is_waiting);
-        match is_free {
-            true => self.assign(start),
-            false => session.queued.push_back(Start { was_queued: true, ..start }),
+        if is_free {
+            self.assign(start);
+        } else {
+            session.queued.push_back(Start { was_queued: true, ..start });
         }
         is_free
     }
 
     /// Notes that its session has no more starts. Returns whether the VU is idle now.
     pub(crate) fn end_session(&self) -> bool {
-        let mut session = self.session.borrow_mut();
-        session.iter_mut().for_each(|it| it.is_complete = true);
-        session.take_if(|it| it.is_waiting).is_some()
+        let mut slot = self.session.borrow_mut();
+        let Some(session) = slot.as_mut() else { return false };
+        session.is_complete = true;
+
+        let is_idle = session.is_waiting;
+        if is_idle {
+            *slot = None;
+        }
+        is_idle
     }
 
     /// Moves on to the next queued start of its session, if it `may_start` one. Returns whether the
@@ -125,21 +144,26 @@ impl Control {
             self.start.set(session.queued.pop_front_if(|_| may_start()));
             return false;
         }
+
         session.is_waiting = true;
-        slot.take_if(|it| it.is_complete).is_some()
+        let is_idle = session.is_complete;
+        if is_idle {
+            *slot = None;
+        }
+        is_idle
     }
 
     pub(crate) fn is_leaving(&self) -> bool {
         self.leave.get() != Leave::No
     }
 
-    /// Waits until `is_held` returns false, or the VU must exit.
-    pub(crate) async fn wait_while(&self, is_held: impl Fn() -> bool) {
+    /// Waits until `is_blocked` returns false, or the VU must exit.
+    pub(crate) async fn wait_while(&self, is_blocked: impl Fn() -> bool) {
         poll_fn(|cx| {
-            if self.is_leaving() || !is_held() {
+            if self.is_leaving() || !is_blocked() {
                 return Poll::Ready(());
             }
-            self.remember(cx);
+            self.register_waker(cx);
             Poll::Pending
         })
         .await;
@@ -151,13 +175,14 @@ impl Control {
         }
     }
 
-    fn remember(&self, cx: &Context<'_>) {
+    fn register_waker(&self, cx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
         if waker.as_ref().is_none_or(|known| !known.will_wake(cx.waker())) {
             *waker = Some(cx.waker().clone());
         }
     }
 
+    /// Waits for an assigned iteration. Returns `None` if the VU must exit instead.
     pub(crate) async fn next_start(&self) -> Option<Start> {
         poll_fn(|cx| {
             if let Some(start) = self.start.take() {
@@ -166,13 +191,13 @@ impl Control {
             if self.is_leaving() {
                 return Poll::Ready(None);
             }
-            self.remember(cx);
+            self.register_waker(cx);
             Poll::Pending
         })
         .await
     }
 
-    /// Runs a future until the VU is cut. The caller pins it, or it would be stored twice.
+    /// Runs a future until the VU is interrupted. The caller pins it, or it would be stored twice.
     pub(crate) async fn until_interrupted<T>(
         &self,
         mut work: Pin<&mut impl Future<Output = T>>,
@@ -181,7 +206,7 @@ impl Control {
             if self.leave.get() == Leave::Now {
                 return Poll::Ready(None);
             }
-            self.remember(cx);
+            self.register_waker(cx);
             work.as_mut().poll(cx).map(Some)
         })
         .await

@@ -1,7 +1,7 @@
 //! Requests of a runtime whose VUs live in another process.
 //!
 //! That process follows redirects, and decides only after the response whether a request has
-//! failed. The latency is the sum of the exchanges on the wire, so its delays are no part of it.
+//! failed. The latency is the sum of the exchanges on the wire, without that process's delays.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -47,9 +47,11 @@ pub struct Timeouts {
 
 /// A request that is counted when it is dropped: as cancelled during an exchange, and otherwise
 /// with its latest outcome.
+// RENAME: DeferredRequest
 pub struct Deferred {
     call: InFlight,
     sample: SampleCall,
+    /// The total time of its exchanges so far.
     took: Duration,
     /// The outcome and its message; `None` during an exchange.
     ended: Option<(Outcome, String)>,
@@ -65,14 +67,17 @@ impl Deferred {
     pub fn begin(run: &Rc<Run>, (step, part): (StepIndex, PartIndex), sample: SampleCall) -> Self {
         let now = clock::now();
         Self {
-            call: InFlight::start(run, (step, Some(part)), now, now),
+            call: InFlight::start(run, step, Some(part), now, now),
             sample,
             took: Duration::ZERO,
             ended: None,
             unsent: None,
             request: None,
             response: KeptResponse::new(run.bodies()),
-            notes: run.transcript().is_some_and(|it| it.has_requests).then(Box::default),
+            notes: run
+                .transcript()
+                .is_some_and(|transcript| transcript.has_requests)
+                .then(Box::default),
         }
     }
 
@@ -87,20 +92,27 @@ impl Deferred {
     ) -> (Duration, Option<Failure>) {
         let start = self.call.run.lease.until_valid().await;
         self.resume_at(start);
+
+        // If an exchange has ended before, this one follows from it, for example as a redirect.
         let trace = &self.call.trace;
         if self.ended.take().is_some() {
             trace.redirected.set(trace.status.take().is_some_and(|status| status / 100 == 3));
             trace.follow_up();
         }
+
+        // The previous response stays only if the notes for a transcript still have to take it.
         if self.notes.is_none() {
-            self.response.clear(); // Notes take it first.
+            self.response.clear();
         }
+
         let result = {
-            let (keep, notes) = (Keep::All(BODY_BYTES_MAX), self.notes.as_deref_mut());
+            let keep = Keep::All(BODY_BYTES_MAX);
+            let notes = self.notes.as_deref_mut();
             let mut answer = Answer::new(trace, keep, &mut self.response, notes);
             let sending = pin!(self.request.insert(request).call(protocols, sessions, &mut answer));
-            within(timeouts, start, watchdog, trace, sending).await
+            with_timeouts(timeouts, start, watchdog, trace, sending).await
         };
+
         let took = clock::now() - start;
         self.took += took;
         self.call.note_answered();
@@ -145,7 +157,8 @@ impl Deferred {
     /// Moves the start, so that the time so far ends at `now`.
     fn resume_at(&mut self, now: Instant) {
         let start = now.checked_sub(self.took).unwrap_or(now);
-        (self.call.from, self.call.start) = (start, start);
+        self.call.from = start;
+        self.call.start = start;
     }
 
     /// Its status and byte counts.
@@ -158,9 +171,14 @@ impl Deferred {
         self.unsent
     }
 
-    /// Applies the test's own judgment, which is a failure if it has a message.
+    /// Applies the result that the test has decided on, which is a failure if it has a message.
+    // RENAME: set_result
     pub fn judge(&mut self, failure: Option<String>) {
-        let Some(ended) = self.ended.as_mut().filter(|_| self.unsent.is_none()) else { return };
+        let Some(ended) = &mut self.ended else { return };
+        if self.unsent.is_some() {
+            return;
+        }
+
         *ended = match (failure, ended.0) {
             (None, _) => (Outcome::Ok, String::new()),
             (Some(message), Outcome::Ok) => (Outcome::CheckFailed, message),
@@ -177,58 +195,75 @@ impl Deferred {
 impl Drop for Deferred {
     fn drop(&mut self) {
         let Self { call, request, response, .. } = self;
-        let Some((outcome, message)) = self.ended.take().filter(|_| call.is_request()) else {
+        // Without an outcome, dropping `call` counts the request as cancelled.
+        let Some((outcome, message)) = self.ended.take() else { return };
+        if !call.is_request() {
             return;
-        };
-        let (run, end) = (Rc::clone(&call.run), call.start + self.took);
-        match &request {
-            _ if outcome == Outcome::Ok => {}
-            Some(request) => call.keep_example(request, (outcome, &message), response),
-            None => run.keep_error(call.step, outcome, &message, call.start),
+        }
+        let run = Rc::clone(&call.run);
+        let end = call.start + self.took;
+
+        if outcome != Outcome::Ok {
+            match &request {
+                Some(request) => call.keep_example(request, outcome, &message, response),
+                None => run.keep_error(call.step, outcome, &message, call.start),
+            }
         }
         if self.notes.is_some() {
+            // Transcripts are written by a VU, and the real one lives in the other process.
             let mut vu = Vu::new(Rc::clone(&run), Rc::default(), 0);
-            (vu.net.notes, vu.net.kept) = (self.notes.take(), std::mem::take(response));
-            vu.transcribe(call, 0, (outcome, &message), end);
+            vu.net.notes = self.notes.take();
+            vu.net.kept = std::mem::take(response);
+            vu.transcribe(call, 0, outcome, &message, end);
         }
+
         if self.unsent.is_some() {
-            return run.as_due_at(call.from, || call.withdraw());
+            run.as_due_at(call.from, || call.withdraw());
+            return;
         }
+
         if let Some(sampler) = &run.sampler {
-            let method = request.as_ref().and_then(|it| Some(it.method_and_url()?.0));
+            let method = request.as_ref().and_then(Ready::method_and_url).map(|(method, _)| method);
             (self.sample)(sampler, call, method, (outcome, end), Try::Last);
         }
-        request.iter().for_each(|request| call.keep_if_slow(request, outcome, end));
+        if let Some(request) = request {
+            call.keep_if_slow(request, outcome, end);
+        }
         call.finish(outcome, end);
     }
 }
 
 /// Runs an exchange until it ends, or makes no progress for its timeout.
-async fn within(
+async fn with_timeouts(
     Timeouts { connect, silence }: Timeouts,
     start: Instant,
     watchdog: &mut Watchdog,
     trace: &Trace,
     mut sending: Pin<&mut impl Future<Output = Result<Outcome, Failure>>>,
 ) -> Result<Outcome, Failure> {
+    // Each poll that leaves the exchange unfinished notes the time if bytes have moved.
     let bytes = || trace.bytes_in.get() + trace.bytes_out.get();
-    let (mut seen, progressed) = (bytes(), Cell::new(None));
+    let mut bytes_seen = bytes();
+    let last_progress = Cell::new(None);
     let mut watched = pin!(poll_fn(|cx| {
         let poll = sending.as_mut().poll(cx);
-        if poll.is_pending() && std::mem::replace(&mut seen, bytes()) != bytes() {
-            progressed.set(Some(clock::now()));
+        if poll.is_pending() && std::mem::replace(&mut bytes_seen, bytes()) != bytes() {
+            last_progress.set(Some(clock::now()));
         }
         poll
     }));
+
     let mut now = start;
     loop {
-        let (deadline, outcome, what, limit) = match progressed.get() {
+        let (deadline, outcome, what, limit) = match last_progress.get() {
             None => (start + connect, Outcome::Connect, "connection", connect),
             Some(at) => (at + silence, Outcome::Timeout, "response", silence),
         };
         if now >= deadline {
             return Err(Failure::new(outcome, format!("no {what} within {limit:?}")));
         }
+
+        // Progress moves the deadline, even to an earlier time if `silence` is the shorter timeout.
         let until_check = (deadline - now).min(silence);
         if let Some(result) =
             watchdog.run_with_timeout(now, until_check, None, watched.as_mut()).await

@@ -1,4 +1,15 @@
 //! Sends and counts calls, for every runtime and every protocol.
+//!
+//! A call consists of one or more *tries*:
+//!
+//! ```text
+//! wait for the lease -> begin -> send a try -> evaluate -> finish
+//!                                    ^            |
+//!                                    '--- wait <--'  retry, or new credentials
+//! ```
+//!
+//! The future of [`exchange`] is part of each VU's task. Every variable that lives across one of its
+//! awaits costs memory for each VU, so the steps between the awaits are plain functions.
 
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -16,12 +27,12 @@ use crate::record::sampler::{Try, Unmeasured};
 use crate::record::transcript;
 use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult};
 use crate::vu::in_flight::InFlight;
-use crate::vu::retry::FailedTry;
+use crate::vu::retry::{FailedTry, NextTry};
 use crate::vu::watchdog::current_limit;
 use crate::vu::{Net, UNSENT_PAUSE, Vu};
 
-/// The response of a running try. If this is dropped while it still has samples, the VU was cut: a
-/// try that ends takes them out.
+/// The response of a running try. If this is dropped while it still has metric values, the VU was
+/// interrupted: a try that ends takes them out.
 struct PendingAnswer<'a, C: Caller> {
     answer: Answer<'a>,
     caller: &'a C,
@@ -36,6 +47,13 @@ impl<C: Caller> Drop for PendingAnswer<'_, C> {
     }
 }
 
+/// The result of a call's last try.
+struct EndedCall<T> {
+    outcome: Outcome,
+    end: Instant,
+    output: T,
+}
+
 /// Makes a call within the execution lease and its timeouts, retries it if needed, and counts it.
 #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
 pub fn exchange<C: Caller>(
@@ -45,12 +63,15 @@ pub fn exchange<C: Caller>(
 ) -> impl Future<Output = C::Output> {
     async move {
         let now = clock::now();
-        let mut start = match vu.as_mut().run.lease.is_valid_at(now) {
-            true => now,
-            false => now + Box::pin(vu.as_mut().wait_for_lease(now)).await,
+        let mut start = if vu.as_mut().run.lease.is_valid_at(now) {
+            now
+        } else {
+            now + Box::pin(vu.as_mut().wait_for_lease(now)).await
         };
-        let mut call = vu.as_mut().begin(caller.options(), start);
-        let (mut tries, mut is_renewed) = (0, false);
+        let mut call = vu.as_mut().begin_call(caller.options(), start);
+
+        let mut tries = 0;
+        let mut is_renewed = false;
         loop {
             let Vu { net: Net { sessions, kept, notes, .. }, watchdog, .. } = vu.as_mut();
             // The example of a request without a response must not show an earlier one.
@@ -60,36 +81,40 @@ pub fn exchange<C: Caller>(
                 let answer = Answer::new(&call.trace, keep, kept, notes.as_deref_mut());
                 let mut pending = PendingAnswer { answer, caller, call: &call };
                 let sending = ready.call(&call.run.protocols, sessions, &mut pending.answer);
-                let (timeout, first_byte_limit) =
-                    (caller.options().timeout, first_byte_limit_of(caller.options(), &call));
+                let timeout = caller.options().timeout;
+                let first_byte_limit = first_byte_limit_of(caller.options(), &call);
                 let result = watchdog
                     .run_with_timeout(start, timeout, first_byte_limit, pin!(sending))
                     .await;
                 end_try(result, &mut pending.answer, caller.options(), &call)
             };
-            let (again, is_refused) = match caller.refusal(vu, &call.trace, is_renewed) {
-                Some(why) => {
-                    (note_refused(vu.as_mut(), ready, caller, &call, try_result, why), true)
-                }
-                None => match conclude(vu, ready, caller, &mut call, try_result, tries) {
-                    ControlFlow::Break((outcome, end, output)) => {
-                        vu.as_mut().finish(caller.options().role, call, outcome, end);
+
+            let (retry_at, is_refused) = match caller.refusal(vu, &call.trace, is_renewed) {
+                Some(why) => (
+                    note_refused_credentials(vu.as_mut(), ready, caller, &call, try_result, why),
+                    true,
+                ),
+                None => match conclude_try(vu, ready, caller, &mut call, try_result, tries) {
+                    ControlFlow::Break(EndedCall { outcome, end, output }) => {
+                        vu.as_mut().finish_call(caller.options().role, call, outcome, end);
                         return output;
                     }
-                    ControlFlow::Continue(again) => (again, false),
+                    ControlFlow::Continue(retry_at) => (retry_at, false),
                 },
             };
+
+            // A try with refused credentials does not use up one of the test's retries.
             tries += u32::from(!is_refused);
             is_renewed |= is_refused;
             // Retries are rare: they must not make every VU's task larger.
-            Box::pin(wait_for_retry(vu, caller, &mut call, again, is_refused)).await;
+            Box::pin(wait_for_retry(vu, caller, &mut call, retry_at, is_refused)).await;
             start = call.start;
         }
     }
 }
 
 /// Records a try whose credentials were refused as a repeated one, and returns its end.
-fn note_refused(
+fn note_refused_credentials(
     vu: &mut Vu,
     ready: &Ready,
     caller: &impl Caller,
@@ -98,7 +123,7 @@ fn note_refused(
     why: &str,
 ) -> Instant {
     let outcome = try_result.result.map_or_else(|failure| failure.outcome, |(outcome, _)| outcome);
-    vu.transcribe(call, 0, (outcome, why), try_result.end);
+    vu.transcribe(call, 0, outcome, why, try_result.end);
     if let Some(sampler) = &call.run.sampler {
         caller.sample(sampler, call, ready, (outcome, try_result.end), Try::Repeated);
     }
@@ -116,46 +141,54 @@ async fn wait_for_retry<C: Caller>(
     if is_refused {
         caller.renew_credentials(vu).await;
     }
+
     let vu = vu.as_mut();
     call.trace.restart();
     call.trace.is_retry.set(true);
     vu.net.kept.free_large();
     call.start = at;
     clock::sleep_until(at).await;
+
     call.start = clock::now();
     if !vu.run.lease.is_valid_at(call.start) {
         call.note_answered();
         let waited = vu.wait_for_lease(call.start).await;
-        (call.from, call.start) = (call.from + waited, call.start + waited);
+        call.exclude_time(waited);
     }
+
     // Counted last, because a stop during the wait prevents the retry.
     vu.run.as_due_at(call.from, || vu.run.recorder.borrow_mut().retry(call.step, None));
 }
 
 /// Evaluates a try. Returns `Continue` with the start time of the next one, if the call is retried.
-fn conclude<C: Caller>(
+fn conclude_try<C: Caller>(
     vu: &mut C::Vu,
     ready: &Ready,
     caller: &C,
     call: &mut InFlight,
     try_result: TryResult,
     tries: u32,
-) -> ControlFlow<(Outcome, Instant, C::Output), Instant> {
-    let (end, unsent) = (try_result.end, try_result.unsent());
+) -> ControlFlow<EndedCall<C::Output>, Instant> {
+    let end = try_result.end;
+    let unsent = try_result.unsent();
     let Evaluation { mut outcome, mut message, has_failed_check, limit, output } =
         call.run.as_due_at(call.from, || caller.evaluate_try(vu, call, try_result));
     let vu = vu.as_mut();
     if vu.net.notes.is_some() && call.is_request() {
-        vu.transcribe(call, tries, (outcome, &message), end);
+        vu.transcribe(call, tries, outcome, &message, end);
     }
+
+    // A try that the generator could not send says nothing about the target. The request counts
+    // with its previous try, or not at all.
     if unsent.is_some() {
         vu.iteration.unsent = vu.iteration.unsent.or(unsent);
-        call.keep_example(ready, (outcome, &message), &vu.net.kept);
+        call.keep_example(ready, outcome, &message, &vu.net.kept);
         if !call.finish_as_last_try(end) {
             vu.run.as_due_at(call.from, || call.withdraw());
         }
-        return ControlFlow::Break((outcome, end, output));
+        return ControlFlow::Break(EndedCall { outcome, end, output });
     }
+
     if outcome != Outcome::Ok {
         call.note_unconnected(outcome, end);
     }
@@ -164,43 +197,44 @@ fn conclude<C: Caller>(
             caller.sample(sampler, call, ready, (outcome, end), which);
         }
     };
+
     if outcome != Outcome::Ok && call.is_request() {
         vu.net.sessions.drop_broken();
-        vu.net
-            .sessions
-            .authorization()
-            .iter()
-            .for_each(|header| call.run.mask_authorization(header));
+        if let Some(header) = &vu.net.sessions.authorization() {
+            call.run.mask_authorization(header);
+        }
         let failed =
             FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
         outcome = outcome_with_uncertain_effect(&call.trace, outcome, &mut message);
-        match caller.retry().and_then(|retry| failed.alone(retry, tries)) {
-            Some(Ok(delay)) => {
-                sample(failed.outcome, Try::Repeated);
-                call.fail_try(outcome, end);
-                return ControlFlow::Continue(end + delay);
-            }
-            Some(Err(why)) => add_remark(&mut message, &why),
-            None => {}
+
+        // The call's own retries come first.
+        if let Some(retry) = caller.retry()
+            && let Some(delay) = delay_or_remark(failed.next_try_alone(retry, tries), &mut message)
+        {
+            sample(failed.outcome, Try::Repeated);
+            call.fail_try(outcome, end);
+            return ControlFlow::Continue(end + delay);
         }
-        let group = vu.group.as_mut().filter(|_| caller.retries_group());
-        match group.and_then(|group| group.after(failed)) {
-            Some(Ok(_)) => {
-                sample(failed.outcome, Try::Repeated);
-                call.fail_try(outcome, end);
-                return ControlFlow::Break((outcome, end, output));
-            }
-            Some(Err(why)) => add_remark(&mut message, &why),
-            None => {}
+
+        // The runtime repeats a group, so the call ends here. `finish_call` keeps its request open.
+        if let Some(group) = &mut vu.group
+            && caller.retries_group()
+            && delay_or_remark(group.next_try_after(failed), &mut message).is_some()
+        {
+            sample(failed.outcome, Try::Repeated);
+            call.fail_try(outcome, end);
+            return ControlFlow::Break(EndedCall { outcome, end, output });
         }
-        call.keep_example(ready, (outcome, &message), &vu.net.kept);
+
+        call.keep_example(ready, outcome, &message, &vu.net.kept);
     }
+
     sample(outcome, Try::Last);
     if matches!(caller.options().role, Role::Request(_)) {
         call.keep_if_slow(ready, outcome, end);
     }
     vu.iteration.limit = vu.iteration.limit.or(limit);
-    ControlFlow::Break((outcome, end, output))
+    ControlFlow::Break(EndedCall { outcome, end, output })
 }
 
 impl Vu {
@@ -218,12 +252,17 @@ impl Vu {
         self.iteration.intended = self.iteration.intended.map(|intended| intended + waited);
         self.without_lease += waited;
         for call in self.streams.iter_mut().flat_map(|streams| streams.values_mut()) {
-            (call.from, call.start) = (call.from + waited, call.start + waited);
+            call.exclude_time(waited);
         }
         waited
     }
 
-    fn begin(&mut self, CallOptions { step, role, .. }: CallOptions, start: Instant) -> InFlight {
+    /// Returns the call for a role: a new request, one that is already open, or an uncounted call.
+    fn begin_call(
+        &mut self,
+        CallOptions { step, role, .. }: CallOptions,
+        start: Instant,
+    ) -> InFlight {
         let uncounted = |run| InFlight::uncounted(run, step, start, start);
         let part = match role {
             Role::Request(part) => part,
@@ -234,6 +273,8 @@ impl Vu {
             }
             Role::Message => return uncounted(&self.run),
         };
+
+        // If this step has failed in an earlier try of its group, the same request continues.
         if let Some(mut call) = self.group.as_mut().and_then(|group| group.resume(step)) {
             call.trace.restart();
             call.trace.is_retry.set(false);
@@ -241,8 +282,9 @@ impl Vu {
             self.run.as_due_at(call.from, || self.run.recorder.borrow_mut().retry(step, None));
             return call;
         }
+
         let from = self.next_request(start);
-        InFlight::start(&self.run, (step, part), from, start)
+        InFlight::start(&self.run, step, part, from, start)
     }
 
     /// Notes the start of a request, and returns the time at which it was due.
@@ -253,14 +295,18 @@ impl Vu {
         from
     }
 
-    fn finish(&mut self, role: Role, mut call: InFlight, outcome: Outcome, end: Instant) {
+    /// Counts a call that has ended, unless its request stays open for a stream or a group's retry.
+    fn finish_call(&mut self, role: Role, mut call: InFlight, outcome: Outcome, end: Instant) {
         match role {
             Role::Opens(stream, _) if outcome == Outcome::Ok => {
                 call.is_held = true;
                 call.note_answered();
                 self.streams.get_or_insert_default().insert(stream, call);
             }
-            Role::Request(_) if let Some(group) = self.group.as_mut().filter(|it| it.is_due()) => {
+            Role::Request(_)
+                if let Some(group) = &mut self.group
+                    && group.is_due() =>
+            {
                 call.note_answered();
                 group.hold(call);
             }
@@ -278,16 +324,18 @@ impl Vu {
         let call = InFlight::uncounted(&run, step, from, start);
         let outcome = Outcome::CheckFailed;
         let error = format!("request not sent: {error}");
+
         run.keep_error(step, outcome, &error, start);
         run.as_due_at(from, || {
             run.recorder.borrow_mut().unsent(step, outcome);
             self.fail_checks(checks);
         });
-        self.transcribe(&call, 0, (outcome, &error), start);
+        self.transcribe(&call, 0, outcome, &error, start);
         if let Some(sampler) = &run.sampler {
             sampler.unmeasured(step, Unmeasured::Unsent);
         }
         drop(call);
+
         // Without a pause, a VU that sends nothing would occupy the whole core.
         clock::sleep_until(start + UNSENT_PAUSE).await;
     }
@@ -302,6 +350,7 @@ const fn keep_for_transcript(keep: Keep, is_transcribed: bool) -> Keep {
     }
 }
 
+/// Returns the first-byte timeout if it applies, with the trace that shows when that byte arrives.
 fn first_byte_limit_of(options: CallOptions, call: &InFlight) -> Option<(Duration, &Trace)> {
     let limit = call.run.plan().net.first_byte_timeout.filter(|_| options.limits_first_byte);
     limit.map(|limit| (limit, &call.trace))
@@ -314,16 +363,19 @@ fn end_try(
     options: CallOptions,
     call: &InFlight,
 ) -> TryResult {
+    // The time that the protocol has spent on its own work is not the target's latency.
     let start = call.start;
-    let without_own =
+    let without_overhead =
         |at: Instant| at.checked_sub(answer.own_time).map_or(start, |earlier| earlier.max(start));
-    let end = without_own(clock::now());
-    call.trace.first_byte.set(call.trace.first_byte.get().map(without_own));
+    let end = without_overhead(clock::now());
+    call.trace.first_byte.set(call.trace.first_byte.get().map(without_overhead));
     if let Some(late) = answer.late {
         call.run.recorder.borrow_mut().lag(late);
     }
+
     let silence = answer.last_silence(end).filter(|_| !matches!(result, Some(Ok(_))));
-    let (is_late, values) = (result.is_none(), answer.take_values());
+    let is_late = result.is_none();
+    let values = answer.take_values();
     let result = result.unwrap_or_else(|| {
         let limit = current_limit(options.timeout, first_byte_limit_of(options, call));
         let separator = if answer.reason.is_empty() { "" } else { "; " };
@@ -334,7 +386,10 @@ fn end_try(
     TryResult { result, is_late, end, values, silence }
 }
 
-/// A call that may have taken effect in one try is not refused, whatever a later try says.
+/// Returns the outcome of a failed try, given that the server may have executed one of the tries.
+///
+/// For example, a write times out, and its retry is refused. Reporting the refusal would suggest
+/// that nothing was written, so the call keeps the outcome of the timeout.
 fn outcome_with_uncertain_effect(trace: &Trace, outcome: Outcome, message: &mut String) -> Outcome {
     match trace.effect.get() {
         Some(Effect::Unknown) => {
@@ -351,6 +406,19 @@ fn outcome_with_uncertain_effect(trace: &Trace, outcome: Outcome, message: &mut 
             earlier
         }
         Some(Effect::Done | Effect::Refused) | None => outcome,
+    }
+}
+
+/// Returns the delay before the next try. If a retry is ruled out, adds the reason to `message`.
+#[inline]
+fn delay_or_remark(next: NextTry, message: &mut String) -> Option<Duration> {
+    match next {
+        NextTry::After(delay) => Some(delay),
+        NextTry::RuledOut(obstacle) => {
+            add_remark(message, &obstacle.to_string());
+            None
+        }
+        NextTry::NotRequested => None,
     }
 }
 

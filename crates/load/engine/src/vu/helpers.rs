@@ -29,7 +29,8 @@ impl Vu {
     /// Lends a helper for a call that runs while this VU continues. The two swap connections, and
     /// [`Self::take_helper`] swaps them again, so the VU always has those that became idle last.
     pub fn lend_helper(&mut self) -> Self {
-        let (mut helper, intended) = (self.spare_helper(), self.iteration.intended.take());
+        let mut helper = self.spare_helper();
+        let intended = self.iteration.intended.take();
         self.copy_state_to(&mut helper, intended);
         self.net.sessions.swap_connections(&mut helper.net.sessions);
         helper
@@ -54,7 +55,8 @@ impl Vu {
     }
 
     fn copy_state_to(&mut self, helper: &mut Self, intended: Option<Instant>) {
-        (helper.position, helper.without_lease) = (self.position, self.without_lease);
+        helper.position = self.position;
+        helper.without_lease = self.without_lease;
         helper.iteration = IterationState {
             intended,
             failed_by: self.iteration.failed_by,

@@ -1,9 +1,18 @@
 //! A request in flight, which is counted exactly once however it ends.
+//!
+//! A request is open from [`InFlight::start`] until the first of these events:
+//!
+//! | Event | The request counts as |
+//! |---|---|
+//! | `finish` | the given outcome |
+//! | `finish_as_last_try`, `give_up` | its last failed try |
+//! | `withdraw`, or `rename` to nothing | no request |
+//! | It is dropped. | its last failed try, or else cancelled |
 
 mod failure_example;
 
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hyperscale_metrics::{PartIndex, Progress, Sample};
 use hyperscale_model::Outcome;
@@ -17,8 +26,8 @@ use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
 use crate::run::Run;
 
-/// A call in progress. If it is a request and its VU is cut, it counts with the outcome of its
-/// previous try, or as cancelled if there was none.
+/// A call in progress. If it is a request and its VU is interrupted, it counts with the outcome of
+/// its previous try, or as cancelled if there was none.
 pub struct InFlight {
     /// The run that counts it.
     pub run: Rc<Run>,
@@ -31,7 +40,7 @@ pub struct InFlight {
     /// The times and byte counts of its current try.
     pub trace: Trace,
     /// Present from the start of a request until it is counted.
-    open: Option<(RequestSlot, Option<PartIndex>)>,
+    open: Option<Registration>,
     /// The previous try, if that failed. Boxed because few calls have one, and each VU's task must
     /// stay small.
     pub(crate) failed: Option<Box<Sample>>,
@@ -39,23 +48,33 @@ pub struct InFlight {
     pub(crate) is_held: bool,
 }
 
+/// Where the start of an open request was counted.
+#[derive(Clone, Copy)]
+struct Registration {
+    slot: RequestSlot,
+    part: Option<PartIndex>,
+}
+
 impl InFlight {
     /// Counts the start of a request.
     pub(crate) fn start(
         run: &Rc<Run>,
-        (step, part): (StepIndex, Option<PartIndex>),
+        step: StepIndex,
+        part: Option<PartIndex>,
         from: Instant,
         start: Instant,
     ) -> Self {
         run.recorder.borrow_mut().start(step, part);
         let mut call = Self::uncounted(run, step, from, start);
-        call.open = Some((run.extras.open_requests.borrow_mut().begin(step, start), part));
+        let slot = run.extras.open_requests.borrow_mut().begin(step, start);
+        call.open = Some(Registration { slot, part });
         call
     }
 
     /// A call that never counts as a request.
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
-        let (run, trace) = (Rc::clone(run), Trace::of(step));
+        let run = Rc::clone(run);
+        let trace = Trace::of(step);
         Self { run, step, from, start, trace, open: None, failed: None, is_held: false }
     }
 
@@ -63,27 +82,34 @@ impl InFlight {
         self.open.is_some()
     }
 
+    /// Excludes a wait from its latency, by moving its start.
+    pub(crate) fn exclude_time(&mut self, waited: Duration) {
+        self.from += waited;
+        self.start += waited;
+    }
+
     /// Marks a request whose latency may stop growing before it is counted.
     pub(crate) fn note_answered(&self) {
-        if let Some((slot, _)) = self.open {
+        if let Some(Registration { slot, .. }) = self.open {
             self.run.extras.open_requests.borrow_mut().note_answered(slot);
         }
     }
 
     /// The name of its part of the step, if it has one.
     pub fn part_name(&self) -> Option<std::sync::Arc<str>> {
-        Some(self.run.recorder.borrow().part_name(self.open?.1?))
+        Some(self.run.recorder.borrow().part_name(self.open?.part?))
     }
 
     /// Counts the request under another name, or not at all.
     pub(crate) fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
-        let Some((slot, part)) = self.open.take() else { return };
+        let Some(Registration { slot, part }) = self.open.take() else { return };
         let mut recorder = self.run.recorder.borrow_mut();
         recorder.unstart(self.step, part);
         match to {
             Some((step, part)) => {
                 recorder.start(step, Some(part));
-                (self.step, self.open) = (step, Some((slot, Some(part))));
+                self.step = step;
+                self.open = Some(Registration { slot, part: Some(part) });
             }
             None => self.run.extras.open_requests.borrow_mut().end(slot),
         }
@@ -97,15 +123,17 @@ impl InFlight {
     /// Records a connect or TLS timeout as a lower bound of that phase's duration. A connection
     /// that was refused at once has no duration.
     pub(crate) fn note_unconnected(&self, outcome: Outcome, end: Instant) {
-        let (trace, net) = (&self.trace, &self.run.plan().net);
+        let trace = &self.trace;
+        let net = &self.run.plan().net;
         let took = end.saturating_duration_since(self.start);
-        let (time, is_late) = match outcome {
+        let (phase, has_timed_out) = match outcome {
             Outcome::Connect => (&trace.connect, took >= net.connect_timeout),
             Outcome::Tls => (&trace.tls, took >= net.tls_timeout),
             _ => return,
         };
-        if is_late && trace.bytes_out.get() == 0 && trace.connect.get().is_none() {
-            time.set(Some(took));
+
+        if has_timed_out && trace.bytes_out.get() == 0 && trace.connect.get().is_none() {
+            phase.set(Some(took));
         }
     }
 
@@ -118,10 +146,14 @@ impl InFlight {
     /// if there was none.
     pub(crate) fn finish_as_last_try(&mut self, end: Instant) -> bool {
         let Some(last) = self.failed.take() else { return false };
-        let now = self.sample(last.outcome, end);
-        let (status, first_byte) = (last.status, last.first_byte);
-        let service_time = last.service_time.max(now.service_time);
-        self.count(&Sample { status, first_byte, service_time, ..now }, end);
+        let current = self.sample(last.outcome, end);
+        let sample = Sample {
+            status: last.status,
+            first_byte: last.first_byte,
+            service_time: last.service_time.max(current.service_time),
+            ..current
+        };
+        self.count(&sample, end);
         true
     }
 
@@ -134,25 +166,32 @@ impl InFlight {
 
     /// Undoes the start of a request that the generator could not send.
     pub(crate) fn withdraw(&mut self) {
-        let Some((slot, part)) = self.open.take() else { return };
+        let Some(Registration { slot, part }) = self.open.take() else { return };
         self.run.extras.open_requests.borrow_mut().end(slot);
         self.run.recorder.borrow_mut().withdraw(self.step, part);
     }
 
+    /// Closes the request, and records it in the window in which it was due.
     fn count(&mut self, sample: &Sample, end: Instant) {
-        let Some((slot, part)) = self.open.take() else { return };
+        let Some(Registration { slot, part }) = self.open.take() else { return };
         let Self { run, step, trace, .. } = &*self;
         run.extras.open_requests.borrow_mut().end(slot);
+
         run.as_due_at(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
-            (0..trace.resent.get()).for_each(|_| recorder.retry(*step, part));
+            for _ in 0..trace.resent.get() {
+                recorder.retry(*step, part);
+            }
             recorder.request_of_part(*step, part, sample);
             if trace.redirected.get() {
                 recorder.redirected(*step, part);
             }
+
+            // The phases of an interrupted request are incomplete, so only its progress counts.
             if sample.outcome == Outcome::Cancelled {
                 return recorder.cut(*step, part, self.progress(end), sample.latency);
             }
+
             let phases = trace.phases(self.from, self.start.min(end), end);
             recorder.spend(*step, part, |spent| spent.record(&phases, sample.status.is_some()));
             if let Some(header) = trace.server_timing() {
@@ -163,6 +202,7 @@ impl InFlight {
         });
     }
 
+    /// Returns how far an interrupted request has come.
     fn progress(&self, now: Instant) -> Progress {
         match self.trace.answered() {
             _ if self.is_held => Progress::Held,
@@ -177,20 +217,23 @@ impl InFlight {
 
     /// Keeps a request that is among the slowest of its step, unless the test keeps no examples.
     pub(crate) fn keep_if_slow(&self, ready: &Ready, outcome: Outcome, end: Instant) {
-        let Self { run, step, from, start, trace, open: Some((_, part)), .. } = self else {
+        let Some(Registration { part, .. }) = self.open else { return };
+        let run = &self.run;
+        let mut slowest = run.extras.slowest.borrow_mut();
+        let latency = end.saturating_duration_since(self.from);
+        if !slowest.wants(self.step, part, latency) || run.plan().run.samples == 0 {
             return;
-        };
-        let (mut slowest, latency) =
-            (run.extras.slowest.borrow_mut(), end.saturating_duration_since(*from));
-        if slowest.wants(*step, *part, latency) && run.plan().run.samples > 0 {
-            let (at, phases) =
-                (run.clock.job_time(*from).unwrap_or_default(), trace.phases(*from, *start, end));
-            slowest.keep(
-                FinishedRequest { step: *step, part: *part, at, latency, phases, outcome },
-                ready,
-                trace,
-            );
         }
+
+        let request = FinishedRequest {
+            step: self.step,
+            part,
+            at: run.clock.job_time(self.from).unwrap_or_default(),
+            latency,
+            phases: self.trace.phases(self.from, self.start, end),
+            outcome,
+        };
+        slowest.keep(request, ready, &self.trace);
     }
 
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {

@@ -1,4 +1,15 @@
 //! The task of a VU: its setup, the iterations that its load assigns, and its teardown.
+//!
+//! ```text
+//! setup -> wait for an iteration -> iterate -> clean up, unless it has completed
+//!            |       ^                            |           |
+//!            |       '----------------------------'           | interrupted
+//!            v no further iteration                           v
+//!          teardown -> close connections ------------------> exit
+//! ```
+//!
+//! A VU also continues with its teardown if its setup fails, or if an iteration ends the VU. Setup,
+//! cleanup, and teardown run only if the program's [`Lifecycle`](crate::Lifecycle) has them.
 
 mod next_iteration;
 mod setup;
@@ -75,10 +86,15 @@ const fn checked_size<Task>(task: Task) -> Task {
     task
 }
 
+/// Returns the task of a VU. Its phases are not separate async functions, because each of those
+/// would add its own state to the task.
 #[expect(clippy::manual_async_fn, reason = "an async function would store the VU twice")]
 fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
     async move {
-        let (run, control) = (Rc::clone(&vu.run), Rc::clone(&vu.control));
+        let run = Rc::clone(&vu.run);
+        let control = Rc::clone(&vu.control);
+
+        // This is set if the VU ends early, and explains the load that is then missing.
         let mut cause = None;
         if run.lifecycle.has_start {
             // Boxed because it runs once, and must not make every VU's task larger.
@@ -88,33 +104,39 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             }
             vu.net.sessions.keep_cookies();
         }
+
         while cause.is_none() && vu.next_iteration(quota).await {
             vu.begun += 1;
             run.begin_iteration(vu.number);
+            // The result is `None` if the VU is interrupted.
             let ended = control.until_interrupted(pin!(timed_iteration(&mut vu))).await;
             vu.count_iteration(ended.is_none());
             if ended.is_some() && !vu.iteration.has_requested && run.lifecycle.has_requests {
                 run.recorder.borrow_mut().idle_iteration();
             }
+
             if ended == Some(Flow::Next) {
                 run.publish(&vu.locals);
             } else if run.lifecycle.has_clean_up {
-                // It was cut or failed; the executor limits how long this may take.
+                // The iteration failed or was interrupted. The executor limits the cleanup's time.
                 vu.iteration.intended = None;
                 vu.net.sessions.others.abandon_transactions(Ending::Unfinished);
                 vu.clean_up().await;
             }
             vu.end_iteration(ended == Some(Flow::Next));
+
             let Some(flow) = ended else { return exit_of(&mut vu, quota, None) };
             if flow == Flow::EndVu {
                 cause = Some(vu.end_cause());
             } else if quota == Quota::Assigned
-                // The next attempt begins after these starts, so a handover must not drop them.
+                // A stop drops the queued starts of a recorded session, except in a handover: the
+                // next attempt begins after them.
                 && control.end_iteration(|| !run.is_stopping() || run.handover.get().is_some())
             {
                 run.idle.borrow_mut().push(Rc::clone(&control));
             }
         }
+
         if cause.is_none()
             && !control.is_leaving()
             && run.rows.are_needed()
@@ -122,6 +144,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
         {
             cause = Some(LoadCause::RowsUsedUp);
         }
+
         if run.lifecycle.has_stop {
             vu.iteration.intended = None;
             vu.leave_iteration();
@@ -129,6 +152,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             vu.interrupt_timers();
             vu.end_iteration(true);
         }
+
         if let Some(close) = vu.net.sessions.others.close() {
             let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));
             // Connections that do not close in time are dropped.
@@ -138,10 +162,14 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
     }
 }
 
+/// Returns the result of a VU's task, with its state if a ramp may add the VU again.
 fn exit_of(vu: &mut impl Behavior, quota: Quota, cause: Option<LoadCause>) -> VuExit {
     let can_return = quota == Quota::Unlimited && vu.run.policy.keeps_removed_vus;
-    let saved = vu.save().filter(|_| can_return);
-    let saved = saved.map(|saved| (saved, Box::new(std::mem::take(&mut vu.net.sessions))));
+    let saved = match vu.save() {
+        Some(state) if can_return => Some((state, Box::new(std::mem::take(&mut vu.net.sessions)))),
+        Some(_) | None => None,
+    };
+
     // A VU that has lost its state starts over, and so does its count of iterations.
     let begun = if can_return && saved.is_none() { 0 } else { vu.begun };
     VuExit { number: vu.number, begun, cause, saved }
@@ -164,10 +192,12 @@ fn timed_iteration(vu: &mut impl Behavior) -> impl Future<Output = Flow> {
 impl Vu {
     /// Prepares for the setup or the teardown.
     const fn leave_iteration(&mut self) {
-        (self.position.is_in_iteration, self.iteration.failed_by, self.iteration.unsent) =
-            (false, None, None);
+        self.position.is_in_iteration = false;
+        self.iteration.failed_by = None;
+        self.iteration.unsent = None;
     }
 
+    /// Returns why a VU ends before its load does.
     fn end_cause(&self) -> LoadCause {
         if self.has_stopped {
             LoadCause::VuStopped

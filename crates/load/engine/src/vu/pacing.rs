@@ -85,6 +85,8 @@ impl Vu {
         let now = clock::now();
         let mut delay = std::mem::take(&mut pacing.skipped_think_time);
         if let Some(initial_backoff) = pacing.failed_connection.take() {
+            // The backoff counts from the start of the failed iteration. That start is known exactly
+            // if no healthy iteration preceded it, and is otherwise taken from its first request.
             let follows_failure = self.begun == pacing.iterations_before + 1;
             let started = if follows_failure {
                 healthy_since
@@ -98,7 +100,8 @@ impl Vu {
             delay = delay.max(backoff.unwrap_or(initial_backoff).saturating_sub(elapsed));
             self.control.healthy_since.set(now.checked_add(delay));
         }
-        now.checked_add(delay).filter(|_| delay >= TIMER_RESOLUTION)
+
+        if delay >= TIMER_RESOLUTION { now.checked_add(delay) } else { None }
     }
 
     /// Waits for a delayed start. The wait belongs to the last iteration, so it is missing load if

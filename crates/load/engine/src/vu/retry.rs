@@ -21,23 +21,65 @@ pub(crate) struct FailedTry<'a> {
     pub(crate) response: &'a KeptResponse,
 }
 
-/// The delay before the next try, or the reason why there is none. `None` if none was asked for.
-pub(crate) type NextTry = Option<Result<Duration, String>>;
+/// What follows a failed try.
+#[derive(Clone, Copy)]
+pub(crate) enum NextTry {
+    /// Another try, after this delay.
+    After(Duration),
+    /// The test asks for another try, but that would be unsafe or useless.
+    RuledOut(RetryObstacle),
+    /// The retry policy does not cover the failure, or its tries are used up.
+    NotRequested,
+}
+
+/// The reason why a call is not retried, although the test asks for it.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum RetryObstacle {
+    #[error("not retried: the transaction or the state that it needs is gone")]
+    StateLost,
+    #[error("not retried: the transaction began before its group")]
+    OuterTransaction,
+    #[error("not retried: the transaction may be committed")]
+    MayBeCommitted,
+    #[error(
+        "not retried: the server asks to wait {}, and `retry_after` allows {}",
+        show_duration(*.asked),
+        show_duration(*.allowed)
+    )]
+    WaitTooLong { asked: Duration, allowed: Duration },
+}
 
 impl FailedTry<'_> {
-    /// The next try of the call alone.
-    pub(crate) fn alone(self, retry: &Retry, tries: u32) -> NextTry {
-        let why = "not retried: the transaction or the state that it needs is gone";
-        self.next(retry, tries, (self.trace.binding.get() != Binding::Free).then_some(why))
+    /// Decides whether the call is repeated by itself, after `tries` earlier retries.
+    pub(crate) fn next_try_alone(self, retry: &Retry, tries: u32) -> NextTry {
+        let needs_lost_state = self.trace.binding.get() != Binding::Free;
+        self.next_try(retry, tries, needs_lost_state.then_some(RetryObstacle::StateLost))
     }
 
-    fn next(self, retry: &Retry, tries: u32, obstacle: Option<&str>) -> NextTry {
-        (tries < retry.times && self.is_covered(retry)).then(|| match obstacle {
-            Some(why) => Err(why.to_owned()),
-            None => self.delay(retry, tries),
-        })
+    fn next_try(self, retry: &Retry, tries: u32, obstacle: Option<RetryObstacle>) -> NextTry {
+        if tries >= retry.times || !self.is_covered(retry) {
+            return NextTry::NotRequested;
+        }
+        if let Some(obstacle) = obstacle {
+            return NextTry::RuledOut(obstacle);
+        }
+
+        // A try before the time that the server has named would only be refused again.
+        if let Some(allowed) = retry.retry_after
+            && let Some(asked) = self.response.retry_delay()
+        {
+            if asked > allowed {
+                return NextTry::RuledOut(RetryObstacle::WaitTooLong { asked, allowed });
+            }
+            if !asked.is_zero() {
+                return NextTry::After(asked);
+            }
+        }
+
+        NextTry::After(retry.backoff * 2u32.saturating_pow(tries))
     }
 
+    /// Returns whether the policy names this failure. An empty list covers all failures.
     fn is_covered(self, retry: &Retry) -> bool {
         let status = self.trace.status.get().map(|status| status.to_string());
         retry.on.is_empty()
@@ -47,19 +89,6 @@ impl FailedTry<'_> {
                     || self.trace.has_error_code(on)
                     || (self.has_failed_check && on == Outcome::CheckFailed.as_str())
             })
-    }
-
-    /// A try before the time that the server has named would only be refused again.
-    fn delay(self, retry: &Retry, tries: u32) -> Result<Duration, String> {
-        match retry.retry_after.and_then(|max| Some((self.response.retry_delay()?, max))) {
-            Some((asked, max)) if asked > max => Err(format!(
-                "not retried: the server asks to wait {}, and `retry_after` allows {}",
-                show_duration(asked),
-                show_duration(max)
-            )),
-            Some((asked, _)) if !asked.is_zero() => Ok(asked),
-            Some(_) | None => Ok(retry.backoff * 2u32.saturating_pow(tries)),
-        }
     }
 }
 
@@ -77,18 +106,24 @@ pub struct GroupRetry {
 }
 
 impl GroupRetry {
-    /// The next try of the group.
-    pub(crate) fn after(&mut self, failed: FailedTry<'_>) -> NextTry {
+    /// Decides whether the group is repeated after one of its calls has failed.
+    pub(crate) fn next_try_after(&mut self, failed: FailedTry<'_>) -> NextTry {
         let trace = failed.trace;
         let may_have_committed =
             trace.binding.get() == Binding::Commit && trace.effect.get() != Some(Effect::Refused);
-        let obstacle = match (self.is_in_transaction, may_have_committed) {
-            (true, _) => Some("not retried: the transaction began before its group"),
-            (false, true) => Some("not retried: the transaction may be committed"),
-            (false, false) => None,
+        let obstacle = if self.is_in_transaction {
+            Some(RetryObstacle::OuterTransaction)
+        } else if may_have_committed {
+            Some(RetryObstacle::MayBeCommitted)
+        } else {
+            None
         };
-        let next = failed.next(&self.retry, self.tries, obstacle);
-        self.due = next.clone().and_then(Result::ok);
+
+        let next = failed.next_try(&self.retry, self.tries, obstacle);
+        self.due = match next {
+            NextTry::After(delay) => Some(delay),
+            NextTry::RuledOut(_) | NextTry::NotRequested => None,
+        };
         next
     }
 
@@ -96,10 +131,12 @@ impl GroupRetry {
         self.due.is_some()
     }
 
+    /// Keeps a failed request open until its step runs again.
     pub(crate) fn hold(&mut self, call: InFlight) {
         self.failed.push(call);
     }
 
+    /// Takes the open request of a step that has failed in an earlier try.
     pub(crate) fn resume(&mut self, step: StepIndex) -> Option<InFlight> {
         let at = self.failed.iter().position(|call| call.step == step)?;
         Some(self.failed.swap_remove(at))
@@ -116,17 +153,17 @@ impl Vu {
     /// Begins steps that are retried together. Returns the state of the group around them.
     pub fn enter_retried_group(&mut self, retry: &Retry) -> Option<Box<GroupRetry>> {
         let is_in_transaction = self.net.sessions.others.has_transaction();
-        let (retry, failed) = (retry.clone(), Vec::new());
-        self.group.replace(Box::new(GroupRetry {
-            retry,
+        let group = GroupRetry {
+            retry: retry.clone(),
             tries: 0,
             is_in_transaction,
             due: None,
-            failed,
-        }))
+            failed: Vec::new(),
+        };
+        self.group.replace(Box::new(group))
     }
 
-    /// Ends them, and returns to the group around them.
+    /// Ends a retried group, counts its requests that are still open, and returns to `outer`.
     pub fn leave_retried_group(&mut self, outer: Option<Box<GroupRetry>>) {
         if let Some(group) = std::mem::replace(&mut self.group, outer) {
             group.failed.into_iter().for_each(InFlight::give_up);

@@ -1,4 +1,4 @@
-//! Measures the durations of iterations and groups, including those that are cut.
+//! Measures the durations of iterations and groups, including those that are interrupted.
 
 use std::time::Instant;
 
@@ -35,13 +35,19 @@ impl Vu {
         }
     }
 
-    /// Records the ages of all timers that a stop has cut. Without a lease they are discarded,
-    /// because they were waiting for the cluster. A group that was cut has no further try.
+    /// Records the ages of all timers that a stop has interrupted. Without a lease they are
+    /// discarded, because they were waiting for the cluster. A group that was interrupted has no
+    /// further try.
     pub(crate) fn interrupt_timers(&mut self) {
         self.group = None;
-        let (now, run) = (self.own_time(), &self.run);
-        let open = self.timers.iter_mut().flat_map(|timers| timers.drain(..));
-        for (series, start) in open.filter(|_| run.lease.is_valid_at(clock::now())) {
+        let now = self.own_time();
+        let run = &self.run;
+        let Some(timers) = &mut self.timers else { return };
+
+        for (series, start) in timers.drain(..) {
+            if !run.lease.is_valid_at(clock::now()) {
+                continue;
+            }
             let age = now.saturating_duration_since(start);
             run.as_due_at(start + self.without_lease, || {
                 run.recorder.borrow_mut().cut_short(series, age)

@@ -11,31 +11,38 @@ use crate::vu::Vu;
 use crate::vu::in_flight::InFlight;
 
 impl Vu {
-    /// Writes a request to the transcript.
+    /// Writes a try to the transcript, if that shows requests. `tries` counts the earlier ones.
     pub(super) fn transcribe(
         &mut self,
         call: &InFlight,
         tries: u32,
-        (outcome, error): (Outcome, &str),
+        outcome: Outcome,
+        error: &str,
         end: Instant,
     ) {
         let Self { run, locals, net, .. } = self;
         let (Some(transcript), Some(notes)) = (run.transcript(), &mut net.notes) else { return };
-        let (secrets, trace) = (&run.work.secrets, &call.trace);
-        let Notes { exchanges, page, checks, first, .. } = notes.finish(secrets, &net.kept);
+        let trace = &call.trace;
+        let Notes { exchanges, page, checks, first, .. } =
+            notes.finish(&run.work.secrets, &net.kept);
 
+        // A credential in one part may be repeated in another, so all are read before any is masked.
         let mut redactor = run.redactor();
         redactor.learn_from(first.as_deref().unwrap_or_default());
         redactor.learn_from(&net.kept.head);
-        exchanges.iter().for_each(|(_, response)| redactor.learn_from(response.as_bytes()));
+        for (_, response) in &exchanges {
+            redactor.learn_from(response.as_bytes());
+        }
         for (name, value) in run.workflow().locals.iter().zip(locals.iter()) {
-            value.iter().for_each(|value| redactor.learn_field(name, &value.to_string()));
+            if let Some(value) = value {
+                redactor.learn_field(name, &value.to_string());
+            }
         }
         let exchanges = exchanges
             .iter()
             .map(|(request, response)| (redactor.mask(request), redactor.mask(response)));
 
-        let first = first.filter(|_| transcript.has_whole_exchanges);
+        let whole_request = if transcript.has_whole_exchanges { first } else { None };
         transcript.request(RequestEntry {
             workflow: run.work.workflow(),
             step: call.step,
@@ -51,7 +58,7 @@ impl Vu {
             tls: trace.tls.get(),
             checks,
             variables: transcript::variables(&run.workflow().locals, locals, &redactor),
-            whole: first.map(|request| transcript::whole(request, &net.kept)),
+            whole: whole_request.map(|request| transcript::whole(request, &net.kept)),
         });
     }
 }

@@ -46,18 +46,23 @@ impl Watchdog {
             if let Poll::Ready(result) = work.as_mut().poll(cx) {
                 return Poll::Ready(Some(result));
             }
+
             let due = start + current_limit(limit, first_byte_limit);
             // A future that is always ready for more (an endless response) uses up the task's
             // cooperative budget, and Tokio's timers then stay pending too.
             if !has_budget_remaining() && clock::now() >= due {
                 return Poll::Ready(None);
             }
+
+            // A timer that an earlier request has armed stays as it is, unless it would be too late.
             let sleep =
                 self.sleep.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due.into())));
             if self.armed.is_none_or(|armed| armed > due) {
                 sleep.as_mut().reset(due.into());
                 self.armed = Some(due);
             }
+
+            // If the timer has fired for an earlier deadline, it is armed again for this one.
             while sleep.as_mut().poll(cx).is_ready() {
                 if self.armed.is_some_and(|armed| armed >= due) {
                     self.armed = None;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_metrics::Exchange;
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
+use hyperscale_plan::credentials::Redactor;
 use hyperscale_protocol::{
     KeptResponse, page_text, readable_body, with_response_version, without_credentials,
 };
@@ -20,7 +21,8 @@ impl InFlight {
     pub(crate) fn keep_example(
         &self,
         prepared: &Ready,
-        (outcome, message): (Outcome, &str),
+        outcome: Outcome,
+        message: &str,
         kept: &KeptResponse,
     ) {
         let Self { run, step, start, .. } = self;
@@ -36,36 +38,51 @@ impl InFlight {
             return;
         }
 
+        // A credential in one part may be repeated in another, so all are read before any is masked.
         let (response_body, is_whole) = readable_body(kept);
         let mut redactor = run.redactor();
         redactor.learn_from(&prepared.unmasked_text(SEARCHED_BYTES_MAX));
         redactor.learn_from(&kept.head);
         redactor.learn_from(&response_body[..response_body.len().min(SEARCHED_BYTES_MAX)]);
 
-        let text = |bytes: &[u8]| redactor.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
-        // One extra byte reveals that the text is truncated.
-        let (head, body) = prepared.head_and_body(Exchange::TEXT_BYTES_MAX + 1);
-        let mut request = without_credentials(&with_response_version(head, &kept.head));
-        request.extend(body);
-        let mut response = text(&without_credentials(&kept.head));
-        let page = page_text(kept, redactor.known(), Exchange::TEXT_BYTES_MAX);
-        let shown = page.map(|page| text(page.as_bytes())).unwrap_or_else(|| {
-            // Dropping the last byte of a truncated body lets masking know that a secret may be cut
-            // there.
-            let shown = if is_whole { usize::MAX } else { response_body.len().saturating_sub(1) };
-            redactor.mask_cut(&response_body, shown.min(Exchange::TEXT_BYTES_MAX))
-        });
-        response.push_str(&shown);
+        let request = request_bytes(prepared, kept);
+        let mut response = mask(&without_credentials(&kept.head), &redactor);
+        let body = match page_text(kept, redactor.known(), Exchange::TEXT_BYTES_MAX) {
+            Some(page) => mask(page.as_bytes(), &redactor),
+            None if is_whole => mask(&response_body, &redactor),
+            None => mask_truncated(&response_body, &redactor),
+        };
+        response.push_str(&body);
+
         let example = Exchange {
             step: *step,
             outcome,
             at: Duration::ZERO,
             latency: clock::now().saturating_duration_since(*start),
-            request: text(&request),
+            request: mask(&request, &redactor),
             answer: response,
-            error: text(message.as_bytes()),
+            error: mask(message.as_bytes(), &redactor),
             screenshot: screenshot.unwrap_or_default(),
         };
         run.keep_example(example, *start);
     }
+}
+
+fn request_bytes(prepared: &Ready, response: &KeptResponse) -> Vec<u8> {
+    // One extra byte reveals that the text is truncated.
+    let (head, body) = prepared.head_and_body(Exchange::TEXT_BYTES_MAX + 1);
+    let mut request = without_credentials(&with_response_version(head, &response.head));
+    request.extend(body);
+    request
+}
+
+/// Masks the credentials in a text, and truncates it to the size of an example.
+fn mask(text: &[u8], redactor: &Redactor) -> String {
+    redactor.mask_cut(text, Exchange::TEXT_BYTES_MAX)
+}
+
+/// Masks a body whose end is missing. Leaving out its last byte lets the redactor know that the body
+/// may end in the middle of a secret.
+fn mask_truncated(body: &[u8], redactor: &Redactor) -> String {
+    redactor.mask_cut(body, body.len().saturating_sub(1).min(Exchange::TEXT_BYTES_MAX))
 }

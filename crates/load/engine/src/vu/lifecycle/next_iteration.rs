@@ -10,6 +10,12 @@ use crate::run::Run;
 use crate::schedule::draws::NoRows;
 use crate::vu::Vu;
 
+/// The permission for a VU to start an iteration.
+struct Turn {
+    /// The iteration's draw of unique rows, if it needs one.
+    draw: Option<u64>,
+}
+
 impl Vu {
     /// Waits for the next iteration, and returns false if there is none. The iteration's number
     /// determines its rows and random choices, and its draw determines its unique rows.
@@ -23,24 +29,26 @@ impl Vu {
                     run.recorder.borrow_mut().lag(now.saturating_duration_since(start.due));
                 }
                 self.position.continues_session = start.continues_session;
+
                 // The time that a new VU needs for its setup is lag, not latency.
                 let is_new = self.begun == 0 && run.lifecycle.has_start;
                 self.iteration.intended = Some(if is_new { now } else { start.intended });
                 (start.number, start.draw)
             }
             Quota::Unlimited | Quota::Each(_) | Quota::Shared => {
-                let Some(draw) = self.next_turn(&run, quota).await else { return false };
+                let Some(Turn { draw }) = self.next_turn(&run, quota).await else { return false };
                 let Some(number) = self.take_number(&run, quota, draw) else { return false };
                 (number, draw)
             }
         };
+
         self.prepare_iteration(row, draw);
         true
     }
 
-    /// Waits until the load is not paused and rows are available. Returns the draw, if one is
-    /// needed, or `None` if there is no further iteration.
-    async fn next_turn(&self, run: &Run, quota: Quota) -> Option<Option<u64>> {
+    /// Waits until the load is not paused and rows are available. Returns `None` if the VU has no
+    /// further iteration.
+    async fn next_turn(&self, run: &Run, quota: Quota) -> Option<Turn> {
         let mut waits_since = None;
         loop {
             self.control.wait_while(|| run.clock.is_paused.get()).await;
@@ -52,10 +60,13 @@ impl Vu {
             if self.control.is_leaving() || !has_more {
                 return None;
             }
+
+            // A failed iteration may delay the next one. The load can pause or end meanwhile.
             if let Some(start) = self.take_delayed_start() {
                 Box::pin(self.delay_iteration(start)).await;
                 continue;
             }
+
             match run.draw() {
                 Ok(draw) => {
                     if run.rows.are_needed() {
@@ -64,7 +75,7 @@ impl Vu {
                             waits_since.map_or(Duration::ZERO, |since| clock::now() - since);
                         run.recorder.borrow_mut().lag(waited);
                     }
-                    return Some(draw);
+                    return Some(Turn { draw });
                 }
                 Err(NoRows::UsedUp) => return None,
                 Err(NoRows::NotLeased) => {

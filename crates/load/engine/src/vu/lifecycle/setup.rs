@@ -11,28 +11,33 @@ use super::Quota;
 use crate::vu::Flow;
 use crate::vu::behavior::Behavior;
 
-/// The delay before a failed setup is retried, and the maximum number of tries in a load with a
-/// fixed number of iterations.
+/// The delay before a failed setup is retried.
 const SETUP_PAUSE: Duration = Duration::from_secs(1);
 
+/// The maximum number of tries in a load with a fixed number of iterations.
 const SETUPS_MAX: u32 = 5;
 
-/// A setup that fails or is cut after this long counts as missing load.
+/// A setup that fails or is interrupted after this long counts as missing load.
 const SETUP_LONG: Duration = Duration::from_secs(1);
 
 /// Runs the VU's setup until it succeeds, because iterations depend on its results. In a load with
 /// a fixed number of iterations, the VU ends after `SETUPS_MAX` tries. The error has no cause if
-/// the first try was cut.
+/// the first try was interrupted.
 pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), Option<LoadCause>> {
-    let (run, control) = (Rc::clone(&vu.run), Rc::clone(&vu.control));
-    let has_time = matches!(quota, Quota::Unlimited | Quota::Assigned);
-    let (mut tries, start) = (0, clock::now());
+    let run = Rc::clone(&vu.run);
+    let control = Rc::clone(&vu.control);
+    let is_timed_load = matches!(quota, Quota::Unlimited | Quota::Assigned);
+    let start = clock::now();
+
+    let mut tries = 0;
     let result = loop {
         vu.leave_iteration();
         let ended = control.until_interrupted(pin!(vu.start())).await;
         tries += 1;
         vu.interrupt_timers();
         vu.net.sessions.others.end_setup(ended == Some(Flow::Next));
+
+        // The tally has counted a looping VU as running during its first try.
         let is_unfinished = ended != Some(Flow::Next) && !vu.has_stopped;
         if tries == 1
             && is_unfinished
@@ -41,10 +46,12 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
         {
             run.count_as_missing(LoadCause::SetupUnfinished, start);
         }
-        let is_over = control.is_leaving() || (!has_time && tries == SETUPS_MAX);
+
+        let is_last_try = control.is_leaving() || (!is_timed_load && tries == SETUPS_MAX);
         match ended {
-            Some(Flow::EndIteration) if !is_over => {
+            Some(Flow::EndIteration) if !is_last_try => {
                 if tries == 1 {
+                    // The VU counts as failing from now until the loop ends.
                     run.update_tally(|tally| {
                         tally.failing += 1;
                         tally.failure_cause = vu.iteration.unsent;
@@ -58,6 +65,7 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
             Some(Flow::EndIteration | Flow::EndVu) | None => break Err(Some(vu.end_cause())),
         }
     };
+
     if tries > 1 {
         run.update_tally(|tally| tally.failing -= 1);
     }
