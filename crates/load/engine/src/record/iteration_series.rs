@@ -7,6 +7,7 @@ use hyperscale_plan::{StepIndex, Workflow, failed_step_reason};
 
 use crate::work::Work;
 
+/// The series of a workflow's iterations. A series is absent if the test does not record it.
 #[derive(Debug)]
 pub(crate) struct IterationSeries {
     pub(crate) duration: Option<SeriesIndex>,
@@ -29,21 +30,19 @@ pub enum FailedBy {
 impl IterationSeries {
     pub(crate) fn new(work: &Work, workflow: &Workflow, recorder: &mut Recorder) -> Self {
         let mut series = |metric, name: &str| flow_series(work, workflow, recorder, metric, name);
-        let duration = work
-            .plan
-            .records(FlowMetric::IterationDuration)
-            .then(|| series(FlowMetric::IterationDuration, ""));
-        let failed = work
-            .plan
-            .records(FlowMetric::FailedIterations)
-            .then(|| series(FlowMetric::FailedIterations, ""));
-        let has_failures = work.plan.records(FlowMetric::IterationFailures);
-        let failed_steps = (work.plan.steps.iter().zip((0..).map(StepIndex)))
-            .filter(|(step, _)| has_failures && step.workflow == work.workflow())
-            .map(|(step, index)| {
-                (index, series(FlowMetric::IterationFailures, &failed_step_reason(step)))
-            })
-            .collect();
+        let [duration, failed] = [FlowMetric::IterationDuration, FlowMetric::FailedIterations]
+            .map(|metric| work.plan.records(metric).then(|| series(metric, "")));
+
+        let mut failed_steps = BTreeMap::new();
+        if work.plan.records(FlowMetric::IterationFailures) {
+            for (step, index) in work.plan.steps.iter().zip((0..).map(StepIndex)) {
+                if step.workflow == work.workflow() {
+                    let reason = failed_step_reason(step);
+                    failed_steps.insert(index, series(FlowMetric::IterationFailures, &reason));
+                }
+            }
+        }
+
         let ended_by_requests = failed.map(|series| {
             let mut key = recorder.key(series).0.clone();
             let (name, value) = FlowMetric::ENDED_BY_REQUEST;

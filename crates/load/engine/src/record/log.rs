@@ -1,6 +1,7 @@
 //! The lines that a test logs.
 
 use std::cell::Cell;
+use std::cmp::Ordering;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
@@ -8,15 +9,26 @@ use hyperscale_plan::Transcript;
 
 use crate::work::Work;
 
-/// Rate limit of a test's log, per core.
-const LOG_LINES_PER_SECOND: u32 = 10;
+/// The limits of a test's log, per core.
+struct LogLimits {
+    lines_per_second: u32,
+    /// Longer lines are truncated.
+    line_bytes: usize,
+}
 
-/// Longer lines are cut.
-const LOG_LINE_BYTES_MAX: usize = 1 << 10;
+const WORKER_LOG_LIMITS: LogLimits = LogLimits { lines_per_second: 10, line_bytes: 1 << 10 };
 
-/// The start of the current second, and the number of lines in it.
+/// A transcript is for debugging, so it has higher limits.
+const TRANSCRIPT_LIMITS: LogLimits = LogLimits { lines_per_second: 1_000, line_bytes: 16 << 10 };
+
+/// The rate limiter of a test's log.
 #[derive(Debug, Default)]
-pub(crate) struct TestLog(Cell<(Option<Instant>, u32)>);
+pub(crate) struct TestLog {
+    /// The start of the current second.
+    second_start: Cell<Option<Instant>>,
+    /// The number of lines in that second, including dropped ones.
+    lines: Cell<u32>,
+}
 
 impl TestLog {
     /// Writes a line to the transcript or the worker's log. Lines beyond the rate limit are
@@ -27,25 +39,27 @@ impl TestLog {
         transcript: Option<&Transcript>,
         masked_line: impl FnOnce(usize) -> String,
     ) {
-        let now = clock::now();
-        let (since, count) = self.0.get();
-        let is_new = since.is_none_or(|since| now.duration_since(since) >= Duration::from_secs(1));
-        let (since, count) = if is_new { (Some(now), 0) } else { (since, count) };
-        // A transcript is for debugging, so it has higher limits.
-        let (lines, bytes) = match transcript {
-            Some(_) => (100 * LOG_LINES_PER_SECOND, 16 * LOG_LINE_BYTES_MAX),
-            None => (LOG_LINES_PER_SECOND, LOG_LINE_BYTES_MAX),
+        let limits = if transcript.is_some() { TRANSCRIPT_LIMITS } else { WORKER_LOG_LIMITS };
+        let line = match self.count_line().cmp(&limits.lines_per_second) {
+            Ordering::Less => masked_line(limits.line_bytes),
+            Ordering::Equal => "more lines in this second are not shown".to_owned(),
+            Ordering::Greater => return,
         };
-        if count <= lines {
-            let line = match count < lines {
-                true => masked_line(bytes),
-                false => "more lines in this second are not shown".to_owned(),
-            };
-            match transcript {
-                Some(transcript) => transcript.log(work.workflow(), line),
-                None => tracing::info!(attempt = %work.attempt, line, "log"),
-            }
+
+        match transcript {
+            Some(transcript) => transcript.log(work.workflow(), line),
+            None => tracing::info!(attempt = %work.attempt, line, "log"),
         }
-        self.0.set((since, count + 1));
+    }
+
+    /// Counts a line, and returns the number of earlier lines in the current second.
+    fn count_line(&self) -> u32 {
+        let now = clock::now();
+        let elapsed = self.second_start.get().map(|start| now.duration_since(start));
+        if elapsed.is_none_or(|elapsed| elapsed >= Duration::from_secs(1)) {
+            self.second_start.set(Some(now));
+            self.lines.set(0);
+        }
+        self.lines.replace(self.lines.get() + 1)
     }
 }

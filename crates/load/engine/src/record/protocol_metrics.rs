@@ -13,30 +13,35 @@ impl Run {
     pub fn protocol_series(&self, step: StepIndex, metric: &MetricSpec) -> SeriesIndex {
         let mut tags = Tags::default();
         if !metric.is_balance {
-            let known = self.plan().steps.get(step.get());
-            tags = known.map(|step| step.tags.clone()).unwrap_or_default();
+            let planned_step = self.plan().steps.get(step.get());
+            tags = planned_step.map(|step| step.tags.clone()).unwrap_or_default();
             tags.set("workflow", &self.workflow().name);
-            tags.set("step", known.map_or("", |step| &step.name));
+            tags.set("step", planned_step.map_or("", |step| &step.name));
         }
         let key = SeriesKey { metric: metric.name.to_owned(), tags, unit: metric.unit.clone() };
         self.recorder.borrow_mut().series(key, metric.kind)
     }
 
+    /// Counts the failures and metric values that protocols have learned of after a call had ended.
     pub(crate) fn count_late_results(&self) {
-        let mut known = std::collections::BTreeMap::new();
+        let mut series_cache = std::collections::BTreeMap::new();
         for Late { step, failure, values } in self.protocols.late().take() {
             if let Some(failure) = failure {
                 let error = format!("refused after the step had ended: {}", failure.message);
                 self.keep_error(step, failure.outcome, &error, clock::now());
                 self.recorder.borrow_mut().unsent(step, failure.outcome);
             }
+
             for (metric, value) in values {
-                let series = known.entry((step, metric.name)).or_insert_with(|| {
+                let series = series_cache.entry((step, metric.name)).or_insert_with(|| {
                     // Scripts have their own metrics.
-                    let is_recorded = self.plan().metrics.iter().any(|it| it.name == metric.name);
+                    let is_recorded =
+                        self.plan().metrics.iter().any(|declared| declared.name == metric.name);
                     is_recorded.then(|| self.protocol_series(step, metric))
                 });
-                series.iter().for_each(|series| self.record_now(*series, value));
+                if let Some(series) = series {
+                    self.record_now(*series, value);
+                }
             }
         }
     }

@@ -45,8 +45,9 @@ pub struct Sampler {
     pub test: Arc<SampledTest>,
     work: Arc<Work>,
     policy: Policy,
-    /// An instant with its time in nanoseconds since the Unix epoch.
-    zero: (Instant, u64),
+    created_at: Instant,
+    /// The wall-clock time at `created_at`, from which the timestamps of samples are derived.
+    created_at_unix_ns: u64,
     /// The number of active VUs that was last reported to the sink.
     vus: Cell<i64>,
     /// Start times of the running iterations, by VU. Empty if the runtime records its own samples.
@@ -85,6 +86,7 @@ const fn metric(
 }
 
 impl Sampler {
+    /// Returns `None` if no output wants samples. `describe` adds the runtime's settings.
     pub(crate) fn for_attempt(
         work: &Arc<Work>,
         policy: Policy,
@@ -96,13 +98,15 @@ impl Sampler {
             test.tags.set(work.secrets.mask(name), work.secrets.mask(value));
         }
         describe(&mut test);
+
         let test = Arc::new(test);
         Some(Box::new(Self {
             buffer: RefCell::new(SampleBuffer::new(sink, Arc::clone(&test))),
             test,
             work: Arc::clone(work),
             policy,
-            zero: (clock::now(), clock::wall_millis().saturating_mul(1_000_000)),
+            created_at: clock::now(),
+            created_at_unix_ns: clock::wall_millis().saturating_mul(1_000_000),
             vus: Cell::new(0),
             iterations: RefCell::default(),
         }))
@@ -120,8 +124,9 @@ impl Sampler {
         values: impl IntoIterator<Item = (SampleMetric<&'a str>, f64)>,
         tags: impl Fn(&mut TagWriter<'_>),
     ) {
-        let since = clock::now().saturating_duration_since(self.zero.0).as_nanos();
-        let at_ns = self.zero.1.saturating_add(u64::try_from(since).unwrap_or(u64::MAX));
+        let since = clock::now().saturating_duration_since(self.created_at).as_nanos();
+        let at_ns =
+            self.created_at_unix_ns.saturating_add(u64::try_from(since).unwrap_or(u64::MAX));
         self.buffer
             .borrow_mut()
             .record(at_ns, values, tags, |text| self.work.secrets.mask_name(text));
@@ -134,7 +139,9 @@ impl Sampler {
 
     fn workflow_tags(&self, tags: &mut TagWriter<'_>) {
         let workflow = self.work.plan.workflow(self.work.workflow());
-        if let Some(workflow) = workflow.filter(|_| self.has_system_tag("scenario")) {
+        if let Some(workflow) = workflow
+            && self.has_system_tag("scenario")
+        {
             tags.tag("scenario", &workflow.name);
         }
         self.test.tags.iter().for_each(|(name, value)| tags.tag(name, value));
@@ -197,10 +204,11 @@ impl Sampler {
     }
 
     pub(crate) fn end_iteration(&self, vu: u64, was_interrupted: bool) {
-        let Some(start) = self.iterations.borrow_mut().remove(&vu).filter(|_| !was_interrupted)
-        else {
+        let Some(start) = self.iterations.borrow_mut().remove(&vu) else { return };
+        if was_interrupted {
             return;
-        };
+        }
+
         let took = milliseconds(clock::now().saturating_duration_since(start));
         let values = [(ITERATION_DURATION, took), (ITERATIONS, 1.0)];
         self.record(values, |tags| self.workflow_tags(tags));

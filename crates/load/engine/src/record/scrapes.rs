@@ -16,24 +16,35 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Starts the scrapes, if this core runs the workflow's first VU. Dropping the result stops them.
 pub(crate) fn start(run: &Rc<Run>, job_zero: Instant) -> Vec<Pump> {
     let endpoints = &run.plan().run.observe.scrape;
-    let is_mine = !endpoints.is_empty() && run.slice.global(0) == Some(0) && is_longest(run);
-    let start = |scrape: &Scrape| Pump::new(repeat(Rc::clone(run), scrape.clone(), job_zero));
-    endpoints.iter().filter(|_| is_mine).map(start).collect()
+    if endpoints.is_empty() || run.slice.global(0) != Some(0) || !is_longest_workflow(run) {
+        return Vec::new();
+    }
+
+    endpoints
+        .iter()
+        .map(|scrape| Pump::new(scrape_periodically(Rc::clone(run), scrape.clone(), job_zero)))
+        .collect()
 }
 
-/// Of the loads that start together, the longest one scrapes.
-fn is_longest(run: &Run) -> bool {
+/// Returns whether this workflow is the longest of those that start together. Only that one scrapes.
+fn is_longest_workflow(run: &Run) -> bool {
     let own = run.workflow();
-    let is_beside = |it: &&Workflow| (&it.after, it.start_after) == (&own.after, own.start_after);
-    let beside = run.plan().workflows.iter().filter(is_beside);
-    // A fixed number of iterations ends long before its limit.
-    let rank = |it: &&Workflow| {
-        (it.load.iterations().is_none(), !matches!(it.load, Load::Once { .. }), it.load.duration())
-    };
-    beside.max_by_key(rank).is_some_and(|longest| longest.name == own.name)
+    let concurrent = run
+        .plan()
+        .workflows
+        .iter()
+        .filter(|other| other.after == own.after && other.start_after == own.start_after);
+
+    let longest = concurrent.max_by_key(|Workflow { load, .. }| {
+        // The duration of a fixed number of iterations is only a limit, which they rarely reach.
+        let is_timed = load.iterations().is_none();
+        let repeats = !matches!(load, Load::Once { .. });
+        (is_timed, repeats, load.duration())
+    });
+    longest.is_some_and(|longest| longest.name == own.name)
 }
 
-async fn repeat(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
+async fn scrape_periodically(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
     let Some(new_scraper) = run.scraper() else {
         let problem = format!("cannot scrape {}: this worker has no scraper", scrape.url);
         run.extras.readings.borrow_mut().push(Reading::Problem(problem));
@@ -49,15 +60,17 @@ async fn repeat(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
             fetched = scraper.fetch() => fetched,
             () = clock::sleep_until(began + timeout) => Err(format!("no response within {timeout:?}")),
         };
+
         // A busy server reads its metrics when it responds, not when the request was sent.
         let at = clock::now().saturating_duration_since(job_zero);
         let readings = scraper.read(at, fetched).await;
         {
-            let mut waiting = run.extras.readings.borrow_mut();
-            waiting.extend(readings);
-            Reading::limit(&mut waiting);
+            let mut unreported = run.extras.readings.borrow_mut();
+            unreported.extend(readings);
+            Reading::limit(&mut unreported);
         }
-        // The next whole multiple that is at least half a period away.
+
+        // Wait for the next multiple of the period that is at least half a period away.
         let periods = (at + scrape.every / 2).as_nanos() / scrape.every.as_nanos() + 1;
         clock::sleep_until(job_zero + scrape.every * u32::try_from(periods).unwrap_or(u32::MAX))
             .await;

@@ -12,7 +12,7 @@ pub(crate) struct SavedScreenshots {
 }
 
 impl SavedScreenshots {
-    /// Keeps the first one of each path. False if a job has no room for it.
+    /// Keeps the first screenshot of each path. Returns false if the job has no room for it.
     pub(crate) fn keep(&mut self, screenshot: Screenshot) -> bool {
         if self.paths.contains(&screenshot.path) {
             return true;

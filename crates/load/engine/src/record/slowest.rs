@@ -22,6 +22,7 @@ pub(crate) struct Slowest {
 struct Ranking {
     /// A request must take longer than this to enter.
     floor: Duration,
+    /// Ordered by latency, slowest first.
     entries: Vec<Entry>,
 }
 
@@ -33,6 +34,7 @@ struct Entry {
     status: Option<u16>,
     trace: Option<TraceId>,
     request: String,
+    /// The server's own timings, not yet parsed.
     server: Vec<u8>,
     is_reported: bool,
 }
@@ -71,45 +73,67 @@ impl Slowest {
     /// Adds a request for which `wants` returned true.
     pub(crate) fn keep(&mut self, ended: FinishedRequest, ready: &Ready, trace: &Trace) {
         let Ranking { floor, entries } = self.ranking(ended.step, ended.part);
-        let replaced = (entries.len() == SlowRequest::PER_STEP).then(|| entries.pop()).flatten();
+
+        // A full ranking drops its fastest request, whose buffers the new entry reuses.
+        let replaced = if entries.len() == SlowRequest::PER_STEP { entries.pop() } else { None };
         let (mut request, mut server) =
-            replaced.map(|it| (it.request, it.server)).unwrap_or_default();
+            replaced.map(|entry| (entry.request, entry.server)).unwrap_or_default();
+
         request.clear();
         if let Some((method, url)) = ready.method_and_url() {
-            // Queries carry tokens.
+            // The query and the fragment are left out, because they may contain tokens.
             request.extend([method, " ", url.split(['?', '#']).next().unwrap_or_default()]);
         }
         server.clear();
-        trace.server_timing().iter().for_each(|header| server.extend_from_slice(header));
-        let (status, trace) = (trace.status.get(), trace.id());
-        let at = entries.partition_point(|it| it.ended.latency >= ended.latency);
-        entries.insert(at, Entry { ended, status, trace, request, server, is_reported: false });
-        *floor =
-            entries.get(SlowRequest::PER_STEP - 1).map_or(Duration::ZERO, |it| it.ended.latency);
+        if let Some(header) = trace.server_timing() {
+            server.extend_from_slice(&header);
+        }
+
+        let entry = Entry {
+            ended,
+            status: trace.status.get(),
+            trace: trace.id(),
+            request,
+            server,
+            is_reported: false,
+        };
+        let rank = entries.partition_point(|other| other.ended.latency >= ended.latency);
+        entries.insert(rank, entry);
+
+        let last_place = entries.get(SlowRequest::PER_STEP - 1);
+        *floor = last_place.map_or(Duration::ZERO, |entry| entry.ended.latency);
     }
 
     /// Returns the requests that have entered a ranking since the last window.
     pub(crate) fn take(&mut self, recorder: &Recorder, secrets: &Secrets) -> Vec<SlowRequest> {
-        let entries = self.steps.iter_mut().chain(&mut self.parts).flat_map(|it| &mut it.entries);
-        let report = |entry: &mut Entry| {
-            entry.is_reported = true;
-            let FinishedRequest { step, part, at, latency, phases, outcome } = entry.ended;
-            let server = server_times(&entry.server).take(SERVER_TIMES_MAX);
-            SlowRequest {
-                step,
-                part: part.map(|part| recorder.part_name(part)),
-                at,
-                latency,
-                phases,
-                outcome,
-                status: entry.status,
-                request: secrets.mask_cut(entry.request.as_bytes(), SlowRequest::REQUEST_BYTES_MAX),
-                trace: entry.trace.map(|trace| (trace.to_string(), trace.is_sampled)),
-                server: server.map(|(name, time)| (secrets.mask(name), time)).collect(),
+        let mut requests = Vec::new();
+        for ranking in self.steps.iter_mut().chain(&mut self.parts) {
+            for entry in ranking.entries.iter_mut().filter(|entry| !entry.is_reported) {
+                entry.is_reported = true;
+                requests.push(entry.to_slow_request(recorder, secrets));
             }
-        };
-        let mut new = entries.filter(|entry| !entry.is_reported).map(report).collect();
-        SlowRequest::trim_to_limits(&mut new, SlowRequest::PER_DELTA_MAX);
-        new
+        }
+
+        SlowRequest::trim_to_limits(&mut requests, SlowRequest::PER_DELTA_MAX);
+        requests
+    }
+}
+
+impl Entry {
+    fn to_slow_request(&self, recorder: &Recorder, secrets: &Secrets) -> SlowRequest {
+        let FinishedRequest { step, part, at, latency, phases, outcome } = self.ended;
+        let server = server_times(&self.server).take(SERVER_TIMES_MAX);
+        SlowRequest {
+            step,
+            part: part.map(|part| recorder.part_name(part)),
+            at,
+            latency,
+            phases,
+            outcome,
+            status: self.status,
+            request: secrets.mask_cut(self.request.as_bytes(), SlowRequest::REQUEST_BYTES_MAX),
+            trace: self.trace.map(|trace| (trace.to_string(), trace.is_sampled)),
+            server: server.map(|(name, time)| (secrets.mask(name), time)).collect(),
+        }
     }
 }

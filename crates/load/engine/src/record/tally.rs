@@ -1,4 +1,7 @@
 //! Load accounting on one core: the load that was due, sent, and missing.
+//!
+//! The unit depends on the kind of load. Looping VUs are counted in VU-microseconds, which this
+//! module derives from the passing time. Other loads are counted in iterations, as they become due.
 
 use std::time::Duration;
 
@@ -38,9 +41,43 @@ pub(crate) struct Share<'a> {
     pub(crate) amount: Option<Amount>,
 }
 
+/// The load time between two counts.
+#[derive(Clone, Copy)]
+struct Interval {
+    from: Duration,
+    to: Duration,
+    /// The part of the interval in which the core had no lease.
+    without_lease: Duration,
+    /// The time beyond that in which the core thread did not run.
+    frozen: Duration,
+}
+
+impl Interval {
+    /// The length in microseconds. It is at least 1, so that it can be a divisor.
+    fn micros(self) -> u128 {
+        (self.to.as_micros() - self.from.as_micros()).max(1)
+    }
+
+    /// The VU-microseconds of VUs that run for the whole interval.
+    fn vu_time(self, vus: u64) -> u64 {
+        u64::try_from(u128::from(vus) * self.micros()).unwrap_or(u64::MAX)
+    }
+}
+
+/// The VU-microseconds that looping VUs should have run in an interval.
+struct Demand {
+    /// According to the plan.
+    due: u64,
+    /// After the user's scaling.
+    wanted: u64,
+}
+
 impl Tally {
+    /// Starts to count at the load time `position`, before which `begins_at` of the load was due.
     pub(crate) fn begin(&mut self, begins_at: u64, position: Duration, lapsed: Duration) {
-        (self.counts.begins_at, self.position, self.lapsed) = (begins_at, Some(position), lapsed);
+        self.counts.begins_at = begins_at;
+        self.position = Some(position);
+        self.lapsed = lapsed;
     }
 
     /// Counts load that became due and was not sent.
@@ -58,75 +95,99 @@ impl Tally {
     }
 
     /// Counts the interval up to the load time `to`, in which only the lease may have changed.
+    /// `lapsed` is the core's total time without a lease so far.
     pub(crate) fn advance(&mut self, share: Share<'_>, to: Duration, lapsed: Duration) {
-        let without_lease = lapsed.saturating_sub(std::mem::replace(&mut self.lapsed, lapsed));
-        let (frozen, to) = (std::mem::take(&mut self.frozen), to.min(share.load.duration()));
+        let newly_lapsed = lapsed.saturating_sub(self.lapsed);
+        self.lapsed = lapsed;
+        let frozen = std::mem::take(&mut self.frozen);
+
+        let to = to.min(share.load.duration());
         let Some(from) = self.position.filter(|from| *from < to) else { return };
         self.position = Some(to);
-        let without_lease = without_lease.min(to - from);
+
+        let without_lease = newly_lapsed.min(to - from);
         self.counts.without_lease += without_lease;
         self.has_lacked_lease |= !without_lease.is_zero();
+
+        // A frozen thread cannot renew its lease, and that time must not count twice.
         let frozen = frozen.saturating_sub(without_lease);
+        let interval = Interval { from, to, without_lease, frozen };
         match share.load.kind() {
-            LoadKind::Looping => self.count_vus(share, (from, to), without_lease, frozen),
-            LoadKind::Iterations => {
-                let vus = share.load.cores_max(share.slice);
-                self.counts.record_pause(LoadCause::NoLeader, vus, without_lease);
-                self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
-                if let Some((cause @ LoadCause::RowsLate, vus)) = self.starved {
-                    let time = (to - from).saturating_sub(without_lease + frozen);
-                    self.counts.record_pause(cause, vus, time);
-                }
-            }
+            LoadKind::Looping => self.count_looping_vus(share, interval),
+            LoadKind::Iterations => self.count_pauses(share, interval),
             LoadKind::Arrivals => {}
         }
     }
 
-    fn count_vus(
-        &mut self,
-        Share { load, slice, amount }: Share<'_>,
-        (from, to): (Duration, Duration),
-        without_lease: Duration,
-        frozen: Duration,
-    ) {
-        let length = (to.as_micros() - from.as_micros()).max(1);
-        let of_vus = |vus: u64| u64::try_from(u128::from(vus) * length).unwrap_or(u64::MAX);
-        let mut due = load.due_between(slice, from, to);
-        let mut wanted = match load.scaled_vus_at(from + (to - from) / 2, amount) {
-            Some(vus) if amount.is_some() => of_vus(slice.count(u64::from(vus))),
+    /// Counts the time in which VUs with a fixed number of iterations could not run. Their
+    /// iterations run later, so no load is missing.
+    fn count_pauses(&mut self, share: Share<'_>, interval: Interval) {
+        let Interval { from, to, without_lease, frozen } = interval;
+        let vus = share.load.cores_max(share.slice);
+        self.counts.record_pause(LoadCause::NoLeader, vus, without_lease);
+        self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
+
+        if let Some((LoadCause::RowsLate, waiting_vus)) = self.starved {
+            let time = (to - from).saturating_sub(without_lease + frozen);
+            self.counts.record_pause(LoadCause::RowsLate, waiting_vus, time);
+        }
+    }
+
+    /// Divides the VU time of an interval among the causes of missing load. The remainder was sent.
+    fn count_looping_vus(&mut self, share: Share<'_>, interval: Interval) {
+        let Demand { due, wanted } = self.demand(share, interval);
+        self.counts.due += due;
+        self.counts.surplus += wanted.saturating_sub(due).cast_signed();
+        self.counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
+
+        // Some VUs ran no iterations at all. If the core had no lease, no rows could be drawn either,
+        // so a wait for rows is not the cause.
+        let is_running = self.finishing.is_none();
+        let ended = if is_running { &self.ended[..] } else { &[] };
+        let starved =
+            if is_running && interval.without_lease.is_zero() { self.starved } else { None };
+        let mut remaining = wanted;
+        for (cause, vus) in ended.iter().copied().chain(starved).chain([self.failing_vus()]) {
+            let missing = interval.vu_time(vus).min(remaining);
+            self.counts.miss(cause, missing);
+            remaining -= missing;
+        }
+
+        // All other VUs miss the fraction of the interval in which the whole core was suspended.
+        let running = u128::from(remaining);
+        let suspensions = [
+            (LoadCause::NoLeader, interval.without_lease),
+            (LoadCause::GeneratorLate, interval.frozen),
+        ];
+        for (cause, time) in suspensions {
+            let suspended = running * time.as_micros() / interval.micros();
+            let missing = u64::try_from(suspended).unwrap_or(remaining).min(remaining);
+            self.counts.miss(cause, missing);
+            remaining -= missing;
+        }
+
+        self.counts.vu_time += remaining;
+    }
+
+    fn demand(&self, share: Share<'_>, interval: Interval) -> Demand {
+        let Share { load, slice, amount } = share;
+        let Interval { from, to, .. } = interval;
+        let due = load.due_between(slice, from, to);
+        let midpoint = from + (to - from) / 2;
+        let wanted = match load.scaled_vus_at(midpoint, amount) {
+            Some(vus) if amount.is_some() => interval.vu_time(slice.count(u64::from(vus))),
             Some(_) | None => due,
         };
+
         if let Some(vus) = self.finishing {
-            due = due.min(wanted).min(of_vus(vus));
-            wanted = due;
+            let finishing = due.min(wanted).min(interval.vu_time(vus));
+            return Demand { due: finishing, wanted: finishing };
         }
-        let is_raised = amount.is_some_and(|amount| amount.share() > 1.0);
-        if !is_raised && !matches!(load, Load::ExternallyControlled { .. }) {
-            wanted = wanted.min(due);
-        }
-        let (failing, counts) = (self.failing_vus(), &mut self.counts);
-        counts.due += due;
-        counts.surplus += wanted.saturating_sub(due).cast_signed();
-        counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
-        let mut left = wanted;
-        // Without a lease, nothing can be drawn either.
-        let starved = self.starved.filter(|_| without_lease.is_zero());
-        let ended = self.ended.iter().copied().chain(starved).filter(|_| self.finishing.is_none());
-        for (cause, vus) in ended.chain([failing]) {
-            let missing = of_vus(vus).min(left);
-            counts.miss(cause, missing);
-            left -= missing;
-        }
-        let running = u128::from(left);
-        for (cause, time) in
-            [(LoadCause::NoLeader, without_lease), (LoadCause::GeneratorLate, frozen)]
-        {
-            let missing =
-                u64::try_from(running * time.as_micros() / length).unwrap_or(left).min(left);
-            counts.miss(cause, missing);
-            left -= missing;
-        }
-        counts.vu_time += left;
+
+        // The midpoint is only an estimate for a ramp, and must not create a surplus by itself.
+        let is_scaled_up = amount.is_some_and(|amount| amount.share() > 1.0);
+        let may_exceed_plan = is_scaled_up || matches!(load, Load::ExternallyControlled { .. });
+        Demand { due, wanted: if may_exceed_plan { wanted } else { wanted.min(due) } }
     }
 
     /// The cause and the number of VUs whose setup is being retried.

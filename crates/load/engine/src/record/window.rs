@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+/// Shorter windows are extended to this length, which also rules out a division by zero.
+const LENGTH_MIN: Duration = Duration::from_millis(10);
+
 /// The windows of an attempt, and the one into which its core counts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OpenWindow {
@@ -16,10 +19,11 @@ pub(crate) struct OpenWindow {
 impl OpenWindow {
     /// The window that contains `at`.
     pub(crate) fn at(zero: Instant, length: Duration, at: Instant) -> Self {
-        let length = length.max(Duration::from_millis(10));
+        let length = length.max(LENGTH_MIN);
         Self { zero, length, number: 0, begin: zero, end: zero }.moved_to(at)
     }
 
+    /// The window of the same attempt that contains `at`.
     pub(crate) fn moved_to(self, at: Instant) -> Self {
         let number = self.number_of(at);
         let nanos = self.length.as_nanos().saturating_mul(u128::from(number));
