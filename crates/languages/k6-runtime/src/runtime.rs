@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use hyperscale_engine::{
-    Behavior, Flow, Policy, Program, Run, Runtime, Sampler, SavedVu, Spawner, Vu,
+    Behavior, Flow, Policy, Program, Run, Runtime, RuntimeError, Sampler, SavedVu, Spawner, Vu,
 };
 use hyperscale_expr::EvalError;
 use hyperscale_metrics::{SampledTest, SeriesKey};
@@ -48,7 +48,7 @@ impl Runtime for K6Runtime {
         }
     }
 
-    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {
+    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
         let workflow = run.workflow();
         let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
         let is_one_call = matches!(&steps[..], [only] if only.when.is_none())

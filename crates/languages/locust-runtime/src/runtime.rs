@@ -5,7 +5,9 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_engine::{Lifecycle, Outpost, Policy, Program, Run, Runtime, SavedVu, Spawner, Vu};
+use hyperscale_engine::{
+    Lifecycle, Outpost, Policy, Program, Run, Runtime, RuntimeError, SavedVu, Spawner, Vu,
+};
 use hyperscale_locust::Place;
 use hyperscale_net::clock;
 use hyperscale_plan::{LocustStep, RuntimeName, Workflow};
@@ -39,13 +41,14 @@ impl Runtime for PythonRuntime {
         Policy { deals_vus_in_turn: true, ..Policy::default() }
     }
 
-    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {
+    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
         if !self.is_allowed {
-            return Err("workers run locustfiles only if their operator allows it: --allow-python"
-                .to_owned());
+            return Err(
+                "workers run locustfiles only if their operator allows it: --allow-python".into()
+            );
         }
         if HttpSettings::read(&run.plan().protocols)?.version != HttpVersion::V1 {
-            return Err("the requests of a locustfile use HTTP/1.1".to_owned());
+            return Err("the requests of a locustfile use HTTP/1.1".into());
         }
         let task = run.workflow().locust().ok_or("the workflow has no user class")?.clone();
         Ok(Rc::new(ClassProgram { task, open: OnceCell::new(), measured: Cell::default() }))
@@ -61,7 +64,7 @@ struct ClassProgram {
 
 impl Program for ClassProgram {
     fn spawn(self: Rc<Self>, vu: Vu, _saved: Option<SavedVu>, spawner: Spawner<'_>) {
-        // The engine starts no load of an outpost that is not open.
+        // The engine starts no load of an external process that is not open.
         if let Some((host, class)) = self.open.get().cloned() {
             spawner.spawn(UserVu::new(vu, host, class));
         }
@@ -80,7 +83,7 @@ impl Outpost for ClassProgram {
     fn open<'a>(
         &'a self,
         run: &'a Rc<Run>,
-    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + 'a>> {
+    ) -> Pin<Box<dyn Future<Output = Result<(), RuntimeError>> + 'a>> {
         Box::pin(async move {
             if run.is_stopping() {
                 return Ok(());
@@ -90,7 +93,7 @@ impl Outpost for ClassProgram {
                 self.open.get_or_init(|| (host, Class::new(run, &self.task).into()));
             host.join(class);
             host.until(|| host.phase() > Phase::Starting || run.is_stopping()).await;
-            host.unfit.borrow().clone().map_or(Ok(()), Err)
+            host.unfit.borrow().clone().map_or(Ok(()), |reason| Err(reason.into()))
         })
     }
 

@@ -3,7 +3,9 @@
 use std::pin::Pin;
 use std::rc::Rc;
 
-use hyperscale_engine::{Behavior, Flow, Lifecycle, Program, Run, Runtime, SavedVu, Spawner, Vu};
+use hyperscale_engine::{
+    Behavior, Flow, Lifecycle, Program, Run, Runtime, RuntimeError, SavedVu, Spawner, Vu,
+};
 use hyperscale_plan::RuntimeName;
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage};
 
@@ -22,7 +24,7 @@ impl Runtime for StepRuntime {
         RuntimeName::Yaml
     }
 
-    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {
+    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
         Ok(Rc::new(Steps::new(run, self.scripts)?))
     }
 }

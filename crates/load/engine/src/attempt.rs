@@ -1,4 +1,10 @@
 //! The phases of an attempt on one core: preparation, load, and end.
+//!
+//! | Phase | Event | Next phase |
+//! |---|---|---|
+//! | `Unstarted` | The start command arrives. | `Running` |
+//! | `Unstarted` | A stop or an abort arrives, or the external process cannot start. | `Over` |
+//! | `Running` | All VUs have exited, and the external process is closed. | `Over` |
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -10,10 +16,12 @@ use hyperscale_net::clock;
 use hyperscale_plan::Slice;
 use tokio::task::yield_now;
 
-use crate::messages::{CoreMessage, Shared};
-use crate::record::reporter::Reporter;
+use crate::error::{ExecutionError, PrepareError};
+use crate::messages::{CoreMessage, Shared, StartTimes};
+use crate::record::reporter::{Reporter, WindowKind};
 use crate::record::sampler::Sampler;
 use crate::record::window::OpenWindow;
+use crate::run::load_clock::ClockOrigins;
 use crate::run::{CoreState, Run};
 use crate::runtime::{Program, Runtimes, runtime_for};
 use crate::schedule::executor;
@@ -24,7 +32,7 @@ use crate::work::{RunEnd, Stop, Work};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    Prepared,
+    Unstarted,
     Running,
     Over,
 }
@@ -35,6 +43,7 @@ const SHIFT_MAX: Duration = Duration::from_millis(500);
 /// Preparation yields after this time, so that other attempts on the core can run.
 const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 
+/// The part of an attempt that runs on one core.
 pub(crate) struct Attempt {
     pub(crate) run: Rc<Run>,
     program: Rc<dyn Program>,
@@ -50,19 +59,21 @@ impl Attempt {
         shared: Shared,
         core_state: &Rc<CoreState>,
         runtimes: Runtimes,
-    ) -> Result<Self, String> {
-        let workflow = work.plan.workflow(work.workflow()).ok_or("unknown workflow")?;
-        let (runtime, policy) = runtime_for(runtimes, workflow)
-            .ok_or("this worker does not know the language of the test")?;
+    ) -> Result<Self, PrepareError> {
+        let workflow = work.plan.workflow(work.workflow()).ok_or(PrepareError::UnknownWorkflow)?;
+        let runtime = runtime_for(runtimes, workflow).ok_or(PrepareError::UnknownLanguage)?;
+        let policy = runtime.policy(workflow);
+
         let mut run = Run::new(work, slice, policy, shared, core_state)?;
-        let program = runtime.load(&run)?;
+        let program = runtime.load(&run).map_err(PrepareError::Runtime)?;
         run.lifecycle = program.lifecycle();
         run.sampler = Sampler::for_attempt(&run.work, policy, |test| program.describe(&run, test));
+
         Ok(Self {
             run: Rc::new(run),
             program,
             prepared: RefCell::default(),
-            phase: Cell::new(Phase::Prepared),
+            phase: Cell::new(Phase::Unstarted),
         })
     }
 
@@ -71,32 +82,48 @@ impl Attempt {
     pub(crate) async fn prepare(self: Rc<Self>) {
         let run = &self.run;
         run.progress().step();
-        if let Some(outpost) = self.program.outpost()
-            && let Err(why) = outpost.open(run).await
+
+        if let Some(process) = self.program.outpost()
+            && let Err(error) = process.open(run).await
         {
             self.phase.set(Phase::Over);
-            return run.send(CoreMessage::Unprepared(run.work.secrets.mask(&why))).await;
+            let message = run.work.secrets.mask(&error.to_string());
+            run.send(CoreMessage::Unprepared(message)).await;
+            return;
         }
-        let mut turn = clock::now();
-        for number in 0..self.program.vus_to_prepare(run) {
-            let saved =
-                self.program.prepare_vu(Vu::new(Rc::clone(run), Rc::default(), number)).await;
-            let Some(saved) = saved.filter(|_| !run.is_stopping()) else { break };
-            self.prepared.borrow_mut().insert(number, saved);
-            run.progress().step();
-            if clock::now() - turn > YIELD_INTERVAL {
-                yield_now().await;
-                turn = clock::now();
-            }
-        }
-        match run.is_stopping() {
-            true => self.end_unstarted().await,
-            false => run.send(CoreMessage::Prepared).await,
+
+        self.prepare_vus().await;
+        if run.is_stopping() {
+            self.end_unstarted().await;
+        } else {
+            run.send(CoreMessage::Prepared).await;
         }
     }
 
-    pub(crate) fn deliver(&self, letter: &[u8]) {
-        self.program.outpost().into_iter().for_each(|outpost| outpost.deliver(letter));
+    async fn prepare_vus(&self) {
+        let run = &self.run;
+        let mut yielded_at = clock::now();
+        for number in 0..self.program.vus_to_prepare(run) {
+            let vu = Vu::new(Rc::clone(run), Rc::default(), number);
+            let Some(saved) = self.program.prepare_vu(vu).await else { break };
+            if run.is_stopping() {
+                break;
+            }
+            self.prepared.borrow_mut().insert(number, saved);
+            run.progress().step();
+
+            if clock::now() - yielded_at > YIELD_INTERVAL {
+                yield_now().await;
+                yielded_at = clock::now();
+            }
+        }
+    }
+
+    /// Passes a message from the test's coordinator to the external process, if there is one.
+    pub(crate) fn deliver(&self, message: &[u8]) {
+        if let Some(process) = self.program.outpost() {
+            process.deliver(message);
+        }
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -110,13 +137,14 @@ impl Attempt {
 
     /// Ends an attempt that is stopping, unless its load has started.
     async fn end_unstarted(&self) {
-        if self.phase.get() == Phase::Prepared {
+        if self.phase.get() == Phase::Unstarted {
             self.phase.set(Phase::Over);
             if self.program.outpost().is_some() {
                 // The core must serve further commands meanwhile.
                 let program = Rc::clone(&self.program);
                 tokio::task::spawn_local(async move { close_external_process(&*program).await });
             }
+
             let aborted =
                 self.run.stop.aborted.take().map(|(abort, why)| RunEnd::Aborted(abort, why));
             self.report_end(aborted.unwrap_or(RunEnd::Stopped)).await;
@@ -124,65 +152,89 @@ impl Attempt {
     }
 
     /// Runs the attempt to its end, and reports each window.
-    pub(crate) async fn drive(
-        self: Rc<Self>,
-        job_zero: Instant,
-        load_zero: Instant,
-        at: Instant,
-        late: Duration,
-    ) {
-        if self.phase.get() != Phase::Prepared {
+    pub(crate) async fn drive(self: Rc<Self>, times: StartTimes) {
+        if self.phase.get() != Phase::Unstarted {
             return;
         }
         self.phase.set(Phase::Running);
         let run = &self.run;
-        run.clock.zeros.set(Some((job_zero, load_zero)));
-        let first = OpenWindow::at(job_zero, run.work.window, clock::now());
-        run.extras.window.set(Some(first));
-        let windows = Reporter::new(Rc::clone(run), Rc::clone(&self.program), first);
-        let windows = tokio::task::spawn_local(windows.report_every_window());
-        while clock::now() < at && run.stop.get().is_none() {
-            tokio::select! {
-                () = clock::sleep_until(at) => {}
-                () = run.changed.notified() => {}
-            }
-        }
-        let (due_since, now) = (at.checked_sub(late).unwrap_or(at), clock::now());
-        let position = run.clock.load_time(due_since);
-        let delay = now.saturating_duration_since(due_since);
-        if delay <= SHIFT_MAX {
-            run.clock.zeros.set(Some((job_zero, load_zero + delay)));
-        }
-        if delay > SHIFT_MAX {
-            run.miss_since(due_since);
-        }
-        let begin = StartPoint { position, received_at: (delay > SHIFT_MAX).then_some(at) };
-        let scrapes = crate::record::scrapes::start(run, job_zero);
-        let outcome = executor::execute(run, &self.program, self.prepared.take(), begin).await;
+        run.clock.origins.set(Some(ClockOrigins { job: times.job_zero, load: times.load_zero }));
+
+        let first_window = OpenWindow::at(times.job_zero, run.work.window, clock::now());
+        run.extras.window.set(Some(first_window));
+        let reporting = tokio::task::spawn_local(self.reporter(first_window).report_every_window());
+
+        self.wait_for_start(times.at).await;
+        let start_point = self.account_for_delay(times);
+        let scrapes = crate::record::scrapes::start(run, times.job_zero);
+        let outcome =
+            executor::execute(run, &self.program, self.prepared.take(), start_point).await;
+
         drop(scrapes);
         close_external_process(&*self.program).await;
         self.phase.set(Phase::Over);
         run.changed.notify_waiters();
-        windows.abort();
-        let lost = match windows.await {
-            Err(error) if error.is_panic() => {
-                Some("the reporting task of a core panicked".to_owned())
-            }
+
+        // The periodic reports must have ended, so that none follows the last window.
+        reporting.abort();
+        let reporter_error = match reporting.await {
+            Err(error) if error.is_panic() => Some(ExecutionError::ReporterPanicked),
             Ok(()) | Err(_) => None,
         };
-        let mut last = Reporter::new(Rc::clone(run), Rc::clone(&self.program), first);
-        last.report(clock::now(), true).await;
-        let end = match (
-            outcome.err().or(lost).or(run.stop.lost.take()),
-            run.stop.aborted.take(),
-            run.stop.get(),
-        ) {
-            (Some(message), ..) => RunEnd::Lost(message),
-            (None, Some((abort, message)), _) => RunEnd::Aborted(abort, message),
-            (None, None, Some(_)) => RunEnd::Stopped,
-            (None, None, None) => RunEnd::Finished,
-        };
+        self.reporter(first_window).report(clock::now(), WindowKind::Last).await;
+
+        let end = self.take_end(outcome.err().or(reporter_error));
         self.report_end(end).await;
+    }
+
+    fn reporter(&self, first_window: OpenWindow) -> Reporter {
+        Reporter::new(Rc::clone(&self.run), Rc::clone(&self.program), first_window)
+    }
+
+    /// Waits until `start`, or until the attempt is stopped.
+    async fn wait_for_start(&self, start: Instant) {
+        while clock::now() < start && !self.run.is_stopping() {
+            tokio::select! {
+                () = clock::sleep_until(start) => {}
+                () = self.run.changed.notified() => {}
+            }
+        }
+    }
+
+    /// Handles the time since the start was due. A short delay shifts the whole load. After a long
+    /// one, the load keeps its schedule, and what was due meanwhile is missing.
+    fn account_for_delay(&self, times: StartTimes) -> StartPoint {
+        let run = &self.run;
+        let due_since = times.at.checked_sub(times.late).unwrap_or(times.at);
+        let delay = clock::now().saturating_duration_since(due_since);
+        let position = run.clock.load_time(due_since);
+
+        if delay <= SHIFT_MAX {
+            let shifted = ClockOrigins { job: times.job_zero, load: times.load_zero + delay };
+            run.clock.origins.set(Some(shifted));
+            StartPoint { position, received_at: None }
+        } else {
+            run.miss_since(due_since);
+            StartPoint { position, received_at: Some(times.at) }
+        }
+    }
+
+    /// Returns the most severe of the reasons for which the attempt has ended.
+    fn take_end(&self, error: Option<ExecutionError>) -> RunEnd {
+        let process_failure = self.run.stop.lost.take();
+        let aborted = self.run.stop.aborted.take();
+
+        if let Some(error) = error {
+            RunEnd::Lost(error.to_string())
+        } else if let Some(message) = process_failure {
+            RunEnd::Lost(message)
+        } else if let Some((abort, message)) = aborted {
+            RunEnd::Aborted(abort, message)
+        } else if self.run.is_stopping() {
+            RunEnd::Stopped
+        } else {
+            RunEnd::Finished
+        }
     }
 
     async fn report_end(&self, end: RunEnd) {
@@ -195,7 +247,7 @@ impl Attempt {
 }
 
 async fn close_external_process(program: &dyn Program) {
-    if let Some(outpost) = program.outpost() {
-        outpost.close().await;
+    if let Some(process) = program.outpost() {
+        process.close().await;
     }
 }

@@ -61,49 +61,56 @@ pub(crate) fn spawn(
     bodies: &Arc<BodyBudget>,
     events: mpsc::Sender<CoreEvent>,
 ) -> Result<Core, CoreError> {
-    let (config, bodies) = (config.clone(), Arc::clone(bodies));
+    let config = config.clone();
+    let bodies = Arc::clone(bodies);
     let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
-    let shared_beats = Arc::new(AtomicU64::new(0));
-    let heartbeats = Arc::clone(&shared_beats);
-    let (started, has_started) = std::sync::mpsc::sync_channel(1);
+    let shared_heartbeats = Arc::new(AtomicU64::new(0));
+    let heartbeats = Arc::clone(&shared_heartbeats);
+
+    // The thread sends an error if it cannot build its runtime, and otherwise closes the channel.
+    let (error_sender, startup_error) = std::sync::mpsc::sync_channel(1);
     let thread = Builder::new().name(format!("load-{core}")).spawn(move || {
         // A `LocalSet` would be a second scheduler, and cost system calls whenever the core wakes
         // up.
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = match builder.enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime,
-            Err(error) => return drop(started.send(error)),
+            Err(error) => return drop(error_sender.send(error)),
         };
-        drop(started);
+        drop(error_sender);
         hyperscale_system::memory::keep_some_freed();
-        // Neither is a task, which on a busy core could wait behind thousands of others.
+
+        // Commands and heartbeats run in the main future. A spawned task could wait behind
+        // thousands of VUs on a busy core.
         runtime.block_on(async {
             tokio::select! {
                 () = serve(core, config, bodies, receiver, events) => {}
-                () = beat(&heartbeats) => {}
+                () = send_heartbeats(&heartbeats) => {}
             }
         });
     })?;
-    if let Ok(error) = has_started.recv() {
+
+    if let Ok(error) = startup_error.recv() {
         return Err(error.into());
     }
     Ok(Core {
         commands,
         thread,
-        heartbeats: shared_beats,
+        heartbeats: shared_heartbeats,
         last_heartbeats: 0,
         silence: Duration::ZERO,
         is_lost: false,
     })
 }
 
-async fn beat(heartbeats: &AtomicU64) {
+async fn send_heartbeats(heartbeats: &AtomicU64) {
     loop {
         heartbeats.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
+/// Executes the commands of the engine, until the engine is dropped.
 pub(crate) async fn serve(
     core: u32,
     config: EngineConfig,
@@ -111,9 +118,78 @@ pub(crate) async fn serve(
     mut commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<CoreEvent>,
 ) {
-    let core_state = Rc::new(CoreState {
+    let runtimes = config.runtimes;
+    let core_state = Rc::new(new_core_state(core, config, bodies, events.clone()));
+    let mut attempts: BTreeMap<AttemptId, Rc<Attempt>> = BTreeMap::new();
+
+    while let Some(command) = commands.recv().await {
+        attempts.retain(|_, running| !running.is_over());
+        match command {
+            Command::Prepare { work, slice, shared } => {
+                let attempt = work.attempt;
+                let secrets = work.secrets.clone();
+                let error = match Attempt::new(work, slice, shared, &core_state, runtimes) {
+                    Ok(created) => {
+                        let created = Rc::new(created);
+                        attempts.insert(attempt, Rc::clone(&created));
+                        tokio::task::spawn_local(created.prepare());
+                        continue;
+                    }
+                    Err(error) => error,
+                };
+
+                let message = CoreMessage::Unprepared(secrets.mask(&error.to_string()));
+                if events.send(CoreEvent { core, attempt, message }).await.is_err() {
+                    return; // The receiver is gone: the process is exiting.
+                }
+            }
+            Command::Start { attempt, times } => {
+                if let Some(running) = attempts.get(&attempt) {
+                    let running = Rc::clone(running);
+                    tokio::task::spawn_local(running.drive(times));
+                }
+            }
+            Command::Lease { until } => core_state.lease.renew(until),
+            Command::FromCoordinator { job, bytes } => {
+                for (attempt, running) in &attempts {
+                    if attempt.shard.job == job {
+                        running.deliver(&bytes);
+                    }
+                }
+            }
+            Command::Steer { attempt, steering } => {
+                if let Some(running) = attempts.get(&attempt) {
+                    running.run.steer((*steering).clone());
+                }
+            }
+            Command::Rows { attempt, batches, supply } => {
+                if let Some(running) = attempts.get(&attempt) {
+                    running.run.on_rows(&batches, supply);
+                }
+            }
+            Command::HandOver { attempt, at, by } => {
+                if let Some(running) = attempts.get(&attempt) {
+                    running.run.hand_over(at, by);
+                }
+            }
+            Command::Stop { attempt, stop, by } => {
+                if let Some(running) = attempts.get(&attempt) {
+                    running.stop(stop, by).await;
+                }
+            }
+        }
+    }
+}
+
+fn new_core_state(
+    core: u32,
+    config: EngineConfig,
+    bodies: Arc<BodyBudget>,
+    events: mpsc::Sender<CoreEvent>,
+) -> CoreState {
+    CoreState {
         core,
-        events: events.clone(),
+        events,
         protocols: config.protocols,
         scraper: config.scraper,
         scratch: Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice())),
@@ -123,58 +199,5 @@ pub(crate) async fn serve(
         plugins: config.plugins.into(),
         bodies,
         transcript: config.transcript,
-    });
-    let mut attempts: BTreeMap<AttemptId, Rc<Attempt>> = BTreeMap::new();
-    while let Some(command) = commands.recv().await {
-        attempts.retain(|_, known| !known.is_over());
-        match command {
-            Command::Prepare { work, slice, shared } => {
-                let (attempt, secrets) = (work.attempt, work.secrets.clone());
-                let message = match Attempt::new(work, slice, shared, &core_state, config.runtimes)
-                {
-                    Ok(known) => {
-                        let known = Rc::new(known);
-                        attempts.insert(attempt, Rc::clone(&known));
-                        tokio::task::spawn_local(known.prepare());
-                        continue;
-                    }
-                    Err(message) => CoreMessage::Unprepared(secrets.mask(&message)),
-                };
-                if events.send(CoreEvent { core, attempt, message }).await.is_err() {
-                    return; // The receiver is gone: the process is exiting.
-                }
-            }
-            Command::Start { attempt, job_zero, load_zero, at, late } => {
-                if let Some(known) = attempts.get(&attempt) {
-                    let known = Rc::clone(known);
-                    tokio::task::spawn_local(known.drive(job_zero, load_zero, at, late));
-                }
-            }
-            Command::Lease { until } => core_state.lease.renew(until),
-            Command::FromCoordinator { job, bytes } => {
-                let of_job = attempts.iter().filter(|(attempt, _)| attempt.shard.job == job);
-                of_job.for_each(|(_, known)| known.deliver(&bytes));
-            }
-            Command::Steer { attempt, steering } => {
-                if let Some(known) = attempts.get(&attempt) {
-                    known.run.steer((*steering).clone());
-                }
-            }
-            Command::Rows { attempt, batches, supply } => {
-                if let Some(known) = attempts.get(&attempt) {
-                    known.run.on_rows(&batches, supply);
-                }
-            }
-            Command::HandOver { attempt, at, by } => {
-                if let Some(known) = attempts.get(&attempt) {
-                    known.run.hand_over(at, by);
-                }
-            }
-            Command::Stop { attempt, stop, by } => {
-                if let Some(known) = attempts.get(&attempt) {
-                    known.stop(stop, by).await;
-                }
-            }
-        }
     }
 }

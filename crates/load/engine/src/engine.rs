@@ -13,14 +13,14 @@ use tokio::sync::mpsc;
 use crate::config::EngineConfig;
 use crate::core::{Core, CoreError};
 use crate::merger::{AttemptUpdate, Merger};
-use crate::messages::{Command, CoreEvent, CoreMessage, Shared};
+use crate::messages::{Command, CoreEvent, CoreMessage, Shared, StartTimes};
 use crate::progress::Progress;
 use crate::runtime::{Runtimes, runtime_for};
 use crate::schedule::draws::Draws;
 use crate::work::{RunEnd, Stop, Work};
 use crate::{core, progress};
 
-/// Result of [`Engine::lost`].
+/// Result of [`Engine::detect_lost_cores`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LostCores {
     /// Cores that were lost since the last check.
@@ -31,6 +31,9 @@ pub struct LostCores {
 
 /// Maximum time that counts between two heartbeat checks.
 pub(crate) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
+
+/// Capacity of the queue of events that all cores share.
+const EVENTS_MAX: usize = 4_096;
 
 /// Runs attempts on the core threads, and merges their results.
 #[derive(Debug)]
@@ -62,11 +65,12 @@ impl Engine {
     ///
     /// If a thread or its runtime cannot be started.
     pub fn start(config: &EngineConfig) -> Result<(Self, mpsc::Receiver<CoreEvent>), CoreError> {
-        let (events, receiver) = mpsc::channel(4_096);
+        let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let bodies = Arc::new(BodyBudget::new(config.body_bytes));
         let cores = (0..config.cores)
             .map(|core| core::spawn(core, config, &bodies, events.clone()))
             .collect::<Result<Vec<_>, _>>()?;
+
         let engine = Self {
             cores,
             runtimes: config.runtimes,
@@ -82,27 +86,43 @@ impl Engine {
     /// Prepares an attempt. Returns false if one of its cores no longer accepts commands.
     pub fn prepare(&mut self, work: Work) -> bool {
         let attempt = work.attempt;
-        let mut cores = work.cores.clone();
-        if let Some(workflow) = work.plan.workflow(work.workflow()) {
-            // A core without VUs could not send its share of the load.
-            let policy = runtime_for(self.runtimes, workflow).map(|it| it.1).unwrap_or_default();
-            cores = policy.cores_in_order(&work);
-            cores.truncate(policy.useful_cores(&work.slice, &workflow.load, cores.len()));
-        }
+        let cores = self.cores_for(&work);
         let slices = work.slice.split_evenly(cores.len());
         let draws = Draws::for_attempt(&work).map(Arc::new);
-        let workflow = work.plan.workflow(work.workflow());
-        let iterations = workflow.and_then(|workflow| workflow.load.iterations()).map(|_| 0);
-        let work = Arc::new(work);
         let shared = Shared { draws: draws.clone(), ..Shared::default() };
-        let progress = Arc::clone(&shared.progress);
-        self.attempts
-            .insert(attempt, RunningAttempt { cores: cores.clone(), draws, iterations, progress });
+
+        let workflow = work.plan.workflow(work.workflow());
+        let has_fixed_count = workflow.is_some_and(|workflow| workflow.load.iterations().is_some());
+        let running = RunningAttempt {
+            cores: cores.clone(),
+            draws,
+            iterations: has_fixed_count.then_some(0),
+            progress: Arc::clone(&shared.progress),
+        };
+        self.attempts.insert(attempt, running);
         self.merger.expect(attempt, &cores);
-        (cores.iter().zip(slices)).all(|(core, slice)| {
-            let (work, shared) = (Arc::clone(&work), shared.clone());
-            self.send_to_core(*core, Command::Prepare { work, slice, shared })
-        })
+
+        let work = Arc::new(work);
+        for (core, slice) in cores.into_iter().zip(slices) {
+            let command =
+                Command::Prepare { work: Arc::clone(&work), slice, shared: shared.clone() };
+            if !self.send_to_core(core, command) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns the cores that get VUs of an attempt. A core without VUs could not send its share of
+    /// the load, so it is left out.
+    fn cores_for(&self, work: &Work) -> Vec<u32> {
+        let Some(workflow) = work.plan.workflow(work.workflow()) else { return work.cores.clone() };
+        let runtime = runtime_for(self.runtimes, workflow);
+        let policy = runtime.map(|runtime| runtime.policy(workflow)).unwrap_or_default();
+
+        let mut cores = policy.cores_in_order(work);
+        cores.truncate(policy.useful_cores(&work.slice, &workflow.load, cores.len()));
+        cores
     }
 
     /// Starts a prepared attempt after `start_in`. At that moment, the job time is `job_elapsed`,
@@ -118,9 +138,13 @@ impl Engine {
         late: Duration,
     ) -> bool {
         let at = clock::now() + start_in;
-        let zero = |elapsed| at.checked_sub(elapsed).unwrap_or(at);
-        let (job_zero, load_zero) = (zero(job_elapsed), zero(load_elapsed));
-        self.send_to_cores(attempt, &Command::Start { attempt, job_zero, load_zero, at, late })
+        let times = StartTimes {
+            job_zero: at.checked_sub(job_elapsed).unwrap_or(at),
+            load_zero: at.checked_sub(load_elapsed).unwrap_or(at),
+            at,
+            late,
+        };
+        self.send_to_cores(attempt, &Command::Start { attempt, times })
     }
 
     /// Extends the execution lease. Before the first call, and after `until`, no request begins and
@@ -131,17 +155,18 @@ impl Engine {
     pub fn lease(&self, until: Instant) {
         for core in self.cores.iter().filter(|core| !core.is_lost) {
             if core.commands.try_send(Command::Lease { until }).is_err() {
-                // The core gets the next renewal. If it is dead, `lost` detects that.
+                // The core gets the next renewal. If it is dead, `detect_lost_cores` finds it.
                 tracing::debug!("core missed a lease renewal");
             }
         }
     }
 
-    /// Passes a letter from the coordinator of a job to one core. The sender repeats a lost one.
+    /// Passes a message from the coordinator of a job to one core. The sender repeats a lost one.
     pub fn deliver(&self, job: JobId, core: u32, bytes: Vec<u8>) {
-        // Letters must leave room for commands that cannot be repeated.
-        let has_room =
-            self.core(core).is_some_and(|it| it.commands.capacity() > core::COMMANDS_MAX / 2);
+        // These messages must leave room for commands that cannot be repeated.
+        let has_room = self
+            .core(core)
+            .is_some_and(|handle| handle.commands.capacity() > core::COMMANDS_MAX / 2);
         if !has_room || !self.send_to_core(core, Command::FromCoordinator { job, bytes }) {
             tracing::debug!("letter dropped, core busy");
         }
@@ -162,7 +187,8 @@ impl Engine {
         self.supply(attempt, Vec::new(), Supply::Ample)
     }
 
-    /// Adds batches to those of an attempt that draws from stocks. Returns false like [`Self::run`].
+    /// Gives more batches to an attempt that draws from work pools. Returns false like
+    /// [`Self::run`].
     pub fn supply(&self, attempt: AttemptId, batches: Vec<Batch>, supply: Supply) -> bool {
         if let Some((draws, last)) = self.draws(attempt).zip(batches.last()) {
             draws.lease(last.draws.end);
@@ -172,6 +198,7 @@ impl Engine {
 
     /// Makes an attempt skip half of its unused draws, so that another one can have their numbers.
     /// It keeps at least `keep`. Returns the skipped draws, which count as made.
+    // RENAME: reclaim_draws
     pub fn take_back(&self, attempt: AttemptId, keep: u64) -> Option<(u64, u64)> {
         Some(self.draws(attempt)?.take_back(keep))
     }
@@ -208,13 +235,14 @@ impl Engine {
 
     /// Aborts an attempt at once, and ignores its further messages.
     pub fn discard(&mut self, attempt: AttemptId) {
-        // `lost` detects a core that accepts no commands.
+        // `detect_lost_cores` finds a core that accepts no commands.
         self.stop(attempt, Stop::Silent, Duration::ZERO);
         self.attempts.remove(&attempt);
         self.merger.forget(attempt);
     }
 
     /// Merges a message from a core into the results of its attempt.
+    // RENAME: merge_event
     pub fn join(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
         let attempt = event.attempt;
         if let CoreMessage::Ended { end: RunEnd::Aborted(..), stop, .. } = event.message {
@@ -224,14 +252,14 @@ impl Engine {
             // One core may have given its load back, and only a whole attempt can be replaced.
             self.stop(attempt, Stop::Now, self.stop_limit);
         }
+
         let mut updates = self.merger.merge(event);
         for update in &mut updates {
-            if let (
-                AttemptUpdate::Window(_, window),
-                Some(RunningAttempt { iterations: Some(sum), .. }),
-            ) = (&*update, self.attempts.get_mut(&attempt))
+            if let AttemptUpdate::Window(_, window) = update
+                && let Some(running) = self.attempts.get_mut(&attempt)
+                && let Some(iterations) = &mut running.iterations
             {
-                *sum += window.figures.iterations + window.figures.iterations_cut;
+                *iterations += window.figures.iterations + window.figures.iterations_cut;
             }
             if let AttemptUpdate::Ended { draws_made, .. } = update {
                 *draws_made = self.draws_made(attempt);
@@ -245,11 +273,13 @@ impl Engine {
     ///
     /// A lost core gets no work and no lease, so it sends nothing if it recovers. Attempts that
     /// used it are discarded, which stops them on their other cores.
+    // RENAME: detect_lost_cores
     pub fn lost(&mut self) -> LostCores {
         let now = clock::now();
         // If the whole process was frozen, its cores could not send heartbeats either.
         let passed = now.saturating_duration_since(self.checked).min(CHECK_INTERVAL_MAX);
         self.checked = now;
+
         let mut cores = Vec::new();
         for (number, core) in (0..).zip(&mut self.cores) {
             if !core.is_lost && !core.is_alive(passed, self.core_silence) {
@@ -257,12 +287,15 @@ impl Engine {
                 cores.push(number);
             }
         }
+
         let is_lost = |core: &u32| self.core(*core).is_none_or(|core| core.is_lost);
         let attempts: Vec<AttemptId> = (self.attempts.iter())
             .filter(|(_, running)| running.cores.iter().any(is_lost))
             .map(|(&attempt, _)| attempt)
             .collect();
-        attempts.iter().for_each(|&attempt| self.discard(attempt));
+        for &attempt in &attempts {
+            self.discard(attempt);
+        }
         LostCores { cores, attempts }
     }
 
@@ -273,10 +306,13 @@ impl Engine {
     fn send_to_cores(&self, attempt: AttemptId, command: &Command) -> bool {
         let running = self.attempts.get(&attempt);
         let cores = running.map(|running| running.cores.as_slice()).unwrap_or_default();
-        // `all` would skip the remaining cores after a failure.
-        let accepted =
-            cores.iter().filter(|&&core| self.send_to_core(core, command.clone())).count();
-        accepted == cores.len()
+
+        // The other cores get the command even if one core does not accept it.
+        let mut have_all_accepted = true;
+        for &core in cores {
+            have_all_accepted &= self.send_to_core(core, command.clone());
+        }
+        have_all_accepted
     }
 
     fn send_to_core(&self, core: u32, command: Command) -> bool {

@@ -1,20 +1,42 @@
 //! The load engine: threads that run virtual users (VUs) and record the outcomes of their requests.
 //!
-//! Each core has one thread with its own Tokio runtime; a VU is a small task that never leaves its
-//! core. Cores share little besides the counters for unique rows and iteration numbers: each counts
-//! into its own recorder and reports one window at a time, and [`Engine::join`] merges the windows
-//! of an attempt. This crate knows nothing about clusters.
+//! A worker gives the [`Engine`] a [`Work`], which describes an *attempt*: one execution of a part
+//! of a workflow's load. The engine divides the attempt among its cores. Each core is one thread
+//! with its own Tokio runtime, and keeps its state of the attempt in a [`Run`]. A [`Vu`] is a small
+//! task that never leaves its core.
 //!
-//! It knows no test language either. A [`Runtime`] turns a workflow into a [`Program`], which gives
-//! each VU a [`Behavior`]: start, run one iteration, stop. Every call in any language goes through
-//! [`exchange`], which enforces the execution lease and the timeout, and counts the call.
+//! ```text
+//! worker -> Engine -> core -> executor -> VU -> exchange -> protocol
+//!   ^                                              |
+//!   '-- AttemptUpdate <- CoreEvent <- recorder <---'
+//! ```
 //!
-//! A runtime whose VUs live in another process has an [`Outpost`], and sends their requests as
-//! [`Deferred`] ones.
+//! Cores share little besides the counters for unique rows and iteration numbers. Each one counts
+//! into its own recorder and reports one time window after another, and [`Engine::merge_event`]
+//! merges the windows of an attempt.
+//!
+//! # Where to look
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `engine`, `merger` | Send commands to the cores, and merge what they report. |
+//! | `core`, `attempt`, `run` | Hold the phases and the state of an attempt on one core. |
+//! | `schedule` | Decide when VUs and iterations start. |
+//! | `vu` | Run iterations, and time, retry, and count their calls. |
+//! | `record` | Collect the metrics, the examples, and the missing load of each window. |
+//!
+//! # What the engine does not know
+//!
+//! It knows nothing about clusters or test languages. A [`Runtime`] turns a workflow into a
+//! [`Program`], which gives each VU a [`Behavior`]: start, run one iteration, stop. Calls go
+//! through [`exchange`], which enforces the execution lease and the timeout, and counts the call. A
+//! runtime whose VUs live in an [`ExternalProcess`] uses a [`DeferredRequest`] instead.
 //!
 //! Protocols are behind a trait, except for HTTP. It is the hot path, so the engine uses three types
 //! of `hyperscale-protocol-http` directly, which saves a virtual call and an allocation for each
 //! request. The engine reads no header itself.
+//!
+//! # The cost of a request
 //!
 //! A request on a reused connection costs one write, one read, a few clock reads, an in-place
 //! parse, and some counters: it allocates nothing, takes no lock, and sets no timer unless the
@@ -24,6 +46,7 @@ mod attempt;
 mod config;
 mod core;
 mod engine;
+mod error;
 mod merger;
 mod messages;
 mod policy;
@@ -43,6 +66,7 @@ pub use hyperscale_protocol::{PluginRule, Registry};
 pub use crate::config::EngineConfig;
 pub use crate::core::CoreError;
 pub use crate::engine::{Engine, LostCores};
+pub use crate::error::RuntimeError;
 pub use crate::merger::AttemptUpdate;
 pub use crate::messages::CoreEvent;
 pub use crate::policy::{Lifecycle, Policy};

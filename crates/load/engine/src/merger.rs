@@ -1,4 +1,7 @@
 //! Merges the messages of an attempt's cores into updates about the whole attempt.
+//!
+//! Cores report the same window at slightly different times. So a window waits here until every
+//! core has reported it or a later one, or has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +20,25 @@ pub(crate) struct Merger {
 
 #[derive(Debug)]
 struct AttemptMerger {
-    prepared: usize,
+    prepared_cores: usize,
+    /// Set once a core could not prepare the attempt. Only the first reason is passed on.
     is_refused: bool,
-    ended: usize,
+    ended_cores: usize,
+    /// The most severe end among the cores that have ended.
     end: RunEnd,
     published: BTreeMap<String, Value>,
-    /// For each core, the first window to which it may still add.
-    open: BTreeMap<u32, u64>,
+    /// For each core, the first window to which it may still add, or [`NO_MORE_WINDOWS`].
+    next_windows: BTreeMap<u32, u64>,
+    /// The windows to which some core may still add, by their number.
     waiting: BTreeMap<u64, WindowFigures>,
     /// The waiting windows for which a core has reported its VUs.
     with_vus: BTreeSet<u64>,
     /// VUs of cores that have ended, by the first window for which they were not reported.
     ended_vus: BTreeMap<u64, u32>,
 }
+
+/// The next window of a core that has sent its last one. It delays no other core's windows.
+const NO_MORE_WINDOWS: u64 = u64::MAX;
 
 /// An update about an attempt, merged from all its cores.
 #[derive(Debug)]
@@ -42,7 +51,8 @@ pub enum AttemptUpdate {
     Window(u64, Box<WindowFigures>),
     /// VUs are waiting for more unique rows to be leased.
     RowsWanted,
-    /// A letter for the coordinator of the test.
+    /// A message for the coordinator of the test.
+    // RENAME: CoordinatorMessage
     Letter {
         /// The number of the core that sends it.
         core: u32,
@@ -64,12 +74,12 @@ impl Merger {
     /// Expects an attempt on these cores.
     pub(crate) fn expect(&mut self, attempt: AttemptId, cores: &[u32]) {
         let merger = AttemptMerger {
-            prepared: 0,
+            prepared_cores: 0,
             is_refused: false,
-            ended: 0,
+            ended_cores: 0,
             end: RunEnd::Finished,
             published: BTreeMap::new(),
-            open: cores.iter().map(|&core| (core, 0)).collect(),
+            next_windows: cores.iter().map(|&core| (core, 0)).collect(),
             waiting: BTreeMap::new(),
             with_vus: BTreeSet::new(),
             ended_vus: BTreeMap::new(),
@@ -84,51 +94,31 @@ impl Merger {
 
     /// Merges a message from a core, and returns the updates that result.
     pub(crate) fn merge(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
-        let Some(merger) = self.attempts.get_mut(&event.attempt) else { return Vec::new() };
+        let CoreEvent { core, attempt, message } = event;
+        let Some(merger) = self.attempts.get_mut(&attempt) else { return Vec::new() };
+
         let mut updates = Vec::new();
-        match event.message {
-            CoreMessage::Prepared => {
-                merger.prepared += 1;
-                if merger.prepared == merger.open.len() && !merger.is_refused {
-                    updates.push(AttemptUpdate::Prepared);
-                }
-            }
-            CoreMessage::Unprepared(message) => {
-                if !merger.is_refused {
-                    merger.is_refused = true;
-                    updates.push(AttemptUpdate::Unprepared(message));
-                }
-            }
-            CoreMessage::Window { window, figures, ended_vus } => {
-                // Lets `release` recognize the last window of the attempt.
-                let next = if figures.is_last { u64::MAX } else { window + 1 };
-                let since = merger.open.insert(event.core, next).unwrap_or(window);
-                if let Some(vus) = ended_vus {
-                    *merger.ended_vus.entry(since).or_default() += vus;
-                } else {
-                    merger.with_vus.insert(window);
-                }
-                match merger.waiting.get_mut(&window) {
-                    Some(joined) => joined.join(*figures, true),
-                    None => drop(merger.waiting.insert(window, *figures)),
-                }
-                merger.release(&mut updates);
+        match message {
+            CoreMessage::Prepared => updates.extend(merger.on_prepared()),
+            CoreMessage::Unprepared(reason) => updates.extend(merger.on_unprepared(reason)),
+            CoreMessage::Window { window, stats, ended_vus } => {
+                merger.on_window(core, window, *stats, ended_vus);
+                merger.release_complete_windows(&mut updates);
             }
             CoreMessage::ToCoordinator(bytes) => {
-                updates.push(AttemptUpdate::Letter { core: event.core, bytes })
+                updates.push(AttemptUpdate::Letter { core, bytes })
             }
             CoreMessage::RowsWanted => updates.push(AttemptUpdate::RowsWanted),
             CoreMessage::Ended { end, published, .. } => {
-                merger.open.insert(event.core, u64::MAX);
-                merger.ended += 1;
-                merger.end = worst(std::mem::replace(&mut merger.end, RunEnd::Finished), end);
-                join_published(&mut merger.published, published);
-                merger.release(&mut updates);
-                if merger.ended == merger.open.len() {
-                    let end = std::mem::replace(&mut merger.end, RunEnd::Finished);
-                    let published = std::mem::take(&mut merger.published);
+                merger.on_ended(core, end, published);
+                merger.release_complete_windows(&mut updates);
+
+                if merger.ended_cores == merger.next_windows.len()
+                    && let Some(AttemptMerger { end, published, .. }) =
+                        self.attempts.remove(&attempt)
+                {
+                    // The engine owns the counter of draws, and fills in their number.
                     updates.push(AttemptUpdate::Ended { end, published, draws_made: 0 });
-                    self.attempts.remove(&event.attempt);
                 }
             }
         }
@@ -149,32 +139,78 @@ fn join_published(all: &mut BTreeMap<String, Value>, more: BTreeMap<String, Valu
 }
 
 impl AttemptMerger {
+    /// Returns an update once the last core is prepared.
+    fn on_prepared(&mut self) -> Option<AttemptUpdate> {
+        self.prepared_cores += 1;
+        let can_start = self.prepared_cores == self.next_windows.len() && !self.is_refused;
+        can_start.then_some(AttemptUpdate::Prepared)
+    }
+
+    fn on_unprepared(&mut self, reason: String) -> Option<AttemptUpdate> {
+        if self.is_refused {
+            return None;
+        }
+        self.is_refused = true;
+        Some(AttemptUpdate::Unprepared(reason))
+    }
+
+    fn on_window(&mut self, core: u32, window: u64, stats: WindowFigures, ended_vus: Option<u32>) {
+        let next = if stats.is_last { NO_MORE_WINDOWS } else { window + 1 };
+        let first_unreported = self.next_windows.insert(core, next).unwrap_or(window);
+
+        if let Some(vus) = ended_vus {
+            *self.ended_vus.entry(first_unreported).or_default() += vus;
+        } else {
+            self.with_vus.insert(window);
+        }
+
+        if let Some(merged) = self.waiting.get_mut(&window) {
+            merged.join(stats, true);
+        } else {
+            self.waiting.insert(window, stats);
+        }
+    }
+
+    fn on_ended(&mut self, core: u32, end: RunEnd, published: BTreeMap<String, Value>) {
+        self.next_windows.insert(core, NO_MORE_WINDOWS);
+        self.ended_cores += 1;
+        if severity(&end) > severity(&self.end) {
+            self.end = end;
+        }
+        join_published(&mut self.published, published);
+    }
+
     /// Emits the windows to which no core can add any more.
-    fn release(&mut self, updates: &mut Vec<AttemptUpdate>) {
-        let open = self.open.values().min().copied().unwrap_or(u64::MAX);
-        while let Some(first) = self.waiting.first_entry().filter(|first| *first.key() < open) {
-            let (window, mut figures) = first.remove_entry();
+    fn release_complete_windows(&mut self, updates: &mut Vec<AttemptUpdate>) {
+        let first_open = self.next_windows.values().min().copied().unwrap_or(NO_MORE_WINDOWS);
+        while let Some(oldest) = self.waiting.first_entry()
+            && *oldest.key() < first_open
+        {
+            let (window, mut stats) = oldest.remove_entry();
+
             // Cores end a little apart, also on both sides of the end of a window. The number of
-            // VUs must not depend on how they were divided among cores.
+            // VUs must not depend on how they were divided among cores, so the VUs of an ended core
+            // count once more if another core still reports its own.
             if self.with_vus.remove(&window) {
                 let later = self.ended_vus.split_off(&(window + 1));
-                figures.vus += std::mem::replace(&mut self.ended_vus, later).values().sum::<u32>();
+                let unreported = std::mem::replace(&mut self.ended_vus, later);
+                stats.vus += unreported.values().sum::<u32>();
             }
-            // One core may end a window before the others.
-            figures.is_last = open == u64::MAX && self.waiting.is_empty();
-            updates.push(AttemptUpdate::Window(window, Box::new(figures)));
+
+            // The last window of one core need not be the last window of the attempt.
+            stats.is_last = first_open == NO_MORE_WINDOWS && self.waiting.is_empty();
+            updates.push(AttemptUpdate::Window(window, Box::new(stats)));
         }
     }
 }
 
-fn worst(one: RunEnd, other: RunEnd) -> RunEnd {
-    let rank = |end: &RunEnd| match end {
+const fn severity(end: &RunEnd) -> u8 {
+    match end {
         RunEnd::Finished => 0,
         RunEnd::Stopped => 1,
         RunEnd::Aborted(..) => 2,
         RunEnd::Lost(_) => 3,
-    };
-    if rank(&other) > rank(&one) { other } else { one }
+    }
 }
 
 #[cfg(test)]
@@ -192,8 +228,8 @@ mod tests {
         let mut windows = Merger::default();
         windows.expect(attempt, &[0, 1]);
         let report = |window, vus, ended_vus| {
-            let figures = Box::new(WindowFigures { vus, ..WindowFigures::default() });
-            CoreMessage::Window { window, figures, ended_vus }
+            let stats = Box::new(WindowFigures { vus, ..WindowFigures::default() });
+            CoreMessage::Window { window, stats, ended_vus }
         };
         let mut joined = Vec::new();
         for (core, (whole, last)) in (0..).zip(cores) {
@@ -202,8 +238,8 @@ mod tests {
             let whole = whole.iter().map(|&window| report(window, 1, None));
             for message in whole.chain([report(last, 0, Some(1)), ended]) {
                 for update in windows.merge(CoreEvent { core, attempt, message }) {
-                    if let AttemptUpdate::Window(window, figures) = update {
-                        joined.push((window, figures.vus));
+                    if let AttemptUpdate::Window(window, stats) = update {
+                        joined.push((window, stats.vus));
                     }
                 }
             }

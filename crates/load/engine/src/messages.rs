@@ -27,11 +27,24 @@ pub(crate) struct Shared {
     pub(crate) progress: Arc<progress::Counters>,
 }
 
-/// Command to a core.
+/// The times at which an attempt starts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StartTimes {
+    /// The instant at which the job time was zero.
+    pub(crate) job_zero: Instant,
+    /// The instant at which the load time was zero.
+    pub(crate) load_zero: Instant,
+    /// The instant at which the core starts the load.
+    pub(crate) at: Instant,
+    /// How long before `at` the start was due.
+    pub(crate) late: Duration,
+}
+
+/// A command to a core. The methods of [`Engine`](crate::Engine) describe their effects.
 #[derive(Debug, Clone)]
 pub(crate) enum Command {
     Prepare { work: Arc<Work>, slice: Slice, shared: Shared },
-    Start { attempt: AttemptId, job_zero: Instant, load_zero: Instant, at: Instant, late: Duration },
+    Start { attempt: AttemptId, times: StartTimes },
     Lease { until: Instant },
     FromCoordinator { job: JobId, bytes: Vec<u8> },
     Steer { attempt: AttemptId, steering: Arc<LoadSteering> },
@@ -40,7 +53,7 @@ pub(crate) enum Command {
     Stop { attempt: AttemptId, stop: Stop, by: Instant },
 }
 
-/// Message from a core, for [`Engine::join`](crate::Engine::join).
+/// Message from a core, for [`Engine::merge_event`](crate::Engine::merge_event).
 #[derive(Debug)]
 pub struct CoreEvent {
     pub(crate) core: u32,
@@ -56,14 +69,16 @@ impl CoreEvent {
     }
 }
 
+/// What one core reports. The messages of all cores merge into an
+/// [`AttemptUpdate`](crate::AttemptUpdate).
 #[derive(Debug)]
 pub(crate) enum CoreMessage {
     Prepared,
     Unprepared(String),
     Window {
         window: u64,
-        figures: Box<WindowFigures>,
-        /// VUs of a core that has ended within this window. They are not part of `figures`, and
+        stats: Box<WindowFigures>,
+        /// VUs of a core that has ended within this window. They are not part of `stats`, and
         /// count only if the attempt continues on another core.
         ended_vus: Option<u32>,
     },

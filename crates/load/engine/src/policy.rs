@@ -20,6 +20,7 @@ pub struct Policy {
     pub records_own_samples: bool,
     /// Each workflow begins on the core after the last VU of the one before, so that the cores
     /// that they share have equal numbers of VUs.
+    // RENAME: assigns_vus_round_robin
     pub deals_vus_in_turn: bool,
     /// What the test prints to the user's terminal has only declared secrets masked. Programs read
     /// that output, for example to collect the tokens that a run has created.
@@ -32,35 +33,41 @@ impl Policy {
         let mut cores = work.cores.clone();
         if self.deals_vus_in_turn {
             let earlier = work.plan.workflows.iter().take(work.workflow().0.into());
-            let dealt: u64 = earlier.map(|it| work.slice.count(it.load.vus_max().into())).sum();
-            cores.rotate_left(usize::try_from(dealt).unwrap_or(0) % work.cores.len().max(1));
+            let earlier_vus: u64 =
+                earlier.map(|workflow| work.slice.count(workflow.load.vus_max().into())).sum();
+            cores.rotate_left(usize::try_from(earlier_vus).unwrap_or(0) % work.cores.len().max(1));
         }
         cores
     }
 
     /// The number of cores, out of `cores`, that would have VUs to run.
     pub(crate) fn useful_cores(&self, slice: &Slice, load: &Load, cores: usize) -> usize {
-        let mut most = load.cores_max(slice);
-        if let (Some(least), LoadKind::Arrivals) = (self.arrival_vus_per_core_min, load.kind()) {
-            most = most.min(slice.count(u64::from(load.vus_max())) / least);
+        let mut cores_max = load.cores_max(slice);
+        if let (Some(vus_min), LoadKind::Arrivals) = (self.arrival_vus_per_core_min, load.kind()) {
+            cores_max = cores_max.min(slice.count(u64::from(load.vus_max())) / vus_min);
         }
-        usize::try_from(most).unwrap_or(cores).clamp(1, cores.max(1))
+        usize::try_from(cores_max).unwrap_or(cores).clamp(1, cores.max(1))
     }
 
     /// A core's share of the iterations that earlier attempts have done, such that the cores'
     /// shares sum to it and none has more than its load.
     pub(crate) fn done_before(&self, work: &Work, slice: &Slice, workflow: &Workflow) -> u64 {
-        let Some(all) = workflow.load.iterations_of(&work.slice) else { return 0 };
+        let Some(total) = workflow.load.iterations_of(&work.slice) else { return 0 };
         let cores = self.useful_cores(&work.slice, &workflow.load, work.cores.len());
-        let mut before = 0;
-        for share in work.slice.split_evenly(cores) {
-            let mine = workflow.load.due_in_all(&share);
-            if share == *slice {
-                let done = u128::from(work.iterations_done.min(all));
-                let until = |units: u64| done * u128::from(units) / u128::from(all.max(1));
-                return u64::try_from(until(before + mine) - until(before)).unwrap_or(mine);
+
+        // Rounding the running total, instead of each core's part, makes the parts add up exactly.
+        let done = u128::from(work.iterations_done.min(total));
+        let done_among = |iterations: u64| done * u128::from(iterations) / u128::from(total.max(1));
+
+        let mut on_earlier_cores = 0;
+        for core_slice in work.slice.split_evenly(cores) {
+            let on_core = workflow.load.due_in_all(&core_slice);
+            if core_slice == *slice {
+                let done_on_core =
+                    done_among(on_earlier_cores + on_core) - done_among(on_earlier_cores);
+                return u64::try_from(done_on_core).unwrap_or(on_core);
             }
-            before += mine;
+            on_earlier_cores += on_core;
         }
         0
     }
@@ -74,7 +81,7 @@ pub struct Lifecycle {
     /// VUs implement [`Behavior::clean_up`](crate::Behavior::clean_up), so a stop must leave time
     /// for it.
     pub has_clean_up: bool,
-    /// Code of the test runs while its outpost closes, so a stop must leave time for that.
+    /// Test code runs while the external process closes, so a stop must leave time for that.
     pub has_close: bool,
     /// VUs implement [`Behavior::stop`](crate::Behavior::stop).
     pub has_stop: bool,

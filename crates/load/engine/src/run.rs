@@ -1,4 +1,8 @@
 //! The state of an attempt on one core.
+//!
+//! A [`Run`] is shared by the executor, the reporter, and the VUs of one thread, so it uses cells
+//! instead of locks. Its methods for metrics and logs are in `recording`, and those that count due
+//! and missing load are in `accounting`.
 
 mod accounting;
 mod external_process;
@@ -26,6 +30,7 @@ use hyperscale_protocol::{BodyBudget, Context, PluginRule, Registry, Scraper};
 use hyperscale_protocol_http::Protocols;
 use tokio::sync::{Notify, mpsc};
 
+use crate::error::PrepareError;
 use crate::messages::{CoreEvent, CoreMessage, Shared};
 use crate::policy::{Lifecycle, Policy};
 use crate::progress::Counters;
@@ -48,6 +53,9 @@ use crate::work::{Stop, Work};
 /// Creates the scraper for an endpoint, with the clients of a core.
 pub type NewScraper = fn(&Scrape, &Protocols) -> Box<dyn Scraper>;
 
+/// 2^64 divided by the golden ratio. Multiplying by it spreads small numbers over all 64 bits.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
 /// State shared by all attempts on a core.
 #[derive(Debug)]
 pub(crate) struct CoreState {
@@ -62,6 +70,15 @@ pub(crate) struct CoreState {
     pub(crate) plugins: Rc<[PluginRule]>,
     pub(crate) bodies: Arc<BodyBudget>,
     pub(crate) transcript: Option<Transcript>,
+}
+
+/// The transfer of an arrival rate's remaining load to another attempt.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Handover {
+    /// The load time from which the other attempt starts the iterations.
+    pub(crate) at: Duration,
+    /// The instant by which this attempt must have ended.
+    pub(crate) deadline: Instant,
 }
 
 /// The state that the VUs of an attempt share on one core.
@@ -95,9 +112,7 @@ pub struct Run {
     pub(crate) iterations: Arc<Iterations>,
     /// VUs of an arrival rate that wait for an iteration.
     pub(crate) idle: RefCell<Vec<Rc<Control>>>,
-    /// The load time from which another attempt starts the iterations, and the deadline of this
-    /// one.
-    pub(crate) handover: Cell<Option<(Duration, Instant)>>,
+    pub(crate) handover: Cell<Option<Handover>>,
     /// Wakes the executor after a stop, a pause, a handover, or a change of the rows.
     pub(crate) changed: Notify,
 
@@ -119,44 +134,35 @@ impl Run {
         policy: Policy,
         shared: Shared,
         core_state: &Rc<CoreState>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PrepareError> {
         let plan = &work.plan;
-        let workflow = plan.workflow(work.workflow()).ok_or("unknown workflow")?;
-        let owner = work.attempt.to_string();
-        let dialer = Rc::new(Dialer::new(owner, &plan.net, &work.secrets, &core_state.targets));
-        if policy.uses_proxy_variables {
-            dialer.use_environment();
-        }
-        let job = work.attempt.shard.job.as_u128();
-        let run = u64::try_from(job & u128::from(u64::MAX)).unwrap_or_default();
-        let of_protocols = hyperscale_protocol::Shared {
-            dialer,
-            scratch: Rc::clone(&core_state.scratch),
-            run,
-            late: Default::default(),
-        };
-        let protocols = Protocols::new(of_protocols, &plan.protocols, &work.secrets)?;
+        let workflow = plan.workflow(work.workflow()).ok_or(PrepareError::UnknownWorkflow)?;
+        let protocols = new_protocols(&work, policy, core_state)?;
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
+        let examples = RefCell::new(Examples::new(plan.run.samples));
+
+        // Iteration numbers come from a counter of the whole attempt, or from one of this core.
         let iterations_done = policy.done_before(&work, &slice, workflow);
-        let of = |slice, done| {
+        let new_counter = |slice, done| {
             Arc::new(Iterations::new(slice, workflow.load.iterations_of(slice), done))
         };
         let is_shared = matches!(workflow.load, Load::SharedIterations { .. });
         let iterations = if policy.shares_iterations || is_shared {
-            Arc::clone(shared.iterations.get_or_init(|| of(&work.slice, work.iterations_done)))
+            Arc::clone(
+                shared.iterations.get_or_init(|| new_counter(&work.slice, work.iterations_done)),
+            )
         } else {
-            of(&slice, iterations_done)
+            new_counter(&slice, iterations_done)
         };
-        let (of_vu, locals) =
-            (workflow.vu_locals(), (0..).map(LocalIndex).take(workflow.locals.len()));
-        let examples = RefCell::new(Examples::new(plan.run.samples));
+
         Ok(Self {
             slice,
             policy,
             lifecycle: Lifecycle::default(),
             renews_cookies: protocols.renews_cookies(workflow.load.kind()),
             protocols,
-            iteration_locals: locals.filter(|local| !of_vu.contains(local)).collect(),
+            iteration_locals: iteration_locals(workflow),
+
             clock: LoadClock::new(work.steering.clone()),
             rows: RowDraws::new(shared.draws.clone(), &work),
             vus: VuCounts::default(),
@@ -168,6 +174,7 @@ impl Run {
             idle: RefCell::default(),
             handover: Cell::new(None),
             changed: Notify::new(),
+
             series: IterationSeries::new(&work, workflow, &mut recorder),
             recorder: RefCell::new(recorder),
             sampler: None,
@@ -239,6 +246,7 @@ impl Run {
         });
     }
 
+    /// Adds newly leased rows. A long wait for them is counted first, because the lease ends it.
     pub(crate) fn on_rows(&self, batches: &[Batch], supply: Supply) {
         if self.rows.starved(clock::now()).is_some() {
             self.count_load_until_now();
@@ -286,17 +294,18 @@ impl Run {
     /// every core.
     pub fn seed_of(&self, number: u64, kind: u64) -> u64 {
         let workflow = u64::from(self.work.workflow().0);
-        let first = self.plan().run.seed_of(self.work.attempt.shard.job);
-        [workflow, number, kind].into_iter().fold(first, |seed, part| {
-            SplitMix::new(seed ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15)).next_u64()
+        let job_seed = self.plan().run.seed_of(self.work.attempt.shard.job);
+        [workflow, number, kind].into_iter().fold(job_seed, |seed, part| {
+            SplitMix::new(seed ^ part.wrapping_mul(GOLDEN_RATIO)).next_u64()
         })
     }
 
     pub(crate) fn hand_over(&self, at: Duration, by: Instant) {
-        self.handover.set(Some((at, by)));
+        self.handover.set(Some(Handover { at, deadline: by }));
         self.changed.notify_one();
     }
 
+    /// Applies the user's pauses and scaling, unless this version of them is outdated.
     pub(crate) fn steer(&self, steering: LoadSteering) {
         if steering.version > self.clock.steering.borrow().version {
             self.count_load_until_now();
@@ -308,12 +317,14 @@ impl Run {
         }
     }
 
-    /// Stores the values that a completed iteration publishes.
+    /// Stores the values that a completed iteration publishes for other workflows: the latest value
+    /// of a variable, or with `collect` a list of its first values.
     pub(crate) fn publish(&self, locals: &[Option<Value>]) {
         let wanted = &self.workflow().publish;
         if wanted.is_empty() {
             return;
         }
+
         let mut published = self.published.borrow_mut();
         for publish in wanted {
             let Some(Some(value)) = locals.get(publish.local.get()) else { continue };
@@ -347,6 +358,7 @@ impl Run {
         self.core_state.events.capacity() > 0
     }
 
+    /// Sends a message to the engine, unless the attempt was discarded.
     pub(crate) async fn send(&self, message: CoreMessage) {
         if self.stop.get().is_some_and(|stopping| stopping.stop == Stop::Silent) {
             return;
@@ -357,4 +369,35 @@ impl Run {
             self.set_stopping(Stop::Silent, clock::now());
         }
     }
+}
+
+/// Creates the protocol clients of a run, with the network settings of its test.
+fn new_protocols(
+    work: &Work,
+    policy: Policy,
+    core_state: &CoreState,
+) -> Result<Protocols, PrepareError> {
+    let owner = work.attempt.to_string();
+    let dialer = Rc::new(Dialer::new(owner, &work.plan.net, &work.secrets, &core_state.targets));
+    if policy.uses_proxy_variables {
+        dialer.use_environment();
+    }
+
+    // Protocols identify the run by the lower half of the job ID, which is the same on all workers.
+    let job = work.attempt.shard.job.as_u128();
+    let shared = hyperscale_protocol::Shared {
+        dialer,
+        scratch: Rc::clone(&core_state.scratch),
+        run: u64::try_from(job & u128::from(u64::MAX)).unwrap_or_default(),
+        late: Default::default(),
+    };
+    Protocols::new(shared, &work.plan.protocols, &work.secrets)
+        .map_err(|error| PrepareError::ProtocolSettings(error.into()))
+}
+
+/// Returns the variables of a workflow that do not belong to the setup of its VUs.
+fn iteration_locals(workflow: &Workflow) -> Vec<LocalIndex> {
+    let vu_locals = workflow.vu_locals();
+    let locals = (0..).map(LocalIndex).take(workflow.locals.len());
+    locals.filter(|local| !vu_locals.contains(local)).collect()
 }

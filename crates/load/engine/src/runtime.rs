@@ -8,6 +8,7 @@ use std::time::Duration;
 use hyperscale_metrics::{SampledTest, SeriesKey};
 use hyperscale_plan::{RuntimeName, Workflow};
 
+use crate::error::RuntimeError;
 use crate::policy::{Lifecycle, Policy};
 use crate::record::sampler::Sampler;
 use crate::run::Run;
@@ -33,7 +34,7 @@ pub trait Runtime: Debug + Sync {
     /// # Errors
     ///
     /// If the workflow cannot run on this worker. The submitter sees the message.
-    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String>;
+    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError>;
 }
 
 /// A workflow that is loaded on one core. Only [`Self::spawn`] is required.
@@ -47,6 +48,7 @@ pub trait Program {
     }
 
     /// The process in which its VUs live, unless that is this one.
+    // RENAME: external_process
     fn outpost(&self) -> Option<&dyn Outpost> {
         None
     }
@@ -84,31 +86,28 @@ pub trait Program {
 }
 
 /// A process outside of the engine that runs the code of a program's VUs.
+// RENAME: ExternalProcess
 pub trait Outpost {
-    /// Starts it before the clock does. After an error, another worker may run the load.
+    /// Starts the process before the load. After an error, another worker may run the load.
     fn open<'a>(
         &'a self,
         run: &'a Rc<Run>,
-    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + 'a>>;
+    ) -> Pin<Box<dyn Future<Output = Result<(), RuntimeError>> + 'a>>;
 
-    /// Ends it after the last VU, before the last window is sent.
+    /// Ends the process after the last VU, before the last window is sent.
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + '_>>;
 
-    /// The share of the time since the last call in which it was busy, in thousandths.
+    /// The part of the time since the last call in which the process was busy, in thousandths.
     fn take_busy(&self) -> u16;
 
-    /// The time for which a new iteration would wait for it.
+    /// The time for which a new iteration would wait for the process.
     fn backlog(&self) -> Duration;
 
-    /// Passes on a letter from the coordinator of the test.
-    fn deliver(&self, letter: &[u8]);
+    /// Passes on a message from the coordinator of the test.
+    fn deliver(&self, message: &[u8]);
 }
 
-/// Returns the runtime that a workflow names, with its options.
-pub(crate) fn runtime_for(
-    all: Runtimes,
-    workflow: &Workflow,
-) -> Option<(&'static dyn Runtime, Policy)> {
-    let runtime = *all.iter().find(|runtime| runtime.name() == workflow.runtime())?;
-    Some((runtime, runtime.policy(workflow)))
+/// Returns the runtime that a workflow names.
+pub(crate) fn runtime_for(all: Runtimes, workflow: &Workflow) -> Option<&'static dyn Runtime> {
+    all.iter().find(|runtime| runtime.name() == workflow.runtime()).copied()
 }

@@ -1,4 +1,8 @@
 //! Scheduling of VUs and iterations.
+//!
+//! `executor` is the entry point. It picks the executor for the kind of load, which starts and ends
+//! VUs through the `pool`. The other modules supply start times, iteration numbers, unique rows, and
+//! the execution lease.
 
 pub(crate) mod alarm;
 pub(crate) mod arrivals;

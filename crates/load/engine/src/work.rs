@@ -26,6 +26,7 @@ pub struct Work {
     /// The load time up to which earlier attempts may have started iterations.
     pub load_sent: Duration,
     /// Number of attempts of the shards from which its shard was split.
+    // RENAME: ancestor_attempts
     pub forerunners: u32,
     /// The initial lease of unique rows.
     pub rows: RowLease,
@@ -56,7 +57,7 @@ impl Work {
 pub enum Stop {
     /// Nothing new starts; running iterations may finish within the workflow's `graceful_stop`.
     Graceful,
-    /// Running requests are cut.
+    /// Running requests are interrupted.
     Now,
     /// Like `Now`, without further messages.
     Silent,

@@ -17,6 +17,7 @@ use tokio::runtime::LocalOptions;
 use super::*;
 use crate::core::{COMMANDS_MAX, serve};
 use crate::engine::Engine;
+use crate::error::RuntimeError;
 use crate::merger::AttemptUpdate;
 use crate::policy::Lifecycle;
 use crate::run::Run;
@@ -164,7 +165,7 @@ impl Runtime for Pauses {
         RuntimeName::Yaml
     }
 
-    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, String> {
+    fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
         let Workflow { finally, vu_teardown, .. } = run.workflow();
         let (has_clean_up, has_stop) = (!finally.is_empty(), !vu_teardown.is_empty());
         Ok(Rc::new(Loaded(Lifecycle { has_clean_up, has_stop, ..Lifecycle::default() })))

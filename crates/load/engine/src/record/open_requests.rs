@@ -54,10 +54,14 @@ impl OpenRequests {
         pending
     }
 
-    /// The number of requests, and the age of the oldest.
-    pub(crate) fn at(&self, now: Instant) -> (u32, Duration) {
-        let count = u32::try_from(self.slots.len() - self.free.len()).unwrap_or(u32::MAX);
+    /// The number of open requests.
+    pub(crate) fn count(&self) -> u32 {
+        u32::try_from(self.slots.len() - self.free.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The age of the oldest open request; zero if there is none.
+    pub(crate) fn oldest_age(&self, now: Instant) -> Duration {
         let oldest = self.slots.iter().flatten().map(|request| request.start).min();
-        (count, oldest.map_or(Duration::ZERO, |start| now.saturating_duration_since(start)))
+        oldest.map_or(Duration::ZERO, |start| now.saturating_duration_since(start))
     }
 }

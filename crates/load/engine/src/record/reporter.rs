@@ -3,19 +3,28 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{PendingRequests, Strain, Threshold, WindowFigures};
+use hyperscale_metrics::{PendingRequests, Threshold, WindowFigures};
 use hyperscale_net::clock;
 use hyperscale_plan::Workflow;
 
 use crate::messages::CoreMessage;
-use crate::record::strain::StrainMeter;
+use crate::record::strain::{CoreUsage, StrainMeter};
 use crate::record::window::OpenWindow;
 use crate::run::Run;
+use crate::run::vu_counts::WindowVus;
 use crate::runtime::Program;
 
 /// A thread that does not run for longer than this was frozen, and its looping VUs count as missing
 /// for that time.
 const FROZEN_MIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WindowKind {
+    /// A window whose time is over.
+    Periodic,
+    /// The window in which the attempt has ended on this core.
+    Last,
+}
 
 /// Closes and sends the windows of an attempt on one core.
 pub(crate) struct Reporter {
@@ -32,22 +41,30 @@ impl Reporter {
         Self { run, program, windows, strain }
     }
 
+    /// Reports each window when it ends, until the task is aborted.
     pub(crate) async fn report_every_window(mut self) {
         loop {
-            let (due, busy) = (self.windows.moved_to(clock::now()).end, clock::thread_busy());
+            let due = self.windows.moved_to(clock::now()).end;
+            let cpu_time_before = clock::thread_busy();
             clock::sleep_until(due).await;
-            let late = clock::now().saturating_duration_since(due);
-            let frozen = late.saturating_sub(clock::thread_busy().saturating_sub(busy));
+
+            // The thread was frozen for the part of the delay that its CPU time does not explain.
+            let delay = clock::now().saturating_duration_since(due);
+            let cpu_time = clock::thread_busy().saturating_sub(cpu_time_before);
+            let frozen = delay.saturating_sub(cpu_time);
             if frozen > FROZEN_MIN {
                 self.run.tally.borrow_mut().frozen += frozen;
                 self.run.miss_since(due);
             }
+
             // After a late wake-up, all counts belong to the window that has just ended.
-            self.report(self.windows.moved_to(clock::now()).just_before(), false).await;
+            self.report(self.windows.moved_to(clock::now()).just_before(), WindowKind::Periodic)
+                .await;
         }
     }
 
-    /// A request that waits for the lease says nothing about the target.
+    /// Returns the ages of unanswered requests, if a threshold needs them. Without a lease there are
+    /// none, because a request that waits for the lease says nothing about the target.
     fn pending_requests(&self) -> PendingRequests {
         let now = clock::now();
         let is_needed =
@@ -59,53 +76,89 @@ impl Reporter {
         }
     }
 
-    pub(crate) async fn report(&mut self, at: Instant, is_last: bool) {
-        let run = &self.run;
-        run.request_rows();
-        run.count_late_results();
-        if let Some(sampler) = &run.sampler {
-            if is_last {
-                self.program.flush_samples(run, sampler);
-            }
-            let (vus, vus_max) = self.program.sampled_vus(run);
-            sampler.end_window(if is_last { 0 } else { vus }, vus_max);
-        }
-        if !is_last && !run.can_send() {
+    /// Closes the window that contains `at`, and sends all that was counted since the last report.
+    pub(crate) async fn report(&mut self, at: Instant, kind: WindowKind) {
+        self.run.request_rows();
+        self.run.count_late_results();
+        self.hand_over_samples(kind);
+        if kind == WindowKind::Periodic && !self.run.can_send() {
             return; // The counts stay in the recorder and are sent with the next window.
         }
-        // The last window is too short to measure how busy the core was.
-        let (busiest_core, strain) =
-            if is_last { (0, Strain::default()) } else { self.strain.take() };
-        let python = self.program.outpost().filter(|_| !is_last).map_or(0, |it| it.take_busy());
-        let (busiest_core, strain) = (busiest_core.max(python), Strain { python, ..strain });
-        let (in_flight, oldest) = run.extras.open_requests.borrow().at(clock::now());
-        let follows = |other: &Workflow| other.after.workflows.contains(&run.work.workflow());
-        let (vus, ended_vus) =
-            run.vus.take(is_last, is_last && run.plan().workflows.iter().any(follows));
+
+        let message = self.close_window(at, kind);
+        self.run.send(message).await;
+    }
+
+    fn hand_over_samples(&self, kind: WindowKind) {
+        let Some(sampler) = &self.run.sampler else { return };
+        let is_last = kind == WindowKind::Last;
+        if is_last {
+            self.program.flush_samples(&self.run, sampler);
+        }
+
+        let (vus, vus_max) = self.program.sampled_vus(&self.run);
+        sampler.end_window(if is_last { 0 } else { vus }, vus_max);
+    }
+
+    /// Takes the counts out of the run, and opens the window after the one that contains `at`.
+    fn close_window(&mut self, at: Instant, kind: WindowKind) -> CoreMessage {
+        let usage = self.take_usage(kind);
+        let run = &self.run;
+        let in_flight = run.extras.open_requests.borrow().count();
+        let oldest = run.extras.open_requests.borrow().oldest_age(clock::now());
+        let vus = self.take_vus(kind);
         let slowest =
             run.extras.slowest.borrow_mut().take(&run.recorder.borrow(), &run.work.secrets);
+
+        // If reports were skipped, the window that was open is older than the one that closes.
         let closed = self.windows.moved_to(at);
-        let open = run.extras.window.replace(Some(closed.moved_to(closed.end))).unwrap_or(closed);
+        let next = closed.moved_to(closed.end);
+        let open = run.extras.window.replace(Some(next)).unwrap_or(closed);
         let counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
-        let figures = WindowFigures {
-            vus,
-            busiest_core,
+
+        let stats = WindowFigures {
+            vus: vus.reported,
+            busiest_core: usage.busy,
             exchanges: run.extras.examples.borrow_mut().take(),
-            strain,
+            strain: usage.strain,
             load: Some(run.take_counts()),
             in_flight,
             oldest,
             pending: self.pending_requests(),
-            is_last,
+            is_last: kind == WindowKind::Last,
             slowest,
             readings: run.extras.readings.take(),
             screenshots: run.extras.screenshots.borrow_mut().take(),
             ..counted
         };
-        if figures.figures.requests() > 0 {
+        if stats.figures.requests() > 0 {
             run.extras.requested_at.set(Some(at));
         }
-        let window = closed.number;
-        run.send(CoreMessage::Window { window, figures: Box::new(figures), ended_vus }).await;
+
+        CoreMessage::Window { window: closed.number, stats: Box::new(stats), ended_vus: vus.ended }
+    }
+
+    /// Measures the core thread and its external process. The busier one limits the load.
+    fn take_usage(&mut self, kind: WindowKind) -> CoreUsage {
+        if kind == WindowKind::Last {
+            // The last window is too short to measure how busy the core was.
+            return CoreUsage::default();
+        }
+
+        let mut usage = self.strain.take();
+        if let Some(process) = self.program.outpost() {
+            usage.strain.python = process.take_busy();
+            usage.busy = usage.busy.max(usage.strain.python);
+        }
+        usage
+    }
+
+    fn take_vus(&self, kind: WindowKind) -> WindowVus {
+        let run = &self.run;
+        let follows = |other: &Workflow| other.after.workflows.contains(&run.work.workflow());
+        match kind {
+            WindowKind::Periodic => run.vus.take(),
+            WindowKind::Last => run.vus.take_last(run.plan().workflows.iter().any(follows)),
+        }
     }
 }

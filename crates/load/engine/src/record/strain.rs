@@ -28,6 +28,14 @@ pub(crate) struct StrainMeter {
     last: Reading,
 }
 
+/// How hard a core has worked in one window.
+#[derive(Default)]
+pub(crate) struct CoreUsage {
+    /// Its CPU time, in thousandths of what the quota allows.
+    pub(crate) busy: u16,
+    pub(crate) strain: Strain,
+}
+
 /// The counters of the calling thread at one moment.
 struct Reading {
     at: Instant,
@@ -57,12 +65,13 @@ impl StrainMeter {
         Self { last: Reading::now(&quota), protocols, quota, knows_memory }
     }
 
-    /// The busy share since the last call, in thousandths of what the quota allows, and the strain.
-    pub(crate) fn take(&mut self) -> (u16, Strain) {
+    /// Returns the usage since the last call.
+    pub(crate) fn take(&mut self) -> CoreUsage {
         let from = std::mem::replace(&mut self.last, Reading::now(&self.quota));
         let to = &self.last;
         let waiting = to.waiting.zip(from.waiting).map(|(to, from)| to.saturating_sub(from));
         let browsers = self.protocols.child_cpu_share(self.quota.cores());
+
         let spent = TimeBreakdown {
             wall: to.at.saturating_duration_since(from.at),
             busy: to.busy.saturating_sub(from.busy),
@@ -77,7 +86,7 @@ impl StrainMeter {
                 browsers: browsers.is_none(),
             },
         };
-        spent.shares(self.quota.cores())
+        spent.usage(self.quota.cores())
     }
 }
 
@@ -95,25 +104,29 @@ impl Reading {
 
 impl TimeBreakdown {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "thousandths")]
-    fn shares(self, quota: Option<f64>) -> (u16, Strain) {
+    fn usage(self, quota: Option<f64>) -> CoreUsage {
+        // The lower bound avoids a division by zero.
         let wall = self.wall.as_secs_f64().max(1e-9);
-        let share_of = |time: Duration, all: f64| {
-            ((time.as_secs_f64() / all).min(1.0) * 1_000.0).round() as u16
+        let thousandths_of = |time: Duration, total_seconds: f64| {
+            ((time.as_secs_f64() / total_seconds).min(1.0) * 1_000.0).round() as u16
         };
-        let share = |time| share_of(time, wall);
+        let of_wall_time = |time| thousandths_of(time, wall);
+
         let strain = Strain {
-            init: share(self.init),
-            throttled: share(self.throttled),
-            waiting: share(self.waiting),
-            runnable: share(self.busy + self.waiting),
+            init: of_wall_time(self.init),
+            throttled: of_wall_time(self.throttled),
+            waiting: of_wall_time(self.waiting),
+            runnable: of_wall_time(self.busy + self.waiting),
             browsers: self.browsers,
             python: 0,
             quota: quota.map_or(0, |cores| (cores * 1_000.0).round() as u32),
             over_ms: u32::try_from(self.wall.as_millis()).unwrap_or(u32::MAX),
             unmeasured: self.unmeasured,
         };
+
         // A worker has no more load threads than whole cores, so only a quota below 1 limits one.
-        (share_of(self.busy, wall * quota.map_or(1.0, |cores| cores.min(1.0))), strain)
+        let allowed_seconds = wall * quota.map_or(1.0, |cores| cores.min(1.0));
+        CoreUsage { busy: thousandths_of(self.busy, allowed_seconds), strain }
     }
 }
 
@@ -126,11 +139,11 @@ mod tests {
         let [wall, busy, throttled, waiting] = [250, 25, 200, 50].map(Duration::from_millis);
         let spent = TimeBreakdown { wall, busy, throttled, waiting, ..TimeBreakdown::default() };
 
-        let (busy, strain) = spent.shares(Some(0.1));
+        let CoreUsage { busy, strain } = spent.usage(Some(0.1));
 
         assert_eq!((busy, strain.quota, strain.over_ms), (1_000, 100, 250));
         assert_eq!((strain.throttled, strain.waiting, strain.runnable), (800, 200, 300));
-        assert_eq!([None, Some(4.0)].map(|quota| spent.shares(quota).0), [100, 100]);
+        assert_eq!([None, Some(4.0)].map(|quota| spent.usage(quota).busy), [100, 100]);
     }
 
     #[test]
@@ -139,6 +152,6 @@ mod tests {
 
         note_init(Duration::from_secs(3_600));
 
-        assert_eq!([meter.take().1.init, meter.take().1.init], [1_000, 0]);
+        assert_eq!([meter.take().strain.init, meter.take().strain.init], [1_000, 0]);
     }
 }

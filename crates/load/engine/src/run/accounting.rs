@@ -46,6 +46,7 @@ impl Run {
             }
             LoadKind::Iterations | LoadKind::Arrivals => 1,
         };
+
         self.tally.borrow_mut().counts.miss(cause, amount);
         self.miss_since(since);
     }
@@ -56,7 +57,8 @@ impl Run {
 
     /// Counts the load up to now, and then applies a change that affects only later load.
     pub(crate) fn update_tally(&self, change: impl FnOnce(&mut Tally)) {
-        let (now, mut tally) = (clock::now(), self.tally.borrow_mut());
+        let now = clock::now();
+        let mut tally = self.tally.borrow_mut();
         tally.starved = self.rows.starved(now);
         tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
         change(&mut tally);

@@ -16,10 +16,12 @@ impl Run {
 
     /// The time by which everything must have ended, if a stop was requested.
     pub fn stop_deadline(&self) -> Option<Instant> {
-        self.stop.get().map(|it| if it.stop == Stop::Graceful { it.by } else { clock::now() })
+        let request = self.stop.get()?;
+        Some(if request.stop == Stop::Graceful { request.by } else { clock::now() })
     }
 
     /// Ends the attempt, so that another one continues its load. With a reason, the core has failed.
+    // RENAME: release_load
     pub fn give_back(&self, failure: Option<String>) {
         self.stop.lost.replace(failure);
         self.set_stopping(Stop::Now, clock::now());
@@ -36,7 +38,8 @@ impl Run {
         self.miss_since(clock::now());
     }
 
-    /// Sends a letter to the coordinator of the test. The sender repeats one that is lost.
+    /// Sends a message to the coordinator of the test. The sender repeats one that is lost.
+    // RENAME: send_to_coordinator
     pub fn send_letter(&self, bytes: Vec<u8>) {
         if self.core_state.events.try_send(self.event(CoreMessage::ToCoordinator(bytes))).is_err() {
             tracing::debug!("letter dropped, worker busy");

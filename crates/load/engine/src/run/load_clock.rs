@@ -9,17 +9,31 @@ use hyperscale_plan::{Amount, LoadSteering};
 /// The clocks of an attempt on one core.
 #[derive(Debug)]
 pub struct LoadClock {
-    /// The instants at which the job time and the load time were zero.
-    pub(crate) zeros: Cell<Option<(Instant, Instant)>>,
+    /// `None` before the start.
+    pub(crate) origins: Cell<Option<ClockOrigins>>,
     pub(crate) steering: RefCell<LoadSteering>,
     /// While this is set, no iteration starts.
     pub(crate) is_paused: Cell<bool>,
 }
 
+/// The instants at which the job time and the load time were zero.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ClockOrigins {
+    pub(crate) job: Instant,
+    pub(crate) load: Instant,
+}
+
+impl ClockOrigins {
+    /// The job time at which the load started.
+    fn load_start(self) -> Duration {
+        self.load - self.job
+    }
+}
+
 impl LoadClock {
     pub(crate) const fn new(steering: LoadSteering) -> Self {
         Self {
-            zeros: Cell::new(None),
+            origins: Cell::new(None),
             steering: RefCell::new(steering),
             is_paused: Cell::new(false),
         }
@@ -37,32 +51,33 @@ impl LoadClock {
 
     /// Returns whether the load is paused at an instant, or is about to be.
     pub(crate) fn is_paused_at(&self, at: Instant) -> bool {
-        let (job_time, steering) = (self.job_time(at), self.steering.borrow());
+        let job_time = self.job_time(at);
+        let steering = self.steering.borrow();
         steering.pauses.is_open() || job_time.is_some_and(|at| steering.pauses.is_paused(at))
     }
 
     /// The next instant at which the load pauses or resumes.
     pub(crate) fn next_change(&self, after: Instant) -> Option<Instant> {
-        let (zero, _) = self.zeros.get()?;
-        Some(zero + self.steering.borrow().pauses.next_turn(self.job_time(after)?)?)
+        let origins = self.origins.get()?;
+        Some(origins.job + self.steering.borrow().pauses.next_turn(self.job_time(after)?)?)
     }
 
     /// The job time at an instant; `None` before the start.
     pub fn job_time(&self, at: Instant) -> Option<Duration> {
-        self.zeros.get().map(|(zero, _)| at.saturating_duration_since(zero))
+        self.origins.get().map(|origins| at.saturating_duration_since(origins.job))
     }
 
     /// The load time at an instant; zero before the start.
     pub fn load_time(&self, at: Instant) -> Duration {
-        let Some((job_zero, load_zero)) = self.zeros.get() else { return Duration::ZERO };
-        let (started, at) = (load_zero - job_zero, at.saturating_duration_since(job_zero));
-        self.steering.borrow().pauses.load_time(started, at)
+        let Some(origins) = self.origins.get() else { return Duration::ZERO };
+        let job_time = at.saturating_duration_since(origins.job);
+        self.steering.borrow().pauses.load_time(origins.load_start(), job_time)
     }
 
     /// The instant of a load time; `None` if it lies after a pause that has no end yet.
     pub(crate) fn instant_of(&self, load: Duration) -> Option<Instant> {
-        let (job_zero, load_zero) = self.zeros.get()?;
-        let started = load_zero - job_zero;
-        self.steering.borrow().pauses.job_time(started, load).map(|at| job_zero + at)
+        let origins = self.origins.get()?;
+        let job_time = self.steering.borrow().pauses.job_time(origins.load_start(), load)?;
+        Some(origins.job + job_time)
     }
 }

@@ -15,13 +15,16 @@ use super::Run;
 impl Run {
     /// Runs `count`, and attributes all that it records to the window that contains `due`.
     #[inline]
+    // RENAME: in_window_of
     pub fn as_due_at<T>(&self, due: Instant, count: impl FnOnce() -> T) -> T {
+        // `None` selects the open window, which is the usual case and needs no division.
         let window = self.extras.window.get().filter(|open| !open.contains(due));
-        let before =
+        let previous =
             self.recorder.borrow_mut().set_due_window(window.map(|open| open.number_of(due)));
-        let counted = count();
-        self.recorder.borrow_mut().set_due_window(before);
-        counted
+
+        let result = count();
+        self.recorder.borrow_mut().set_due_window(previous);
+        result
     }
 
     /// Records a value, if the test records the metric. Gauges need [`Self::record_now`].
@@ -75,6 +78,7 @@ impl Run {
     }
 
     /// Sends a screenshot to the gate, unless its path has one. False if a job has no room for it.
+    // RENAME: save_screenshot
     pub fn save(&self, screenshot: Screenshot) -> bool {
         self.extras.screenshots.borrow_mut().keep(screenshot)
     }
@@ -83,9 +87,12 @@ impl Run {
     pub fn log(&self, line: &str) {
         let shows_credentials =
             self.policy.prints_undeclared_credentials && self.transcript().is_some();
-        let masked = |bytes_max| match shows_credentials {
-            true => self.work.secrets.mask_cut(line.as_bytes(), bytes_max),
-            false => self.redactor().mask_cut(line.as_bytes(), bytes_max),
+        let masked = |bytes_max| {
+            if shows_credentials {
+                self.work.secrets.mask_cut(line.as_bytes(), bytes_max)
+            } else {
+                self.redactor().mask_cut(line.as_bytes(), bytes_max)
+            }
         };
         self.log.write(&self.work, self.transcript(), masked);
     }

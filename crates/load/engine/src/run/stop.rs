@@ -12,7 +12,7 @@ use crate::work::Stop;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StopRequest {
     pub(crate) stop: Stop,
-    /// Deadline for running iterations, which are then cut.
+    /// Deadline for running iterations, which are then interrupted.
     pub(crate) interrupt_by: Instant,
     /// Deadline for everything, including cleanup.
     pub(crate) by: Instant,
@@ -32,11 +32,12 @@ impl StopState {
         self.stopping.get()
     }
 
-    /// Makes the stop stricter or earlier, never the reverse. Cleanup after cut iterations gets the
-    /// last third of the time.
+    /// Makes the stop stricter or earlier, never the reverse. Cleanup after interrupted iterations
+    /// gets the last third of the time.
     pub(crate) fn tighten(&self, stop: Stop, by: Instant, has_clean_up: bool) {
         let left = by.saturating_duration_since(clock::now());
         let interrupt_by = if has_clean_up { by - left / 3 } else { by };
+
         let before = self.get().unwrap_or(StopRequest { stop, interrupt_by, by });
         self.stopping.set(Some(StopRequest {
             stop: stop.max(before.stop),

@@ -1,4 +1,13 @@
 //! The unique rows and shared iterations of an attempt, as one core draws them.
+//!
+//! A *draw* takes the rows for one iteration. The attempt may draw only as far as its row lease
+//! reaches. When that is exhausted, the core has a shortage:
+//!
+//! | Shortage | Event | Next state |
+//! |---|---|---|
+//! | none | A draw finds no leased row. | `Unreported` |
+//! | `Unreported` | The core has asked the worker for more rows. | `Reported` |
+//! | any | The worker updates the lease, so VUs try again. | none |
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -18,10 +27,11 @@ const LONG_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub struct RowDraws {
     draws: Option<Arc<Draws>>,
-    /// Present if the workflow draws from stocks.
+    /// Present if the workflow draws from work pools.
     holding: Option<RefCell<Holding>>,
     supply: Cell<Supply>,
     shortage: Cell<Option<Shortage>>,
+    /// The start of the wait for rows. An update without a batch from a work pool does not end it.
     short_since: Cell<Option<Instant>>,
     /// VUs that wait for a lease.
     pub(crate) waiting: Cell<u64>,
@@ -97,19 +107,22 @@ impl RowDraws {
 
     /// The number of the next draw, if iterations need one. `on_shortage` runs when a wait begins.
     pub(crate) fn draw(&self, on_shortage: impl FnOnce()) -> Result<Option<u64>, NoRows> {
-        let draw = |draws: &Arc<Draws>| match &self.holding {
+        let Some(draws) = &self.draws else { return Ok(None) };
+        let drawn = match &self.holding {
             None => draws.draw(),
-            Some(holding) => draws.draw_below(holding.borrow().until()).map_err(|_next| {
-                if self.supply.get() == Supply::UsedUp { NoRows::UsedUp } else { NoRows::NotLeased }
-            }),
+            Some(holding) => match draws.draw_below(holding.borrow().until()) {
+                Ok(draw) => Ok(draw),
+                Err(_) if self.supply.get() == Supply::UsedUp => Err(NoRows::UsedUp),
+                Err(_) => Err(NoRows::NotLeased),
+            },
         };
-        let drawn = self.draws.as_ref().map(draw).transpose();
+
         if drawn == Err(NoRows::NotLeased) && !self.are_awaited() {
             self.shortage.set(Some(Shortage::Unreported));
             self.short_since.set(self.short_since.get().or(Some(clock::now())));
             on_shortage();
         }
-        drawn
+        drawn.map(Some)
     }
 
     /// Reports a new shortage. If `send` fails, the next call tries again.
@@ -120,10 +133,13 @@ impl RowDraws {
     }
 
     pub(crate) fn on_lease(&self, batches: &[Batch], supply: Supply) {
-        self.holding.iter().for_each(|holding| holding.borrow_mut().add(batches));
+        if let Some(holding) = &self.holding {
+            holding.borrow_mut().add(batches);
+        }
         if self.holding.is_none() || !batches.is_empty() {
             self.short_since.set(None);
         }
+
         self.supply.set(supply);
         self.shortage.set(None);
         self.has_new.set(true);

@@ -10,7 +10,14 @@ pub struct VuCounts {
     peak: Cell<u32>,
     has_reported: Cell<bool>,
     completed: Cell<u64>,
-    cut: Cell<u64>,
+    interrupted: Cell<u64>,
+}
+
+/// The VUs of a core in one window.
+pub(crate) struct WindowVus {
+    pub(crate) reported: u32,
+    /// The VUs that are not reported, because the core has ended within the window.
+    pub(crate) ended: Option<u32>,
 }
 
 impl VuCounts {
@@ -19,14 +26,15 @@ impl VuCounts {
         u64::from(self.active.get())
     }
 
-    /// Iterations that have ended without being cut.
+    /// Iterations that have ended without being interrupted.
     pub const fn completed(&self) -> u64 {
         self.completed.get()
     }
 
-    /// Iterations that a stop has cut.
+    /// Iterations that a stop has interrupted.
+    // RENAME: interrupted
     pub const fn cut(&self) -> u64 {
-        self.cut.get()
+        self.interrupted.get()
     }
 
     pub(crate) fn begin_iteration(&self) {
@@ -35,20 +43,26 @@ impl VuCounts {
     }
 
     pub(crate) fn end_iteration(&self, was_interrupted: bool) {
-        if was_interrupted { &self.cut } else { &self.completed }.update(|count| count + 1);
+        let ended = if was_interrupted { &self.interrupted } else { &self.completed };
+        ended.update(|count| count + 1);
         self.active.update(|active| active - 1);
     }
 
-    /// Returns the peak number of VUs for a window. The last window reports none, because they
-    /// would add up with those of a workflow that follows in the same window; the exception is VUs
-    /// that would never be reported, if no workflow follows. The second value is the number of VUs
-    /// left out.
-    pub(crate) fn take(&self, is_last: bool, is_followed: bool) -> (u32, Option<u32>) {
-        if is_last && (self.has_reported.get() || is_followed) {
-            return (0, Some(self.peak.get()));
+    /// Returns the peak number of VUs in a window, and starts the next window.
+    pub(crate) fn take(&self) -> WindowVus {
+        let peak = self.peak.replace(self.active.get());
+        self.has_reported.update(|has_reported| has_reported || peak > 0);
+        WindowVus { reported: peak, ended: None }
+    }
+
+    /// Like [`Self::take`], for the last window. That window reports no VUs, because they would add
+    /// up with those of a workflow that follows in the same window. The exception is a load so short
+    /// that its VUs would never be reported, if no workflow follows.
+    pub(crate) fn take_last(&self, is_followed: bool) -> WindowVus {
+        if self.has_reported.get() || is_followed {
+            WindowVus { reported: 0, ended: Some(self.peak.get()) }
+        } else {
+            self.take()
         }
-        let vus = self.peak.replace(self.active.get());
-        self.has_reported.update(|has_reported| has_reported || vus > 0);
-        (vus, None)
     }
 }

@@ -18,18 +18,18 @@ mod exact {
     pub(crate) struct Alarm {
         timer: Timer,
         /// The instant for which the timer is armed.
-        set: Option<Instant>,
+        armed_for: Option<Instant>,
     }
 
     impl Alarm {
         pub(crate) fn new() -> io::Result<Self> {
-            Ok(Self { timer: Timer::new()?, set: None })
+            Ok(Self { timer: Timer::new()?, armed_for: None })
         }
 
         /// Waits until an instant. This is cancel safe.
         pub(crate) async fn at(&mut self, at: Instant) {
             while clock::now() < at {
-                let fired = match self.set(at) {
+                let fired = match self.arm(at) {
                     Ok(()) => self.fired().await,
                     Err(error) => Err(error),
                 };
@@ -40,18 +40,18 @@ mod exact {
             }
         }
 
-        fn set(&mut self, at: Instant) -> io::Result<()> {
-            if self.set == Some(at) {
+        fn arm(&mut self, at: Instant) -> io::Result<()> {
+            if self.armed_for == Some(at) {
                 return Ok(());
             }
             self.timer.set(at.saturating_duration_since(clock::now()))?;
-            self.set = Some(at);
+            self.armed_for = Some(at);
             Ok(())
         }
 
         async fn fired(&mut self) -> io::Result<()> {
             self.timer.fired().await?;
-            self.set = None;
+            self.armed_for = None;
             Ok(())
         }
     }

@@ -1,4 +1,7 @@
 //! The arrival-rate executor: assigns each iteration to a VU, or counts why it is dropped.
+//!
+//! Iterations start on a schedule, however long earlier ones take. A start that cannot happen near
+//! its time is dropped instead of postponed, so that the target gets no catch-up burst.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -6,6 +9,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 
+use crate::error::ExecutionError;
 use crate::schedule::alarm::Alarm;
 use crate::schedule::draws::NoRows;
 use crate::schedule::pool::{StartPoint, VuPool};
@@ -25,136 +29,202 @@ const STARTS_AT_ONCE: u64 = 64;
 const BACKLOG_MAX: Duration = Duration::from_millis(250);
 
 impl VuPool {
-    pub(crate) async fn arrive(&mut self, begin: StartPoint) {
-        let Some(arrivals) = self.load.arrivals() else { return };
+    /// Starts iterations on schedule, until the load ends, is stopped, or is handed over.
+    pub(crate) async fn run_arrivals(&mut self, begin: StartPoint) -> Result<(), ExecutionError> {
+        let Some(arrivals) = self.load.arrivals() else { return Ok(()) };
         let run = Rc::clone(&self.run);
-        let mut schedule = match Schedule::new(&run, arrivals, begin.position) {
-            Ok(schedule) => schedule,
-            Err(why) => return self.failure = Some(why),
-        };
-        let mut alarm = match Alarm::new() {
-            Ok(alarm) => alarm,
-            Err(error) => {
-                self.failure = Some(format!("cannot create a timer: {error}"));
-                return;
-            }
-        };
-        let (mut handed_out, mut starts) = (None, 0u64);
+        let mut schedule = Schedule::new(&run, arrivals, begin.position)?;
+        let mut alarm = Alarm::new().map_err(ExecutionError::Timer)?;
+
+        let mut last_wake_up = None;
+        let mut starts = 0u64;
         let mut next = schedule.next(run.clock.amount());
-        let is_own = |schedule: &Schedule, due: &DueStart| {
-            run.handover.get().is_none_or(|(at, _)| schedule.precedes(due, at))
-        };
-        while let Some(due) = next.filter(|due| is_own(&schedule, due)) {
+        while let Some(due) = next
+            && !self.is_handed_over(&schedule, &due)
+        {
             let now = clock::now();
             if self.is_stopped() {
-                return;
+                return Ok(());
             }
-            let Some(intended) = run.clock.instant_of(due.after) else {
+
+            // After each wait, the loop starts over, because a command may have changed the load.
+            let Some(due_at) = run.clock.instant_of(due.after) else {
                 // The load is paused, perhaps for longer than a handover may take.
                 match run.handover.get() {
-                    Some((_, by)) => run.set_stopping(Stop::Graceful, by),
+                    Some(handover) => run.set_stopping(Stop::Graceful, handover.deadline),
                     None => self.wait(None).await,
                 }
                 continue;
             };
-            if intended > now {
-                let at = handed_out.map_or(intended, |last| intended.max(last + START_STEP));
+            if due_at > now {
+                let wake_at = last_wake_up.map_or(due_at, |last| due_at.max(last + START_STEP));
                 tokio::select! {
-                    () = alarm.at(at) => {}
+                    () = alarm.at(wake_at) => {}
                     () = run.changed.notified() => {}
                     Some(exit) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                         self.on_exit(exit);
                     }
                 }
-                handed_out = Some(clock::now());
+                last_wake_up = Some(clock::now());
                 continue;
             }
+
             if due.is_withdrawn(run.clock.amount()) {
                 next = schedule.next(run.clock.amount());
                 continue;
             }
-            schedule.count(&due, &mut run.tally.borrow_mut().counts);
-            let lag = now - intended;
-            if !schedule.is_sent(&due, run.clock.amount()) {
-                run.tally.borrow_mut().counts.miss(LoadCause::ScaledDown, 1);
-            } else if !run.lease.is_valid_at(now) {
-                self.drop_start(LoadCause::NoLeader, lag);
-            } else if !schedule.allows(&due, lag) {
-                let was_due_before_start =
-                    begin.received_at.is_some_and(|received| intended < received);
-                let cause = if was_due_before_start {
-                    LoadCause::LateStart
-                } else {
-                    LoadCause::GeneratorLate
-                };
-                self.drop_start(cause, lag);
-            } else if let Err(cause) = self.start(&due, intended, now) {
-                self.drop_start(cause, lag);
-            }
-            if let Some((session, false)) = due.session {
-                let ended = self.sessions.remove(&session);
-                run.idle.borrow_mut().extend(ended.filter(|control| control.end_session()));
-            }
+            self.start_or_drop(&mut schedule, &due, due_at, now, &begin);
+            self.end_session_after(&due);
+
             next = schedule.next(run.clock.amount());
             starts += 1;
             if starts.is_multiple_of(STARTS_AT_ONCE) {
                 tokio::task::yield_now().await;
             }
         }
-        let end = run.handover.get().filter(|_| next.is_some());
-        let end = end.map_or(self.load.duration(), |(at, _)| at);
-        schedule.count_until(end, &mut run.tally.borrow_mut().counts);
-        while next.is_some() || (!self.is_over() && !self.is_stopped()) {
-            match run.handover.get() {
-                Some((_, by)) => return run.set_stopping(Stop::Graceful, by),
-                None => self.wait(self.end()).await,
+
+        self.finish_schedule(&mut schedule, next).await;
+        Ok(())
+    }
+
+    /// Returns whether a start belongs to the attempt that takes over the load.
+    fn is_handed_over(&self, schedule: &Schedule, due: &DueStart) -> bool {
+        self.run.handover.get().is_some_and(|handover| !schedule.precedes(due, handover.at))
+    }
+
+    /// Counts the rest of this attempt's planned load, and waits for the end of the load or for a
+    /// handover. `handed_over` is the first start that was left to another attempt.
+    async fn finish_schedule(&mut self, schedule: &mut Schedule, handed_over: Option<DueStart>) {
+        let end = match self.run.handover.get() {
+            Some(handover) if handed_over.is_some() => handover.at,
+            Some(_) | None => self.load.duration(),
+        };
+        schedule.count_until(end, &mut self.run.tally.borrow_mut().counts);
+
+        while handed_over.is_some() || (!self.is_over() && !self.is_stopped()) {
+            if let Some(handover) = self.run.handover.get() {
+                self.run.set_stopping(Stop::Graceful, handover.deadline);
+                return;
             }
+            self.wait(self.end()).await;
+        }
+    }
+
+    /// Counts a start as due, and either starts its iteration or counts why it is missing.
+    fn start_or_drop(
+        &mut self,
+        schedule: &mut Schedule,
+        due: &DueStart,
+        due_at: Instant,
+        now: Instant,
+        begin: &StartPoint,
+    ) {
+        schedule.count(due, &mut self.run.tally.borrow_mut().counts);
+
+        let lag = now - due_at;
+        if !schedule.survives_scaling(due, self.run.clock.amount()) {
+            self.run.tally.borrow_mut().counts.miss(LoadCause::ScaledDown, 1);
+        } else if !self.run.lease.is_valid_at(now) {
+            self.drop_start(LoadCause::NoLeader, lag);
+        } else if !schedule.tolerates_lag(due, lag) {
+            let was_due_before_start = begin.received_at.is_some_and(|received| due_at < received);
+            let cause =
+                if was_due_before_start { LoadCause::LateStart } else { LoadCause::GeneratorLate };
+            self.drop_start(cause, lag);
+        } else if let Err(cause) = self.start_iteration(due, due_at, now) {
+            self.drop_start(cause, lag);
         }
     }
 
     /// Assigns an iteration to the VU of its session, to an idle VU, or to a new one.
-    fn start(&mut self, due: &DueStart, at: Instant, now: Instant) -> Result<(), LoadCause> {
-        let run = Rc::clone(&self.run);
-        let vus = self.vus.len() as u64;
-        let backlog = self.program.outpost().map_or(Duration::ZERO, |it| it.backlog());
+    fn start_iteration(
+        &mut self,
+        due: &DueStart,
+        at: Instant,
+        now: Instant,
+    ) -> Result<(), LoadCause> {
+        let backlog = self.program.outpost().map_or(Duration::ZERO, |process| process.backlog());
         if backlog > BACKLOG_MAX {
             return Err(LoadCause::GeneratorLate);
         }
-        let of_session = due.session.and_then(|(session, _)| self.sessions.get(&session).cloned());
-        if of_session.is_none()
-            && run.idle.borrow().is_empty()
-            && vus >= run.slice.count(u64::from(self.load.vus_max())).max(1)
-        {
-            let failing = [run.tally.borrow().failing_vus()];
-            let most = self.ended.iter().chain(&failing).find(|(_, gone)| gone * 2 > vus);
-            let busy =
-                if backlog > ON_TIME { LoadCause::GeneratorLate } else { LoadCause::NoFreeVu };
-            return Err(most.map_or(busy, |(cause, _)| *cause));
+
+        let session_vu =
+            due.session.and_then(|session| self.sessions.get(&session.number).cloned());
+        if session_vu.is_none() && !self.has_free_vu() {
+            return Err(self.cause_of_no_free_vu(backlog));
         }
-        let draw = run.draw();
-        run.request_rows();
-        // An iteration without a row is dropped, not postponed.
-        let draw = draw.map_err(|no_rows| match no_rows {
-            NoRows::NotLeased => run.rows.cause_of_shortage(),
-            NoRows::UsedUp => LoadCause::RowsUsedUp,
-        })?;
-        // A long delay counts only as generator lag, not as latency.
-        let intended = if now - at > ON_TIME { now } else { at };
-        let (number, continues_session) = (due.number, of_session.is_some());
-        let start = Start { due: at, intended, number, draw, continues_session, was_queued: false };
-        if let Some(control) = of_session {
+
+        let draw = self.draw_rows()?;
+        let start = Start {
+            due: at,
+            // A long delay counts only as generator lag, not as latency.
+            intended: if now - at > ON_TIME { now } else { at },
+            number: due.number,
+            draw,
+            continues_session: session_vu.is_some(),
+            was_queued: false,
+        };
+
+        if let Some(control) = session_vu {
             if !control.continue_session(start) {
-                run.recorder.borrow_mut().lag(now - at);
+                // The VU records no lag for a queued start, so the executor records its own.
+                self.run.recorder.borrow_mut().lag(now - at);
             }
             return Ok(());
         }
-        let idle = run.idle.borrow_mut().pop();
-        let control = idle.unwrap_or_else(|| self.spawn_vu(vus, Quota::Assigned));
+
+        let idle = self.run.idle.borrow_mut().pop();
+        let control = idle.unwrap_or_else(|| self.spawn_vu(self.vus.len() as u64, Quota::Assigned));
         control.assign(start);
-        if let Some((session, true)) = due.session {
+        if let Some(session) = due.session
+            && session.has_more
+        {
             control.begin_session();
-            self.sessions.insert(session, control);
+            self.sessions.insert(session.number, control);
         }
         Ok(())
+    }
+
+    /// Returns whether a VU is idle, or another one may be created.
+    fn has_free_vu(&self) -> bool {
+        if !self.run.idle.borrow().is_empty() {
+            return true;
+        }
+        let vus_max = self.run.slice.count(u64::from(self.load.vus_max())).max(1);
+        (self.vus.len() as u64) < vus_max
+    }
+
+    /// Explains why no VU is free. If one cause has taken out more than half of the VUs, that cause
+    /// is reported instead of the lack of VUs.
+    fn cause_of_no_free_vu(&self, backlog: Duration) -> LoadCause {
+        let failing = self.run.tally.borrow().failing_vus();
+        for &(cause, vus) in self.ended.iter().chain([&failing]) {
+            if vus * 2 > self.vus.len() as u64 {
+                return cause;
+            }
+        }
+
+        if backlog > ON_TIME { LoadCause::GeneratorLate } else { LoadCause::NoFreeVu }
+    }
+
+    /// Draws the unique rows of an iteration. Without rows, it is dropped, not postponed.
+    fn draw_rows(&self) -> Result<Option<u64>, LoadCause> {
+        let draw = self.run.draw();
+        self.run.request_rows();
+        draw.map_err(|no_rows| match no_rows {
+            NoRows::NotLeased => self.run.rows.cause_of_shortage(),
+            NoRows::UsedUp => LoadCause::RowsUsedUp,
+        })
+    }
+
+    /// Frees the VU of a recorded session after the session's last start.
+    fn end_session_after(&mut self, due: &DueStart) {
+        if let Some(session) = due.session
+            && !session.has_more
+            && let Some(control) = self.sessions.remove(&session.number)
+            && control.end_session()
+        {
+            self.run.idle.borrow_mut().push(control);
+        }
     }
 }

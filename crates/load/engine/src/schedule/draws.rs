@@ -6,7 +6,7 @@
 //! A fixed number of iterations is leased and drawn in the same way, with or without rows, so that
 //! the leader knows how many may have run when an attempt is lost.
 //!
-//! If the workflow draws from stocks, each core has a copy of the batches that give a draw its
+//! If the workflow draws from work pools, each core has a copy of the batches that give a draw its
 //! meaning, and draws only as far as its own copy reaches.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,11 +19,13 @@ use crate::work::Work;
 pub(crate) struct Draws {
     unique: UniqueRows,
     slice: Slice,
+    /// The first draw of this attempt.
     from: u64,
     /// The first draw that finds no row.
     end: u64,
-    // No other data is published through these two, so relaxed ordering keeps each draw unique.
+    // No other data is published through the atomics, so relaxed ordering keeps each draw unique.
     next: AtomicU64,
+    /// The first draw that is not leased.
     until: AtomicU64,
 }
 
@@ -39,22 +41,24 @@ impl Draws {
     pub(crate) fn for_attempt(work: &Work) -> Option<Self> {
         let unique = UniqueRows::of(&work.plan, work.workflow());
         let RowLease { slice, from, until, batches, .. } = work.rows.clone();
+        let next = AtomicU64::new(from);
         if batches.is_some() {
-            let (next, until) = (AtomicU64::new(from), AtomicU64::new(until));
-            return Some(Self { unique, slice, from, end: u64::MAX, next, until });
+            // The end of a work pool is not known here. The worker reports when it is used up.
+            return Some(Self { unique, slice, from, end: u64::MAX, next, until: until.into() });
         }
-        let count = work.plan.workflow(work.workflow())?.load.iterations_of(&work.slice);
-        let has_partial_lease = count.is_some_and(|count| (1..count).contains(&until));
-        let end = unique.draws(&slice).min(count.filter(|_| unique.is_empty()).unwrap_or(u64::MAX));
-        let (next, until) = (AtomicU64::new(from), AtomicU64::new(until.min(end)));
-        (!unique.is_empty() || has_partial_lease).then_some(Self {
-            unique,
-            slice,
-            from,
-            end,
-            next,
-            until,
-        })
+
+        let iterations = work.plan.workflow(work.workflow())?.load.iterations_of(&work.slice);
+        let mut end = unique.draws(&slice);
+        if unique.is_empty() {
+            // Without rows, draws are needed only if a fixed number of iterations is partly leased.
+            let iterations = iterations?;
+            if !(1..iterations).contains(&until) {
+                return None;
+            }
+            end = end.min(iterations);
+        }
+
+        Some(Self { unique, slice, from, end, next, until: until.min(end).into() })
     }
 
     /// Makes the next draw, and returns its number within the whole job.
@@ -66,24 +70,28 @@ impl Draws {
         }
     }
 
-    /// Makes the next draw, and returns its number within the shard; the error if it is too high.
+    /// Makes the next draw if its number within the shard is below `until`. Both results contain
+    /// that number.
     pub(crate) fn draw_below(&self, until: u64) -> Result<u64, u64> {
         self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
             (next < until).then(|| next + 1)
         })
     }
 
-    /// Skips half of the unused draws, rounded up, but leaves `keep`. Returns those skipped.
+    /// Skips half of the unused draws, rounded up, but leaves `keep`. Returns the start and the
+    /// exclusive end of the skipped range.
     pub(crate) fn take_back(&self, keep: u64) -> (u64, u64) {
         let until = self.until.load(Ordering::Relaxed);
-        let after = |next: u64| {
+        let after_skipping = |next: u64| {
             let unused = until.saturating_sub(next);
             next + unused.div_ceil(2).min(unused.saturating_sub(keep))
         };
-        let updated =
-            self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(after(next)));
+
+        let updated = self
+            .next
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(after_skipping(next)));
         let (Ok(from) | Err(from)) = updated;
-        (from, after(from))
+        (from, after_skipping(from))
     }
 
     pub(crate) const fn has_rows(&self) -> bool {

@@ -3,7 +3,7 @@
 //!
 //! The arithmetic (VUs at an instant, start times, shares of cores) is pure code in
 //! `hyperscale-plan`; this module applies it to tasks. All loads end the same way: nothing new
-//! starts, running iterations get the workflow's `graceful_stop`, and then they are cut.
+//! starts, running iterations get the workflow's `graceful_stop`, and then they are interrupted.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,6 +13,8 @@ use hyperscale_metrics::{Leftover, LoadCause};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, LoadKind};
 
+use crate::error::ExecutionError;
+use crate::record::tally::Tally;
 use crate::run::Run;
 use crate::runtime::Program;
 use crate::schedule::pool::{StartPoint, VuPool};
@@ -23,19 +25,22 @@ use crate::vu::lifecycle::Quota;
 ///
 /// # Errors
 ///
-/// If the task of a VU panicked, or a timer cannot be created.
+/// If the task of a VU panicked, or the schedule of an arrival rate cannot be set up.
 pub(crate) async fn execute(
     run: &Rc<Run>,
     program: &Rc<dyn Program>,
     prepared: BTreeMap<u64, SavedVu>,
     mut begin: StartPoint,
-) -> Result<(), String> {
+) -> Result<(), ExecutionError> {
     let mut pool = VuPool::new(Rc::clone(run), Rc::clone(program), prepared);
-    let (work, kind) = (&run.work, pool.load.kind());
+    let work = &run.work;
+    let kind = pool.load.kind();
     if kind == LoadKind::Arrivals {
         // Skip the load that an earlier attempt may have sent.
         begin.position = begin.position.max(work.load_sent);
     }
+
+    // The tally begins after the load that precedes this attempt.
     let begins_at = match pool.load.iterations_of(&work.slice) {
         Some(_) if run.rows.has_iterations() => work.iterations_done,
         Some(all) => work.iterations_done.min(all),
@@ -43,96 +48,134 @@ pub(crate) async fn execute(
     };
     run.tally.borrow_mut().begin(begins_at, begin.position, run.lease.lapsed(clock::now()));
     pool.follow_pauses();
+
     let mut quota = None;
     match kind {
         LoadKind::Looping => pool.run_looping_vus(begin).await,
-        LoadKind::Iterations => quota = pool.iterate().await,
-        LoadKind::Arrivals => pool.arrive(begin).await,
+        LoadKind::Iterations => quota = pool.run_fixed_iterations().await,
+        LoadKind::Arrivals => {
+            if let Err(error) = pool.run_arrivals(begin).await {
+                pool.failure = Some(error);
+            }
+        }
     }
+
     pool.drain().await;
-    pool.count_unstarted(quota);
+    pool.drop_assigned_starts();
+    if let Some(quota) = quota {
+        pool.count_unstarted(quota);
+    }
     pool.failure.map_or(Ok(()), Err)
 }
 
 impl VuPool {
     /// Runs a fixed number of iterations. Returns the quota that VUs had, unless the load was
     /// stopped.
-    async fn iterate(&mut self) -> Option<Quota> {
+    async fn run_fixed_iterations(&mut self) -> Option<Quota> {
         while self.run.clock.is_paused.get() && !self.is_stopped() {
             self.wait(None).await;
         }
-        let run = Rc::clone(&self.run);
-        let all = self.load.due_in_all(&run.slice);
-        let left = match self.load.iterations().filter(|_| run.rows.has_iterations()) {
-            Some(total) => run.slice.count(total),
-            None => all.saturating_sub(run.iterations_done),
-        };
-        let vus = run.slice.count(u64::from(self.load.vus_max())).min(left);
+
         // An attempt that replaces a lost one does not know how many iterations each VU has run.
         let quota = match self.load {
-            Load::PerVuIterations { iterations, .. } if run.work.iterations_done == 0 => {
+            Load::PerVuIterations { iterations, .. } if self.run.work.iterations_done == 0 => {
                 Quota::Each(iterations)
             }
             _ => Quota::Shared,
         };
-        // If the policy shares iterations among cores, any core may find some left.
-        let vus = vus.max(u64::from(quota == Quota::Shared && run.iterations.has_more()));
-        let mut since = clock::now();
+        let vus = self.vus_for_iterations(quota);
+
+        let mut yielded_at = clock::now();
         for number in 0..vus {
             self.spawn_vu(number, quota);
-            if !self.yield_while_spawning(number, &mut since).await {
+            if !self.yield_while_spawning(number, &mut yielded_at).await {
                 break;
             }
         }
+
         while !self.tasks.is_empty() && !self.is_stopped() && !self.is_over() {
             self.wait(self.end()).await;
         }
         (!self.is_stopped()).then_some(quota)
     }
 
-    /// Counts the iterations that never began, after all VUs have exited. The gate accounts for
-    /// those that a stop prevented.
-    fn count_unstarted(&self, quota: Option<Quota>) {
+    /// Returns the number of VUs that this core needs for a fixed number of iterations.
+    fn vus_for_iterations(&self, quota: Quota) -> u64 {
         let run = &self.run;
-        let vus = || self.vus.values();
-        for vu in vus() {
-            let cause = vu.end_cause();
+        let iterations = match self.load.iterations() {
+            Some(total) if run.rows.has_iterations() => run.slice.count(total),
+            Some(_) | None => self.load.due_in_all(&run.slice).saturating_sub(run.iterations_done),
+        };
+        let vus = run.slice.count(u64::from(self.load.vus_max())).min(iterations);
+
+        // If the policy shares iterations among cores, any core may find some left.
+        if quota == Quota::Shared && run.iterations.has_more() { vus.max(1) } else { vus }
+    }
+
+    /// Counts the iterations that an arrival rate had assigned to VUs that exited before them.
+    fn drop_assigned_starts(&self) {
+        for vu in self.vus.values() {
+            let cause = vu.end_cause().unwrap_or(LoadCause::NoFreeVu);
             while vu.control.take_start().is_some() {
-                self.drop_start(cause.unwrap_or(LoadCause::NoFreeVu), Duration::ZERO);
+                self.drop_start(cause, Duration::ZERO);
             }
         }
-        let mut left = match quota {
-            None => return,
-            Some(Quota::Each(_)) => {
+    }
+
+    /// Counts those of a fixed number of iterations that never began, after all VUs have exited.
+    /// This does not apply after a stop: the gate accounts for the iterations that it prevented.
+    fn count_unstarted(&self, quota: Quota) {
+        let run = &self.run;
+        let mut unstarted = match quota {
+            Quota::Each(_) => {
                 let begun = run.vus.completed() + run.vus.cut() + run.vus.active();
                 self.load.due_in_all(&run.slice).saturating_sub(begun)
             }
-            Some(_) if run.rows.has_iterations() => 0,
-            Some(_) => run.iterations.take_rest(),
+            // Other attempts may still draw the iterations of a work pool.
+            _ if run.rows.has_iterations() => 0,
+            _ => run.iterations.take_rest(),
         };
-        self.drop_iterations(left);
+        self.drop_iterations(unstarted);
+
+        // A VU that has ended early explains the rest of its own quota.
         let mut tally = run.tally.borrow_mut();
-        if let Some(Quota::Each(each)) = quota {
-            for exit in vus().filter_map(|vu| vu.exit.as_ref()) {
+        if let Quota::Each(per_vu) = quota {
+            for exit in self.vus.values().filter_map(|vu| vu.exit.as_ref()) {
                 let Some(cause) = exit.cause else { continue };
-                let own = each.saturating_sub(exit.begun).min(left);
-                tally.skip(cause, own);
-                left -= own;
+                let missed = per_vu.saturating_sub(exit.begun).min(unstarted);
+                tally.skip(cause, missed);
+                unstarted -= missed;
             }
         }
-        let cause = match self.ended.iter().max_by_key(|(_, vus)| *vus) {
-            Some((cause, _)) if !self.is_over() => *cause,
-            _ if tally.has_lacked_lease => LoadCause::NoLeader,
-            _ if self.is_over() => match run.rows.starved(clock::now()) {
-                Some((cause @ LoadCause::RowsLate, _)) => cause,
-                Some(_) | None => LoadCause::MaxDuration,
-            },
-            _ => LoadCause::Unexplained,
-        };
-        tally.skip(cause, left);
+
+        let cause = self.cause_of_unstarted(&tally);
+        tally.skip(cause, unstarted);
+
+        // Only the gate knows how many iterations remain in a work pool, so it gets the cause.
         if run.rows.has_iterations() && cause != LoadCause::Unexplained {
             let counters = self.program.dropped_counters(run);
             tally.counts.leftover = Some(Box::new(Leftover { cause, counters }));
+        }
+    }
+
+    /// Returns the most likely reason why iterations are left.
+    fn cause_of_unstarted(&self, tally: &Tally) -> LoadCause {
+        let most_common_exit = self.ended.iter().max_by_key(|(_, vus)| *vus);
+        if let Some((cause, _)) = most_common_exit
+            && !self.is_over()
+        {
+            return *cause;
+        }
+        if tally.has_lacked_lease {
+            return LoadCause::NoLeader;
+        }
+        if !self.is_over() {
+            return LoadCause::Unexplained;
+        }
+
+        match self.run.rows.starved(clock::now()) {
+            Some((LoadCause::RowsLate, _)) => LoadCause::RowsLate,
+            Some(_) | None => LoadCause::MaxDuration,
         }
     }
 }

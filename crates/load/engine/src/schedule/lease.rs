@@ -1,4 +1,7 @@
 //! The execution lease, which limits how long a core may send load.
+//!
+//! The worker renews the lease while it has contact with its leader. A worker that has lost contact
+//! thus stops sending, and its load can move to another worker without being sent twice.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -16,6 +19,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
+    /// Extends the lease to `until`, and wakes the VUs that wait for it. A lease never shrinks.
     pub(crate) fn renew(&self, until: Instant) {
         let now = clock::now();
         if now < until {

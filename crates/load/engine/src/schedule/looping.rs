@@ -2,6 +2,15 @@
 //!
 //! It wakes at each step of a ramp and whenever a VU exits, and responses wait meanwhile. So it
 //! visits only the VUs whose state changes: a core can have 100,000.
+//!
+//! | State of a VU | Event | Next state |
+//! |---|---|---|
+//! | running | The load no longer wants it. | leaving, with a deadline in `interrupt_at` |
+//! | leaving | The load wants it again. | running |
+//! | leaving | Its deadline passes. | interrupted |
+//! | leaving or interrupted | Its task ends. | removed |
+//! | removed | The load wants it again. | running, in a new task |
+//! | running | It fails or stops itself. | ended: it is missing load, and does not start again |
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -27,37 +36,54 @@ type Vus = BTreeMap<u64, PooledVu>;
 struct Ramp {
     /// The load wants the VUs below this number.
     wanted: u64,
-    /// Those below this number have been added. It lags during a pause.
+    /// The VUs below this number have been added. It lags behind `wanted` during a pause.
     added: u64,
-    /// Added VUs that have exited since. Those that had been cut before their return start again.
+    /// Added VUs that have exited since. Those that had been interrupted before their return start
+    /// again.
     exited: Vec<u64>,
     /// Deadlines of removed VUs, earliest first. One is void if its VU has returned.
-    cuts: VecDeque<(Instant, u64)>,
+    deadlines: VecDeque<(Instant, u64)>,
     /// Wanted VUs that have ended early, by cause.
     ended: Vec<(LoadCause, u64)>,
 }
 
 impl Ramp {
-    /// Removes the VUs from this number on, and gives their iterations `grace` to finish.
-    fn want(&mut self, wanted: u64, vus: &mut Vus, now: Instant, grace: Duration) {
+    /// Sets the number of VUs. Those that this removes get `grace` to finish their iterations.
+    fn scale_to(&mut self, wanted: u64, vus: &mut Vus, now: Instant, grace: Duration) {
         let before = std::mem::replace(&mut self.wanted, wanted);
         self.added = self.added.min(wanted);
-        vus.range(before..wanted.max(before)).for_each(|(_, vu)| self.count_end(vu));
-        for (&number, vu) in vus.range_mut(wanted.min(before)..before) {
+
+        // A VU that has ended early counts as missing only while the load wants it.
+        let newly_wanted = before..wanted.max(before);
+        for (_, vu) in vus.range(newly_wanted) {
+            self.count_end(vu);
+        }
+
+        let removed = wanted.min(before)..before;
+        for (&number, vu) in vus.range_mut(removed) {
             match vu.interrupt_at {
                 _ if vu.exit.is_some() => self.forget_end(vu),
                 None => {
                     vu.control.leave();
-                    self.cuts.push_back((*vu.interrupt_at.insert(now + grace), number));
+                    let deadline = now + grace;
+                    vu.interrupt_at = Some(deadline);
+                    self.deadlines.push_back((deadline, number));
                 }
-                // It was wanted again only during a pause.
+                // The VU was wanted again only during a pause, so its earlier deadline applies.
                 Some(at) if at <= now => vu.control.interrupt(),
                 Some(_) => {}
             }
         }
-        while let Some((at, number)) = self.cuts.pop_front_if(|(at, _)| *at <= now) {
-            if let Some(vu) =
-                vus.get(&number).filter(|vu| number >= wanted && vu.interrupt_at == Some(at))
+
+        self.interrupt_overdue(vus, now);
+    }
+
+    /// Interrupts the removed VUs whose deadlines have passed.
+    fn interrupt_overdue(&mut self, vus: &Vus, now: Instant) {
+        while let Some((deadline, number)) = self.deadlines.pop_front_if(|(at, _)| *at <= now) {
+            if let Some(vu) = vus.get(&number)
+                && number >= self.wanted
+                && vu.interrupt_at == Some(deadline)
             {
                 vu.control.interrupt();
             }
@@ -67,40 +93,52 @@ impl Ramp {
     /// The next VU that needs a task. Removed VUs that still run simply stay.
     fn next_to_spawn(&mut self, vus: &mut Vus) -> Option<u64> {
         loop {
-            let number = match self.exited.pop() {
-                Some(number) if number < self.added => number,
-                Some(_) => continue,
-                None if self.added == self.wanted => return None,
-                None => {
-                    self.added += 1;
-                    self.added - 1
-                }
-            };
-            match vus.get_mut(&number) {
-                None => return Some(number),
-                Some(vu) if vu.interrupt_at.is_none() => {}
-                Some(vu) if vu.exit.is_none() => {
-                    if vu.control.cancel_leave() {
-                        vu.interrupt_at = None;
-                    }
-                }
-                Some(vu) => {
-                    self.forget_end(vu);
-                    return Some(number);
-                }
+            let number = self.next_candidate()?;
+            let Some(vu) = vus.get_mut(&number) else { return Some(number) };
+            if vu.interrupt_at.is_none() {
+                continue; // The VU was not removed, so it either runs or has ended by itself.
+            }
+
+            if vu.exit.is_some() {
+                self.forget_end(vu);
+                return Some(number);
+            }
+
+            // An interrupted VU cannot stay. It becomes a candidate again when it has exited.
+            if vu.control.cancel_leave() {
+                vu.interrupt_at = None;
             }
         }
     }
 
+    /// Returns the next wanted VU that may lack a task: one that has exited, or else a new one.
+    fn next_candidate(&mut self) -> Option<u64> {
+        while let Some(number) = self.exited.pop() {
+            if number < self.added {
+                return Some(number);
+            }
+        }
+
+        if self.added == self.wanted {
+            return None;
+        }
+        self.added += 1;
+        Some(self.added - 1)
+    }
+
     fn on_exit(&mut self, number: u64, vus: &Vus) {
-        if let Some(vu) = vus.get(&number).filter(|_| number < self.wanted) {
+        if let Some(vu) = vus.get(&number)
+            && number < self.wanted
+        {
             self.count_end(vu);
             self.exited.push(number);
         }
     }
 
     fn count_end(&mut self, vu: &PooledVu) {
-        vu.end_cause().into_iter().for_each(|cause| count_one(&mut self.ended, cause));
+        if let Some(cause) = vu.end_cause() {
+            count_one(&mut self.ended, cause);
+        }
     }
 
     fn forget_end(&mut self, vu: &PooledVu) {
@@ -112,48 +150,65 @@ impl Ramp {
 }
 
 impl VuPool {
+    /// Keeps the number of VUs at what the load wants, until the load ends or is stopped.
     pub(crate) async fn run_looping_vus(&mut self, begin: StartPoint) {
         let run = Rc::clone(&self.run);
-        let skip = |to, cause| run.tally.borrow_mut().skip_until(run.share(), to, cause);
-        if let Some(received_at) = begin.received_at {
-            skip(run.clock.load_time(received_at), LoadCause::LateStart);
-            skip(run.clock.load_time(clock::now()), LoadCause::GeneratorLate);
-        }
-        // A lost attempt may have used any number of iteration numbers, so each attempt has its own
-        // range.
-        let lost = u64::from(run.work.attempt.number.0 + run.work.forerunners).saturating_sub(1);
-        run.iterations.skip_to(lost * ITERATIONS_PER_ATTEMPT);
+        self.skip_to_start(begin);
         let (is_ramp, grace) = match &self.load {
             Load::RampingVus { graceful_ramp_down, .. } => (true, *graceful_ramp_down),
             _ => (false, run.workflow().graceful_stop),
         };
         let mut ramp = Ramp::default();
+
         while !self.is_over() && !self.is_stopped() {
             if run.rows.are_used_up() && self.tasks.is_empty() {
                 // No VU could run another iteration.
                 run.count_load_until_now();
-                return skip(self.load.duration(), LoadCause::RowsUsedUp);
+                self.count_missing_until(self.load.duration(), LoadCause::RowsUsedUp);
+                return;
             }
-            let (now, is_paused) = (clock::now(), run.clock.is_paused.get());
-            ramp.want(self.wanted_vus(now), &mut self.vus, now, grace);
-            let mut since = now;
+
+            let now = clock::now();
+            let is_paused = run.clock.is_paused.get();
+            ramp.scale_to(self.wanted_vus(now), &mut self.vus, now, grace);
+            let mut yielded_at = now;
             // Spawn no VUs during a pause: they would run their setup.
             while !is_paused && let Some(number) = ramp.next_to_spawn(&mut self.vus) {
                 self.spawn_vu(number, Quota::Unlimited);
-                if !self.yield_while_spawning(number, &mut since).await {
+                if !self.yield_while_spawning(number, &mut yielded_at).await {
                     return;
                 }
             }
+
             if run.tally.borrow().ended != ramp.ended {
                 run.update_tally(|tally| tally.ended.clone_from(&ramp.ended));
             }
-            let step = (is_ramp && !is_paused).then(|| now + RAMP_STEP);
-            let cut = ramp.cuts.front().map(|(at, _)| *at);
-            let next = [self.end(), cut, step].into_iter().flatten().min();
-            if let Some(number) = self.wait_for_exit(next).await {
+
+            let next_step = (is_ramp && !is_paused).then(|| now + RAMP_STEP);
+            let next_deadline = ramp.deadlines.front().map(|(at, _)| *at);
+            let wake_at = [self.end(), next_deadline, next_step].into_iter().flatten().min();
+            if let Some(number) = self.wait_for_exit(wake_at).await {
                 ramp.on_exit(number, &self.vus);
             }
         }
+    }
+
+    /// Skips the load that a late start has missed, and the iteration numbers of earlier attempts.
+    fn skip_to_start(&self, begin: StartPoint) {
+        let run = &self.run;
+        if let Some(received_at) = begin.received_at {
+            self.count_missing_until(run.clock.load_time(received_at), LoadCause::LateStart);
+            self.count_missing_until(run.clock.load_time(clock::now()), LoadCause::GeneratorLate);
+        }
+
+        // It is unknown how many numbers a lost attempt has used, so each attempt has its own range.
+        let earlier_attempts =
+            u64::from(run.work.attempt.number.0 + run.work.forerunners).saturating_sub(1);
+        run.iterations.skip_to(earlier_attempts * ITERATIONS_PER_ATTEMPT);
+    }
+
+    fn count_missing_until(&self, load_time: Duration, cause: LoadCause) {
+        self.run.tally.borrow_mut().skip_until(self.run.share(), load_time, cause);
     }
 
     fn wanted_vus(&self, now: Instant) -> u64 {
@@ -184,7 +239,7 @@ mod tests {
         for (_, vu) in vus.range(ramp.wanted..).filter(|(_, vu)| vu.exit.is_none()) {
             let at = vu.interrupt_at.unwrap();
             assert!(vu.control.is_leaving() && is_interrupted(vu) == (at <= now));
-            assert!(at <= now || ramp.cuts[0].0 <= at, "nothing wakes the executor for a cut");
+            assert!(at <= now || ramp.deadlines[0].0 <= at, "nothing wakes the executor for a cut");
         }
         let (mut ended, mut counted) = (Vec::new(), ramp.ended.clone());
         let causes = vus.range(..ramp.wanted).filter_map(|(_, vu)| vu.end_cause());
@@ -205,7 +260,7 @@ mod tests {
                 let wanted = if random.below(2) == 0 { ramp.wanted } else { random.below(9) };
                 let is_paused = random.below(3) == 0;
 
-                ramp.want(wanted, &mut vus, now, grace);
+                ramp.scale_to(wanted, &mut vus, now, grace);
                 while !is_paused && let Some(number) = ramp.next_to_spawn(&mut vus) {
                     let new = PooledVu { control: Rc::default(), exit: None, interrupt_at: None };
                     let old = vus.insert(number, new);

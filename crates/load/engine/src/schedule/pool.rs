@@ -9,6 +9,7 @@ use hyperscale_net::clock;
 use hyperscale_plan::Load;
 use tokio::task::JoinSet;
 
+use crate::error::ExecutionError;
 use crate::run::Run;
 use crate::run::stop::StopRequest;
 use crate::runtime::Program;
@@ -51,7 +52,7 @@ pub(crate) struct VuPool {
     /// Set once no further iteration starts.
     is_draining: bool,
     /// The error that ends the load.
-    pub(crate) failure: Option<String>,
+    pub(crate) failure: Option<ExecutionError>,
 }
 
 pub(crate) struct PooledVu {
@@ -91,6 +92,7 @@ impl VuPool {
         }
     }
 
+    /// Starts the task of a VU, with the state from its previous task or from the preparation.
     pub(crate) fn spawn_vu(&mut self, number: u64, quota: Quota) -> Rc<Control> {
         let control = Rc::new(Control::default());
         let mut vu = Vu::new(Rc::clone(&self.run), Rc::clone(&control), number);
@@ -98,6 +100,7 @@ impl VuPool {
             Some(exit) => exit.resume(&mut vu),
             None => self.prepared.remove(&number),
         };
+
         Rc::clone(&self.program).spawn(vu, saved, Spawner { tasks: &mut self.tasks, quota });
         let pooled = PooledVu { control: Rc::clone(&control), exit: None, interrupt_at: None };
         self.vus.insert(number, pooled);
@@ -106,12 +109,16 @@ impl VuPool {
 
     /// Yields now and then while many VUs are spawned. Returns false if the load has ended
     /// meanwhile.
-    pub(crate) async fn yield_while_spawning(&self, spawned: u64, since: &mut Instant) -> bool {
-        if !spawned.is_multiple_of(SPAWNED_AT_ONCE) || clock::now() - *since < SPAWNING_MAX {
+    pub(crate) async fn yield_while_spawning(
+        &self,
+        spawned: u64,
+        yielded_at: &mut Instant,
+    ) -> bool {
+        if !spawned.is_multiple_of(SPAWNED_AT_ONCE) || clock::now() - *yielded_at < SPAWNING_MAX {
             return true;
         }
         tokio::task::yield_now().await;
-        *since = clock::now();
+        *yielded_at = clock::now();
         !self.is_stopped() && !self.is_over()
     }
 
@@ -119,15 +126,18 @@ impl VuPool {
         if self.is_draining {
             self.run.update_tally(|tally| tally.finishing = Some(self.tasks.len() as u64));
         }
+
         match exit {
             Ok(exit) => {
-                exit.cause.into_iter().for_each(|cause| count_one(&mut self.ended, cause));
+                if let Some(cause) = exit.cause {
+                    count_one(&mut self.ended, cause);
+                }
                 if let Some(vu) = self.vus.get_mut(&exit.number) {
                     vu.exit = Some(exit);
                 }
             }
             Err(error) if error.is_panic() => {
-                self.failure.get_or_insert_with(|| "the task of a VU panicked".to_owned());
+                self.failure.get_or_insert(ExecutionError::VuPanicked);
             }
             Err(_) => {} // Aborted by `drain`.
         }
@@ -144,6 +154,7 @@ impl VuPool {
         let pause_change = self.run.clock.next_change(clock::now());
         let until = until.into_iter().chain(pause_change).min();
         let run = Rc::clone(&self.run);
+
         let mut exited = None;
         tokio::select! {
             () = sleep_until(until) => {}
@@ -153,6 +164,7 @@ impl VuPool {
                 self.on_exit(exit);
             }
         }
+
         self.follow_pauses();
         self.follow_rows();
         exited
@@ -168,7 +180,8 @@ impl VuPool {
 
     /// Updates the pause flag, and wakes the VUs when the load resumes.
     pub(crate) fn follow_pauses(&self) {
-        let (run, was_paused) = (&self.run, self.run.clock.is_paused.get());
+        let run = &self.run;
+        let was_paused = run.clock.is_paused.get();
         run.clock.is_paused.set(run.clock.is_paused_at(clock::now()));
         if was_paused && !run.clock.is_paused.get() {
             self.vus.values().for_each(|vu| vu.control.wake());
@@ -186,6 +199,7 @@ impl VuPool {
             }
             self.drop_iterations(1);
         });
+
         self.run.tally.borrow_mut().counts.miss(cause, 1);
         self.run.miss_since(due);
     }
@@ -193,7 +207,9 @@ impl VuPool {
     /// Counts iterations that never start.
     pub(crate) fn drop_iterations(&self, iterations: u64) {
         if iterations > 0 {
-            self.run.sampler.iter().for_each(|sampler| sampler.drop_iterations(iterations));
+            if let Some(sampler) = &self.run.sampler {
+                sampler.drop_iterations(iterations);
+            }
             self.program.on_dropped(&self.run, iterations);
         }
     }
@@ -211,65 +227,77 @@ impl VuPool {
         self.end().is_some_and(|end| clock::now() >= end)
     }
 
-    /// Lets running iterations finish within the workflow's `graceful_stop`, then cuts them and
-    /// gives their cleanup the same time. The deadline of a stop overrides the plan.
+    /// Lets running iterations finish within the workflow's `graceful_stop`, then interrupts them
+    /// and gives their cleanup the same time. The deadline of a stop overrides the plan.
     pub(crate) async fn drain(&mut self) {
         let grace = self.run.workflow().graceful_stop.min(self.run.stop_limit());
         self.is_draining = true;
         self.run.update_tally(|tally| tally.finishing = Some(self.tasks.len() as u64));
+
         for vu in self.vus.values().filter(|vu| vu.exit.is_none()) {
             vu.control.leave();
         }
-        self.let_finish(grace, |stopping| match stopping.stop {
+        self.wait_for_all_exits(grace, |stopping| match stopping.stop {
             Stop::Graceful => Some(stopping.interrupt_by),
             Stop::Now | Stop::Silent => None,
         })
         .await;
+
         for vu in self.vus.values().filter(|vu| vu.exit.is_none()) {
             vu.control.interrupt();
         }
-        // Without cleanup, a cut VU ends the next time its task is polled.
+        // Without cleanup, an interrupted VU ends the next time its task is polled.
         if self.run.lifecycle.has_clean_up {
-            self.let_finish(grace, |stopping| match stopping.stop {
+            self.wait_for_all_exits(grace, |stopping| match stopping.stop {
                 Stop::Graceful | Stop::Now => Some(stopping.by),
                 Stop::Silent => None,
             })
             .await;
             self.tasks.abort_all();
         }
+
         while let Some(exit) = self.tasks.join_next().await {
             self.on_exit(exit);
         }
     }
 
-    /// Waits until all VUs have exited, but at most for `grace` or as long as a stop allows.
-    async fn let_finish(
+    /// Waits until all VUs have exited, but at most for `grace`. A stop can shorten the wait:
+    /// `deadline_of` returns its deadline, or `None` if it allows no waiting at all.
+    async fn wait_for_all_exits(
         &mut self,
         grace: Duration,
-        allowed: impl Fn(StopRequest) -> Option<Instant>,
+        deadline_of: impl Fn(StopRequest) -> Option<Instant>,
     ) {
-        let limit = clock::now() + grace;
-        let cut = |vu: &PooledVu| Some((vu.interrupt_at?, Rc::clone(&vu.control)));
-        let mut cuts: Vec<_> = self.vus.values().filter_map(cut).collect();
-        cuts.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+        let grace_end = clock::now() + grace;
+
+        // VUs that a ramp has removed keep their own deadlines. The earliest is last, to be popped.
+        let mut removed_vus: Vec<_> = self
+            .vus
+            .values()
+            .filter_map(|vu| Some((vu.interrupt_at?, Rc::clone(&vu.control))))
+            .collect();
+        removed_vus.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+
         while !self.tasks.is_empty() {
-            let limit = match self.run.stop.get().map(&allowed) {
-                Some(None) => return,
-                Some(Some(by)) => limit.min(by),
-                None => limit,
-            };
+            let mut limit = grace_end;
+            if let Some(stop) = self.run.stop.get() {
+                let Some(deadline) = deadline_of(stop) else { return };
+                limit = limit.min(deadline);
+            }
             if clock::now() >= limit {
                 return;
             }
-            // VUs that a ramp has removed keep their own deadline.
-            while let Some((_, control)) = cuts.pop_if(|(at, _)| *at <= clock::now()) {
+
+            while let Some((_, control)) = removed_vus.pop_if(|(at, _)| *at <= clock::now()) {
                 control.interrupt();
             }
-            self.wait(Some(cuts.last().map_or(limit, |(at, _)| limit.min(*at)))).await;
+            let wake_at = removed_vus.last().map_or(limit, |(at, _)| limit.min(*at));
+            self.wait(Some(wake_at)).await;
         }
     }
 }
 
+/// Adds one VU to the count of a cause.
 pub(crate) fn count_one(counts: &mut Vec<(LoadCause, u64)>, cause: LoadCause) {
     match counts.iter_mut().find(|(known, _)| *known == cause) {
         Some((_, count)) => *count += 1,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyperscale_plan::{Arrivals, RecordedStart, Recording, Slice};
 
+use crate::error::ExecutionError;
 use crate::run::Run;
 
 /// Reads the blob of a recording in place, so all cores share its memory.
@@ -20,24 +21,30 @@ impl Recorded {
         recording: Recording,
         arrivals: &Arrivals,
         begin: Duration,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ExecutionError> {
         let blob = run.work.blobs.get(&recording.starts);
-        let blob = blob.ok_or("the starts of the replay are missing on this worker")?;
-        let (all, _) = blob.as_chunks();
-        let after = |start: &[u8; RecordedStart::BYTES]| RecordedStart::from_bytes(*start).after;
+        let blob = blob.ok_or(ExecutionError::RecordingMissing)?;
+        let (starts, _) = blob.as_chunks();
+        let time_of = |start: &[u8; RecordedStart::BYTES]| RecordedStart::from_bytes(*start).after;
+
         let end = run.workflow().load.duration();
-        if all.len() as u64 != arrivals.total() || all.last().is_some_and(|last| after(last) >= end)
+        if starts.len() as u64 != arrivals.total()
+            || starts.last().is_some_and(|last| time_of(last) >= end)
         {
-            return Err("the starts of the replay are not those of its plan".to_owned());
+            return Err(ExecutionError::RecordingMismatch);
         }
-        let skipped = all.partition_point(|start| after(start) < begin);
+
+        let skipped = starts.partition_point(|start| time_of(start) < begin);
         Ok(Self { rest: blob.slice(skipped * RecordedStart::BYTES..) })
     }
 
+    /// Returns the next start of this core. Whole sessions are divided among cores, so that one VU
+    /// can run all starts of a session.
     pub(super) fn next(&mut self, slice: &Slice) -> Option<RecordedStart> {
-        let all = self.rest.as_chunks().0.iter().map(|start| RecordedStart::from_bytes(*start));
-        let (at, start) = all.enumerate().find(|(_, it)| slice.contains(it.session.into()))?;
-        bytes::Buf::advance(&mut self.rest, (at + 1) * RecordedStart::BYTES);
+        let starts = self.rest.as_chunks().0.iter().map(|start| RecordedStart::from_bytes(*start));
+        let (index, start) =
+            starts.enumerate().find(|(_, start)| slice.contains(start.session.into()))?;
+        bytes::Buf::advance(&mut self.rest, (index + 1) * RecordedStart::BYTES);
         Some(start)
     }
 }

@@ -1,4 +1,11 @@
 //! The start times of an arrival rate's iterations on one core.
+//!
+//! The area under the rate curve up to a time is the number of starts that are planned until then.
+//! There are three kinds of schedules:
+//!
+//! - An *even* schedule has a start wherever that area is an integer.
+//! - A *Poisson* schedule advances the area by random steps.
+//! - A *recorded* schedule replays the times of a recording.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,6 +14,7 @@ use hyperscale_metrics::LoadCounts;
 use hyperscale_model::SplitMix;
 use hyperscale_plan::{Amount, Arrivals, Distribution, Load, Slice};
 
+use crate::error::ExecutionError;
 use crate::run::Run;
 use crate::schedule::recorded::Recorded;
 
@@ -16,6 +24,10 @@ pub(crate) const ON_TIME: Duration = Duration::from_millis(25);
 /// delay is at most [`LATE_MAX`].
 const BACKLOG_MAX: f64 = 10.0;
 const LATE_MAX: Duration = Duration::from_secs(1);
+
+/// The kinds of seeds, which give a Poisson schedule two independent random sequences.
+const SEED_OF_GAPS: u64 = 1;
+const SEED_OF_THINNING: u64 = 2;
 
 /// Yields a core's starts in order.
 pub(crate) struct Schedule {
@@ -31,25 +43,68 @@ pub(crate) struct Schedule {
     added: VecDeque<DueStart>,
 }
 
+/// The state of a Poisson schedule.
 struct Poisson {
-    random: SplitMix,
+    /// Draws the gaps between starts.
+    gaps: SplitMix,
     /// Decides which starts are left out of a load that is scaled down.
-    left_out: SplitMix,
+    thinning: SplitMix,
+    /// The fraction of the whole load that this core sends.
     share: f64,
+    /// The area under the rate curve up to the latest start.
     area: f64,
+}
+
+impl Poisson {
+    /// Returns `None` if the load has another distribution.
+    fn for_run(run: &Run, arrivals: &Arrivals, begin: Duration) -> Option<Self> {
+        let is_poisson = matches!(
+            run.workflow().load,
+            Load::ConstantArrivalRate { distribution: Distribution::Poisson, .. }
+                | Load::RampingArrivalRate { distribution: Distribution::Poisson, .. }
+        );
+        if !is_poisson {
+            return None;
+        }
+
+        // Slices do not overlap, so their first numbers give each core different seeds.
+        let first_number = run.slice.global(0).unwrap_or(0);
+        Some(Self {
+            gaps: SplitMix::new(run.seed_of(first_number, SEED_OF_GAPS)),
+            thinning: SplitMix::new(run.seed_of(first_number, SEED_OF_THINNING)),
+            share: run.slice.share(),
+            area: arrivals.area_at(begin),
+        })
+    }
+
+    /// Returns the area at the next start, for a load that is scaled by `factor`.
+    fn next_area(&mut self, factor: f64) -> f64 {
+        // Gaps in the area under the rate curve are exponential, whatever the rate is.
+        let share = self.share * factor;
+        self.area += -(1.0 - self.gaps.unit()).ln() / share;
+        self.area
+    }
+}
+
+/// The recorded session to which a start belongs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RecordedSession {
+    pub(crate) number: u32,
+    /// Whether the session has a later start.
+    pub(crate) has_more: bool,
 }
 
 /// A start that is due at the load time `after`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DueStart {
     pub(crate) after: Duration,
+    /// Its number within the whole load.
     pub(crate) number: u64,
     /// Its number within the slice.
     local: u64,
     /// Set for an extra start of a scaled-up load.
     is_added: bool,
-    /// The number of its recorded session, and whether that has a later start.
-    pub(crate) session: Option<(u32, bool)>,
+    pub(crate) session: Option<RecordedSession>,
 }
 
 impl DueStart {
@@ -60,24 +115,23 @@ impl DueStart {
 }
 
 impl Schedule {
-    pub(crate) fn new(run: &Run, arrivals: Arrivals, begin: Duration) -> Result<Self, String> {
+    /// Creates a schedule that begins at the load time `begin`.
+    pub(crate) fn new(
+        run: &Run,
+        arrivals: Arrivals,
+        begin: Duration,
+    ) -> Result<Self, ExecutionError> {
         let slice = run.slice.clone();
-        let local = slice.count(arrivals.due_before(begin));
-        run.iterations.skip_to(arrivals.due_before(begin));
-        let is_poisson = matches!(
-            run.workflow().load,
-            Load::ConstantArrivalRate { distribution: Distribution::Poisson, .. }
-                | Load::RampingArrivalRate { distribution: Distribution::Poisson, .. }
-        );
-        let seed = |kind| SplitMix::new(run.seed_of(slice.global(0).unwrap_or(0), kind));
-        let poisson = is_poisson.then(|| Poisson {
-            random: seed(1),
-            left_out: seed(2),
-            share: slice.share(),
-            area: arrivals.area_at(begin),
-        });
-        let recording = run.workflow().load.recording();
-        let recorded = recording.map(|it| Recorded::new(run, it, &arrivals, begin)).transpose()?;
+        let skipped = arrivals.due_before(begin);
+        let local = slice.count(skipped);
+        run.iterations.skip_to(skipped);
+
+        let poisson = Poisson::for_run(run, &arrivals, begin);
+        let recorded = match run.workflow().load.recording() {
+            Some(recording) => Some(Recorded::new(run, recording, &arrivals, begin)?),
+            None => None,
+        };
+
         Ok(Self {
             arrivals,
             slice,
@@ -89,36 +143,46 @@ impl Schedule {
         })
     }
 
-    /// Whether its starts are those that the plan numbers. Others are counted beside the plan's.
+    /// Returns whether its starts are exactly the planned ones. The difference between another
+    /// schedule and the plan is counted as a surplus, which can be negative.
     const fn is_even(&self) -> bool {
         self.poisson.is_none() && self.recorded.is_none()
     }
 
+    /// Returns the next start, or `None` at the end of the load. `amount` is the user's scaling.
     pub(crate) fn next(&mut self, amount: Option<Amount>) -> Option<DueStart> {
         if let Some(added) = self.added.pop_front() {
             return Some(added);
         }
+
         if let Some(recorded) = &mut self.recorded {
-            let (start, local) = (recorded.next(&self.slice)?, self.local);
+            let start = recorded.next(&self.slice)?;
+            let due = DueStart {
+                after: start.after,
+                number: start.row.into(),
+                local: self.local,
+                is_added: false,
+                session: Some(RecordedSession { number: start.session, has_more: start.has_more }),
+            };
             self.local += 1;
-            let (number, session) = (start.row.into(), Some((start.session, start.has_more)));
-            return Some(DueStart { after: start.after, number, local, is_added: false, session });
+            return Some(due);
         }
-        let raised = amount.filter(|amount| amount.share() > 1.0);
+
+        let scaled_up = amount.filter(|amount| amount.share() > 1.0);
         let number = self.slice.global(self.local)?;
         let after = match &mut self.poisson {
             None => self.arrivals.time_of(number)?,
             Some(poisson) => {
-                // Gaps in the area under the rate curve are exponential, whatever the rate is.
-                let share = poisson.share * raised.map_or(1.0, Amount::share);
-                poisson.area += -(1.0 - poisson.random.unit()).ln() / share;
-                self.arrivals.time_of_area(poisson.area)?
+                let area = poisson.next_area(scaled_up.map_or(1.0, Amount::share));
+                self.arrivals.time_of_area(area)?
             }
         };
         let planned = DueStart { after, number, local: self.local, is_added: false, session: None };
         self.local += 1;
-        Some(match raised {
-            Some(amount) if self.poisson.is_none() => self.raise(planned, amount),
+
+        // A Poisson schedule scales up by shorter gaps, whereas an even one needs extra starts.
+        Some(match scaled_up {
+            Some(amount) if self.poisson.is_none() => self.add_scaled_starts(planned, amount),
             Some(_) | None => planned,
         })
     }
@@ -127,14 +191,15 @@ impl Schedule {
     /// next.
     #[cold]
     #[expect(clippy::cast_precision_loss, reason = "start numbers are far below 2^53")]
-    fn raise(&mut self, planned: DueStart, amount: Amount) -> DueStart {
+    fn add_scaled_starts(&mut self, planned: DueStart, amount: Amount) -> DueStart {
         let distance = self.slice.global(self.local).map_or(1, |next| next - planned.number);
         let time = |offset: f64| {
             self.arrivals.time_of_area(planned.number as f64 + offset * distance as f64)
         };
         let mut times = amount.start_offsets_after(&self.slice, planned.local).map_while(time);
         let first = DueStart { after: times.next().unwrap_or(planned.after), ..planned };
-        // Their numbers come after those of the plan, so they are unique too.
+
+        // The numbers of extra starts come after those of the plan, so they are unique too.
         let added = (1..).zip(times).map(|(copy, after)| DueStart {
             after,
             number: planned.number + copy * self.arrivals.total(),
@@ -148,10 +213,11 @@ impl Schedule {
     /// Returns whether a start precedes the load time `at`, so that an attempt that begins then
     /// skips it.
     pub(crate) fn precedes(&self, due: &DueStart, at: Duration) -> bool {
-        match self.is_even() {
-            false => due.after < at,
+        if self.is_even() {
             // An added start belongs to the planned one before it.
-            true => due.is_added || due.number < self.arrivals.due_before(at),
+            due.is_added || due.number < self.arrivals.due_before(at)
+        } else {
+            due.after < at
         }
     }
 
@@ -172,32 +238,37 @@ impl Schedule {
     /// schedule has given its own. An even schedule has counted them already.
     pub(crate) fn count_until(&mut self, at: Duration, counts: &mut LoadCounts) {
         if !self.is_even() {
-            let more = self.slice.count(self.arrivals.due_before(at)).saturating_sub(self.counted);
-            self.counted += more;
-            counts.due += more;
-            counts.surplus -= more.cast_signed();
+            let newly_due =
+                self.slice.count(self.arrivals.due_before(at)).saturating_sub(self.counted);
+            self.counted += newly_due;
+            counts.due += newly_due;
+            counts.surplus -= newly_due.cast_signed();
         }
     }
 
     /// Returns whether an iteration that is late by `lag` still starts. The target must not get a
     /// catch-up burst, but a few late starts of a slow load are harmless. No other start would
     /// replace a recorded one.
-    pub(crate) fn allows(&self, due: &DueStart, lag: Duration) -> bool {
-        lag <= ON_TIME
-            || (lag <= LATE_MAX
-                && (self.recorded.is_some()
-                    || self.arrivals.rate_at(due.after) * lag.as_secs_f64() <= BACKLOG_MAX))
+    pub(crate) fn tolerates_lag(&self, due: &DueStart, lag: Duration) -> bool {
+        if lag <= ON_TIME {
+            return true;
+        }
+        if lag > LATE_MAX {
+            return false;
+        }
+        self.recorded.is_some()
+            || self.arrivals.rate_at(due.after) * lag.as_secs_f64() <= BACKLOG_MAX
     }
 
     /// Returns whether a scaled-down load keeps a start. Even schedules are thinned evenly, and
     /// Poisson schedules at random, which keeps their starts independent.
-    pub(crate) fn is_sent(&mut self, due: &DueStart, amount: Option<Amount>) -> bool {
+    pub(crate) fn survives_scaling(&mut self, due: &DueStart, amount: Option<Amount>) -> bool {
         let Some(amount) = amount.filter(|amount| amount.share() < 1.0) else { return true };
         match &mut self.poisson {
-            Some(poisson) => poisson.left_out.chance(amount.share()),
+            Some(poisson) => poisson.thinning.chance(amount.share()),
             None => {
-                let sent = |local| amount.scale_iterations(&self.slice, local);
-                sent(due.local + 1) > sent(due.local)
+                let kept_before = |local| amount.scale_iterations(&self.slice, local);
+                kept_before(due.local + 1) > kept_before(due.local)
             }
         }
     }
