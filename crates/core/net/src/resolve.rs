@@ -24,7 +24,9 @@ pub(crate) struct Resolver {
     settings: NetSettings,
     /// The lock makes VUs wait for a running lookup instead of starting another.
     names: RefCell<BTreeMap<String, Rc<Mutex<Option<CachedLookup>>>>>,
+    /// The round-robin counter for the addresses of targets.
     turn: RefCell<usize>,
+    /// The round-robin counter for local addresses.
     source_turn: RefCell<usize>,
     random: RefCell<SplitMix>,
 }
@@ -50,35 +52,42 @@ impl Resolver {
     pub(crate) async fn resolve(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
         let Origin { host, port, .. } = origin;
         let addresses = match (self.settings.addresses_of(host, *port), host.parse()) {
-            (Some(fixed), _) => self.of_family(host, fixed.iter().map(|address| address.at(*port))),
+            (Some(fixed), _) => {
+                self.filter_by_family(host, fixed.iter().map(|address| address.at(*port)))
+            }
             (None, Ok(ip)) => return Ok(vec![SocketAddr::new(ip, *port)]),
             (None, Err(_)) => self.addresses(host).await,
         }?;
+
+        // Port 0 marks an address from DNS, whereas the test's own entries can replace the port.
         let with_port = |address: &SocketAddr| match address.port() {
             0 => SocketAddr::new(address.ip(), *port),
             _ => *address,
         };
-        let is_preferred = |address: &SocketAddr| is_of(self.settings.dns.prefer, address);
+        let is_preferred = |address: &SocketAddr| is_in_family(self.settings.dns.prefer, address);
         let (mut in_order, mut others): (Vec<_>, Vec<_>) =
             addresses.iter().map(with_port).partition(is_preferred);
         if in_order.is_empty() {
             in_order.append(&mut others);
         }
-        let first = match self.settings.dns.select {
-            DnsSelect::First => 0,
-            DnsSelect::RoundRobin => {
-                let mut turn = self.turn.borrow_mut();
-                *turn = turn.wrapping_add(1);
-                turn.wrapping_sub(1) % in_order.len()
-            }
-            DnsSelect::Random => {
-                let drawn = self.random.borrow_mut().below(in_order.len() as u64);
-                usize::try_from(drawn).unwrap_or(0)
-            }
-        };
+
+        // Connections are spread over the preferred addresses. The others are only a fallback.
+        let first = self.select_first(in_order.len());
         in_order.rotate_left(first);
         in_order.append(&mut others);
         Ok(in_order)
+    }
+
+    /// Returns the index of the address to try first. `count` must not be zero.
+    fn select_first(&self, count: usize) -> usize {
+        match self.settings.dns.select {
+            DnsSelect::First => 0,
+            DnsSelect::RoundRobin => self.turn.replace_with(|turn| turn.wrapping_add(1)) % count,
+            DnsSelect::Random => {
+                let drawn = self.random.borrow_mut().below(count as u64);
+                usize::try_from(drawn).unwrap_or(0)
+            }
+        }
     }
 
     /// The local address to connect from, round-robin; `None` lets the system choose.
@@ -93,13 +102,14 @@ impl Resolver {
 
     /// The cached or freshly resolved addresses of a host, with port 0.
     async fn addresses(&self, host: &str) -> Result<Rc<[SocketAddr]>, Failure> {
-        let name = {
+        let entry = {
             let mut names = self.names.borrow_mut();
             Rc::clone(names.entry(host.to_owned()).or_default())
         };
-        let mut name = name.lock().await;
+        let mut cached = entry.lock().await;
+
         let now = clock::now();
-        if let Some(found) = &*name {
+        if let Some(found) = &*cached {
             let ttl = match found.addresses {
                 Ok(_) => self.settings.dns.ttl,
                 Err(_) => Some(FAILURE_TTL),
@@ -108,8 +118,9 @@ impl Resolver {
                 return found.addresses.clone();
             }
         }
+
         let addresses = match tokio::net::lookup_host((host, 0)).await {
-            Ok(found) => self.of_family(host, found),
+            Ok(found) => self.filter_by_family(host, found),
             Err(error) => {
                 let message = format!("cannot resolve `{host}`: {error}");
                 Err(match Unsent::of_lookup(&error) {
@@ -118,18 +129,19 @@ impl Resolver {
                 })
             }
         };
-        *name = Some(CachedLookup { at: now, addresses: addresses.clone() });
+        *cached = Some(CachedLookup { at: now, addresses: addresses.clone() });
         addresses
     }
 
-    fn of_family(
+    /// Returns the distinct addresses of the test's IP family. The list is never empty.
+    fn filter_by_family(
         &self,
         host: &str,
         addresses: impl Iterator<Item = SocketAddr>,
     ) -> Result<Rc<[SocketAddr]>, Failure> {
         let mut wanted: Vec<SocketAddr> = Vec::new();
         for address in addresses {
-            if is_of(self.settings.dns.family, &address) && !wanted.contains(&address) {
+            if is_in_family(self.settings.dns.family, &address) && !wanted.contains(&address) {
                 wanted.push(address);
             }
         }
@@ -141,7 +153,7 @@ impl Resolver {
     }
 }
 
-const fn is_of(family: DnsFamily, address: &SocketAddr) -> bool {
+const fn is_in_family(family: DnsFamily, address: &SocketAddr) -> bool {
     match family {
         DnsFamily::Auto => true,
         DnsFamily::V4 => address.is_ipv4(),

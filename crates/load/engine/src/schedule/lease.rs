@@ -1,4 +1,7 @@
 //! The execution lease, which limits how long a core may send load.
+//!
+//! The worker renews the lease while it has contact with its leader. A worker that has lost contact
+//! thus stops sending, and its load can move to another worker without being sent twice.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -16,6 +19,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
+    /// Extends the lease to `until`, and wakes the VUs that wait for it. A lease never shrinks.
     pub(crate) fn renew(&self, until: Instant) {
         let now = clock::now();
         if now < until {
@@ -28,7 +32,7 @@ impl Lease {
     }
 
     /// Returns whether load may be sent. `now` must not be in the future.
-    pub(crate) fn holds(&self, now: Instant) -> bool {
+    pub(crate) fn is_valid_at(&self, now: Instant) -> bool {
         self.until.get().is_some_and(|until| now < until)
     }
 
@@ -43,10 +47,10 @@ impl Lease {
     }
 
     /// Waits until the lease is valid, and returns that instant.
-    pub(crate) async fn held(&self) -> Instant {
+    pub(crate) async fn until_valid(&self) -> Instant {
         loop {
             let now = clock::now();
-            if self.holds(now) {
+            if self.is_valid_at(now) {
                 return now;
             }
             self.renewed.notified().await;

@@ -29,7 +29,8 @@ impl Vu {
     /// Lends a helper for a call that runs while this VU continues. The two swap connections, and
     /// [`Self::take_helper`] swaps them again, so the VU always has those that became idle last.
     pub fn lend_helper(&mut self) -> Self {
-        let (mut helper, intended) = (self.spare_helper(), self.iteration.intended.take());
+        let mut helper = self.spare_helper();
+        let intended = self.iteration.intended.take();
         self.copy_state_to(&mut helper, intended);
         self.net.sessions.swap_connections(&mut helper.net.sessions);
         helper
@@ -54,7 +55,8 @@ impl Vu {
     }
 
     fn copy_state_to(&mut self, helper: &mut Self, intended: Option<Instant>) {
-        (helper.position, helper.unleased) = (self.position, self.unleased);
+        helper.position = self.position;
+        helper.without_lease = self.without_lease;
         helper.iteration = IterationState {
             intended,
             failed_by: self.iteration.failed_by,
@@ -71,6 +73,6 @@ impl Vu {
         self.iteration.failed_by = self.iteration.failed_by.or(helper.iteration.failed_by);
         self.iteration.unsent = self.iteration.unsent.or(helper.iteration.unsent.take());
         self.iteration.limit = self.iteration.limit.or(helper.iteration.limit.take());
-        self.unleased = self.unleased.max(helper.unleased);
+        self.without_lease = self.without_lease.max(helper.without_lease);
     }
 }

@@ -1,28 +1,33 @@
 //! A request in flight, which is counted exactly once however it ends.
+//!
+//! A request is open from [`InFlight::start`] until the first of these events:
+//!
+//! | Event | The request counts as |
+//! |---|---|
+//! | `finish` | the given outcome |
+//! | `finish_as_last_try`, `give_up` | its last failed try |
+//! | `withdraw`, or `rename` to nothing | no request |
+//! | It is dropped. | its last failed try, or else cancelled |
+
+mod failure_example;
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, PartIndex, Progress, Sample};
+use hyperscale_metrics::{PartIndex, Progress, Sample};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
-use hyperscale_protocol::{
-    KeptResponse, Trace, page_text, readable_body, server_times, with_response_version,
-    without_credentials,
-};
+use hyperscale_protocol::{Trace, server_times};
 use hyperscale_protocol_http::Ready;
 
-use crate::record::open_requests::Ticket;
+use crate::record::open_requests::RequestSlot;
 use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
 use crate::run::Run;
 
-/// How much of a body is searched for credentials that the rest of an example may repeat.
-const SEARCHED_BYTES_MAX: usize = 32 << 10;
-
-/// A call in progress. If it is a request and its VU is cut, it counts with the outcome of its
-/// previous try, or as cancelled if there was none.
+/// A call in progress. If it is a request and its VU is interrupted, it counts with the outcome of
+/// its previous try, or as cancelled if there was none.
 pub struct InFlight {
     /// The run that counts it.
     pub run: Rc<Run>,
@@ -35,7 +40,7 @@ pub struct InFlight {
     /// The times and byte counts of its current try.
     pub trace: Trace,
     /// Present from the start of a request until it is counted.
-    open: Option<(Ticket, Option<PartIndex>)>,
+    open: Option<Registration>,
     /// The previous try, if that failed. Boxed because few calls have one, and each VU's task must
     /// stay small.
     pub(crate) failed: Option<Box<Sample>>,
@@ -43,23 +48,33 @@ pub struct InFlight {
     pub(crate) is_held: bool,
 }
 
+/// Where the start of an open request was counted.
+#[derive(Clone, Copy)]
+struct Registration {
+    slot: RequestSlot,
+    part: Option<PartIndex>,
+}
+
 impl InFlight {
     /// Counts the start of a request.
     pub(crate) fn start(
         run: &Rc<Run>,
-        (step, part): (StepIndex, Option<PartIndex>),
+        step: StepIndex,
+        part: Option<PartIndex>,
         from: Instant,
         start: Instant,
     ) -> Self {
         run.recorder.borrow_mut().start(step, part);
         let mut call = Self::uncounted(run, step, from, start);
-        call.open = Some((run.extras.open_requests.borrow_mut().begin(step, start), part));
+        let slot = run.extras.open_requests.borrow_mut().begin(step, start);
+        call.open = Some(Registration { slot, part });
         call
     }
 
     /// A call that never counts as a request.
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
-        let (run, trace) = (Rc::clone(run), Trace::of(step));
+        let run = Rc::clone(run);
+        let trace = Trace::of(step);
         Self { run, step, from, start, trace, open: None, failed: None, is_held: false }
     }
 
@@ -67,29 +82,36 @@ impl InFlight {
         self.open.is_some()
     }
 
+    /// Excludes a wait from its latency, by moving its start.
+    pub(crate) fn exclude_time(&mut self, waited: Duration) {
+        self.from += waited;
+        self.start += waited;
+    }
+
     /// Marks a request whose latency may stop growing before it is counted.
     pub(crate) fn note_answered(&self) {
-        if let Some((ticket, _)) = self.open {
-            self.run.extras.open_requests.borrow_mut().note_answered(ticket);
+        if let Some(Registration { slot, .. }) = self.open {
+            self.run.extras.open_requests.borrow_mut().note_answered(slot);
         }
     }
 
     /// The name of its part of the step, if it has one.
     pub fn part_name(&self) -> Option<std::sync::Arc<str>> {
-        Some(self.run.recorder.borrow().part_name(self.open?.1?))
+        Some(self.run.recorder.borrow().part_name(self.open?.part?))
     }
 
     /// Counts the request under another name, or not at all.
     pub(crate) fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
-        let Some((ticket, part)) = self.open.take() else { return };
+        let Some(Registration { slot, part }) = self.open.take() else { return };
         let mut recorder = self.run.recorder.borrow_mut();
         recorder.unstart(self.step, part);
         match to {
             Some((step, part)) => {
                 recorder.start(step, Some(part));
-                (self.step, self.open) = (step, Some((ticket, Some(part))));
+                self.step = step;
+                self.open = Some(Registration { slot, part: Some(part) });
             }
-            None => self.run.extras.open_requests.borrow_mut().end(ticket),
+            None => self.run.extras.open_requests.borrow_mut().end(slot),
         }
     }
 
@@ -101,15 +123,17 @@ impl InFlight {
     /// Records a connect or TLS timeout as a lower bound of that phase's duration. A connection
     /// that was refused at once has no duration.
     pub(crate) fn note_unconnected(&self, outcome: Outcome, end: Instant) {
-        let (trace, net) = (&self.trace, &self.run.plan().net);
+        let trace = &self.trace;
+        let net = &self.run.plan().net;
         let took = end.saturating_duration_since(self.start);
-        let (time, is_late) = match outcome {
+        let (phase, has_timed_out) = match outcome {
             Outcome::Connect => (&trace.connect, took >= net.connect_timeout),
             Outcome::Tls => (&trace.tls, took >= net.tls_timeout),
             _ => return,
         };
-        if is_late && trace.bytes_out.get() == 0 && trace.connect.get().is_none() {
-            time.set(Some(took));
+
+        if has_timed_out && trace.bytes_out.get() == 0 && trace.connect.get().is_none() {
+            phase.set(Some(took));
         }
     }
 
@@ -122,10 +146,14 @@ impl InFlight {
     /// if there was none.
     pub(crate) fn finish_as_last_try(&mut self, end: Instant) -> bool {
         let Some(last) = self.failed.take() else { return false };
-        let now = self.sample(last.outcome, end);
-        let (status, first_byte) = (last.status, last.first_byte);
-        let service_time = last.service_time.max(now.service_time);
-        self.count(&Sample { status, first_byte, service_time, ..now }, end);
+        let current = self.sample(last.outcome, end);
+        let sample = Sample {
+            status: last.status,
+            first_byte: last.first_byte,
+            service_time: last.service_time.max(current.service_time),
+            ..current
+        };
+        self.count(&sample, end);
         true
     }
 
@@ -138,25 +166,32 @@ impl InFlight {
 
     /// Undoes the start of a request that the generator could not send.
     pub(crate) fn withdraw(&mut self) {
-        let Some((ticket, part)) = self.open.take() else { return };
-        self.run.extras.open_requests.borrow_mut().end(ticket);
+        let Some(Registration { slot, part }) = self.open.take() else { return };
+        self.run.extras.open_requests.borrow_mut().end(slot);
         self.run.recorder.borrow_mut().withdraw(self.step, part);
     }
 
+    /// Closes the request, and records it in the window in which it was due.
     fn count(&mut self, sample: &Sample, end: Instant) {
-        let Some((ticket, part)) = self.open.take() else { return };
+        let Some(Registration { slot, part }) = self.open.take() else { return };
         let Self { run, step, trace, .. } = &*self;
-        run.extras.open_requests.borrow_mut().end(ticket);
+        run.extras.open_requests.borrow_mut().end(slot);
+
         run.as_due_at(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
-            (0..trace.resent.get()).for_each(|_| recorder.retry(*step, part));
+            for _ in 0..trace.resent.get() {
+                recorder.retry(*step, part);
+            }
             recorder.request_of_part(*step, part, sample);
             if trace.redirected.get() {
                 recorder.redirected(*step, part);
             }
+
+            // The phases of an interrupted request are incomplete, so only its progress counts.
             if sample.outcome == Outcome::Cancelled {
                 return recorder.cut(*step, part, self.progress(end), sample.latency);
             }
+
             let phases = trace.phases(self.from, self.start.min(end), end);
             recorder.spend(*step, part, |spent| spent.record(&phases, sample.status.is_some()));
             if let Some(header) = trace.server_timing() {
@@ -167,6 +202,7 @@ impl InFlight {
         });
     }
 
+    /// Returns how far an interrupted request has come.
     fn progress(&self, now: Instant) -> Progress {
         match self.trace.answered() {
             _ if self.is_held => Progress::Held,
@@ -181,20 +217,23 @@ impl InFlight {
 
     /// Keeps a request that is among the slowest of its step, unless the test keeps no examples.
     pub(crate) fn keep_if_slow(&self, ready: &Ready, outcome: Outcome, end: Instant) {
-        let Self { run, step, from, start, trace, open: Some((_, part)), .. } = self else {
+        let Some(Registration { part, .. }) = self.open else { return };
+        let run = &self.run;
+        let mut slowest = run.extras.slowest.borrow_mut();
+        let latency = end.saturating_duration_since(self.from);
+        if !slowest.wants(self.step, part, latency) || run.plan().run.samples == 0 {
             return;
-        };
-        let (mut slowest, latency) =
-            (run.extras.slowest.borrow_mut(), end.saturating_duration_since(*from));
-        if slowest.wants(*step, *part, latency) && run.plan().run.samples > 0 {
-            let (at, phases) =
-                (run.clock.job_time(*from).unwrap_or_default(), trace.phases(*from, *start, end));
-            slowest.keep(
-                FinishedRequest { step: *step, part: *part, at, latency, phases, outcome },
-                ready,
-                trace,
-            );
         }
+
+        let request = FinishedRequest {
+            step: self.step,
+            part,
+            at: run.clock.job_time(self.from).unwrap_or_default(),
+            latency,
+            phases: self.trace.phases(self.from, self.start, end),
+            outcome,
+        };
+        slowest.keep(request, ready, &self.trace);
     }
 
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
@@ -217,59 +256,6 @@ impl InFlight {
             bytes_in: trace.bytes_in.get(),
             bytes_out: trace.bytes_out.get(),
         }
-    }
-
-    /// Keeps an example of a failure, unless there are enough examples.
-    pub(crate) fn keep_example(
-        &self,
-        prepared: &Ready,
-        (outcome, message): (Outcome, &str),
-        kept: &KeptResponse,
-    ) {
-        let Self { run, step, start, .. } = self;
-        run.extras
-            .credentials
-            .last_failed_request
-            .replace(prepared.unmasked_text(Exchange::TEXT_BYTES_MAX));
-
-        let screenshot = self.trace.take_screenshot();
-        let screenshot =
-            screenshot.filter(|_| run.extras.examples.borrow().wants_screenshot(*step, outcome));
-        if screenshot.is_none() && !run.extras.examples.borrow().wants(*step, outcome) {
-            return;
-        }
-
-        let (response_body, is_whole) = readable_body(kept);
-        let mut redactor = run.redactor();
-        redactor.learn_from(&prepared.unmasked_text(SEARCHED_BYTES_MAX));
-        redactor.learn_from(&kept.head);
-        redactor.learn_from(&response_body[..response_body.len().min(SEARCHED_BYTES_MAX)]);
-
-        let text = |bytes: &[u8]| redactor.mask_cut(bytes, Exchange::TEXT_BYTES_MAX);
-        // One extra byte reveals that the text is truncated.
-        let (head, body) = prepared.head_and_body(Exchange::TEXT_BYTES_MAX + 1);
-        let mut request = without_credentials(&with_response_version(head, &kept.head));
-        request.extend(body);
-        let mut response = text(&without_credentials(&kept.head));
-        let page = page_text(kept, redactor.known(), Exchange::TEXT_BYTES_MAX);
-        let shown = page.map(|page| text(page.as_bytes())).unwrap_or_else(|| {
-            // Dropping the last byte of a truncated body lets masking know that a secret may be cut
-            // there.
-            let shown = if is_whole { usize::MAX } else { response_body.len().saturating_sub(1) };
-            redactor.mask_cut(&response_body, shown.min(Exchange::TEXT_BYTES_MAX))
-        });
-        response.push_str(&shown);
-        let example = Exchange {
-            step: *step,
-            outcome,
-            at: Duration::ZERO,
-            latency: clock::now().saturating_duration_since(*start),
-            request: text(&request),
-            answer: response,
-            error: text(message.as_bytes()),
-            screenshot: screenshot.unwrap_or_default(),
-        };
-        run.keep_example(example, *start);
     }
 }
 
