@@ -24,6 +24,7 @@ pub enum CertError {
     Invalid(String),
 }
 
+/// Returns a function for `map_err` that adds the file and the failed operation to an I/O error.
 pub(crate) fn disk(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> CertError {
     let path = path.display().to_string();
     move |source| CertError::Disk { path, what, source }

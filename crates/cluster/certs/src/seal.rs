@@ -5,7 +5,7 @@ use std::io;
 use chacha20poly1305::XChaCha20Poly1305;
 use chacha20poly1305::aead::{Aead, KeyInit};
 
-/// Long enough for random nonces.
+/// The nonce of XChaCha20 is long enough to be chosen at random without a risk of repetition.
 const NONCE_BYTES: usize = 24;
 
 /// Encrypts and decrypts values.
@@ -29,12 +29,14 @@ impl Seal {
     /// # Errors
     ///
     /// If the system has no random numbers.
-    pub fn seal(&self, clear: &[u8]) -> io::Result<Vec<u8>> {
+    pub fn seal(&self, plaintext: &[u8]) -> io::Result<Vec<u8>> {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce)?;
-        let cipher = self.0.encrypt(&nonce.into(), clear);
-        let cipher = cipher.map_err(|_opaque| io::Error::other("cannot encrypt the data"))?;
-        Ok([&nonce[..], &cipher].concat())
+
+        let ciphertext = self.0.encrypt(&nonce.into(), plaintext);
+        let ciphertext =
+            ciphertext.map_err(|_opaque| io::Error::other("cannot encrypt the data"))?;
+        Ok([&nonce[..], &ciphertext].concat())
     }
 
     /// Decrypts and authenticates the output of [`Seal::seal`].
@@ -44,8 +46,9 @@ impl Seal {
     /// If it is damaged, or was encrypted with another key.
     pub fn open(&self, sealed: &[u8]) -> io::Result<Vec<u8>> {
         let parts = sealed.split_first_chunk::<NONCE_BYTES>();
-        let clear = parts.and_then(|(nonce, cipher)| self.0.decrypt(nonce.into(), cipher).ok());
-        clear.ok_or_else(|| {
+        let plaintext =
+            parts.and_then(|(nonce, ciphertext)| self.0.decrypt(nonce.into(), ciphertext).ok());
+        plaintext.ok_or_else(|| {
             io::Error::other(
                 "it was encrypted with another key; restore the file secret.key in the same \
                  directory",
