@@ -3,6 +3,7 @@
 pub(crate) mod checkpoints;
 pub(crate) mod directory;
 pub(crate) mod files;
+pub(crate) mod identity;
 pub(crate) mod mapped;
 pub(crate) mod migration;
 pub(crate) mod seal;

@@ -9,24 +9,33 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_certs::Seal;
 use hyperscale_gate::StoredMetrics;
-use hyperscale_model::{Fence, Format, JobId, RELEASE};
+use hyperscale_model::{Fence, Format, JobId, NewerFormat, RELEASE};
 use hyperscale_wire::ReplicaPosition;
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition};
 
 use crate::error::{NodeError, disk};
 
-const WHOLE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("whole");
-/// By job, fence and position.
+/// The last full state of each job, by job ID.
+const FULL_STATES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("whole");
+/// The changes since the full state, by job ID, fencing token, and position.
 const CHANGES: TableDefinition<'_, (&str, u64, u64), &[u8]> = TableDefinition::new("changes");
 /// The file's format and the release that wrote it, under an empty key. Commit `1349494` wrote
 /// format 2 without this table.
 const FORMAT: TableDefinition<'_, (), (u32, &str)> = TableDefinition::new("format");
 const CHECKPOINTS_FORMAT: Format = Format { name: "the file of checkpoints", version: 2 };
 
-/// Stores nothing without a file.
+/// A gate's store of checkpoints. Without a data directory, it stores nothing.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
-    file: Option<(PathBuf, Database, Seal)>,
+    file: Option<CheckpointFile>,
+}
+
+#[derive(Debug)]
+struct CheckpointFile {
+    path: PathBuf,
+    database: Database,
+    /// Encrypts the metrics. Job IDs and positions are not encrypted.
+    seal: Seal,
 }
 
 impl Checkpoints {
@@ -34,10 +43,12 @@ impl Checkpoints {
         Self { file: None }
     }
 
+    /// Opens or creates the file. A file of a later release is refused, and stays unchanged.
     pub(crate) fn open(path: &Path, seal: Seal) -> Result<Self, NodeError> {
         if !path.exists() {
             create(path).map_err(|error| storage_error(path, error))?;
         }
+
         let database = Database::builder().set_check_integrity_on_open(true).create(path);
         let database = database.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => {
@@ -46,32 +57,18 @@ impl Checkpoints {
             }
             error => storage_error(path, error),
         })?;
-        let tables = || -> Result<_, redb::Error> {
-            let transaction = database.begin_write()?;
-            let mut format = transaction.open_table(FORMAT)?;
-            if let Some(stamp) = format.get(())?
-                && let (version, written_by) = stamp.value()
-                && let Err(newer) = CHECKPOINTS_FORMAT.check(version, Some(written_by))
-            {
-                return Ok(Err(newer));
-            }
-            format.insert((), (CHECKPOINTS_FORMAT.version, RELEASE))?;
-            drop(format);
-            transaction.open_table(WHOLE)?;
-            transaction.open_table(CHANGES)?;
-            Ok(Ok(transaction.commit()?))
-        };
-        let checked = tables().map_err(|error| storage_error(path, error))?;
-        checked.map_err(|source| NodeError::Newer { path: path.to_owned(), source })?;
-        Ok(Self { file: Some((path.to_owned(), database, seal)) })
+
+        let format_check = prepare_tables(&database).map_err(|error| storage_error(path, error))?;
+        format_check.map_err(|source| NodeError::Newer { path: path.to_owned(), source })?;
+        Ok(Self { file: Some(CheckpointFile { path: path.to_owned(), database, seal }) })
     }
 
     /// Durably replaces the full state of a job, and drops its changes.
-    pub(crate) fn put(&self, job: JobId, whole: &[u8]) -> Result<(), NodeError> {
-        self.change(job, |name, transaction, seal| {
+    pub(crate) fn put(&self, job: JobId, full_state: &[u8]) -> Result<(), NodeError> {
+        self.write_job(job, |name, transaction, seal| {
             forget_changes(name, transaction)?;
-            let whole = seal.seal(whole)?;
-            transaction.open_table(WHOLE)?.insert(name, whole.as_slice())?;
+            let full_state = seal.seal(full_state)?;
+            transaction.open_table(FULL_STATES)?.insert(name, full_state.as_slice())?;
             Ok(())
         })
     }
@@ -83,7 +80,7 @@ impl Checkpoints {
         mark: ReplicaPosition,
         change: &[u8],
     ) -> Result<(), NodeError> {
-        self.change(job, |name, transaction, seal| {
+        self.write_job(job, |name, transaction, seal| {
             let key = (name, mark.fence.0, mark.position);
             transaction.open_table(CHANGES)?.insert(key, seal.seal(change)?.as_slice())?;
             Ok(())
@@ -91,42 +88,29 @@ impl Checkpoints {
     }
 
     pub(crate) fn forget(&self, job: JobId) -> Result<(), NodeError> {
-        self.change(job, |name, transaction, _| {
+        self.write_job(job, |name, transaction, _| {
             forget_changes(name, transaction)?;
-            transaction.open_table(WHOLE)?.remove(name)?;
+            transaction.open_table(FULL_STATES)?.remove(name)?;
             Ok(())
         })
     }
 
+    /// Reads the full state and the later changes of every job.
     pub(crate) fn all(&self) -> Result<BTreeMap<JobId, StoredMetrics>, NodeError> {
-        let Some((path, database, seal)) = &self.file else { return Ok(BTreeMap::new()) };
-        let read = || -> Result<BTreeMap<JobId, StoredMetrics>, redb::Error> {
-            let transaction = database.begin_read()?;
-            let mut all = BTreeMap::new();
-            for entry in transaction.open_table(WHOLE)?.iter()? {
-                let (name, whole) = entry?;
-                all.insert(job_of(name.value())?, (seal.open(whole.value())?, Vec::new()));
-            }
-            for entry in transaction.open_table(CHANGES)?.iter()? {
-                let (key, change) = entry?;
-                let (name, fence, position) = key.value();
-                // Changes are deleted in the same transaction as their full state.
-                if let Some((_, changes)) = all.get_mut(&job_of(name)?) {
-                    let mark = ReplicaPosition { fence: Fence(fence), position };
-                    changes.push((mark, seal.open(change.value())?));
-                }
-            }
-            Ok(all)
+        let Some(CheckpointFile { path, database, seal }) = &self.file else {
+            return Ok(BTreeMap::new());
         };
-        read().map_err(|error| storage_error(path, error))
+        read_all(database, seal).map_err(|error| storage_error(path, error))
     }
 
-    fn change(
+    /// Runs `change` with the job's key in a transaction, and commits it.
+    fn write_job(
         &self,
         job: JobId,
         change: impl FnOnce(&str, &redb::WriteTransaction, &Seal) -> Result<(), redb::Error>,
     ) -> Result<(), NodeError> {
-        let Some((path, database, seal)) = &self.file else { return Ok(()) };
+        let Some(CheckpointFile { path, database, seal }) = &self.file else { return Ok(()) };
+
         let commit = || -> Result<(), redb::Error> {
             let transaction = database.begin_write()?;
             change(&job.to_string(), &transaction, seal)?;
@@ -134,6 +118,52 @@ impl Checkpoints {
         };
         commit().map_err(|error| storage_error(path, error))
     }
+}
+
+/// Stamps the file with the current format and creates missing tables. The inner error means that
+/// the format is too new; nothing is committed then.
+fn prepare_tables(database: &Database) -> Result<Result<(), NewerFormat>, redb::Error> {
+    let transaction = database.begin_write()?;
+
+    let mut format = transaction.open_table(FORMAT)?;
+    if let Some(stamp) = format.get(())?
+        && let (version, written_by) = stamp.value()
+        && let Err(newer) = CHECKPOINTS_FORMAT.check(version, Some(written_by))
+    {
+        return Ok(Err(newer));
+    }
+    format.insert((), (CHECKPOINTS_FORMAT.version, RELEASE))?;
+    drop(format);
+
+    transaction.open_table(FULL_STATES)?;
+    transaction.open_table(CHANGES)?;
+    transaction.commit()?;
+    Ok(Ok(()))
+}
+
+fn read_all(
+    database: &Database,
+    seal: &Seal,
+) -> Result<BTreeMap<JobId, StoredMetrics>, redb::Error> {
+    let transaction = database.begin_read()?;
+
+    let mut all = BTreeMap::new();
+    for entry in transaction.open_table(FULL_STATES)?.iter()? {
+        let (name, full_state) = entry?;
+        all.insert(job_of(name.value())?, (seal.open(full_state.value())?, Vec::new()));
+    }
+
+    // The order of the keys puts the changes of each job in the order in which they apply.
+    for entry in transaction.open_table(CHANGES)?.iter()? {
+        let (key, change) = entry?;
+        let (name, fence, position) = key.value();
+        // Changes are deleted in the same transaction as their full state.
+        if let Some((_, changes)) = all.get_mut(&job_of(name)?) {
+            let mark = ReplicaPosition { fence: Fence(fence), position };
+            changes.push((mark, seal.open(change.value())?));
+        }
+    }
+    Ok(all)
 }
 
 /// Creates the file under a temporary name, because redb cannot open a partly created file.

@@ -25,15 +25,15 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use hyperscale_certs::Seal;
 use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, MemoryStore, Store, StoreError};
-use hyperscale_model::{BlobHash, Incarnation, NodeId, RELEASE, Role};
+use hyperscale_model::{BlobHash, Incarnation, Role};
 use hyperscale_worker::{LockId, may_keep_node_id};
-use serde::{Deserialize, Serialize};
 
 use crate::error::{NodeError, disk, ledger_error};
-use crate::random::{fill, random};
+use crate::random::fill;
 use crate::security::audit::Trail;
 use crate::storage::checkpoints::Checkpoints;
 use crate::storage::files::{put, remove};
+use crate::storage::identity::{Identity, IdentityFile, Version, read_identity, write_identity};
 use crate::storage::mapped::map;
 use crate::storage::migration::{DATA_FORMAT, migrate};
 use crate::storage::seal::Sealed;
@@ -50,57 +50,11 @@ pub(crate) struct Storage {
     pub(crate) shared_blobs: SharedBlobs,
 }
 
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Identity {
-    pub(crate) node: NodeId,
-    pub(crate) incarnation: Incarnation,
-}
-
-impl Identity {
-    fn random(incarnation: Incarnation) -> Result<Self, NodeError> {
-        // Zero is reserved for "no node".
-        Ok(Self { node: NodeId(random()?.max(1)), incarnation })
-    }
-}
-
-/// The content of `ROLE.json`.
-#[derive(Debug, Serialize, Deserialize)]
-struct IdentityFile {
-    #[serde(flatten)]
-    version: Version,
-    #[serde(flatten)]
-    identity: Identity,
-    /// Formats 1 and 2 call it `home`. Without that field, their releases stop before they change a
-    /// file.
-    #[serde(rename = "belongs_to", alias = "home")]
-    home: String,
-    /// Set once the ledger exists, before the node uses it. From then on, the node never starts
-    /// without it: it would vote again on what it has voted on already.
-    #[serde(default)]
-    has_ledger: bool,
-    /// The lock that a worker held while it used this ID.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    lock: Option<String>,
-}
-
-/// The part of `ROLE.json` that every release keeps. Formats 1 and 2 lack it.
-#[derive(Debug, Serialize, Deserialize)]
-struct Version {
-    format: Option<u32>,
-    written_by: Option<String>,
-}
-
-impl Version {
-    fn current() -> Self {
-        Self { format: Some(DATA_FORMAT.version), written_by: Some(RELEASE.to_owned()) }
-    }
-}
-
 impl Storage {
     /// Creates the directory if it does not exist.
     pub(crate) fn at(root: &Path) -> Result<Self, NodeError> {
-        for part in ["gate-blobs", "manager-blobs"] {
-            let path = root.join(part);
+        for subdirectory in ["gate-blobs", "manager-blobs"] {
+            let path = root.join(subdirectory);
             fs::create_dir_all(&path).map_err(disk(&path, "cannot create the directory"))?;
         }
         Ok(Self { root: Some(root.to_owned()), shared_blobs: SharedBlobs::default() })
@@ -137,13 +91,8 @@ impl Storage {
             return Ok((identity, Some(lock)));
         }
 
-        let renewed = IdentityFile {
-            version: Version::current(),
-            identity: Identity::random(Incarnation(1))?,
-            home: home.to_owned(),
-            has_ledger: false,
-            lock: lock.id.clone().map(|id| id.0),
-        };
+        let mut renewed = IdentityFile::new_node(home, Incarnation(1))?;
+        renewed.lock = lock.id.clone().map(|LockId(id)| id);
         write_identity(&path, &renewed)?;
         Ok((renewed.identity, Some(lock)))
     }
@@ -157,6 +106,7 @@ impl Storage {
     ) -> Result<Identity, NodeError> {
         let Some(root) = &self.root else { return Identity::random(lowest) };
         let path = root.join(format!("{name}.json"));
+
         let stored = match read_identity(&path)? {
             Some(known) if known.home != home => {
                 return Err(NodeError::Config(format!(
@@ -167,31 +117,38 @@ impl Storage {
                 )));
             }
             Some(mut known) => {
-                if let Some(from) = known.version.format.filter(|from| *from < DATA_FORMAT.version)
-                {
-                    // A first start that was cut short may have left a ledger without noting it.
-                    known.has_ledger |= root.join(format!("{name}.redb")).exists();
-                    if known.has_ledger {
-                        let seal = Seal::new(&self.secret_key()?);
-                        migrate(root, name, known.identity.node, from, &seal)?;
-                    }
-                    let to = DATA_FORMAT.version;
-                    tracing::info!(role = name, from, to, "data directory migrated");
-                    known.version = Version::current();
-                }
+                self.migrate_if_outdated(root, name, &mut known)?;
                 known.identity.incarnation = known.identity.incarnation.next().max(lowest);
                 known
             }
-            None => IdentityFile {
-                version: Version::current(),
-                identity: Identity::random(lowest)?,
-                home: home.to_owned(),
-                has_ledger: false,
-                lock: None,
-            },
+            None => IdentityFile::new_node(home, lowest)?,
         };
+
         write_identity(&path, &stored)?;
         Ok(stored.identity)
+    }
+
+    /// Migrates the files of a role to the current format. The caller completes the migration by
+    /// writing `known` back.
+    fn migrate_if_outdated(
+        &self,
+        root: &Path,
+        name: &str,
+        known: &mut IdentityFile,
+    ) -> Result<(), NodeError> {
+        let to = DATA_FORMAT.version;
+        let Some(from) = known.version.format.filter(|&format| format < to) else { return Ok(()) };
+
+        // An interrupted first start may have left a ledger without recording it.
+        known.has_ledger |= root.join(format!("{name}.redb")).exists();
+        if known.has_ledger {
+            let seal = Seal::new(&self.secret_key()?);
+            migrate(root, name, known.identity.node, from, &seal)?;
+        }
+
+        tracing::info!(role = name, from, to, "data directory migrated");
+        known.version = Version::current();
+        Ok(())
     }
 
     /// The incarnation that a role's gossip used last.
@@ -228,16 +185,14 @@ impl Storage {
         fill(&mut key)?;
         let Some(root) = &self.root else { return Ok(key) };
         let path = root.join("secret.key");
+
         match fs::read(&path) {
-            Ok(bytes) => match <[u8; 32]>::try_from(bytes) {
-                Ok(known) => Ok(known),
-                Err(bytes) => {
-                    Err(disk(&path, "the file does not contain a valid key")(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        format!("it has {} bytes instead of 32", bytes.len()),
-                    )))
-                }
-            },
+            Ok(bytes) => <[u8; 32]>::try_from(bytes).map_err(|bytes| {
+                let problem = format!("it has {} bytes instead of 32", bytes.len());
+                let error = io::Error::new(io::ErrorKind::InvalidData, problem);
+                disk(&path, "the file does not contain a valid key")(error)
+            }),
+            // The first start keeps the random key.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 put(&path, &key)?;
                 Ok(key)
@@ -249,13 +204,14 @@ impl Storage {
     /// Opens the ledger of a role whose identity exists. Only the first start creates it.
     pub(crate) fn ledger(&self, name: &str) -> Result<Box<dyn Store>, NodeError> {
         let Some(root) = &self.root else { return Ok(Box::new(MemoryStore::default())) };
-        let (path, identity) =
-            (root.join(format!("{name}.redb")), root.join(format!("{name}.json")));
-        let Some(mut stored) = read_identity(&identity)? else {
+        let path = root.join(format!("{name}.redb"));
+        let identity_path = root.join(format!("{name}.json"));
+        let Some(mut stored) = read_identity(&identity_path)? else {
             let gone = io::Error::from(io::ErrorKind::NotFound);
-            return Err(disk(&identity, "cannot read the file")(gone));
+            return Err(disk(&identity_path, "cannot read the file")(gone));
         };
         let node = stored.identity.node;
+
         // A ledger that the identity does not record stems from an interrupted first start, or from
         // a node whose identity was removed. It opens only for the node that wrote it.
         let store = if stored.has_ledger || path.exists() {
@@ -267,9 +223,11 @@ impl Storage {
         if store.format() < LEDGER_FORMAT.version {
             return Err(ledger_error(&path, node)(StoreError::Outdated));
         }
+
+        // The ledger is recorded before the node can vote, so that its loss is always detected.
         if !stored.has_ledger {
             stored.has_ledger = true;
-            write_identity(&identity, &stored)?;
+            write_identity(&identity_path, &stored)?;
         }
         Ok(Box::new(Sealed { store, seal: Seal::new(&self.secret_key()?) }))
     }
@@ -294,10 +252,14 @@ impl Storage {
         if !path.exists() {
             put(&path, bytes)?;
         }
-        let is_large = bytes.len() > IN_MEMORY_MAX;
-        is_large.then(|| map(&path).map_err(disk(&path, "cannot read the file"))).transpose()
+
+        if bytes.len() <= IN_MEMORY_MAX {
+            return Ok(None);
+        }
+        map(&path).map(Some).map_err(disk(&path, "cannot read the file"))
     }
 
+    /// Removes all blobs of a role except the `needed` ones.
     pub(crate) fn drop_blobs(
         &self,
         role: Role,
@@ -338,9 +300,11 @@ impl Storage {
         }
     }
 
-    fn files(&self, part: &str) -> Result<Vec<(String, PathBuf)>, NodeError> {
+    /// The names and paths of the files in a subdirectory, sorted, without partly written files.
+    fn files(&self, subdirectory: &str) -> Result<Vec<(String, PathBuf)>, NodeError> {
         let Some(root) = &self.root else { return Ok(Vec::new()) };
-        let path = root.join(part);
+        let path = root.join(subdirectory);
+
         let mut files = Vec::new();
         for entry in fs::read_dir(&path).map_err(disk(&path, "cannot read the directory"))? {
             let entry = entry.map_err(disk(&path, "cannot read the directory"))?;
@@ -355,32 +319,6 @@ impl Storage {
     }
 }
 
-fn read_identity(path: &Path) -> Result<Option<IdentityFile>, NodeError> {
-    let bytes = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        bytes => bytes.map_err(disk(path, "cannot read the file"))?,
-    };
-    let invalid = |error: serde_json::Error| {
-        disk(path, "the file does not contain a valid node identity")(error.into())
-    };
-    let json: serde_json::Value = serde_json::from_slice(&bytes).map_err(invalid)?;
-    let Version { format, written_by } = Version::deserialize(&json).map_err(invalid)?;
-    let format = format.unwrap_or(if json.get("has_ledger").is_some() { 2 } else { 1 });
-    let checked = DATA_FORMAT.check(format, written_by.as_deref());
-    checked.map_err(|source| NodeError::Newer { path: path.to_owned(), source })?;
-    let mut stored = IdentityFile::deserialize(&json).map_err(invalid)?;
-    stored.version.format = Some(format);
-    // Format 1 does not note it; gates and managers had a ledger from their first start.
-    stored.has_ledger |= format == 1 && !path.ends_with("worker.json");
-    Ok(Some(stored))
-}
-
-fn write_identity(path: &Path, stored: &IdentityFile) -> Result<(), NodeError> {
-    let bytes = serde_json::to_vec(stored)
-        .map_err(|error| disk(path, "cannot write the node's identity")(error.into()))?;
-    put(path, &bytes)
-}
-
 fn blobs_of(role: Role) -> String {
     format!("{}-blobs", role.as_str())
 }
@@ -389,7 +327,7 @@ fn blobs_of(role: Role) -> String {
 mod tests {
     use std::time::Duration;
 
-    use hyperscale_model::Time;
+    use hyperscale_model::{NodeId, Time};
 
     use super::*;
 

@@ -6,23 +6,29 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{NodeError, disk};
 
+/// Creates or replaces a file atomically, and returns once the new content is durable.
 pub(crate) fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    let write = || -> io::Result<()> {
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".new");
-        let temporary = PathBuf::from(temporary);
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        match path.parent() {
-            Some(directory) => File::open(directory)?.sync_all(),
-            None => Ok(()),
-        }
-    };
-    write().map_err(disk(path, "cannot write the file"))
+    write_and_rename(path, bytes).map_err(disk(path, "cannot write the file"))
 }
 
+fn write_and_rename(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".new");
+    let temporary = PathBuf::from(temporary);
+
+    let mut file = File::create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+
+    // The rename is durable only once the directory is synced.
+    fs::rename(&temporary, path)?;
+    match path.parent() {
+        Some(directory) => File::open(directory)?.sync_all(),
+        None => Ok(()),
+    }
+}
+
+/// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> Result<(), NodeError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -11,11 +11,12 @@ use std::io;
 use std::path::Path;
 
 use hyperscale_certs::Seal;
-use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, Store as _, StoreError};
+use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, Store as _, StoreError, Write};
 use hyperscale_model::{Format, NodeId};
 
 use crate::error::{NodeError, disk, ledger_error};
 use crate::storage::files::remove;
+use crate::storage::seal::{open_log, seal_batch};
 
 /// The format of a role's files in a data directory.
 pub(crate) const DATA_FORMAT: Format = Format { name: "the data directory", version: 3 };
@@ -29,25 +30,31 @@ pub(crate) fn migrate(
     seal: &Seal,
 ) -> Result<(), NodeError> {
     let path = root.join(format!("{role}.redb"));
-    // While it is open, no process of the earlier release can use it.
+    // While the ledger is open, no process of the earlier release can use it.
     let mut old = DiskStore::open(&path, node).map_err(ledger_error(&path, node))?;
+
+    // The ledger is up to date if an earlier migration was interrupted after the rename.
     if old.format() < LEDGER_FORMAT.version {
         if old.format() != from {
             return Err(ledger_error(&path, node)(StoreError::Outdated));
         }
-        let mut records = || {
-            let log = old.recover()?;
-            // Format 1 is not encrypted.
-            let log = if from == 1 { log } else { crate::storage::seal::open_log(seal, log)? };
-            crate::storage::seal::seal_batch(seal, &hyperscale_ledger::migrated(&log)?)
-        };
-        let records = records().map_err(disk(&path, "cannot migrate the ledger"))?;
+        let records = converted_records(&mut old, from, seal)
+            .map_err(disk(&path, "cannot migrate the ledger"))?;
         DiskStore::create(&path, node, &records)
             .map_err(|error| disk(&path, "cannot migrate the ledger")(io::Error::other(error)))?;
     }
+
     if from == 1 && role == "gate" {
         // Only running jobs have checkpoints, and those of format 1 cannot continue.
         remove(&root.join("checkpoints.redb"))?;
     }
     Ok(())
+}
+
+/// Reads a ledger of format `from`, and returns its encrypted records in the current format.
+fn converted_records(old: &mut DiskStore, from: u32, seal: &Seal) -> io::Result<Vec<Write>> {
+    let log = old.recover()?;
+    // Format 1 is not encrypted.
+    let log = if from == 1 { log } else { open_log(seal, log)? };
+    seal_batch(seal, &hyperscale_ledger::migrated(&log)?)
 }

@@ -6,6 +6,7 @@ use std::io;
 use hyperscale_certs::Seal;
 use hyperscale_ledger::{Recovered, Store, Write};
 
+/// Decrypts the entries and the snapshot of a log.
 pub(crate) fn open_log(seal: &Seal, mut log: Recovered) -> io::Result<Recovered> {
     for (_, entry) in &mut log.entries {
         *entry = seal.open(entry)?;
@@ -14,12 +15,14 @@ pub(crate) fn open_log(seal: &Seal, mut log: Recovered) -> io::Result<Recovered>
     Ok(log)
 }
 
+/// Encrypts the entries and snapshots in a batch of writes.
 pub(crate) fn seal_batch(seal: &Seal, batch: &[Write]) -> io::Result<Vec<Write>> {
-    (batch.iter())
+    batch
+        .iter()
         .map(|change| match change {
             Write::Append(index, entry) => Ok(Write::Append(*index, seal.seal(entry)?)),
             Write::Snapshot(bytes) => Ok(Write::Snapshot(seal.seal(bytes)?)),
-            // Terms and indexes only.
+            // These writes contain only terms and indexes, which are not secret.
             Write::Vote(_)
             | Write::Committed(_)
             | Write::TruncateFrom(_)

@@ -23,6 +23,7 @@ impl SharedBlobs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Shares a blob, unless it is small enough to be sent in a single chunk.
     pub(crate) fn put(&self, hash: BlobHash, bytes: &Bytes) {
         if bytes.len() > BLOB_CHUNK_BYTES {
             self.blobs().insert(hash, bytes.clone());

@@ -22,6 +22,8 @@ pub(crate) struct WorkerLock {
 }
 
 impl WorkerLock {
+    /// Locks the data directory, and waits briefly if an earlier worker still holds the lock. On a
+    /// file system without locks, the result has no ID, so the worker cannot keep its node ID.
     pub(crate) async fn acquire(root: &Path) -> Result<Self, NodeError> {
         let path = root.join("worker.lock");
         let file = File::create(&path).map_err(disk(&path, "cannot create the file"))?;
@@ -32,7 +34,10 @@ impl WorkerLock {
             match file.try_lock() {
                 Ok(()) => break hyperscale_system::boot_id(),
                 Err(TryLockError::Error(error)) => {
-                    tracing::warn!(%error, "data directory not locked, so each start has a new node ID");
+                    tracing::warn!(
+                        %error,
+                        "data directory not locked, so each start has a new node ID"
+                    );
                     break None;
                 }
                 Err(error @ TryLockError::WouldBlock)
