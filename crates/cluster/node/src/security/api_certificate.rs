@@ -28,7 +28,9 @@ impl ApiCertificate {
     ///
     /// If one of them cannot be read or used.
     pub fn read(directory: &Path) -> Result<Self, NodeError> {
-        let read = |at: &Path| Ok([Pem::read(at, "tls.crt")?, Pem::read(at, "tls.key")?]);
+        let read = |directory: &Path| {
+            Ok([Pem::read(directory, "tls.crt")?, Pem::read(directory, "tls.key")?])
+        };
         Renewable::open(directory, read, acceptor).map(Self)
     }
 
@@ -39,18 +41,23 @@ impl ApiCertificate {
     }
 
     /// Reloads the certificate whenever its files change, until the future is dropped.
+    // RENAME: reload_on_change
     pub async fn follow(self, observer: Arc<Observer>) {
-        let renewed = |files @ [certificate, _]: &[Pem; 2]| {
-            for der in certificate.chain()?.iter().take(1) {
-                let parsed = X509Certificate::from_der(der).map_err(|e| certificate.unusable(e))?;
-                if parsed.1.validity().not_after < x509_parser::time::ASN1Time::now() {
-                    return Err(certificate.unusable("the certificate has expired"));
-                }
-            }
-            acceptor(files)
-        };
-        self.0.follow(Part::Web, observer, renewed).await;
+        self.0.follow(Part::Web, observer, renewed_acceptor).await;
     }
+}
+
+/// Like [`acceptor`], but an expired certificate must not replace the one in use.
+fn renewed_acceptor(files: &[Pem; 2]) -> Result<TlsAcceptor, NodeError> {
+    let [certificate, _key] = files;
+    if let Some(leaf) = certificate.chain()?.first() {
+        let (_rest, parsed) =
+            X509Certificate::from_der(leaf).map_err(|error| certificate.unusable(error))?;
+        if parsed.validity().not_after < x509_parser::time::ASN1Time::now() {
+            return Err(certificate.unusable("the certificate has expired"));
+        }
+    }
+    acceptor(files)
 }
 
 fn acceptor([certificate, key]: &[Pem; 2]) -> Result<TlsAcceptor, NodeError> {

@@ -24,7 +24,7 @@ pub(crate) struct Trail {
     path: PathBuf,
     file: File,
     bytes: u64,
-    /// The index of the last line.
+    /// The ledger index of the last line.
     last: u64,
 }
 
@@ -32,20 +32,25 @@ pub(crate) struct Trail {
 #[derive(Debug)]
 pub(crate) struct Audit {
     trail: Option<Trail>,
-    part: Part,
+    component: Part,
     observer: Arc<Observer>,
 }
 
 impl Audit {
-    pub(crate) const fn new(trail: Option<Trail>, part: Part, observer: Arc<Observer>) -> Self {
-        Self { trail, part, observer }
+    pub(crate) const fn new(
+        trail: Option<Trail>,
+        component: Part,
+        observer: Arc<Observer>,
+    ) -> Self {
+        Self { trail, component, observer }
     }
 
-    /// A write error is logged, and does not affect the decision.
+    /// Appends a decision to the trail. A write error is logged, and does not affect the decision.
     pub(crate) fn note(&mut self, decision: &Decision) {
         let wall = self.observer.clock().wall();
-        if let Some(Err(error)) = self.trail.as_mut().map(|trail| trail.add(wall, decision))
-            && let Some(held_back) = self.observer.trouble(self.part, "audit trail", "")
+        if let Some(trail) = &mut self.trail
+            && let Err(error) = trail.add(wall, decision)
+            && let Some(held_back) = self.observer.trouble(self.component, "audit trail", "")
         {
             tracing::error!(%error, held_back, "failed to write to the audit trail");
         }
@@ -76,11 +81,13 @@ impl Trail {
         if decision.index <= self.last {
             return Ok(());
         }
+
         if self.bytes >= FILE_BYTES_MAX {
             fs::rename(&self.path, rotated(&self.path))?;
             self.file = OpenOptions::new().create(true).append(true).open(&self.path)?;
             self.bytes = 0;
         }
+
         let mut line = serde_json::to_vec(&Line { format: 1, at_ms: at.0, decision })?;
         line.push(b'\n');
         self.file.write_all(&line)?;
@@ -101,6 +108,7 @@ fn last_index(path: &Path) -> io::Result<u64> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         Err(error) => return Err(error),
     };
+
     let mut last = 0;
     for line in BufReader::new(file).split(b'\n') {
         if let Ok(decision) = serde_json::from_slice::<Decision>(&line?) {

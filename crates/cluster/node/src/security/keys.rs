@@ -18,21 +18,23 @@ use crate::telemetry::observe::{Count, Observer, Part};
 /// keys are ignored.
 pub(crate) async fn follow(
     directory: PathBuf,
-    held: GossipKeys,
+    in_use: GossipKeys,
     changed: watch::Sender<Keys>,
     observer: Arc<Observer>,
 ) {
-    let mut watcher = KeyWatcher { last_read: held.clone(), held };
+    let mut watcher = KeyWatcher { last_read: in_use.clone(), in_use };
+
     loop {
         pause(POLL_SOON).await;
         if changed.is_closed() {
             return;
         }
+
         match watcher.poll(&directory) {
             Ok(None) => {}
-            Ok(Some(held)) => {
-                changed.send_replace(held.keys());
-                show(held, &observer);
+            Ok(Some(in_use)) => {
+                changed.send_replace(in_use.keys());
+                report_key_ids(in_use, &observer);
             }
             Err(error) => {
                 if let Some(held_back) = observer.trouble(Part::Link, "gossip keys", "") {
@@ -47,7 +49,7 @@ pub(crate) async fn follow(
 /// The keys in use, and the result of the last read.
 #[derive(Debug)]
 struct KeyWatcher {
-    held: GossipKeys,
+    in_use: GossipKeys,
     last_read: GossipKeys,
 }
 
@@ -58,22 +60,26 @@ impl KeyWatcher {
             let path = directory.join(CURRENT);
             NodeError::Config(format!("{} no longer exists", path.display()))
         })?;
+
         let is_settled = found == self.last_read;
         self.last_read = found;
-        if !is_settled || self.last_read == self.held {
+        if !is_settled || self.last_read == self.in_use {
             return Ok(None);
         }
-        self.held = self.last_read.clone();
-        Ok(Some(&self.held))
+
+        self.in_use = self.last_read.clone();
+        Ok(Some(&self.in_use))
     }
 }
 
 /// Reports the IDs of the keys in the log and in the metrics.
-pub(crate) fn show(held: &GossipKeys, observer: &Observer) {
-    let keys = held.keys();
-    let shown = |id: Option<KeyId>| id.map_or_else(|| "none".to_owned(), |id| id.to_string());
-    let (next, previous) = (shown(held.next()), shown(held.previous()));
-    tracing::info!(current = %held.current(), next, previous, "gossip keys read");
+pub(crate) fn report_key_ids(in_use: &GossipKeys, observer: &Observer) {
+    let keys = in_use.keys();
+    let describe = |id: Option<KeyId>| id.map_or_else(|| "none".to_owned(), |id| id.to_string());
+    let next = describe(in_use.next());
+    let previous = describe(in_use.previous());
+    tracing::info!(current = %in_use.current(), next, previous, "gossip keys read");
+
     for slot in [KeySlot::Current, KeySlot::Next, KeySlot::Previous] {
         let key = keys.iter().find(|(known, _)| *known == slot);
         let number = key.map_or(0, |(_, key)| key.id().as_number());
@@ -116,8 +122,8 @@ mod tests {
     fn sec_03_a_node_loads_settled_keys_and_ignores_invalid_ones() {
         let root = directory_with(&[(CURRENT, A)]);
         let directory = root.path();
-        let held = GossipKeys::read(directory).unwrap().unwrap();
-        let mut watcher = KeyWatcher { last_read: held.clone(), held };
+        let in_use = GossipKeys::read(directory).unwrap().unwrap();
+        let mut watcher = KeyWatcher { last_read: in_use.clone(), in_use };
         let write = |text: &str| fs::write(directory.join(CURRENT), text).unwrap();
 
         assert!(watcher.poll(directory).unwrap().is_none());
@@ -133,13 +139,13 @@ mod tests {
             let error = watcher.poll(directory).unwrap_err().to_string();
             assert!(error.contains("gossip.key: it does not contain a key"), "{error}");
             watcher.poll(directory).unwrap_err();
-            assert_eq!(watcher.held, taken, "`{broken}` changed the keys");
+            assert_eq!(watcher.in_use, taken, "`{broken}` changed the keys");
         }
         fs::remove_file(directory.join(NEXT)).unwrap();
         fs::remove_file(directory.join(CURRENT)).unwrap();
         let error = watcher.poll(directory).unwrap_err().to_string();
         assert!(error.contains("gossip.key no longer exists"), "{error}");
-        assert_eq!(watcher.held, taken, "a missing file changed the keys");
+        assert_eq!(watcher.in_use, taken, "a missing file changed the keys");
 
         write(&text_of(C));
         assert!(watcher.poll(directory).unwrap().is_none());
@@ -152,7 +158,7 @@ mod tests {
     fn sec_03_metrics_show_which_keys_a_node_has() {
         let observer = Observer::start();
         let directory = directory_with(&[(CURRENT, A), (NEXT, B)]);
-        show(&GossipKeys::read(directory.path()).unwrap().unwrap(), &observer);
+        report_key_ids(&GossipKeys::read(directory.path()).unwrap().unwrap(), &observer);
 
         let text = observer.text();
 

@@ -29,11 +29,12 @@ impl Pem {
         Ok(Self { path, text })
     }
 
+    /// An error about the content of this file.
     pub(crate) fn unusable(&self, error: impl std::fmt::Display) -> NodeError {
         NodeError::Config(format!("{}: {error}", self.path.display()))
     }
 
-    /// At least one certificate.
+    /// Parses the file as a chain of at least one certificate.
     pub(crate) fn chain(&self) -> Result<Vec<CertificateDer<'static>>, NodeError> {
         let chain: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
@@ -58,14 +59,21 @@ impl Pem {
 pub(crate) struct Renewable<T, const FILES: usize> {
     directory: PathBuf,
     read: fn(&Path) -> Result<[Pem; FILES], NodeError>,
-    current: Arc<RwLock<([Pem; FILES], T)>>,
+    current: Arc<RwLock<Loaded<T, FILES>>>,
 }
 
-/// The files, or why they cannot be read.
+/// A value with the files from which it was built.
+struct Loaded<T, const FILES: usize> {
+    files: [Pem; FILES],
+    value: T,
+}
+
+/// The files, or why they cannot be read. The error is a string so that results can be compared.
 type ReadResult<const FILES: usize> = Result<[Pem; FILES], String>;
 
 /// State of the polling.
 struct PollState<const FILES: usize> {
+    /// The result of the previous read.
     last: ReadResult<FILES>,
     /// The files that were last accepted or rejected.
     processed: ReadResult<FILES>,
@@ -78,31 +86,34 @@ impl<T: Clone, const FILES: usize> Renewable<T, FILES> {
         make: impl Fn(&[Pem; FILES]) -> Result<T, NodeError>,
     ) -> Result<Self, NodeError> {
         let files = read(directory)?;
-        let made = make(&files)?;
-        Ok(Self { directory: directory.to_owned(), read, current: Arc::new((files, made).into()) })
+        let value = make(&files)?;
+        let current = Arc::new(RwLock::new(Loaded { files, value }));
+        Ok(Self { directory: directory.to_owned(), read, current })
     }
 
     pub(crate) fn current(&self) -> T {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.current.read().unwrap_or_else(PoisonError::into_inner).value.clone()
     }
 
     /// Applies each renewal that `make` accepts, and logs one warning for each other one.
     pub(crate) async fn follow(
         self,
-        part: Part,
+        component: Part,
         observer: Arc<Observer>,
         make: impl Fn(&[Pem; FILES]) -> Result<T, NodeError>,
     ) {
-        let held = self.current.read().unwrap_or_else(PoisonError::into_inner).0.clone();
-        let mut state = PollState { last: Ok(held.clone()), processed: Ok(held) };
+        let in_use = self.current.read().unwrap_or_else(PoisonError::into_inner).files.clone();
+        let mut state = PollState { last: Ok(in_use.clone()), processed: Ok(in_use) };
         let directory = self.directory.display();
+
         loop {
             tokio::time::sleep(READ_EVERY).await;
             match self.poll(&mut state, &make) {
                 None => {}
                 Some(Ok(())) => tracing::info!(%directory, "certificate reloaded"),
                 Some(Err(error)) => {
-                    if let Some(held_back) = observer.trouble(part, "certificate", &error) {
+                    let error = chain(&error);
+                    if let Some(held_back) = observer.trouble(component, "certificate", &error) {
                         tracing::warn!(error, held_back, "invalid certificate ignored");
                     }
                 }
@@ -110,21 +121,28 @@ impl<T: Clone, const FILES: usize> Renewable<T, FILES> {
         }
     }
 
-    /// The outcome of a renewal, if there is one.
+    /// Reads the files, and returns the outcome of a renewal if they have changed and settled.
     fn poll(
         &self,
         state: &mut PollState<FILES>,
         make: impl Fn(&[Pem; FILES]) -> Result<T, NodeError>,
-    ) -> Option<Result<(), String>> {
-        let result = (self.read)(&self.directory).map_err(|error| chain(&error));
-        let is_settled = std::mem::replace(&mut state.last, result.clone()) == result;
+    ) -> Option<Result<(), NodeError>> {
+        let files = (self.read)(&self.directory);
+        let result = match &files {
+            Ok(files) => Ok(files.clone()),
+            Err(error) => Err(chain(error)),
+        };
+
+        let is_settled = result == state.last;
+        state.last = result.clone();
         if !is_settled || result == state.processed {
             return None;
         }
-        state.processed = result.clone();
-        Some(result.and_then(|files| {
-            let made = make(&files).map_err(|error| chain(&error))?;
-            *self.current.write().unwrap_or_else(PoisonError::into_inner) = (files, made);
+
+        state.processed = result;
+        Some(files.and_then(|files| {
+            let value = make(&files)?;
+            *self.current.write().unwrap_or_else(PoisonError::into_inner) = Loaded { files, value };
             Ok(())
         }))
     }
@@ -142,8 +160,8 @@ mod tests {
         write("1");
         let read = |directory: &Path| Ok([Pem::read(directory, "number")?]);
         let number = Renewable::open(directory.path(), read, make).unwrap();
-        let held = read(directory.path()).map_err(|error| chain(&error));
-        let mut state = PollState { last: held.clone(), processed: held };
+        let in_use = read(directory.path()).map_err(|error| chain(&error));
+        let mut state = PollState { last: in_use.clone(), processed: in_use };
         let mut poll = || (number.poll(&mut state, make).map(|it| it.is_ok()), number.current());
 
         write("");

@@ -9,7 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use hyperscale_certs::{CLUSTER_KEY, GossipKeys, NAME, REVOKED, SCHEME, fingerprint, read_key};
+use hyperscale_certs::{
+    CLUSTER_KEY_FILE, GossipKeys, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, fingerprint,
+    read_key,
+};
 use hyperscale_model::WallTime;
 use hyperscale_wire::{Hello, HelloError};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -17,6 +20,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{
     ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection,
 };
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
@@ -30,6 +34,7 @@ const REVOCATION_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Time for which the last revocation list stays valid while its file is unreadable, so that a node
 /// that is out of file descriptors keeps its links.
 const REVOCATION_LIST_TTL: Duration = Duration::from_secs(60);
+
 /// A node's TLS credentials, trusted authority, and cluster keys.
 #[derive(Clone)]
 pub struct Certificates {
@@ -48,7 +53,7 @@ struct Tls {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     /// End of the certificate's validity.
-    ends: Option<WallTime>,
+    expires_at: Option<WallTime>,
 }
 
 impl std::fmt::Debug for Certificates {
@@ -57,6 +62,7 @@ impl std::fmt::Debug for Certificates {
     }
 }
 
+/// The file with the fingerprints of revoked certificates. Each check reads it again.
 #[derive(Debug)]
 struct RevocationList {
     path: PathBuf,
@@ -86,23 +92,27 @@ fn read_files(directory: &Path) -> Result<[Pem; 3], NodeError> {
     } else {
         ["ca.pem", "node.pem", "node.key"]
     };
+
     let read = |name| Pem::read(directory, name);
     Ok([read(authority)?, read(certificate)?, read(key)?])
 }
 
 impl Tls {
+    /// Configures both ends to present the node's certificate, and to trust only the cluster's CA.
     fn new([authority, certificate, key]: &[Pem; 3]) -> Result<Self, NodeError> {
         let mut roots = RootCertStore::empty();
         for root in authority.chain()? {
             roots.add(root).map_err(|error| authority.unusable(error))?;
         }
         let roots = Arc::new(roots);
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let versions = [&rustls::version::TLS13];
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()
                 .map_err(|error| authority.unusable(error))?;
+
         let unusable = |error| certificate.unusable(format!("cannot use it with its key: {error}"));
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
@@ -110,39 +120,50 @@ impl Tls {
             .with_client_cert_verifier(verifier)
             .with_single_cert(certificate.chain()?, key.key()?)
             .map_err(unusable)?;
+
         let client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
             .map_err(unusable)?
             .with_root_certificates(roots)
             .with_client_auth_cert(certificate.chain()?, key.key()?)
             .map_err(unusable)?;
-        let ends = certificate.chain()?.first().and_then(|own| {
-            let seconds = X509Certificate::from_der(own).ok()?.1.validity().not_after.timestamp();
-            Some(WallTime(u64::try_from(seconds).ok()?.saturating_mul(1_000)))
-        });
-        Ok(Self { server: Arc::new(server), client: Arc::new(client), ends })
+
+        let expires_at = certificate.chain()?.first().and_then(expiry_of);
+        Ok(Self { server: Arc::new(server), client: Arc::new(client), expires_at })
     }
 
-    /// Runs a handshake with itself in memory. A failure here would recur with every other node.
+    /// Runs a handshake between the client and the server in memory, and returns the chain that a
+    /// peer sees. A failure here would recur with every other node.
     fn self_test(&self) -> Result<Vec<CertificateDer<'static>>, Box<dyn std::error::Error>> {
-        let mut ends = [
-            Connection::from(ClientConnection::new(Arc::clone(&self.client), NAME.try_into()?)?),
-            Connection::from(ServerConnection::new(Arc::clone(&self.server))?),
-        ];
-        while ends[0].wants_write() {
+        let mut sender = Connection::from(ClientConnection::new(
+            Arc::clone(&self.client),
+            NODE_DNS_NAME.try_into()?,
+        )?);
+        let mut receiver = Connection::from(ServerConnection::new(Arc::clone(&self.server))?);
+
+        // The two ends take turns until one has nothing more to send.
+        while sender.wants_write() {
             let mut bytes = Vec::new();
-            while ends[0].wants_write() {
-                ends[0].write_tls(&mut bytes)?;
+            while sender.wants_write() {
+                sender.write_tls(&mut bytes)?;
             }
+
             let mut unread = bytes.as_slice();
             while !unread.is_empty() {
-                ends[1].read_tls(&mut unread)?;
-                ends[1].process_new_packets()?;
+                receiver.read_tls(&mut unread)?;
+                receiver.process_new_packets()?;
             }
-            ends.swap(0, 1);
+            std::mem::swap(&mut sender, &mut receiver);
         }
-        Ok(ends[0].peer_certificates().unwrap_or_default().to_vec())
+
+        Ok(sender.peer_certificates().unwrap_or_default().to_vec())
     }
+}
+
+fn expiry_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
+    let (_rest, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let seconds = parsed.validity().not_after.timestamp();
+    Some(WallTime(u64::try_from(seconds).ok()?.saturating_mul(1_000)))
 }
 
 impl Certificates {
@@ -157,7 +178,7 @@ impl Certificates {
             directory: directory.to_owned(),
             revoked: Arc::new(RevocationList::new(directory)),
             tls: Renewable::open(directory, read_files, Tls::new)?,
-            cluster_key: read_key(&directory.join(CLUSTER_KEY))?,
+            cluster_key: read_key(&directory.join(CLUSTER_KEY_FILE))?,
             gossip: GossipKeys::read(directory)?,
         })
     }
@@ -168,14 +189,20 @@ impl Certificates {
         self.tls.clone().follow(Part::Link, observer, renewed).await;
     }
 
+    /// Builds the TLS settings from changed files. They must pass the checks that peers will apply,
+    /// so that a bad renewal cannot lock this node out of its cluster.
     fn renewed(&self, files: &[Pem; 3], roles: &[Hello]) -> Result<Tls, NodeError> {
-        let (tls, [_, certificate, _]) = (Tls::new(files)?, files);
+        let tls = Tls::new(files)?;
+        let [_authority, certificate, _key] = files;
         let refused = |error: &dyn std::fmt::Display| {
             certificate.unusable(format!("other nodes would reject this one: {error}"))
         };
+
         let chain = tls.self_test().map_err(|error| refused(&error))?;
-        let certified = self.certified(Some(&chain)).map_err(|error| refused(&error))?;
-        roles.iter().try_for_each(|role| certified.check(role)).map_err(|error| refused(&error))?;
+        let identity = self.identify_peer(Some(&chain)).map_err(|error| refused(&error))?;
+        for hello in roles {
+            identity.check(hello).map_err(|error| refused(&error))?;
+        }
         Ok(tls)
     }
 
@@ -185,8 +212,8 @@ impl Certificates {
     }
 
     /// The end of the validity of the current certificate.
-    pub(crate) fn ends(&self) -> Option<WallTime> {
-        self.tls.current().ends
+    pub(crate) fn expires_at(&self) -> Option<WallTime> {
+        self.tls.current().expires_at
     }
 
     /// The key with which gates encrypt secrets, if the directory contains one.
@@ -194,41 +221,47 @@ impl Certificates {
         self.cluster_key
     }
 
+    /// Runs the server's side of the TLS handshake, and identifies the peer.
     pub(crate) async fn accept(
         &self,
-        stream: tokio::net::TcpStream,
-    ) -> io::Result<(tokio_rustls::server::TlsStream<tokio::net::TcpStream>, PeerIdentity)> {
+        stream: TcpStream,
+    ) -> io::Result<(tokio_rustls::server::TlsStream<TcpStream>, PeerIdentity)> {
         let address = stream.peer_addr()?.ip();
         let stream = TlsAcceptor::from(self.tls.current().server).accept(stream).await?;
-        let certified = self.certified(stream.get_ref().1.peer_certificates())?;
-        Ok((stream, PeerIdentity { address: Some(address), ..certified }))
+
+        let (_socket, session) = stream.get_ref();
+        let peer_identity = self.identify_peer(session.peer_certificates())?;
+        Ok((stream, PeerIdentity { address: Some(address), ..peer_identity }))
     }
 
+    /// Runs the client's side of the TLS handshake, and identifies the peer.
     pub(crate) async fn connect(
         &self,
-        stream: tokio::net::TcpStream,
-    ) -> io::Result<(tokio_rustls::client::TlsStream<tokio::net::TcpStream>, PeerIdentity)> {
-        let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
+        stream: TcpStream,
+    ) -> io::Result<(tokio_rustls::client::TlsStream<TcpStream>, PeerIdentity)> {
+        let name = ServerName::try_from(NODE_DNS_NAME).map_err(io::Error::other)?;
         let address = stream.peer_addr()?.ip();
         let stream = TlsConnector::from(self.tls.current().client).connect(name, stream).await?;
-        let certified = self.certified(stream.get_ref().1.peer_certificates())?;
-        Ok((stream, PeerIdentity { address: Some(address), ..certified }))
+
+        let (_socket, session) = stream.get_ref();
+        let peer_identity = self.identify_peer(session.peer_certificates())?;
+        Ok((stream, PeerIdentity { address: Some(address), ..peer_identity }))
     }
 
     /// The identity in the peer's certificate; an error if it was revoked.
-    fn certified(&self, chain: Option<&[CertificateDer<'_>]>) -> io::Result<PeerIdentity> {
-        let certified = certified(chain, Arc::clone(&self.revoked))?;
-        if certified.is_revoked(Instant::now())? {
+    fn identify_peer(&self, chain: Option<&[CertificateDer<'_>]>) -> io::Result<PeerIdentity> {
+        let peer_identity = parse_identity(chain, Arc::clone(&self.revoked))?;
+        if peer_identity.is_revoked(Instant::now())? {
             let message = "the peer's certificate was revoked";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
         }
-        Ok(certified)
+        Ok(peer_identity)
     }
 }
 
 impl RevocationList {
     fn new(directory: &Path) -> Self {
-        Self { path: directory.join(REVOKED), last: Mutex::default() }
+        Self { path: directory.join(REVOKED_FILE), last: Mutex::default() }
     }
 
     /// The content of the file, with one certificate per line.
@@ -248,7 +281,7 @@ impl RevocationList {
 }
 
 impl PeerIdentity {
-    /// Callers treat an error as a revocation (fail closed).
+    /// Whether the revocation list has this certificate. Callers treat an error as a revocation.
     fn is_revoked(&self, now: Instant) -> io::Result<bool> {
         let known = self.revoked.list(now)?;
         let mut listed = known.lines().filter_map(|line| line.split_whitespace().next());
@@ -278,6 +311,7 @@ impl PeerIdentity {
         if is_match {
             return Ok(());
         }
+
         Err(HelloError::Certificate {
             claimed: format!("{} of {} in {}", hello.role, hello.cluster, hello.datacenter),
             certified: format!(
@@ -290,36 +324,41 @@ impl PeerIdentity {
     }
 }
 
-fn certified(
+/// Reads a node's identity from the URI `hyperscale://CLUSTER/DATACENTER/ROLE+ROLE` in its
+/// certificate. TLS has verified the chain already.
+fn parse_identity(
     chain: Option<&[CertificateDer<'_>]>,
     revoked: Arc<RevocationList>,
 ) -> io::Result<PeerIdentity> {
-    let bad = |message: &str| io::Error::new(io::ErrorKind::InvalidData, message.to_owned());
-    let first = chain.and_then(<[_]>::first).ok_or_else(|| bad("the peer sent no certificate"))?;
+    let invalid = |message: &str| io::Error::new(io::ErrorKind::InvalidData, message.to_owned());
+    let first =
+        chain.and_then(<[_]>::first).ok_or_else(|| invalid("the peer sent no certificate"))?;
     let (_, certificate) = X509Certificate::from_der(first)
-        .map_err(|error| bad(&format!("the peer's certificate is invalid: {error}")))?;
+        .map_err(|error| invalid(&format!("the peer's certificate is invalid: {error}")))?;
+
     let names = certificate
         .subject_alternative_name()
         .ok()
         .flatten()
-        .ok_or_else(|| bad("the peer's certificate has no names"))?;
+        .ok_or_else(|| invalid("the peer's certificate has no names"))?;
     let uri = names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix(SCHEME),
+        GeneralName::URI(uri) => uri.strip_prefix(NODE_URI_SCHEME),
         _ => None,
     });
-    let uri = uri.ok_or_else(|| bad("the peer's certificate does not belong to a node"))?;
-    let mut parts = uri.split('/');
-    match (parts.next(), parts.next(), parts.next(), parts.next()) {
-        (Some(cluster), Some(datacenter), Some(roles), None) => Ok(PeerIdentity {
-            cluster: cluster.to_owned(),
-            datacenter: datacenter.to_owned(),
-            roles: roles.split('+').map(str::to_owned).collect(),
-            fingerprint: fingerprint(first),
-            revoked,
-            address: None,
-        }),
-        _ => Err(bad("the peer's certificate does not belong to a node")),
-    }
+    let uri = uri.ok_or_else(|| invalid("the peer's certificate does not belong to a node"))?;
+
+    let segments: Vec<&str> = uri.split('/').collect();
+    let [cluster, datacenter, roles] = segments[..] else {
+        return Err(invalid("the peer's certificate does not belong to a node"));
+    };
+    Ok(PeerIdentity {
+        cluster: cluster.to_owned(),
+        datacenter: datacenter.to_owned(),
+        roles: roles.split('+').map(str::to_owned).collect(),
+        fingerprint: fingerprint(first),
+        revoked,
+        address: None,
+    })
 }
 
 #[cfg(test)]
@@ -344,7 +383,8 @@ mod tests {
 
         let pem = fs::read(node.join("node.pem")).unwrap();
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem).map(Result::unwrap).collect();
-        let certified = certified(Some(&chain), Arc::new(RevocationList::new(&node))).unwrap();
+        let peer_identity =
+            parse_identity(Some(&chain), Arc::new(RevocationList::new(&node))).unwrap();
         let hello = |cluster: &str, datacenter: &str, role| Hello {
             cluster: cluster.to_owned(),
             environment: "test".to_owned(),
@@ -360,10 +400,10 @@ mod tests {
             process: None,
         };
 
-        assert_eq!(certified.check(&hello("blue", "eu", Role::Worker)), Ok(()));
-        assert!(certified.check(&hello("red", "eu", Role::Worker)).is_err());
-        assert!(certified.check(&hello("blue", "us", Role::Worker)).is_err());
-        assert!(certified.check(&hello("blue", "eu", Role::Gate)).is_err());
+        assert_eq!(peer_identity.check(&hello("blue", "eu", Role::Worker)), Ok(()));
+        assert!(peer_identity.check(&hello("red", "eu", Role::Worker)).is_err());
+        assert!(peer_identity.check(&hello("blue", "us", Role::Worker)).is_err());
+        assert!(peer_identity.check(&hello("blue", "eu", Role::Gate)).is_err());
         // A renewal overwrites the certificate while it is in use.
         make_node(&ca, &node, "blue", "eu", &[Role::Manager], Duration::from_secs(60)).unwrap();
         Certificates::read(&node).unwrap();
@@ -393,7 +433,7 @@ mod tests {
         let [_, foreign, foreign_key] = make("foreign", "other", Role::Worker);
         let own = Certificates::read(&at("own")).unwrap();
         let identity =
-            crate::storage::directory::Identity { node: NodeId(1), incarnation: Incarnation(1) };
+            crate::storage::identity::Identity { node: NodeId(1), incarnation: Incarnation(1) };
         let roles = [crate::NodeConfig::local(1).hello(identity, Role::Worker, Role::Manager)];
         let refusal = |files| own.renewed(&files, &roles).err().map(|error| error.to_string());
 
@@ -414,7 +454,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let revoked = Arc::new(RevocationList::new(directory.path()));
         let is_revoked = |fingerprint: &str, now| {
-            let certified = PeerIdentity {
+            let peer_identity = PeerIdentity {
                 cluster: "blue".to_owned(),
                 datacenter: "eu".to_owned(),
                 roles: Vec::new(),
@@ -422,9 +462,9 @@ mod tests {
                 revoked: Arc::clone(&revoked),
                 address: None,
             };
-            certified.is_revoked(now).map_err(|error| error.kind())
+            peer_identity.is_revoked(now).map_err(|error| error.kind())
         };
-        let (path, now) = (directory.path().join(REVOKED), Instant::now());
+        let (path, now) = (directory.path().join(REVOKED_FILE), Instant::now());
         fs::write(&path, "stolen its/node.pem\n").unwrap();
         assert_eq!((is_revoked("stolen", now), is_revoked("good", now)), (Ok(true), Ok(false)));
 
