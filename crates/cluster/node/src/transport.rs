@@ -7,3 +7,4 @@ pub(crate) mod ledger_chunks;
 pub(crate) mod link;
 pub(crate) mod links;
 pub(crate) mod net;
+pub(crate) mod outbox;

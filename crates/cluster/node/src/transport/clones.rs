@@ -26,7 +26,8 @@ const POLLS: u32 = 70;
 /// could otherwise stop all gates.
 const STARTUP: Duration = Duration::from_secs(60);
 
-/// The process at the other end of an open link. The link owns this.
+/// The process at the other end of an open link. The link owns this value, so it ends with the
+/// link.
 #[derive(Debug)]
 pub(crate) struct LinkedProcess {
     node: NodeId,
@@ -42,6 +43,7 @@ impl LinkedProcess {
         self.heard_at.set(Instant::now());
     }
 
+    /// The stamp of the handshake, with the uptime that the process has by now.
     fn current_stamp(&self) -> ProcessStamp {
         let uptime = self.stamp.uptime.saturating_add(self.linked_at.elapsed());
         ProcessStamp { uptime, ..self.stamp }
@@ -71,16 +73,21 @@ impl CloneGuard {
     }
 
     /// Refuses an authenticated peer if it is a clone, or if this process is a clone of the peer.
+    ///
+    /// The link must keep the returned value while it is open. Workers and peers without a process
+    /// stamp are not tracked, and yield `None`.
     pub(crate) async fn admit(
         &self,
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<Option<Rc<LinkedProcess>>, HelloError> {
-        let Some(stamp) = theirs.process.filter(|_| theirs.role != Role::Worker) else {
+        let Some(stamp) = theirs.process else { return Ok(None) };
+        if theirs.role == Role::Worker {
             return Ok(None);
-        };
+        }
 
-        if (theirs.node, theirs.role) == (ours.node, ours.role) && stamp.token != self.token {
+        let claims_our_identity = theirs.node == ours.node && theirs.role == ours.role;
+        if claims_our_identity && stamp.token != self.token {
             if ours.process.is_some_and(|own| own.is_younger_than(stamp)) {
                 self.on_refused(ours, theirs);
             }
@@ -95,6 +102,7 @@ impl CloneGuard {
             linked_at: now,
             heard_at: Cell::new(now),
         });
+
         // After a restart, the link of the previous process closes or falls silent. Polls are
         // counted instead of time, so that a pause of this process cannot cut the wait short.
         for _ in 0..POLLS {
@@ -109,6 +117,7 @@ impl CloneGuard {
         Err(HelloError::Cloned)
     }
 
+    /// Whether an older process with the peer's identity has recently sent a frame.
     fn hears_older_process(&self, peer: &LinkedProcess) -> bool {
         self.linked.borrow().iter().filter_map(Weak::upgrade).any(|other| {
             (other.node, other.role) == (peer.node, peer.role)

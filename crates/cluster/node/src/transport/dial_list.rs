@@ -26,6 +26,7 @@ impl DialList {
         if addresses.iter().any(|address| taken.contains_key(address)) {
             return None;
         }
+
         taken.extend(addresses.iter().map(|&address| (address, false)));
         Some(DialClaim { list: self.clone(), addresses })
     }

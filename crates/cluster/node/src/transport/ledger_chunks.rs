@@ -11,6 +11,7 @@ use crate::transport::links::Links;
 /// Splits outgoing ledger messages, and reassembles incoming ones.
 #[derive(Debug, Default)]
 pub(crate) struct LedgerChunks {
+    /// The number of the last message sent, which all its chunks carry.
     last_number: u64,
     assemblies: BTreeMap<NodeId, Assembly>,
 }
@@ -40,6 +41,7 @@ impl LedgerChunks {
         else {
             return Some(message);
         };
+
         let assembly = self.assemblies.entry(from).or_default();
         if let Some(message) = assembly.take(number, offset, total, bytes) {
             ledger.handle(now, Input::Peer { from, message });

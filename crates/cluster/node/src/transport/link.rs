@@ -2,31 +2,36 @@
 //!
 //! The stream is a TLS socket, or memory within a process. Messages without a link, or that exceed
 //! the capacity of a slow link, are dropped; roles repeat messages that are not acknowledged.
+//!
+//! | State | What happens | Ends when |
+//! |---|---|---|
+//! | hellos | the dialing end sends its [`Hello`], then the accepting end | both have arrived |
+//! | verdicts | each end checks the other, and sends the result | both accept, or one refuses |
+//! | up | the role gets [`LinkEvent::Up`], then messages | a [`LinkError`] occurs |
+//! | down | the role gets [`LinkEvent::Down`] | |
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_model::{Class, NodeId, Role};
+use hyperscale_model::{NodeId, Role};
 use hyperscale_wire::{
     DecodeError, EncodeError, FrameDecoder, FrameError, Hello, HelloError, Message, decode_message,
-    decode_value, encode_frame, encode_message,
+    decode_value, encode_frame,
 };
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Notify, mpsc};
+use tokio::time::timeout;
 
 use crate::roles::drive::deliver;
 use crate::security::tls::PeerIdentity;
 use crate::transport::clones::{CloneGuard, LinkedProcess};
+use crate::transport::outbox::Outbox;
 
-/// Maximum number of queued frames per link, not counting control frames.
-const WAITING_MAX: usize = 500;
-const CONTROL_WAITING_MAX: usize = 10_000;
+/// Size of the buffer for one read from the stream.
 const READ_BYTES: usize = 64 << 10;
 
 /// The reason why a link ended or was not established.
@@ -62,13 +67,14 @@ pub(crate) enum LinkError {
 }
 
 /// Maximum time for the handshake, which includes the check for a clone.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle timeout at the dialing end, and between managers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle timeout at the accepting end. It is less urgent, because that end does not redial.
 const ACCEPTOR_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle time after which an end sends an empty frame.
 const KEEPALIVE: Duration = Duration::from_secs(1);
+/// A keepalive: the length prefix of a frame without a body.
 const EMPTY_FRAME: [u8; 4] = [0; 4];
 
 /// Selects the local role for an incoming link, and returns its hello and its event channel.
@@ -116,10 +122,14 @@ impl LinkError {
 }
 
 /// An event that a link sends to its role.
+///
+/// A peer may reconnect before its old link is down, so the outbox tells the two links apart.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
+    /// The handshake has succeeded.
     Up {
         peer: Box<Hello>,
+        /// The fingerprint of the peer's certificate; `None` within a process.
         certificate: Option<String>,
         /// `None` within a process.
         address: Option<IpAddr>,
@@ -167,97 +177,12 @@ impl Drop for DownGuard {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PushOutcome {
-    Fits,
-    /// The queue was full.
-    OldestDropped {
-        is_control: bool,
-    },
-}
-
-/// The send queue of a link.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Outbox(Rc<Shared>);
-
-#[derive(Debug, Default)]
-struct Shared {
-    queue: RefCell<Queue>,
-    ready: Notify,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    control: VecDeque<Vec<u8>>,
-    other: VecDeque<Vec<u8>>,
-    is_closed: bool,
-}
-
-impl Outbox {
-    /// Queues a message. Control frames are sent first; a full queue drops its oldest frame.
-    pub(crate) fn push(&self, message: &Message) -> Result<PushOutcome, EncodeError> {
-        let frame = encode_message(message)?;
-        let mut queue = self.0.queue.borrow_mut();
-        let Queue { control, other, .. } = &mut *queue;
-        let is_control = match message.class() {
-            Class::Control => true,
-            Class::Dispatch | Class::Progress | Class::Bulk => false,
-        };
-        let (frames, max) =
-            if is_control { (control, CONTROL_WAITING_MAX) } else { (other, WAITING_MAX) };
-        let mut pushed = PushOutcome::Fits;
-        if frames.len() >= max {
-            frames.pop_front();
-            pushed = PushOutcome::OldestDropped { is_control };
-        }
-        frames.push_back(frame);
-        self.0.ready.notify_one();
-        Ok(pushed)
-    }
-
-    /// Ends the link once what is queued has been written.
-    pub(crate) fn close(&self) {
-        self.0.queue.borrow_mut().is_closed = true;
-        self.0.ready.notify_one();
-    }
-
-    /// The numbers of queued control frames and other frames.
-    #[cfg(test)]
-    pub(crate) fn waiting(&self) -> (usize, usize) {
-        let queue = self.0.queue.borrow();
-        (queue.control.len(), queue.other.len())
-    }
-
-    /// Whether both are the same link.
-    pub(crate) fn is(&self, other: &Self) -> bool {
-        Rc::ptr_eq(&self.0, &other.0)
-    }
-
-    /// All queued frames, concatenated; `None` once the outbox is closed and empty.
-    async fn next(&self) -> Option<Vec<u8>> {
-        loop {
-            {
-                let mut queue = self.0.queue.borrow_mut();
-                let frames = queue.control.len() + queue.other.len();
-                if frames > 0 {
-                    let Queue { control, other, .. } = &mut *queue;
-                    return Some(control.drain(..).chain(other.drain(..)).flatten().collect());
-                }
-                if queue.is_closed {
-                    return None;
-                }
-            }
-            self.0.ready.notified().await;
-        }
-    }
-}
-
 /// Runs a link from its handshake to its end. The dialing end reports to `events`, the accepting
 /// end to the role that it selects.
 pub(crate) async fn run<S>(
     stream: S,
     end: End<'_>,
-    certified: Option<&PeerIdentity>,
+    peer_identity: Option<&PeerIdentity>,
     clones: &CloneGuard,
     events: Option<mpsc::Sender<LinkEvent>>,
 ) -> LinkError
@@ -267,103 +192,157 @@ where
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut frames = Frames { decoder: FrameDecoder::default(), reader: &mut reader };
     let is_dialer = matches!(end, End::Dialer(..));
-    let greeting = handshake(&mut frames, &mut writer, end, certified, clones);
-    let Greeting { our_role, theirs, picked, process } =
-        match tokio::time::timeout(HANDSHAKE, greeting).await {
-            Ok(Ok(greeting)) => greeting,
+
+    let handshake = handshake(&mut frames, &mut writer, end, peer_identity, clones);
+    let Established { our_role, theirs, selected_events, process } =
+        match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(Ok(established)) => established,
             Ok(Err(error)) => return error,
             Err(_) => return LinkError::Silent,
         };
-    let Some(events) = picked.or(events) else { return LinkError::Closed };
-    let Hello { node: peer, role, .. } = theirs;
-    // In-process links lose nothing, so they need no idle timeout.
-    let is_over_network = certified.is_some();
-    let has_short_timeout = is_dialer || (role, our_role) == (Role::Manager, Role::Manager);
-    let idle_timeout = if has_short_timeout { IDLE_TIMEOUT } else { ACCEPTOR_IDLE_TIMEOUT };
+    let Some(events) = selected_events.or(events) else { return LinkError::Closed };
+    let Hello { node: peer, role: peer_role, .. } = theirs;
+
     let outbox = Outbox::default();
-    let certificate = certified.map(|certified| certified.fingerprint().to_owned());
-    let address = certified.and_then(|certified| certified.address);
+    let certificate = peer_identity.map(|identity| identity.fingerprint().to_owned());
+    let address = peer_identity.and_then(|identity| identity.address);
     let up = LinkEvent::Up { peer: Box::new(theirs), certificate, address, outbox: outbox.clone() };
     if events.send(up).await.is_err() {
         return LinkError::Closed;
     }
+
     let down = Some(LinkEvent::Down { peer, outbox: outbox.clone() });
     let mut guard = DownGuard { events: events.clone(), down };
-    let reading = async {
-        loop {
-            // The timeout covers the whole frame, because a partial frame holds memory.
-            let body = if is_over_network {
-                match tokio::time::timeout(idle_timeout, frames.next()).await {
-                    Ok(body) => body,
-                    Err(_) => return LinkError::Silent,
-                }
-            } else {
-                frames.next().await
-            };
-            if let Some(process) = &process {
-                process.note_frame();
-            }
-            if body.as_ref().is_ok_and(Vec::is_empty) {
-                continue; // A keepalive.
-            }
-            let message = match body.map(|body| decode_message(&body)) {
-                Ok(Ok(message)) => Box::new(message),
-                Ok(Err(error @ DecodeError::Unknown(_))) => {
-                    if events.send(LinkEvent::Unknown { from: peer, error }).await.is_err() {
-                        return LinkError::Closed;
-                    }
-                    continue;
-                }
-                Ok(Err(error)) => return error.into(),
-                Err(error) => return error,
-            };
-            if !message.may_pass(role, our_role) {
-                return LinkError::Forbidden { from: role, to: our_role, name: message.name() };
-            }
-            let event = LinkEvent::Message { from: peer, outbox: outbox.clone(), message };
-            if events.send(event).await.is_err() {
-                return LinkError::Closed;
-            }
-        }
-    };
-    let writing = async {
-        // A timeout means that a keepalive is due.
-        while let Some(bytes) = tokio::time::timeout(KEEPALIVE, outbox.next())
-            .await
-            .unwrap_or_else(|_| Some(EMPTY_FRAME.to_vec()))
-        {
-            if let Err(error) = writer.write_all(&bytes).await {
-                return LinkError::Io(error);
-            }
-            if let Err(error) = writer.flush().await {
-                return LinkError::Io(error);
-            }
-        }
-        match writer.shutdown().await {
-            Ok(()) => LinkError::Closed,
-            Err(error) => LinkError::Io(error),
-        }
-    };
-    let revoked = async {
-        match certified {
-            Some(certified) => match certified.until_revoked().await {
-                Ok(()) => LinkError::Revoked,
-                Err(error) => LinkError::Io(error),
-            },
-            None => std::future::pending().await,
-        }
+
+    // In-process links lose nothing, so they need no idle timeout.
+    let is_over_network = peer_identity.is_some();
+    let receiver = Receiver {
+        peer,
+        peer_role,
+        our_role,
+        idle_timeout: is_over_network.then(|| idle_timeout(is_dialer, our_role, peer_role)),
+        process: process.as_deref(),
+        outbox: &outbox,
+        events: &events,
     };
     let error = tokio::select! {
-        error = reading => error,
-        error = writing => error,
-        error = revoked => error,
+        error = receiver.read_messages(&mut frames) => error,
+        error = write_frames(&mut writer, &outbox) => error,
+        error = until_revoked(peer_identity) => error,
     };
+
+    // The role's queue may be full. A restarted peer must not count as a clone during that wait.
     drop(process);
     deliver(&events, LinkEvent::Down { peer, outbox }).await;
     guard.down = None;
     error
 }
 
+fn idle_timeout(is_dialer: bool, our_role: Role, peer_role: Role) -> Duration {
+    let is_between_managers = our_role == Role::Manager && peer_role == Role::Manager;
+    if is_dialer || is_between_managers { IDLE_TIMEOUT } else { ACCEPTOR_IDLE_TIMEOUT }
+}
+
+/// The receiving half of an established link.
+struct Receiver<'a> {
+    peer: NodeId,
+    peer_role: Role,
+    our_role: Role,
+    idle_timeout: Option<Duration>,
+    process: Option<&'a LinkedProcess>,
+    outbox: &'a Outbox,
+    events: &'a mpsc::Sender<LinkEvent>,
+}
+
+impl Receiver<'_> {
+    /// Passes the peer's messages to the role, and returns the error that ends the link.
+    async fn read_messages<R: AsyncRead + Unpin>(&self, frames: &mut Frames<'_, R>) -> LinkError {
+        loop {
+            if let Err(error) = self.read_frame(frames).await {
+                return error;
+            }
+        }
+    }
+
+    async fn read_frame<R: AsyncRead + Unpin>(
+        &self,
+        frames: &mut Frames<'_, R>,
+    ) -> Result<(), LinkError> {
+        // The timeout covers the whole frame, because a partial frame holds memory.
+        let body = match self.idle_timeout {
+            Some(limit) => {
+                timeout(limit, frames.next()).await.map_err(|_elapsed| LinkError::Silent)?
+            }
+            None => frames.next().await,
+        };
+        if let Some(process) = self.process {
+            process.note_frame();
+        }
+
+        let body = body?;
+        if body.is_empty() {
+            return Ok(()); // A keepalive.
+        }
+
+        let event = self.decode(body)?;
+        self.events.send(event).await.map_err(|_role_ended| LinkError::Closed)
+    }
+
+    /// Decodes a frame. A message of another version is skipped, so that releases can be mixed.
+    /// A malformed message ends the link, as does one that the peer's role must not send.
+    fn decode(&self, body: Vec<u8>) -> Result<LinkEvent, LinkError> {
+        let message = match decode_message(&body) {
+            Ok(message) => Box::new(message),
+            Err(error @ DecodeError::Unknown(_)) => {
+                return Ok(LinkEvent::Unknown { from: self.peer, error });
+            }
+            Err(error) => return Err(error.into()),
+        };
+
+        if !message.may_pass(self.peer_role, self.our_role) {
+            return Err(LinkError::Forbidden {
+                from: self.peer_role,
+                to: self.our_role,
+                name: message.name(),
+            });
+        }
+        Ok(LinkEvent::Message { from: self.peer, outbox: self.outbox.clone(), message })
+    }
+}
+
+/// Writes queued frames, or keepalives while there are none, until the outbox is closed.
+async fn write_frames<W: AsyncWrite + Unpin>(writer: &mut W, outbox: &Outbox) -> LinkError {
+    loop {
+        let bytes = match timeout(KEEPALIVE, outbox.next()).await {
+            Ok(Some(frames)) => frames,
+            Ok(None) => break,
+            Err(_idle) => EMPTY_FRAME.to_vec(),
+        };
+
+        if let Err(error) = writer.write_all(&bytes).await {
+            return LinkError::Io(error);
+        }
+        if let Err(error) = writer.flush().await {
+            return LinkError::Io(error);
+        }
+    }
+
+    match writer.shutdown().await {
+        Ok(()) => LinkError::Closed,
+        Err(error) => LinkError::Io(error),
+    }
+}
+
+/// Waits until the peer's certificate is revoked. Never returns for an in-process link.
+async fn until_revoked(peer_identity: Option<&PeerIdentity>) -> LinkError {
+    let Some(peer_identity) = peer_identity else { return std::future::pending().await };
+    match peer_identity.until_revoked().await {
+        Ok(()) => LinkError::Revoked,
+        Err(error) => LinkError::Io(error),
+    }
+}
+
+/// Splits a byte stream into frames.
 struct Frames<'a, R> {
     decoder: FrameDecoder,
     reader: &'a mut R,
@@ -375,6 +354,7 @@ impl<R: AsyncRead + Unpin> Frames<'_, R> {
             if let Some(body) = self.decoder.next_frame()? {
                 return Ok(body);
             }
+
             let mut bytes = Vec::with_capacity(READ_BYTES);
             if self.reader.read_buf(&mut bytes).await? == 0 {
                 return Err(LinkError::Closed);
@@ -389,11 +369,12 @@ impl<R: AsyncRead + Unpin> Frames<'_, R> {
 }
 
 /// The result of a handshake.
-struct Greeting {
+struct Established {
     our_role: Role,
     theirs: Hello,
     /// The event channel of the role that the accepting end has selected.
-    picked: Option<mpsc::Sender<LinkEvent>>,
+    selected_events: Option<mpsc::Sender<LinkEvent>>,
+    /// Lets the check for clones see that the peer's process is still linked.
     process: Option<Rc<LinkedProcess>>,
 }
 
@@ -402,64 +383,114 @@ async fn handshake<R, W>(
     frames: &mut Frames<'_, R>,
     writer: &mut W,
     end: End<'_>,
-    certified: Option<&PeerIdentity>,
+    peer_identity: Option<&PeerIdentity>,
     clones: &CloneGuard,
-) -> Result<Greeting, LinkError>
+) -> Result<Established, LinkError>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let (ours, theirs, expected, picked) = match end {
+    let hellos = exchange_hellos(frames, writer, end, clones).await?;
+    let admitted = admit_peer(&hellos, peer_identity, clones).await;
+    let (process, our_verdict) = match admitted {
+        Ok(process) => (process, hellos.check_pairing()),
+        Err(error) => (None, Err(error)),
+    };
+    let Hellos { ours, theirs, selected_events, .. } = hellos;
+
+    // Of two peers, the one with the higher ID opens their link. A call from the other one is
+    // refused, but gives our role the address to dial.
+    if our_verdict == Err(HelloError::Callback)
+        && let Some(events) = &selected_events
+    {
+        let certificate = peer_identity.map(|identity| identity.fingerprint().to_owned());
+        let request = LinkEvent::DialBackRequested { peer: Box::new(theirs.clone()), certificate };
+        deliver(events, request).await;
+    }
+
+    // A refusal is sent too, so that the peer can log the reason.
+    send(writer, &our_verdict).await?;
+    our_verdict.map_err(LinkError::Refused)?;
+
+    let their_verdict: Result<(), HelloError> = frames.value().await?;
+    if their_verdict == Err(HelloError::Cloned) {
+        clones.on_refused(&ours, &theirs);
+    }
+    their_verdict.map_err(LinkError::RefusedByPeer)?;
+
+    Ok(Established { our_role: ours.role, theirs, selected_events, process })
+}
+
+/// The state of a handshake after both ends have introduced themselves.
+struct Hellos {
+    ours: Hello,
+    theirs: Hello,
+    expected: ExpectedPeer,
+    /// The event channel of the selected role; `None` at the dialing end.
+    selected_events: Option<mpsc::Sender<LinkEvent>>,
+}
+
+impl Hellos {
+    /// Checks that the dialing end has reached the node that it wanted, and was the one to dial.
+    fn check_pairing(&self) -> Result<(), HelloError> {
+        let Self { ours, theirs, .. } = self;
+        let is_acceptor = self.selected_events.is_some();
+        if is_acceptor {
+            return ours.check_caller(theirs);
+        }
+
+        match self.expected {
+            ExpectedPeer::Node(expected) if expected != theirs.node => {
+                Err(HelloError::Expected { expected, found: theirs.node })
+            }
+            ExpectedPeer::AnyBut(own) if own == theirs.node => Err(HelloError::Itself),
+            ExpectedPeer::Any | ExpectedPeer::Node(_) | ExpectedPeer::AnyBut(_) => Ok(()),
+        }
+    }
+}
+
+async fn exchange_hellos<R, W>(
+    frames: &mut Frames<'_, R>,
+    writer: &mut W,
+    end: End<'_>,
+    clones: &CloneGuard,
+) -> Result<Hellos, LinkError>
+where
+    R: AsyncRead + Unpin,
+    W: AsyncWrite + Unpin,
+{
+    match end {
         End::Dialer(ours, expected) => {
             let ours = clones.stamped(ours.clone());
             send(writer, &ours).await?;
-            (ours, frames.value::<Hello>().await?, expected, None)
+            let theirs = frames.value().await?;
+            Ok(Hellos { ours, theirs, expected, selected_events: None })
         }
-        End::Acceptor(pick) => {
+        End::Acceptor(select_role) => {
             let theirs: Hello = frames.value().await?;
-            let Some((ours, events)) = pick(&theirs) else {
+            let Some((ours, events)) = select_role(&theirs) else {
                 return Err(LinkError::NoRole(theirs.to));
             };
+
             let ours = clones.stamped(ours);
             send(writer, &ours).await?;
-            (ours, theirs, ExpectedPeer::Any, Some(events))
+            Ok(Hellos { ours, theirs, expected: ExpectedPeer::Any, selected_events: Some(events) })
         }
-    };
+    }
+}
 
-    let verdict = ours.check(&theirs);
-    let mut verdict = verdict.and_then(|()| certified.map_or(Ok(()), |is| is.check(&theirs)));
-    let mut process = None;
-    if verdict.is_ok() {
-        verdict = clones.admit(&ours, &theirs).await.map(|admitted| process = admitted);
+/// Checks that the peer fits this cluster, matches its certificate, and is not a clone. The check
+/// for clones can stop this process, so only an authenticated peer reaches it.
+async fn admit_peer(
+    Hellos { ours, theirs, .. }: &Hellos,
+    peer_identity: Option<&PeerIdentity>,
+    clones: &CloneGuard,
+) -> Result<Option<Rc<LinkedProcess>>, HelloError> {
+    ours.check(theirs)?;
+    if let Some(peer_identity) = peer_identity {
+        peer_identity.check(theirs)?;
     }
-    let verdict = verdict.and_then(|()| match expected {
-        ExpectedPeer::Node(expected) if expected != theirs.node => {
-            Err(HelloError::Expected { expected, found: theirs.node })
-        }
-        ExpectedPeer::AnyBut(own) if own == theirs.node => Err(HelloError::Itself),
-        ExpectedPeer::Any | ExpectedPeer::Node(_) | ExpectedPeer::AnyBut(_) => Ok(()),
-    });
-    let verdict = verdict.and_then(|()| match picked {
-        Some(_) => ours.check_caller(&theirs),
-        None => Ok(()),
-    });
-    if let (Err(HelloError::Callback), Some(events)) = (&verdict, &picked) {
-        let certificate = certified.map(|certified| certified.fingerprint().to_owned());
-        deliver(
-            events,
-            LinkEvent::DialBackRequested { peer: Box::new(theirs.clone()), certificate },
-        )
-        .await;
-    }
-
-    send(writer, &verdict).await?;
-    verdict.map_err(LinkError::Refused)?;
-    let verdict: Result<(), HelloError> = frames.value().await?;
-    if verdict == Err(HelloError::Cloned) {
-        clones.on_refused(&ours, &theirs);
-    }
-    verdict.map_err(LinkError::RefusedByPeer)?;
-    Ok(Greeting { our_role: ours.role, theirs, picked, process })
+    clones.admit(ours, theirs).await
 }
 
 async fn send<W: AsyncWrite + Unpin>(
@@ -499,12 +530,14 @@ pub(super) mod tests {
         let (acceptor, mut dialer) = tokio::io::duplex(1 << 16);
         let (to_role, mut events) = mpsc::channel(8);
         let clones = CloneGuard::new(1);
-        let pick = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
+        let select_role = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
         send(&mut dialer, &hello(2, Role::Gate, Role::Manager)).await.unwrap();
         send(&mut dialer, &Ok::<(), HelloError>(())).await.unwrap();
 
         tokio::select! {
-            error = run(acceptor, End::Acceptor(&pick), None, &clones, None) => panic!("ended: {error}"),
+            error = run(acceptor, End::Acceptor(&select_role), None, &clones, None) => {
+                panic!("ended: {error}")
+            }
             up = events.recv() => assert!(matches!(up, Some(LinkEvent::Up { .. }))),
         }
 
@@ -520,7 +553,7 @@ pub(super) mod tests {
         let (acceptor, mut dialer) = tokio::io::duplex(1 << 16);
         let (to_role, mut events) = mpsc::channel(8);
         let clones = CloneGuard::new(1);
-        let pick = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
+        let select_role = |_: &Hello| Some((hello(1, Role::Manager, Role::Gate), to_role.clone()));
         let known = Message::Drain { node: NodeId(3) };
         let sending = async {
             send(&mut dialer, &hello(2, Role::Gate, Role::Manager)).await.unwrap();
@@ -531,7 +564,7 @@ pub(super) mod tests {
         };
 
         let (error, ()) =
-            tokio::join!(run(acceptor, End::Acceptor(&pick), None, &clones, None), sending);
+            tokio::join!(run(acceptor, End::Acceptor(&select_role), None, &clones, None), sending);
 
         assert!(matches!(events.recv().await, Some(LinkEvent::Up { .. })));
         let skipped = events.recv().await;

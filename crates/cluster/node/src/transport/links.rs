@@ -1,13 +1,16 @@
 //! The links of one role.
+//!
+//! A role has at most one link to each node. [`Links`] decides which link is the current one, drops
+//! the events of all others, and handles the messages through which nodes find each other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use hyperscale_engine::Addresses;
 use hyperscale_ledger::Ledger;
 use hyperscale_model::{Incarnation, NodeId, Role, Time};
-use hyperscale_wire::{BetweenPeers, Hello, Message};
+use hyperscale_wire::{BetweenPeers, DecodeError, Hello, Letter, Message};
 
 use crate::discovery::advertised::AdvertisedNodes;
 use crate::discovery::members::GossipHandle;
@@ -15,7 +18,8 @@ use crate::discovery::voter_list::Founding;
 use crate::error::chain;
 use crate::telemetry::observe::{Count, Observer, Part};
 use crate::telemetry::readiness::{AwaitedNodes, HealthReport, VoterStatus};
-use crate::transport::link::{LinkEvent, Outbox, PushOutcome};
+use crate::transport::link::LinkEvent;
+use crate::transport::outbox::{Outbox, PushOutcome};
 
 /// Maximum number of gate and manager IDs that are reserved.
 const RESERVED_IDS_MAX: usize = 1_000;
@@ -24,6 +28,7 @@ const PORTS_MAX: usize = 16;
 /// Maximum number of linked nodes that are reported to a peer.
 const LINKED_MAX: usize = 10_000;
 
+/// The open links of a role, and what it has learned about other nodes through them.
 #[derive(Debug)]
 pub(crate) struct Links {
     up: BTreeMap<NodeId, OpenLink>,
@@ -37,10 +42,11 @@ pub(crate) struct Links {
     pub(crate) advertised: AdvertisedNodes,
     /// The other voters of a gate or manager.
     pub(crate) peers: AdvertisedNodes,
+    /// Whether this node may create the ledger.
     pub(crate) founding: Founding,
+    /// The nodes that should link to this one before it is ready.
     awaited: AwaitedNodes,
-    /// The last logged numbers of all voters and of linked voters.
-    voters: (usize, usize),
+    logged_voters: VoterCounts,
     /// The addresses at which nodes of the cluster listen.
     pub(crate) cluster: Addresses,
 }
@@ -48,6 +54,7 @@ pub(crate) struct Links {
 #[derive(Debug)]
 struct OpenLink {
     role: Role,
+    /// The fingerprint of the peer's certificate; `None` within a process.
     certificate: Option<String>,
     incarnation: Incarnation,
     /// The advertised address of a manager or a gate.
@@ -57,12 +64,28 @@ struct OpenLink {
     outbox: Outbox,
 }
 
+impl OpenLink {
+    /// Whether a new connection may speak for this link's node. A certificate does not contain a
+    /// node ID, so without this check any node could disconnect another one by claiming its ID.
+    fn has_credentials(&self, role: Role, certificate: Option<&str>) -> bool {
+        self.role == role && self.certificate.as_deref() == certificate
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct VoterCounts {
+    all: usize,
+    /// Voters with a link, and this node if it votes.
+    reached: usize,
+}
+
 /// The inputs to the readiness of a gate or manager that only its driver knows.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RoleStatus {
     pub(crate) role: Role,
     pub(crate) node: NodeId,
     pub(crate) is_leaving: bool,
+    /// The role has committed what it needs to act: a gate its session, a leader its fencing token.
     pub(crate) takes_part: bool,
 }
 
@@ -89,106 +112,30 @@ impl Links {
             peers: AdvertisedNodes::new(now),
             founding: Founding::Allowed { voters: None },
             awaited: AwaitedNodes::default(),
-            voters: (0, 0),
+            logged_voters: VoterCounts::default(),
             cluster,
         }
     }
 
-    pub(crate) fn on(&mut self, event: LinkEvent) -> Change {
+    /// Handles the event of a link, and returns what the role must know about it.
+    pub(crate) fn handle_event(&mut self, event: LinkEvent) -> Change {
         match event {
-            LinkEvent::Up { peer, certificate, address: ip, outbox } => {
-                let Hello { node, role, incarnation, address, .. } = *peer;
-                let ports = peer.ports.iter().take(PORTS_MAX);
-                let listens: BTreeSet<SocketAddr> = (ip.into_iter())
-                    .flat_map(|ip| ports.clone().map(move |&port| (ip, port).into()))
-                    .collect();
-                self.cluster.add(listens.iter().copied());
-                // A certificate does not contain a node ID. So a link that claims a linked ID must
-                // present the same certificate, or it could disconnect another node.
-                let is_claimed = self
-                    .up
-                    .get(&node)
-                    .is_some_and(|up| up.role != role || up.certificate != certificate)
-                    || self.reserved_ids.get(&node).is_some_and(|known| *known != role);
-                if is_claimed {
-                    outbox.close();
-                    if let Some(held_back) = self.observer.trouble(Part::Link, "claimed", node) {
-                        tracing::error!(
-                            peer = %peer, held_back,
-                            "link rejected, another certificate already uses this node ID"
-                        );
-                    }
-                    return Change::Nothing;
-                }
-                if matches!(role, Role::Gate | Role::Manager) {
-                    if self.reserved_ids.len() >= RESERVED_IDS_MAX {
-                        self.reserved_ids.retain(|known, _| self.up.contains_key(known));
-                    }
-                    self.reserved_ids.insert(node, role);
-                }
-                // A node may reconnect before its old link times out; the new link wins.
-                if let Some(old) = self.up.insert(
-                    node,
-                    OpenLink { role, certificate, incarnation, address, listens, outbox },
-                ) {
-                    old.outbox.close();
-                    self.observer.decrement(Count::linked(role));
-                }
-                self.observer.count(Count::linked(role));
-                self.awaited.on_up(node);
-                self.review_advertised();
-                if role == peer.to {
-                    self.add_peers(address.map(|address| (node, address)));
-                    self.send_links(node, role);
-                }
-                tracing::info!(peer = %peer, "link up");
-                Change::Up(peer)
+            LinkEvent::Up { peer, certificate, address, outbox } => {
+                self.on_up(peer, certificate, address, outbox)
             }
-            LinkEvent::Message { from, outbox, message } => match self.up.get(&from) {
-                Some(up) if up.outbox.is(&outbox) => {
-                    if let Message::Managers { addresses, closed } = *message {
-                        self.cluster.add(closed.into_iter().chain(addresses.values().copied()));
-                        self.advertised.add(addresses, |node| self.up.contains_key(&node));
-                        return Change::Nothing;
-                    }
-                    if let Message::BetweenPeers(BetweenPeers::Links { peers, linked }) = *message {
-                        let unlinked = linked.into_iter().filter(|it| !self.up.contains_key(it));
-                        self.awaited.add(self.observer.clock().now(), unlinked.take(LINKED_MAX));
-                        self.add_peers(peers);
-                        return Change::Nothing;
-                    }
-                    self.advertised.observe(self.observer.clock().now(), &message);
-                    Change::Message(from, message)
-                }
-                // Sent over a replaced link, possibly before the peer's restart.
-                Some(_) | None => {
-                    self.observer.count(Count::DroppedOldLink);
-                    Change::Nothing
-                }
-            },
+            LinkEvent::Message { from, outbox, message } => self.on_message(from, &outbox, message),
             LinkEvent::Unknown { from, error } => {
-                self.observer.count(Count::DroppedUnknown);
-                if let Some(held_back) = self.observer.trouble(Part::Link, "unknown message", from)
-                {
-                    let error = chain(&error);
-                    tracing::warn!(%from, error, held_back, "unknown message skipped, sent by \
-                                                             another version");
-                }
+                self.log_unknown_message(from, &error);
                 Change::Nothing
             }
-            LinkEvent::Down { peer, outbox } => match self.up.get(&peer) {
-                Some(up) if up.outbox.is(&outbox) => self.take_down(peer),
-                Some(_) | None => Change::Nothing,
-            },
+
+            LinkEvent::Down { peer, outbox } if self.is_current(peer, &outbox) => {
+                self.take_down(peer)
+            }
+            LinkEvent::Down { .. } => Change::Nothing,
+
             LinkEvent::DialBackRequested { peer, certificate } => {
-                let up = self.up.get(&peer.node);
-                if up.is_some_and(|up| up.role != peer.role || up.certificate != certificate) {
-                    return Change::Nothing;
-                }
-                // The machine of its last run may have vanished without closing the link.
-                let has_restarted = up.is_some_and(|up| up.incarnation < peer.incarnation);
-                self.add_peers(peer.address.map(|address| (peer.node, address)));
-                if has_restarted { self.take_down(peer.node) } else { Change::Nothing }
+                self.on_dial_back_request(&peer, certificate.as_deref())
             }
             LinkEvent::Itself => {
                 self.founding.allow();
@@ -197,11 +144,128 @@ impl Links {
         }
     }
 
+    /// Whether `outbox` belongs to the link that is in use for `node`.
+    fn is_current(&self, node: NodeId, outbox: &Outbox) -> bool {
+        self.up.get(&node).is_some_and(|link| link.outbox.is_same_link(outbox))
+    }
+
+    /// Makes a new link the current one for its node, unless the node's ID belongs to another.
+    fn on_up(
+        &mut self,
+        peer: Box<Hello>,
+        certificate: Option<String>,
+        ip: Option<IpAddr>,
+        outbox: Outbox,
+    ) -> Change {
+        let Hello { node, role, incarnation, address, .. } = *peer;
+        let listens = listening_addresses(&peer, ip);
+        self.cluster.add(listens.iter().copied());
+
+        if self.is_id_taken(node, role, certificate.as_deref()) {
+            outbox.close();
+            if let Some(held_back) = self.observer.trouble(Part::Link, "claimed", node) {
+                tracing::error!(
+                    peer = %peer, held_back,
+                    "link rejected, another certificate already uses this node ID"
+                );
+            }
+            return Change::Nothing;
+        }
+        self.reserve_id(node, role);
+
+        // A node may reconnect before its old link times out; the new link wins.
+        let link = OpenLink { role, certificate, incarnation, address, listens, outbox };
+        if let Some(old) = self.up.insert(node, link) {
+            old.outbox.close();
+            self.observer.decrement(Count::linked(role));
+        }
+        self.observer.count(Count::linked(role));
+        self.awaited.on_up(node);
+        self.review_advertised();
+
+        let shares_our_ledger = role == peer.to;
+        if shares_our_ledger {
+            self.add_peers(address.map(|address| (node, address)));
+            self.send_links(node, role);
+        }
+
+        tracing::info!(peer = %peer, "link up");
+        Change::Up(peer)
+    }
+
+    fn is_id_taken(&self, node: NodeId, role: Role, certificate: Option<&str>) -> bool {
+        let has_other_holder =
+            self.up.get(&node).is_some_and(|link| !link.has_credentials(role, certificate));
+        let is_reserved_for_other_role =
+            self.reserved_ids.get(&node).is_some_and(|reserved| *reserved != role);
+        has_other_holder || is_reserved_for_other_role
+    }
+
+    fn reserve_id(&mut self, node: NodeId, role: Role) {
+        if matches!(role, Role::Gate | Role::Manager) {
+            if self.reserved_ids.len() >= RESERVED_IDS_MAX {
+                self.reserved_ids.retain(|known, _| self.up.contains_key(known));
+            }
+            self.reserved_ids.insert(node, role);
+        }
+    }
+
+    /// Consumes the messages about other nodes' addresses and links, and passes on all others.
+    fn on_message(&mut self, from: NodeId, outbox: &Outbox, message: Box<Message>) -> Change {
+        if !self.is_current(from, outbox) {
+            // The message came over a replaced link, possibly before the peer's restart.
+            self.observer.count(Count::DroppedOldLink);
+            return Change::Nothing;
+        }
+
+        if let Message::Managers { addresses, closed } = *message {
+            self.cluster.add(closed.into_iter().chain(addresses.values().copied()));
+            self.advertised.add(addresses, |node| self.up.contains_key(&node));
+            return Change::Nothing;
+        }
+
+        if let Message::BetweenPeers(BetweenPeers::Links { peers, linked }) = *message {
+            let unlinked = linked.into_iter().filter(|node| !self.up.contains_key(node));
+            self.awaited.add(self.observer.clock().now(), unlinked.take(LINKED_MAX));
+            self.add_peers(peers);
+            return Change::Nothing;
+        }
+
+        self.advertised.observe(self.observer.clock().now(), &message);
+        Change::Message(from, message)
+    }
+
+    fn log_unknown_message(&self, from: NodeId, error: &DecodeError) {
+        self.observer.count(Count::DroppedUnknown);
+        if let Some(held_back) = self.observer.trouble(Part::Link, "unknown message", from) {
+            let error = chain(error);
+            tracing::warn!(
+                %from, error, held_back,
+                "unknown message skipped, sent by another version"
+            );
+        }
+    }
+
+    /// Records the address of a peer that waits to be dialed, which wakes the dialer.
+    fn on_dial_back_request(&mut self, peer: &Hello, certificate: Option<&str>) -> Change {
+        let link = self.up.get(&peer.node);
+        if link.is_some_and(|link| !link.has_credentials(peer.role, certificate)) {
+            return Change::Nothing;
+        }
+
+        // The machine of the peer's last run may have vanished without closing the link. Only nodes
+        // without a link are dialed, so that link must go.
+        let has_restarted = link.is_some_and(|link| link.incarnation < peer.incarnation);
+        self.add_peers(peer.address.map(|address| (peer.node, address)));
+        if has_restarted { self.take_down(peer.node) } else { Change::Nothing }
+    }
+
     fn take_down(&mut self, peer: NodeId) -> Change {
         let Some(up) = self.up.remove(&peer) else { return Change::Nothing };
         up.outbox.close();
         self.observer.decrement(Count::linked(up.role));
         self.review_advertised();
+
         tracing::info!(%peer, "link down");
         if let Some(gossip_handle) = &self.gossip_handle {
             gossip_handle.link_closed(peer);
@@ -209,6 +273,7 @@ impl Links {
         Change::Down(peer)
     }
 
+    /// Lets the dialers know which of the advertised nodes lack a link now.
     fn review_advertised(&mut self) {
         self.advertised.review(|node| self.up.contains_key(&node));
         self.peers.review(|node| self.up.contains_key(&node));
@@ -242,46 +307,62 @@ impl Links {
         let is_reached = |voter: &&NodeId| **voter == node || self.up.contains_key(voter);
         let reached = voters.iter().filter(is_reached).count();
         let spares = ledger.electorate().learners.len();
-        for (count, value) in
-            Count::members_of(role).into_iter().zip([voters.len(), reached, spares])
-        {
-            self.observer.set(count, value as u64);
-        }
-        if std::mem::replace(&mut self.voters, (voters.len(), reached)) != (voters.len(), reached) {
-            let (known, needed) = (voters.len(), hyperscale_ledger::quorum(voters.len()));
-            tracing::info!(known, active = reached, needed, "active voters changed");
-        }
-        let report = VoterStatus {
+        self.publish_voter_counts(role, VoterCounts { all: voters.len(), reached }, spares);
+
+        let status = VoterStatus {
             is_leaving,
             is_unlisted: matches!(self.founding, Founding::Unlisted { .. }),
             voters: voters.len(),
             reached,
             votes: voters.contains(&node),
-            standing: ledger.standing(now),
+            freshness: ledger.standing(now),
             takes_part,
             awaited: self.awaited.count(now),
-        }
-        .report();
+        };
+
+        let report = status.report();
         if report.readiness.is_ok() {
             self.awaited.end();
         }
         report
     }
 
+    /// Updates the gauges of the ledger's members, and logs a change of the voters.
+    fn publish_voter_counts(&mut self, role: Role, voters: VoterCounts, spares: usize) {
+        let [voters_gauge, reached_gauge, spares_gauge] = Count::members_of(role);
+        self.observer.set(voters_gauge, voters.all as u64);
+        self.observer.set(reached_gauge, voters.reached as u64);
+        self.observer.set(spares_gauge, spares as u64);
+
+        if voters != self.logged_voters {
+            self.logged_voters = voters;
+            let needed = hyperscale_ledger::quorum(voters.all);
+            tracing::info!(
+                known = voters.all,
+                active = voters.reached,
+                needed,
+                "active voters changed"
+            );
+        }
+    }
+
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         self.up.contains_key(&node)
     }
 
-    /// Passes a letter through a manager. One from a worker goes to all gates, because the client
-    /// may use any of them.
-    pub(crate) fn relay(&self, from: NodeId, mut letter: Box<hyperscale_wire::Letter>) {
+    /// Passes a coordinator message through a manager. A message from a worker goes to all gates,
+    /// because the client may use any of them.
+    pub(crate) fn relay(&self, from: NodeId, mut message: Box<Letter>) {
         if self.has_role(from, Role::Worker) {
-            letter.worker = from;
-            let message = Message::Letter(letter);
-            let gates = self.up.iter().filter(|(_, link)| link.role == Role::Gate);
-            gates.for_each(|(gate, _)| self.send(*gate, &message));
-        } else if self.has_role(letter.worker, Role::Worker) {
-            self.send(letter.worker, &Message::Letter(letter));
+            message.worker = from;
+            let message = Message::Letter(message);
+            for (&node, link) in &self.up {
+                if link.role == Role::Gate {
+                    self.send(node, &message);
+                }
+            }
+        } else if self.has_role(message.worker, Role::Worker) {
+            self.send(message.worker, &Message::Letter(message));
         }
     }
 
@@ -290,12 +371,13 @@ impl Links {
         self.up.get(&node).is_some_and(|link| link.role == role)
     }
 
-    /// Sends, if there is a link: roles send again what is not acknowledged.
+    /// Queues a message, or drops it if there is no link. Roles repeat what is not acknowledged.
     pub(crate) fn send(&self, to: NodeId, message: &Message) {
         let Some(OpenLink { outbox, .. }) = self.up.get(&to) else {
             self.observer.count(Count::DroppedNoLink);
             return;
         };
+
         let name = message.name();
         match outbox.push(message) {
             Ok(PushOutcome::Fits) => {}
@@ -309,8 +391,10 @@ impl Links {
             }
             Err(error) => {
                 if let Some(held_back) = self.observer.trouble(Part::Link, name, to) {
-                    tracing::error!(%to, message = name, %error, held_back, "cannot send the \
-                                                                             message");
+                    tracing::error!(
+                        %to, message = name, %error, held_back,
+                        "cannot send the message"
+                    );
                 }
             }
         }
@@ -320,6 +404,7 @@ impl Links {
     /// the new node is a gate or manager, all gates and workers receive them.
     pub(crate) fn advertise_managers(&self, new: NodeId) {
         let addresses: BTreeMap<_, _> = self.addresses(Role::Manager).collect();
+        // Workers close these addresses to tests, so that no test can reach the cluster itself.
         let closed: BTreeSet<_> = (self.up.values())
             .filter(|up| up.role != Role::Worker)
             .flat_map(|up| up.listens.iter().copied())
@@ -327,6 +412,7 @@ impl Links {
         if addresses.is_empty() && closed.is_empty() {
             return;
         }
+
         let is_broadcast = self.up.get(&new).is_some_and(|up| up.role != Role::Worker);
         let message = Message::Managers { addresses, closed };
         for (&node, up) in &self.up {
@@ -349,6 +435,12 @@ impl Links {
             self.observer.decrement(Count::linked(role));
         }
     }
+}
+
+/// The addresses at which a peer's process listens: its ports, at the remote address of its link.
+fn listening_addresses(peer: &Hello, ip: Option<IpAddr>) -> BTreeSet<SocketAddr> {
+    let Some(ip) = ip else { return BTreeSet::new() };
+    peer.ports.iter().take(PORTS_MAX).map(|&port| SocketAddr::new(ip, port)).collect()
 }
 
 #[cfg(test)]
@@ -397,18 +489,24 @@ mod tests {
         let mut links = Links::new(Observer::start());
         let (first_up, first) = up(1);
         let (second_up, second) = up(2);
-        assert!(matches!(links.on(first_up), Change::Up(_)));
-        assert!(matches!(links.on(probe(&first, 1)), Change::Message(NodeId(7), _)));
+        assert!(matches!(links.handle_event(first_up), Change::Up(_)));
+        assert!(matches!(links.handle_event(probe(&first, 1)), Change::Message(NodeId(7), _)));
 
-        assert!(matches!(links.on(second_up), Change::Up(_)));
+        assert!(matches!(links.handle_event(second_up), Change::Up(_)));
 
-        assert!(matches!(links.on(probe(&first, 2)), Change::Nothing), "sent before the restart");
+        assert!(
+            matches!(links.handle_event(probe(&first, 2)), Change::Nothing),
+            "sent before the restart"
+        );
         let down = LinkEvent::Down { peer: NodeId(7), outbox: first.clone() };
-        assert!(matches!(links.on(down), Change::Nothing), "the old link was replaced");
-        assert!(matches!(links.on(probe(&second, 3)), Change::Message(NodeId(7), _)));
+        assert!(matches!(links.handle_event(down), Change::Nothing), "the old link was replaced");
+        assert!(matches!(links.handle_event(probe(&second, 3)), Change::Message(NodeId(7), _)));
         let down = LinkEvent::Down { peer: NodeId(7), outbox: second.clone() };
-        assert!(matches!(links.on(down), Change::Down(NodeId(7))));
-        assert!(matches!(links.on(probe(&second, 4)), Change::Nothing), "its link is down");
+        assert!(matches!(links.handle_event(down), Change::Down(NodeId(7))));
+        assert!(
+            matches!(links.handle_event(probe(&second, 4)), Change::Nothing),
+            "its link is down"
+        );
         assert_eq!(links.observer.text().matches("reason=\"old_link\"} 2").count(), 1);
     }
 
@@ -422,41 +520,44 @@ mod tests {
                 }
                 other => panic!("{other:?}"),
             };
-        links.on(up_as(Role::Manager, "own", 1).0);
+        links.handle_event(up_as(Role::Manager, "own", 1).0);
 
-        assert!(matches!(links.on(called("own", 1)), Change::Nothing));
-        assert!(matches!(links.on(called("stolen", 2)), Change::Nothing));
-        assert!(matches!(links.on(called("own", 2)), Change::Down(NodeId(7))));
+        assert!(matches!(links.handle_event(called("own", 1)), Change::Nothing));
+        assert!(matches!(links.handle_event(called("stolen", 2)), Change::Nothing));
+        assert!(matches!(links.handle_event(called("own", 2)), Change::Down(NodeId(7))));
     }
 
     #[test]
     fn a_link_is_replaced_only_by_one_of_the_same_role_and_certificate() {
         let mut links = Links::new(Observer::start());
         let (gate_up, gate) = up_as(Role::Gate, "of the gate", 1);
-        links.on(gate_up);
+        links.handle_event(gate_up);
 
         for (role, certificate) in [(Role::Worker, "stolen"), (Role::Gate, "stolen")] {
             let (claimed, thief) = up_as(role, certificate, 9);
-            assert!(matches!(links.on(claimed), Change::Nothing), "{role} with it was taken");
-            assert!(matches!(links.on(probe(&thief, 1)), Change::Nothing));
+            assert!(
+                matches!(links.handle_event(claimed), Change::Nothing),
+                "{role} with it was taken"
+            );
+            assert!(matches!(links.handle_event(probe(&thief, 1)), Change::Nothing));
             let down = LinkEvent::Down { peer: NodeId(7), outbox: thief };
-            assert!(matches!(links.on(down), Change::Nothing));
+            assert!(matches!(links.handle_event(down), Change::Nothing));
         }
 
-        assert!(matches!(links.on(probe(&gate, 1)), Change::Message(NodeId(7), _)));
+        assert!(matches!(links.handle_event(probe(&gate, 1)), Change::Message(NodeId(7), _)));
         // Nor can a worker take its ID during its restart.
-        links.on(LinkEvent::Down { peer: NodeId(7), outbox: gate });
+        links.handle_event(LinkEvent::Down { peer: NodeId(7), outbox: gate });
         let (claimed, _) = up_as(Role::Worker, "stolen", 9);
-        assert!(matches!(links.on(claimed), Change::Nothing));
+        assert!(matches!(links.handle_event(claimed), Change::Nothing));
         let (again, _) = up_as(Role::Gate, "of the gate", 2);
-        assert!(matches!(links.on(again), Change::Up(_)));
+        assert!(matches!(links.handle_event(again), Change::Up(_)));
     }
 
     #[test]
     fn obs_03_an_unsendable_message_is_logged_and_the_next_one_is_sent() {
         let mut links = Links::new(Observer::start());
         let (up, outbox) = up(1);
-        links.on(up);
+        links.handle_event(up);
         let bytes = vec![0; 4 << 20];
         let (hash, offset, total) = (BlobHash([7; 32]), 0, bytes.len() as u64);
         let too_large =
@@ -486,7 +587,7 @@ mod tests {
     fn bpr_02_a_blocked_link_drops_and_counts_bulk_frames_but_keeps_control_frames() {
         let mut links = Links::new(Observer::start());
         let (up, outbox) = up(1);
-        links.on(up);
+        links.handle_event(up);
         let hash = BlobHash([7; 32]);
 
         // Alternate bulk and control messages while the link writes nothing.

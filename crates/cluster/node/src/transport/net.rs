@@ -17,78 +17,111 @@ use tokio_rustls::server::TlsStream;
 use crate::NodeConfig;
 use crate::error::chain;
 use crate::security::tls::PeerIdentity;
-use crate::storage::directory::Identity;
+use crate::storage::identity::Identity;
 use crate::telemetry::observe::{Observer, Part};
 use crate::transport::clones::CloneGuard;
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
 
-/// Maximum time for a TLS handshake.
-pub(crate) const CONNECT: Duration = Duration::from_secs(5);
+/// Maximum time for a name lookup, and for a TLS handshake.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of unauthenticated connections. Each further one displaces the oldest one of the
 /// address that has the most.
 const UNAUTHENTICATED_MAX: usize = 256;
 
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const IN_PROCESS_BUFFER_BYTES: usize = 1 << 20;
+
+/// The queue through which links report to their role.
 pub(crate) type Events = mpsc::Sender<LinkEvent>;
 
-/// The remote address and the task of each unauthenticated connection, in the order of arrival.
-type Unauthenticated = Rc<RefCell<BTreeMap<u64, (IpAddr, AbortHandle)>>>;
+/// The connections whose TLS handshake is not complete, numbered in the order of arrival.
+type Unauthenticated = Rc<RefCell<BTreeMap<u64, PendingConnection>>>;
+
+struct PendingConnection {
+    from: IpAddr,
+    task: AbortHandle,
+}
+
+/// The reason why a connection to another process has failed or ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectionError {
+    #[error("this node has no certificates (`--certs`)")]
+    NoCertificates,
+    #[error("name lookup timed out")]
+    LookupTimeout,
+    #[error("TLS handshake timed out")]
+    TlsTimeout,
+    /// The name lookup, the TCP connection, or the TLS handshake has failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Link(#[from] LinkError),
+}
+
+impl ConnectionError {
+    /// Whether a link had been established.
+    pub(crate) const fn was_up(&self) -> bool {
+        matches!(self, Self::Link(error) if error.was_up())
+    }
+}
 
 /// State that all links of a process share.
 pub(crate) struct Net {
     pub(crate) config: NodeConfig,
     pub(crate) observer: Arc<Observer>,
     /// The advertised address of this process, if it listens.
-    pub(crate) own: Option<watch::Receiver<SocketAddr>>,
+    pub(crate) own_address: Option<watch::Receiver<SocketAddr>>,
     pub(crate) clones: CloneGuard,
 }
 
 impl Net {
     /// Adds the current address of this process to the hello of a gate or manager.
     pub(crate) fn with_address(&self, hello: Hello) -> Hello {
-        let own = self.own.as_ref().filter(|_| hello.role != Role::Worker);
-        Hello { address: own.map(|own| *own.borrow()), ..hello }
+        let address = match hello.role {
+            Role::Gate | Role::Manager => {
+                self.own_address.as_ref().map(|address| *address.borrow())
+            }
+            Role::Worker => None,
+        };
+        Hello { address, ..hello }
     }
 
     /// Runs a link. It ends early if the address of this process changes, so that the next
     /// handshake advertises the new one.
     pub(crate) async fn until_moved(&self, link: impl Future<Output = LinkError>) -> LinkError {
-        let Some(mut own) = self.own.clone() else { return link.await };
-        own.mark_unchanged();
+        let Some(mut own_address) = self.own_address.clone() else { return link.await };
+        own_address.mark_unchanged();
         tokio::select! {
             error = link => error,
-            Ok(()) = own.changed() => LinkError::Moved,
+            Ok(()) = own_address.changed() => LinkError::Moved,
         }
     }
 }
 
 /// Links two roles of this process through memory.
-pub(crate) fn join(
+pub(crate) fn link_in_process(
     net: &Rc<Net>,
     dialer: Hello,
     to_dialer: Events,
     acceptor: Hello,
     to_acceptor: Events,
 ) {
-    let (left, right) = tokio::io::duplex(1 << 20);
+    let (left, right) = tokio::io::duplex(IN_PROCESS_BUFFER_BYTES);
     let dialer_net = Rc::clone(net);
     let acceptor_net = Rc::clone(net);
 
     tokio::task::spawn_local(async move {
         // In-process links do not fail, so this one runs until a role leaves.
-        let error = link::run(
-            left,
-            End::Dialer(&dialer, ExpectedPeer::Any),
-            None,
-            &dialer_net.clones,
-            Some(to_dialer),
-        )
-        .await;
+        let end = End::Dialer(&dialer, ExpectedPeer::Any);
+        let error = link::run(left, end, None, &dialer_net.clones, Some(to_dialer)).await;
         tracing::debug!(link = %dialer, error = chain(&error), "in-process link ended");
     });
+
     tokio::task::spawn_local(async move {
-        let pick = |_: &Hello| Some((acceptor.clone(), to_acceptor.clone()));
-        let error = link::run(right, End::Acceptor(&pick), None, &acceptor_net.clones, None).await;
+        let select_role = |_: &Hello| Some((acceptor.clone(), to_acceptor.clone()));
+        let error =
+            link::run(right, End::Acceptor(&select_role), None, &acceptor_net.clones, None).await;
         tracing::debug!(link = %acceptor, error = chain(&error), "in-process link ended");
     });
 }
@@ -96,14 +129,22 @@ pub(crate) fn join(
 /// The roles of this process that accept links.
 #[derive(Debug, Clone)]
 pub(crate) struct Acceptors {
-    pub(crate) manager: Option<(Identity, Events)>,
-    pub(crate) gate: Option<(Identity, Events)>,
+    pub(crate) manager: Option<LocalRole>,
+    pub(crate) gate: Option<LocalRole>,
 }
 
-/// Accepts links from other processes.
+/// A role of this process, as the destination of links.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalRole {
+    pub(crate) identity: Identity,
+    pub(crate) events: Events,
+}
+
+/// Accepts connections from other processes, and runs each as a link in a task of its own.
 pub(crate) async fn listen(net: Rc<Net>, listener: TcpListener, acceptors: Acceptors) {
     let observer = &net.observer;
     let pending = Unauthenticated::default();
+
     for number in 0_u64.. {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -112,83 +153,113 @@ pub(crate) async fn listen(net: Rc<Net>, listener: TcpListener, acceptors: Accep
                 if let Some(held_back) = observer.trouble(Part::Link, "accept", "") {
                     tracing::error!(%error, held_back, "failed to accept a connection");
                 }
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
-        let (net, acceptors) = (Rc::clone(&net), acceptors.clone());
-        let (task_observer, known) = (Arc::clone(observer), Rc::clone(&pending));
-        let task = tokio::task::spawn_local(async move {
-            let accepted_tls = accept_tls(&net.config, stream).await;
-            known.borrow_mut().remove(&number);
-            let ended = match accepted_tls {
-                Ok((stream, certified)) => accept_link(&net, stream, &certified, &acceptors).await,
-                Err(message) => Err(message),
-            };
-            if let Err(message) = ended
-                && let Some(held_back) = task_observer.trouble(Part::Link, "link ended", from.ip())
-            {
-                tracing::warn!(%from, error = message, held_back, "link ended");
-            }
-        });
+
+        let connection = IncomingConnection { number, stream, from };
+        let task = tokio::task::spawn_local(serve_connection(
+            Rc::clone(&net),
+            acceptors.clone(),
+            Rc::clone(&pending),
+            connection,
+        ));
+
+        // The task runs on this thread, so it cannot remove its entry before this inserts it.
         let mut pending = pending.borrow_mut();
-        pending.insert(number, (from.ip(), task.abort_handle()));
-        if pending.len() > UNAUTHENTICATED_MAX
-            && let Some((_, displaced)) = oldest_of_most(&pending).and_then(|n| pending.remove(&n))
-        {
-            displaced.abort();
-            if let Some(held_back) = observer.trouble(Part::Link, "strangers", "") {
-                tracing::warn!(held_back, "too many unauthenticated connections, oldest closed");
-            }
+        pending.insert(number, PendingConnection { from: from.ip(), task: task.abort_handle() });
+        if pending.len() > UNAUTHENTICATED_MAX {
+            evict_connection(&mut pending, observer);
         }
     }
 }
 
-/// The oldest connection of the address that has most of them.
-fn oldest_of_most(pending: &BTreeMap<u64, (IpAddr, AbortHandle)>) -> Option<u64> {
-    let mut by_address: BTreeMap<IpAddr, Vec<u64>> = BTreeMap::new();
-    for (&number, (address, _)) in pending {
-        by_address.entry(*address).or_default().push(number);
+struct IncomingConnection {
+    /// The connection's key among the [`Unauthenticated`] connections.
+    number: u64,
+    stream: TcpStream,
+    from: SocketAddr,
+}
+
+/// Authenticates a connection, runs its link, and logs why it has ended.
+async fn serve_connection(
+    net: Rc<Net>,
+    acceptors: Acceptors,
+    pending: Unauthenticated,
+    IncomingConnection { number, stream, from }: IncomingConnection,
+) {
+    let accepted_tls = accept_tls(&net.config, stream).await;
+    pending.borrow_mut().remove(&number);
+
+    let ended = match accepted_tls {
+        Ok((stream, peer_identity)) => accept_link(&net, stream, &peer_identity, &acceptors).await,
+        Err(error) => Err(error),
+    };
+
+    if let Err(error) = ended
+        && let Some(held_back) = net.observer.trouble(Part::Link, "link ended", from.ip())
+    {
+        tracing::warn!(%from, error = chain(&error), held_back, "link ended");
     }
-    by_address.into_values().max_by_key(Vec::len)?.first().copied()
+}
+
+/// Closes the oldest connection of the address that has the most. A flood from one address thus
+/// displaces its own connections, and not those of real nodes.
+fn evict_connection(pending: &mut BTreeMap<u64, PendingConnection>, observer: &Observer) {
+    let mut by_address: BTreeMap<IpAddr, Vec<u64>> = BTreeMap::new();
+    for (&number, connection) in pending.iter() {
+        by_address.entry(connection.from).or_default().push(number);
+    }
+    let busiest = by_address.into_values().max_by_key(Vec::len).unwrap_or_default();
+    let Some(oldest) = busiest.first().and_then(|number| pending.remove(number)) else { return };
+
+    oldest.task.abort();
+    if let Some(held_back) = observer.trouble(Part::Link, "strangers", "") {
+        tracing::warn!(held_back, "too many unauthenticated connections, oldest closed");
+    }
 }
 
 async fn accept_tls(
     config: &NodeConfig,
     stream: TcpStream,
-) -> Result<(TlsStream<TcpStream>, PeerIdentity), String> {
-    let certificates =
-        config.certificates.as_ref().ok_or("this node has no certificates (`--certs`)")?;
-    stream.set_nodelay(true).map_err(|error| chain(&error))?;
-    tokio::time::timeout(CONNECT, certificates.accept(stream))
-        .await
-        .map_err(|_late| "TLS handshake timed out".to_owned())?
-        .map_err(|error| chain(&error))
+) -> Result<(TlsStream<TcpStream>, PeerIdentity), ConnectionError> {
+    let certificates = config.certificates.as_ref().ok_or(ConnectionError::NoCertificates)?;
+    stream.set_nodelay(true)?;
+
+    match tokio::time::timeout(CONNECT_TIMEOUT, certificates.accept(stream)).await {
+        Ok(accepted) => Ok(accepted?),
+        Err(_elapsed) => Err(ConnectionError::TlsTimeout),
+    }
 }
 
+/// Runs a link for the local role that the peer asks for, until the link ends.
 async fn accept_link(
     net: &Net,
     stream: TlsStream<TcpStream>,
-    certified: &PeerIdentity,
+    peer_identity: &PeerIdentity,
     acceptors: &Acceptors,
-) -> Result<(), String> {
-    let pick = |theirs: &Hello| {
+) -> Result<(), ConnectionError> {
+    let select_role = |theirs: &Hello| {
         let acceptor = match theirs.to {
             Role::Manager => acceptors.manager.as_ref(),
             Role::Gate => acceptors.gate.as_ref(),
             Role::Worker => None,
         };
-        let (identity, events) = acceptor?;
+        let LocalRole { identity, events } = acceptor?;
         let hello = net.config.hello(*identity, theirs.to, theirs.role);
         Some((net.with_address(hello), events.clone()))
     };
-    let error = net
-        .until_moved(link::run(stream, End::Acceptor(&pick), Some(certified), &net.clones, None))
-        .await;
+
+    let link =
+        link::run(stream, End::Acceptor(&select_role), Some(peer_identity), &net.clones, None);
+    let error = net.until_moved(link).await;
+
+    // These two refusals are a normal part of finding peers.
     if error.dials_back() || error.is_itself() {
         return Ok(());
     }
-    Err(chain(&error))
+    Err(error.into())
 }
 
 #[cfg(test)]
@@ -204,7 +275,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (ca, node) = (directory.path().join("ca"), directory.path().join("node"));
         make_authority(&ca, "local").unwrap();
-        make_node(&ca, &node, "local", "local", &[Role::Manager], CONNECT * 100).unwrap();
+        make_node(&ca, &node, "local", "local", &[Role::Manager], CONNECT_TIMEOUT * 100).unwrap();
         let certificates = Certificates::read(&node).unwrap();
         let config =
             NodeConfig { certificates: Some(certificates.clone()), ..NodeConfig::local(1) };
@@ -212,8 +283,12 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let acceptors = Acceptors { manager: None, gate: None };
         let local = tokio::task::LocalSet::new();
-        let net =
-            Net { config, observer: Observer::start(), own: None, clones: CloneGuard::new(1) };
+        let net = Net {
+            config,
+            observer: Observer::start(),
+            own_address: None,
+            clones: CloneGuard::new(1),
+        };
         local.spawn_local(listen(Rc::new(net), listener, acceptors));
         let flood_then_connect = async {
             let mut pending = Vec::new();
@@ -224,8 +299,9 @@ mod tests {
             let node = certificates.connect(TcpStream::connect(address).await.unwrap()).await;
 
             node.unwrap();
-            // Without eviction, it would end after `CONNECT`.
-            let gone = tokio::time::timeout(CONNECT / 2, pending[0].read(&mut [0; 1])).await;
+            // Without eviction, it would end after `CONNECT_TIMEOUT`.
+            let gone =
+                tokio::time::timeout(CONNECT_TIMEOUT / 2, pending[0].read(&mut [0; 1])).await;
             let gone = gone.expect("the oldest makes room at once");
             assert!(gone.is_err() || gone.is_ok_and(|bytes| bytes == 0), "it was closed");
             let newest = pending.last().unwrap().try_read(&mut [0; 1]);
