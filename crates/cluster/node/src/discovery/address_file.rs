@@ -32,13 +32,15 @@ pub(crate) struct AddressFile {
 }
 
 impl AddressFile {
-    /// `None` if an address is a file, whose content may have changed to exclude a node.
+    /// The file in which the role `from` keeps the addresses of nodes with the role `to`. `None` if
+    /// a configured address is a file (`@PATH`), whose content may have changed to exclude a node.
     pub(crate) fn new(root: &Path, from: Role, to: Role, given: &[String]) -> Option<Self> {
         let path = root.join(format!("{from}-{to}s.json"));
         let has_file = given.iter().any(|address| address.starts_with('@'));
         (!has_file).then(|| Self { path, given: given.to_vec() })
     }
 
+    /// The stored addresses, or none if they were stored in another format or for other settings.
     pub(crate) fn read(&self) -> Result<Vec<(NodeId, SocketAddr)>, NodeError> {
         let stored = std::fs::read(&self.path)
             .and_then(|bytes| Ok(serde_json::from_slice::<Stored>(&bytes)?));

@@ -21,7 +21,7 @@ use crate::telemetry::observe::{Observer, Part};
 /// Minimum interval between dials of the same address.
 const REDIAL_EVERY: Duration = Duration::from_secs(1);
 /// Time without a leader after which a node logs a warning.
-const LEADERLESS: Duration = Duration::from_secs(10);
+const LEADER_WARNING_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of known nodes, across all datacenters.
 const NODES_MAX: usize = 200;
 /// Maximum number of nodes per message: a ledger has 5 voters and a few spares.
@@ -32,16 +32,17 @@ const NODES_PER_MESSAGE_MAX: usize = 16;
 pub(crate) struct AdvertisedNodes {
     nodes: BTreeMap<NodeId, SocketAddr>,
     /// Nodes that have had a link since this node started.
-    met: BTreeSet<NodeId>,
+    ever_linked: BTreeSet<NodeId>,
     snapshot: watch::Sender<AdvertisedSnapshot>,
 }
 
+/// What the background tasks of a role, such as its dialer, see of the advertised nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct AdvertisedSnapshot {
     /// Advertised nodes without a link.
     missing: BTreeMap<NodeId, SocketAddr>,
     /// Advertised nodes that have had a link since this node started.
-    met: BTreeMap<NodeId, SocketAddr>,
+    ever_linked: BTreeMap<NodeId, SocketAddr>,
     /// Time of the last message from a leader. A change does not wake the watchers.
     pub(crate) leader_seen_at: Time,
 }
@@ -52,13 +53,14 @@ impl AdvertisedNodes {
             leader_seen_at: now,
             ..AdvertisedSnapshot::default()
         });
-        Self { nodes: BTreeMap::new(), met: BTreeSet::new(), snapshot }
+        Self { nodes: BTreeMap::new(), ever_linked: BTreeSet::new(), snapshot }
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<AdvertisedSnapshot> {
         self.snapshot.subscribe()
     }
 
+    /// Records addresses. If the table is full, nodes without a link are forgotten.
     pub(crate) fn add(
         &mut self,
         addresses: impl IntoIterator<Item = (NodeId, SocketAddr)>,
@@ -75,19 +77,24 @@ impl AdvertisedNodes {
         self.review(is_linked);
     }
 
-    /// Must be called whenever a link goes up or down.
+    /// Publishes which nodes lack a link. Must be called whenever a link goes up or down.
     pub(crate) fn review(&mut self, is_linked: impl Fn(NodeId) -> bool) {
-        self.met.retain(|node| self.nodes.contains_key(node));
-        self.met.extend(self.nodes.keys().filter(|node| is_linked(**node)));
+        self.ever_linked.retain(|node| self.nodes.contains_key(node));
+        self.ever_linked.extend(self.nodes.keys().filter(|node| is_linked(**node)));
+
         let all = self.nodes.iter().map(|(&node, &address)| (node, address));
         let missing = all.clone().filter(|(node, _)| !is_linked(*node)).collect();
-        let met = all.filter(|(node, _)| self.met.contains(node)).collect();
+        let ever_linked = all.filter(|(node, _)| self.ever_linked.contains(node)).collect();
+
         self.snapshot.send_if_modified(|snapshot| {
-            let before = std::mem::replace(
-                snapshot,
-                AdvertisedSnapshot { missing, met, leader_seen_at: snapshot.leader_seen_at },
-            );
-            before != *snapshot
+            let updated = AdvertisedSnapshot {
+                missing,
+                ever_linked,
+                leader_seen_at: snapshot.leader_seen_at,
+            };
+            let has_changed = updated != *snapshot;
+            *snapshot = updated;
+            has_changed
         });
     }
 
@@ -100,10 +107,11 @@ impl AdvertisedNodes {
             ) => status.leading.is_some(),
             _ => false,
         };
+
         if has_leader {
             self.snapshot.send_if_modified(|snapshot| {
                 snapshot.leader_seen_at = now;
-                false
+                false // The watchers poll this time, and need not wake up for each message.
             });
         }
     }
@@ -135,12 +143,13 @@ pub(crate) async fn remember(
 ) {
     let mut stored = BTreeMap::new();
     while snapshot.changed().await.is_ok() {
-        let met = snapshot.borrow_and_update().met.clone();
-        if met == stored {
+        let ever_linked = snapshot.borrow_and_update().ever_linked.clone();
+        if ever_linked == stored {
             continue;
         }
-        match file.write(&met) {
-            Ok(()) => stored = met,
+
+        match file.write(&ever_linked) {
+            Ok(()) => stored = ever_linked,
             Err(error) => {
                 if let Some(held_back) = observer.trouble(Part::Link, "addresses", "") {
                     tracing::warn!(error = chain(&error), held_back, "addresses not stored");
@@ -154,7 +163,7 @@ pub(crate) async fn remember(
 pub(crate) async fn warn_without_leader(
     snapshot: watch::Receiver<AdvertisedSnapshot>,
     role: Role,
-    given: Vec<String>,
+    configured: Vec<String>,
     clock: Clock,
 ) {
     let mut warning = LeaderWarning::default();
@@ -163,27 +172,41 @@ pub(crate) async fn warn_without_leader(
         let snapshot = snapshot.borrow();
         if warning.is_due(clock.now(), snapshot.leader_seen_at) {
             let advertised = snapshot.missing.values().map(SocketAddr::to_string);
-            let advertised = advertised.filter(|address| !given.contains(address));
-            let tried = given.iter().cloned().chain(advertised).collect::<Vec<_>>().join(", ");
+            let advertised = advertised.filter(|address| !configured.contains(address));
+            let tried = configured.iter().cloned().chain(advertised).collect::<Vec<_>>().join(", ");
             tracing::warn!(%role, tried, "no leading manager found");
         }
     }
 }
 
-/// The time of the last message from the leader whose absence was logged.
+/// Ensures that each period without a leader is logged once.
 #[derive(Debug, Default)]
-struct LeaderWarning(Option<Time>);
+struct LeaderWarning {
+    /// The start of the last period that was logged.
+    logged_period: Option<Time>,
+}
 
 impl LeaderWarning {
     fn is_due(&mut self, now: Time, leader_seen_at: Time) -> bool {
-        now >= leader_seen_at + LEADERLESS && self.0.replace(leader_seen_at) != Some(leader_seen_at)
+        if now < leader_seen_at + LEADER_WARNING_AFTER || self.logged_period == Some(leader_seen_at)
+        {
+            return false;
+        }
+        self.logged_period = Some(leader_seen_at);
+        true
     }
 }
 
-/// Dial tasks with their start times.
+/// The running and recent dials of advertised nodes.
 #[derive(Debug, Default)]
 struct Redials {
-    tasks: BTreeMap<(NodeId, SocketAddr), (JoinHandle<()>, Time)>,
+    tasks: BTreeMap<(NodeId, SocketAddr), Dial>,
+}
+
+#[derive(Debug)]
+struct Dial {
+    task: JoinHandle<()>,
+    started_at: Time,
 }
 
 impl Redials {
@@ -194,9 +217,15 @@ impl Redials {
         snapshot: &AdvertisedSnapshot,
         dial: impl Fn((NodeId, SocketAddr)) -> JoinHandle<()>,
     ) {
-        self.tasks.retain(|_, (dial, since)| !dial.is_finished() || now < *since + REDIAL_EVERY);
+        // A dial that has failed quickly keeps its entry for a while, which limits the rate of
+        // dials.
+        self.tasks
+            .retain(|_, dial| !dial.task.is_finished() || now < dial.started_at + REDIAL_EVERY);
+
         for (&node, &address) in &snapshot.missing {
-            self.tasks.entry((node, address)).or_insert_with(|| (dial((node, address)), now));
+            self.tasks
+                .entry((node, address))
+                .or_insert_with(|| Dial { task: dial((node, address)), started_at: now });
         }
     }
 }
@@ -258,7 +287,7 @@ mod tests {
         redials.dial_missing(Time::ZERO, &snapshot, never_ending);
         redials.dial_missing(Time::ZERO, &snapshot, never_ending);
         assert_eq!(*dialed.borrow(), [(A, at(1))]);
-        let ended = &mut redials.tasks.get_mut(&(A, at(1))).unwrap().0;
+        let ended = &mut redials.tasks.get_mut(&(A, at(1))).unwrap().task;
         ended.abort();
         assert!(ended.await.unwrap_err().is_cancelled());
         redials.dial_missing(Time::from_secs(1), &snapshot, never_ending);

@@ -1,4 +1,7 @@
 //! Finds out whether the process of a worker has ended: by its lock file, or from Kubernetes.
+//!
+//! With this proof, a leader moves the worker's load without waiting for its lease. A false proof
+//! would let the load run twice, so every doubt counts as "still running".
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,27 +26,40 @@ const POD_BYTES_MAX: usize = 1 << 20;
 /// A new worker leaves the files of dead ones for this long, because it may be asked about them.
 const FILES_KEPT: Duration = Duration::from_secs(60);
 
+/// The means by which other nodes can tell when this process has ended.
+pub(crate) struct Announcement {
+    /// The description that the worker reports to its leader.
+    pub(crate) process: Process,
+    /// Must be held while the worker can send load. `None` if the file could not be created.
+    pub(crate) liveness_lock: Option<VitalSign>,
+}
+
 /// Lets other nodes tell when this process has ended. `container` is `NAMESPACE/POD/CONTAINER`.
 pub(crate) fn announce(
     container: Option<&str>,
     started: WallTime,
-) -> Result<(Process, Option<VitalSign>), NodeError> {
+) -> Result<Announcement, NodeError> {
     let container = container.map(|text| parse_container(text, started)).transpose()?;
     let token = getrandom::u64().map_err(|error| NodeError::Io {
         what: NO_RANDOM_NUMBERS.to_owned(),
         source: error.into(),
     })?;
+
     let directory = std::env::temp_dir();
-    let sign = VitalSign::create(&directory, token).inspect_err(|error| {
+    let lock = VitalSign::create(&directory, token).inspect_err(|error| {
         let directory = directory.display();
-        tracing::warn!(%directory, %error, "no lock file created, so a crash costs the whole lease");
+        tracing::warn!(
+            %directory, %error,
+            "no lock file created, so a crash costs the whole lease"
+        );
     });
-    let host = if sign.is_ok() { VitalSign::host() } else { String::new() };
+    let host = if lock.is_ok() { VitalSign::host() } else { String::new() };
+
     tokio::spawn(async move {
         tokio::time::sleep(FILES_KEPT).await;
         tokio::task::spawn_blocking(move || VitalSign::remove_abandoned(&directory));
     });
-    Ok((Process { host, token, container }, sign.ok()))
+    Ok(Announcement { process: Process { host, token, container }, liveness_lock: lock.ok() })
 }
 
 fn parse_container(text: &str, started: WallTime) -> Result<Container, NodeError> {
@@ -75,6 +91,31 @@ pub(crate) fn has_ended_here(process: &Process) -> bool {
     VitalSign::has_ended(&std::env::temp_dir(), process.token) && process.host == VitalSign::host()
 }
 
+/// The reason why the status of a pod is unknown. Each message includes that of its source.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PodQueryError {
+    #[error("no response within {RESPONDS_WITHIN:?}")]
+    Timeout,
+    #[error("the worker has named an invalid container")]
+    InvalidContainer,
+    #[error("{name}: {source}")]
+    Credentials { name: &'static str, source: std::io::Error },
+    #[error(transparent)]
+    Request(#[from] hyper::http::Error),
+    #[error("{}", .0.message)]
+    Connect(hyperscale_net::Failure),
+    #[error(transparent)]
+    Send(#[from] hyper::Error),
+    #[error(transparent)]
+    Body(Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the service account may not `get` pods")]
+    Forbidden,
+    #[error("status {0}")]
+    Status(u16),
+}
+
 /// The API server of the Kubernetes cluster in which this node runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Kubernetes {
@@ -93,59 +134,67 @@ impl Kubernetes {
     }
 
     /// Whether the kubelet has seen the container's process end.
-    pub(crate) async fn has_ended(&self, container: &Container) -> Result<bool, String> {
-        let pod = tokio::time::timeout(RESPONDS_WITHIN, self.pod(container)).await;
-        let pod = pod.map_err(|_elapsed| format!("no response within {RESPONDS_WITHIN:?}"))??;
+    pub(crate) async fn has_ended(&self, container: &Container) -> Result<bool, PodQueryError> {
+        let pod = tokio::time::timeout(RESPONDS_WITHIN, self.fetch_pod(container)).await;
+        let pod = pod.map_err(|_elapsed| PodQueryError::Timeout)??;
+
+        // A missing pod proves nothing, because one that was deleted by force can still run.
         Ok(pod.is_some_and(|pod| shows_end(&pod, container)))
     }
 
-    async fn pod(&self, container: &Container) -> Result<Option<Value>, String> {
+    /// Fetches the description of a container's pod; `None` if the pod does not exist.
+    async fn fetch_pod(&self, container: &Container) -> Result<Option<Value>, PodQueryError> {
         if !is_valid(container) {
-            return Err("the worker has named an invalid container".to_owned());
+            return Err(PodQueryError::InvalidContainer);
         }
+
         // The token is rotated, so it is read each time.
-        let read = |name| {
-            std::fs::read_to_string(self.credentials.join(name))
-                .map_err(|it| format!("{name}: {it}"))
-        };
-        let tls = Tls { ca: Some(read("ca.crt")?), ..Tls::default() };
-        let request = Request::get(format!(
-            "/api/v1/namespaces/{}/pods/{}",
-            container.namespace, container.pod
-        ))
-        .header(HOST, "kubernetes.default.svc")
-        .header(AUTHORIZATION, format!("Bearer {}", read("token")?.trim()))
-        .body(Bytes::new())
-        .map_err(|error| error.to_string())?;
-        let stream =
-            control::connect(&self.origin, &tls).await.map_err(|it| it.message.to_string())?;
-        let (head, body) =
-            control::send(stream, request).await.map_err(|it| it.to_string())?.into_parts();
+        let tls = Tls { ca: Some(self.read_credential("ca.crt")?), ..Tls::default() };
+        let token = self.read_credential("token")?;
+        let path = format!("/api/v1/namespaces/{}/pods/{}", container.namespace, container.pod);
+        let request = Request::get(path)
+            .header(HOST, "kubernetes.default.svc")
+            .header(AUTHORIZATION, format!("Bearer {}", token.trim()))
+            .body(Bytes::new())?;
+
+        let stream = control::connect(&self.origin, &tls).await.map_err(PodQueryError::Connect)?;
+        let (head, body) = control::send(stream, request).await?.into_parts();
+
         match head.status.as_u16() {
             200 => {
-                let body = control::read(body, POD_BYTES_MAX).await.map_err(|it| it.to_string())?;
-                serde_json::from_slice(&body).map(Some).map_err(|error| error.to_string())
+                let body = control::read(body, POD_BYTES_MAX).await.map_err(PodQueryError::Body)?;
+                Ok(Some(serde_json::from_slice(&body)?))
             }
-            // A pod that was deleted by force can still run.
             404 => Ok(None),
-            403 => Err("the service account may not `get` pods".to_owned()),
-            status => Err(format!("status {status}")),
+            403 => Err(PodQueryError::Forbidden),
+            status => Err(PodQueryError::Status(status)),
         }
+    }
+
+    fn read_credential(&self, name: &'static str) -> Result<String, PodQueryError> {
+        std::fs::read_to_string(self.credentials.join(name))
+            .map_err(|source| PodQueryError::Credentials { name, source })
     }
 }
 
 /// Whether a pod has a terminated run of the container that includes the start of the process.
 fn shows_end(pod: &Value, container: &Container) -> bool {
     let statuses = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
-    let own = statuses.filter(|status| status["name"] == container.name.as_str());
-    let mut runs = own.flat_map(|it| [&it["state"]["terminated"], &it["lastState"]["terminated"]]);
-    runs.any(|run| {
-        // Times are cut to seconds, so an earlier run cannot seem to end after this start.
-        let time = |name: &str| run[name].as_str().and_then(parse_instant).map(WallTime);
-        time("startedAt").is_some_and(|at| at <= container.started)
-            && time("finishedAt").is_some_and(|at| at > container.started)
-            && run["reason"] != "ContainerStatusUnknown"
-    })
+
+    // If the container has restarted already, the run that ended is in `lastState`.
+    statuses
+        .filter(|status| status["name"] == container.name.as_str())
+        .flat_map(|status| [&status["state"]["terminated"], &status["lastState"]["terminated"]])
+        .any(|run| is_observed_end(run, container.started))
+}
+
+/// Whether a terminated run includes `process_start`, and the kubelet has really seen it end.
+fn is_observed_end(run: &Value, process_start: WallTime) -> bool {
+    // Times are truncated to seconds, so an earlier run cannot seem to end after this start.
+    let time = |name: &str| run[name].as_str().and_then(parse_instant).map(WallTime);
+    time("startedAt").is_some_and(|at| at <= process_start)
+        && time("finishedAt").is_some_and(|at| at > process_start)
+        && run["reason"] != "ContainerStatusUnknown"
 }
 
 #[cfg(test)]

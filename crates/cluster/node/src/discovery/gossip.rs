@@ -79,6 +79,7 @@ pub struct Gossip {
     store: StoreIncarnation,
     inputs: mpsc::Receiver<Input>,
     notices: mpsc::Sender<Notice>,
+    /// Notices that wait for room in the channel.
     unread: VecDeque<Notice>,
     observer: Arc<Observer>,
     has_left: bool,
@@ -107,8 +108,10 @@ impl Gossip {
     ) -> Result<(Self, Handle), NodeError> {
         let (to_inputs, inputs) = mpsc::channel(QUEUE);
         let (notices, from_notices) = mpsc::channel(QUEUE);
-        let first = keys.borrow_and_update().clone();
-        let sealer = Sealer::new(cluster, first, config.node, random()?);
+
+        let initial_keys = keys.borrow_and_update().clone();
+        let sealer = Sealer::new(cluster, initial_keys, config.node, random()?);
+
         let gossip = Self {
             port,
             sealer,
@@ -132,6 +135,7 @@ impl Gossip {
     /// If an incarnation cannot be stored, which makes it unsafe to continue.
     pub async fn run(mut self) -> Result<(), NodeError> {
         self.flush().await?;
+
         while !self.has_left {
             let due = self.membership.next_deadline();
             tokio::select! {
@@ -139,35 +143,30 @@ impl Gossip {
                     Some(input) => self.membership.handle(self.clock.now(), input),
                     None => return Ok(()),
                 },
-                received = self.port.datagrams.recv() => {
-                    let Some(datagram) = received else { return Ok(()) };
-                    if self.keys.has_changed().is_ok_and(|changed| changed) {
-                        self.reload_keys(); // Before decrypting with outdated keys.
-                    }
-                    self.on_received(&datagram);
-                    for _ in 1..BATCH {
-                        let Ok(datagram) = self.port.datagrams.try_recv() else { break };
-                        self.on_received(&datagram);
+                datagram = self.port.datagrams.recv() => match datagram {
+                    Some(datagram) => self.receive_batch(&datagram),
+                    None => return Ok(()),
+                },
+                permit = self.notices.clone().reserve_owned(), if !self.unread.is_empty() => {
+                    let Ok(permit) = permit else { return Ok(()) };
+                    if let Some(notice) = self.unread.pop_front() {
+                        drop(permit.send(notice)); // `send` returns the sender.
                     }
                 }
-                permit = self.notices.clone().reserve_owned(), if !self.unread.is_empty() => match permit {
-                    Ok(permit) => {
-                        if let Some(notice) = self.unread.pop_front() {
-                            drop(permit.send(notice)); // `send` returns the sender.
-                        }
-                    }
-                    Err(_closed) => return Ok(()),
-                },
                 // The last keys remain in use after their sender is dropped.
                 Ok(()) = self.keys.changed() => self.reload_keys(),
                 () = self.clock.sleep_until(due) => {}
             }
+
+            // The deadline is checked after every input, so that a flood cannot delay the timers.
             let now = self.clock.now();
             if self.membership.next_deadline().is_some_and(|due| due <= now) {
                 self.membership.handle(now, Input::Tick);
             }
             self.flush().await?;
         }
+
+        // The member has left, so waiting for the reader is now harmless.
         while let Some(notice) = self.unread.pop_front() {
             if self.notices.send(notice).await.is_err() {
                 break; // The receiver was dropped.
@@ -176,10 +175,25 @@ impl Gossip {
         Ok(())
     }
 
+    /// Handles a datagram and those that are queued behind it, up to a full batch.
+    fn receive_batch(&mut self, first: &[u8]) {
+        // New keys apply first, because these datagrams may need them.
+        if self.keys.has_changed().is_ok_and(|changed| changed) {
+            self.reload_keys();
+        }
+
+        self.on_received(first);
+        for _ in 1..BATCH {
+            let Ok(datagram) = self.port.datagrams.try_recv() else { break };
+            self.on_received(&datagram);
+        }
+    }
+
     fn reload_keys(&mut self) {
         self.sealer.change_keys(self.keys.borrow_and_update().clone());
     }
 
+    /// Decrypts a datagram and passes it to the membership, or counts why it was rejected.
     fn on_received(&mut self, datagram: &[u8]) {
         match self.sealer.open(self.clock.wall(), datagram) {
             Ok(opened) => {
@@ -191,8 +205,10 @@ impl Gossip {
                 self.observer.count(Count::DatagramUnknownKey);
                 // The sender is unknown, because its ID is in the encrypted part.
                 if let Some(held_back) = self.observer.trouble(Part::Link, "unknown key", "") {
-                    warn!(%key, held_back, "received a datagram encrypted with an unknown gossip \
-                                            key");
+                    warn!(
+                        %key, held_back,
+                        "received a datagram encrypted with an unknown gossip key"
+                    );
                 }
             }
             Err(error) => {
@@ -202,7 +218,8 @@ impl Gossip {
         }
     }
 
-    /// Executes the outputs of the membership in order.
+    /// Executes the outputs of the membership in order, so that an incarnation is on disk before a
+    /// datagram announces it.
     async fn flush(&mut self) -> Result<(), NodeError> {
         for output in self.membership.drain() {
             match output {
@@ -210,6 +227,7 @@ impl Gossip {
                     (self.store)(incarnation)?;
                 }
                 Output::Datagram { to, bytes } => self.send(to, &bytes).await,
+
                 Output::Member { node, incarnation, state } => {
                     info!(%node, incarnation = incarnation.0, ?state, "member changed");
                     self.unread.push_back(Notice::StateChanged { node, incarnation, state });
@@ -218,19 +236,26 @@ impl Gossip {
                     self.unread
                         .push_back(Notice::MetadataChanged { node, metadata: said.metadata });
                 }
-                // No role keeps anything by a member's id that its link does not take away.
+                // Roles need no notice, because they drop their state for a node with its link.
                 Output::Forgotten { node } => debug!(%node, "member forgotten"),
-                Output::Event(Event::LeaveAnnounced) => self.has_left = true,
-                Output::Event(Event::Silent { address, node }) => {
-                    warn!(%address, ?node, "peer has never responded");
-                }
-                Output::Event(Event::Refused { node, reason }) => {
-                    debug!(%node, ?reason, "message from a member rejected");
-                }
-                Output::Event(event) => info!(?event, "membership"),
+
+                Output::Event(event) => self.on_event(event),
             }
         }
         Ok(())
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::LeaveAnnounced => self.has_left = true,
+            Event::Silent { address, node } => {
+                warn!(%address, ?node, "peer has never responded");
+            }
+            Event::Refused { node, reason } => {
+                debug!(%node, ?reason, "message from a member rejected");
+            }
+            event => info!(?event, "membership"),
+        }
     }
 
     async fn send(&mut self, to: SocketAddr, payload: &[u8]) {

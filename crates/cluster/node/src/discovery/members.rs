@@ -13,15 +13,17 @@ use hyperscale_wire::{SOFTWARE, decode_value, encode_value};
 use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_local;
 
-use crate::discovery::gossip::{Gossip, Notice, Port};
+use crate::NodeConfig;
+use crate::discovery::gossip::{Gossip, Handle, Notice, Port};
 use crate::discovery::polling::{POLL_EVERY, POLL_SOON, pause};
-use crate::discovery::{addresses, own_address};
-use crate::error::NodeError;
+use crate::discovery::{own_address, seeds};
+use crate::error::{NodeError, chain, io_error};
 use crate::security::keys;
-use crate::storage::directory::{Identity, Storage};
+use crate::storage::directory::Storage;
+use crate::storage::identity::Identity;
 use crate::telemetry::observe::{Count, Observer, Part};
-use crate::{NodeConfig, io};
 
 /// Capacity of each role's datagram queue.
 const QUEUE: usize = 1_024;
@@ -40,7 +42,13 @@ pub(crate) struct Members {
     address: watch::Receiver<SocketAddr>,
     /// Encryption keys, shared by all roles.
     keys: watch::Receiver<Keys>,
-    routes: Vec<(u8, mpsc::Sender<Vec<u8>>)>,
+    routes: Vec<Route>,
+}
+
+/// The queue of a role for the datagrams that begin with `tag`.
+struct Route {
+    tag: u8,
+    datagrams: mpsc::Sender<Vec<u8>>,
 }
 
 /// The metadata that a member publishes.
@@ -57,67 +65,94 @@ struct MemberMetadata {
 }
 
 impl MemberMetadata {
+    fn new(config: &NodeConfig, role: Role) -> Self {
+        Self {
+            role,
+            datacenter: config.datacenter.to_string(),
+            software: SOFTWARE.to_owned(),
+            cores: if role == Role::Worker { config.cores } else { 0 },
+            health: None,
+        }
+    }
+
     fn encode(&self) -> Result<Metadata, NodeError> {
-        let said = |error: &dyn std::error::Error| NodeError::Config(crate::error::chain(error));
-        Metadata::new(encode_value(self).map_err(|error| said(&error))?)
-            .map_err(|error| said(&error))
+        let bytes = encode_value(self).map_err(|error| NodeError::Config(chain(&error)))?;
+        Metadata::new(bytes).map_err(|error| NodeError::Config(chain(&error)))
     }
 }
 
 /// An update about another node, received through gossip.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Rumor {
+pub(crate) enum MemberUpdate {
     /// The node is dead or has left.
-    Gone {
-        node: NodeId,
-    },
+    Gone { node: NodeId },
+    /// The node has published its health.
     Health {
         node: NodeId,
-        said: (Incarnation, Version),
+        /// Orders the updates of one node.
+        version: (Incarnation, Version),
         health: OwnHealth,
     },
 }
 
 /// Logs new or changed metadata of a member, and returns the health in it.
-fn read_metadata(node: NodeId, metadata: &[u8]) -> Option<Rumor> {
-    match decode_value::<MemberMetadata>(metadata) {
-        Ok(MemberMetadata { role, datacenter, software, cores, health }) => {
-            let own = health.map(|(_, health)| health).unwrap_or_default();
-            let (ready, progress) = (own.is_ready, own.is_progressing);
-            tracing::info!(%node, %role, datacenter, software, cores, ready, progress, "member metadata received");
-            if software != SOFTWARE {
-                tracing::warn!(%node, theirs = software, ours = SOFTWARE, "member runs another \
-                                                                           version");
-            }
-            health.map(|(said, health)| Rumor::Health { node, said, health })
-        }
+fn read_metadata(node: NodeId, metadata: &[u8]) -> Option<MemberUpdate> {
+    let MemberMetadata { role, datacenter, software, cores, health } = match decode_value(metadata)
+    {
+        Ok(decoded) => decoded,
         // Another version may use a different encoding.
         Err(error) => {
             tracing::warn!(%node, %error, "unknown member metadata ignored");
-            None
+            return None;
         }
+    };
+
+    let OwnHealth { is_ready: ready, is_progressing: progress, .. } =
+        health.map(|(_, health)| health).unwrap_or_default();
+    tracing::info!(
+        %node, %role, datacenter, software, cores, ready, progress,
+        "member metadata received"
+    );
+    if software != SOFTWARE {
+        tracing::warn!(%node, theirs = software, ours = SOFTWARE, "member runs another version");
     }
+
+    health.map(|(version, health)| MemberUpdate::Health { node, version, health })
 }
 
 /// A role driver's handle to its membership.
 #[derive(Debug, Clone)]
-pub(crate) struct GossipHandle(mpsc::Sender<Input>, watch::Sender<(Version, OwnHealth)>);
+pub(crate) struct GossipHandle {
+    inputs: mpsc::Sender<Input>,
+    health: watch::Sender<VersionedHealth>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct VersionedHealth {
+    version: Version,
+    health: OwnHealth,
+}
 
 impl GossipHandle {
     /// Publishes the role's health. `version` is that of a worker's last report.
     pub(crate) fn publish_health(&self, health: OwnHealth, version: Version) {
-        self.1.send_if_modified(|known| std::mem::replace(known, (version, health)).1 != health);
+        self.health.send_if_modified(|published| {
+            // A new version with the same health is not worth a round of gossip.
+            let has_changed = published.health != health;
+            *published = VersionedHealth { version, health };
+            has_changed
+        });
     }
 
-    /// Has the node probed immediately.
+    /// Reports a closed link, which makes the membership probe that node immediately.
     pub(crate) fn link_closed(&self, node: NodeId) {
-        if self.0.try_send(Input::LinkClosed { node }).is_err() {
+        if self.inputs.try_send(Input::LinkClosed { node }).is_err() {
             tracing::debug!(%node, "membership busy or stopped");
         }
     }
 
     pub(crate) fn leave(&self) {
-        if self.0.try_send(Input::Leave).is_err() {
+        if self.inputs.try_send(Input::Leave).is_err() {
             tracing::debug!("membership busy or stopped");
         }
     }
@@ -130,133 +165,111 @@ impl Members {
         listening: Option<&watch::Receiver<SocketAddr>>,
         observer: &Arc<Observer>,
     ) -> Result<Option<Self>, NodeError> {
-        let Some((directory, held)) = config.certificates.as_ref().and_then(|c| c.gossip()) else {
+        let gossip_keys =
+            config.certificates.as_ref().and_then(|certificates| certificates.gossip());
+        let Some((directory, initial_keys)) = gossip_keys else {
             return Ok(None);
         };
-        if config.listen.is_none() && config.others().next().is_none() {
+        if config.listen.is_none() && config.other_nodes().next().is_none() {
             return Ok(None);
         }
+
         let bind = config.listen.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0)));
         let socket = UdpSocket::bind(bind).await;
         let socket = socket.map_err(|source| NodeError::Listen { address: bind, source })?;
-        let bound = socket.local_addr().map_err(io("cannot read the address of the socket"))?;
-        let address = match listening.filter(|_| bind.port() != 0) {
-            Some(own) => own.clone(),
-            None => own_address::follow(config, bound, observer).await,
+        let bound =
+            socket.local_addr().map_err(io_error("cannot read the address of the socket"))?;
+
+        // With a fixed port, gossip has the same address as the listener for links.
+        let address = match listening {
+            Some(listener_address) if bind.port() != 0 => listener_address.clone(),
+            Some(_) | None => own_address::follow(config, bound, observer).await,
         };
-        let (changed, keys) = watch::channel(held.keys());
-        keys::show(held, observer);
-        let (directory, held) = (directory.to_owned(), held.clone());
-        let follow = keys::follow(directory, held, changed, Arc::clone(observer));
-        tokio::task::spawn_local(follow);
+
+        let (changed, keys) = watch::channel(initial_keys.keys());
+        keys::report_key_ids(initial_keys, observer);
+        spawn_local(keys::follow(
+            directory.to_owned(),
+            initial_keys.clone(),
+            changed,
+            Arc::clone(observer),
+        ));
+
         Ok(Some(Self { socket: Arc::new(socket), address, keys, routes: Vec::new() }))
     }
 
-    /// Adds a role to its cluster. `on_rumor` receives the deaths and the health of other members.
+    /// Adds a role to its cluster, or returns `None` if the role does not gossip. `on_update`
+    /// receives the deaths and the health of other members.
     pub(crate) fn join(
         &mut self,
         config: &NodeConfig,
         storage: &Storage,
-        (role, identity): (Role, Identity),
+        role: Role,
+        identity: Identity,
         observer: &Arc<Observer>,
-        on_rumor: impl Fn(Rumor) + 'static,
+        on_update: impl Fn(MemberUpdate) + 'static,
     ) -> Result<Option<GossipHandle>, NodeError> {
-        let (cluster, seeds): (String, Vec<String>) = match role {
-            Role::Gate => ("gates".to_owned(), config.gates.clone()),
-            Role::Manager | Role::Worker => {
-                let seeds = config.peers.iter().chain(&config.join).cloned().collect();
-                (format!("datacenter/{}", config.datacenter), seeds)
-            }
-        };
-        // Managers and listening gates need no seeds, because others contact them. A worker in a
-        // manager's process shares that manager's liveness.
-        let is_covered = role == Role::Worker && config.roles.contains(&Role::Manager);
-        let accepts_peers =
-            role == Role::Manager || (role == Role::Gate && config.listen.is_some());
-        if is_covered || (seeds.is_empty() && !accepts_peers) {
+        let seeds = seeds_of(config, role);
+        if !needs_gossip(config, role, &seeds) {
             return Ok(None);
         }
-        let cluster = format!("{}/{}/{cluster}", config.cluster, config.environment);
-        let name = role.as_str();
-        let stored = storage.gossip_incarnation(name)?;
-        let mut own = self.address.clone();
-        let mut settings = Config::new(identity.node, *own.borrow_and_update(), stored);
+
+        let stored_incarnation = storage.gossip_incarnation(role.as_str())?;
+        let mut own_address = self.address.clone();
+        let mut settings =
+            Config::new(identity.node, *own_address.borrow_and_update(), stored_incarnation);
         if role == Role::Gate {
             settings.reap_after = Config::REAP_GATES;
         }
-        let (route, datagrams) = mpsc::channel(QUEUE);
-        self.routes.push((tag_of(role), route));
-        let port = Port { socket: Arc::clone(&self.socket), tag: tag_of(role), datagrams };
-        let store = {
-            let storage = storage.clone();
-            Box::new(move |incarnation: Incarnation| {
-                storage.put_gossip_incarnation(name, incarnation)
-            })
-        };
-        let clock = observer.clock();
-        let (gossip, handle) = Gossip::new(
+
+        let storage = storage.clone();
+        let store =
+            Box::new(move |incarnation| storage.put_gossip_incarnation(role.as_str(), incarnation));
+        let port = self.add_port(role);
+        let (gossip, Handle { inputs, notices }) = Gossip::new(
             settings,
-            &cluster,
+            &cluster_name(config, role),
             self.keys.clone(),
             port,
-            clock,
+            observer.clock(),
             store,
             Arc::clone(observer),
         )?;
-        let inputs = handle.inputs;
-        let cores = if role == Role::Worker { config.cores } else { 0 };
-        let (datacenter, software) = (config.datacenter.to_string(), SOFTWARE.to_owned());
-        let metadata = MemberMetadata { role, datacenter, software, cores, health: None };
+
+        // Metadata that is too large should stop the node now, not a background task later.
+        let metadata = MemberMetadata::new(config, role);
         metadata.encode()?;
-        let (health, changes) = watch::channel((Version::NONE, OwnHealth::default()));
-        tokio::task::spawn_local(publish_metadata(
+
+        let (health, health_changes) = watch::channel(VersionedHealth {
+            version: Version::NONE,
+            health: OwnHealth::default(),
+        });
+        spawn_local(publish_metadata(
             metadata,
             identity.incarnation,
-            changes,
+            health_changes,
             inputs.clone(),
         ));
-        tokio::task::spawn_local(publish_address(own, inputs.clone()));
-        tokio::task::spawn_local(resolve(seeds, inputs.clone()));
-        tokio::task::spawn_local(async move {
-            if let Err(error) = gossip.run().await {
-                tracing::error!(error = crate::error::chain(&error), "gossip stopped");
-            }
-        });
-        let (mut notices, observer) = (handle.notices, Arc::clone(observer));
-        tokio::task::spawn_local(async move {
-            let mut gauges: BTreeMap<NodeId, Count> = BTreeMap::new();
-            while let Some(notice) = notices.recv().await {
-                let (node, state) = match notice {
-                    Notice::StateChanged { node, state, .. } => (node, state),
-                    Notice::MetadataChanged { node, metadata } => {
-                        read_metadata(node, metadata.as_bytes()).into_iter().for_each(&on_rumor);
-                        continue;
-                    }
-                };
-                if let Some(before) = gauges.remove(&node) {
-                    observer.decrement(before);
-                }
-                if let Some(now) = Count::members(state) {
-                    observer.count(now);
-                    gauges.insert(node, now);
-                }
-                match state {
-                    MemberState::Dead => {
-                        observer.count(Count::MemberDead);
-                        on_rumor(Rumor::Gone { node });
-                    }
-                    MemberState::Left => on_rumor(Rumor::Gone { node }),
-                    MemberState::Suspect => observer.count(Count::MemberSuspected),
-                    MemberState::Alive => observer.count(Count::MemberAlive),
-                    MemberState::Unconfirmed => {}
-                }
-            }
-        });
-        Ok(Some(GossipHandle(inputs, health)))
+        spawn_local(publish_address(own_address, inputs.clone()));
+        spawn_local(resolve_seeds(seeds, inputs.clone()));
+        spawn_local(run_gossip(gossip));
+        spawn_local(forward_notices(notices, Arc::clone(observer), on_update));
+
+        Ok(Some(GossipHandle { inputs, health }))
+    }
+
+    /// Gives a role its own channel on the shared socket.
+    fn add_port(&mut self, role: Role) -> Port {
+        let tag = tag_of(role);
+        let (sender, datagrams) = mpsc::channel(QUEUE);
+        self.routes.push(Route { tag, datagrams: sender });
+        Port { socket: Arc::clone(&self.socket), tag, datagrams }
     }
 
     /// Routes each datagram to the roles with its tag.
     pub(crate) async fn receive(self, observer: Arc<Observer>) {
+        // One extra byte holds the tag. The other keeps an oversized datagram from being truncated
+        // to a valid length.
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 2];
         loop {
             let len = match self.socket.recv_from(&mut buffer).await {
@@ -269,12 +282,96 @@ impl Members {
                     continue;
                 }
             };
+
             let Some((tag, sealed)) = buffer[..len].split_first() else { continue };
-            for (_, route) in self.routes.iter().filter(|(known, _)| known == tag) {
-                if route.try_send(sealed.to_vec()).is_err() {
+            for route in self.routes.iter().filter(|route| route.tag == *tag) {
+                if route.datagrams.try_send(sealed.to_vec()).is_err() {
                     observer.count(Count::DatagramDropped);
                 }
             }
+        }
+    }
+}
+
+/// The name of the gossip cluster that a role belongs to.
+fn cluster_name(config: &NodeConfig, role: Role) -> String {
+    let NodeConfig { cluster, environment, datacenter, .. } = config;
+    match role {
+        Role::Gate => format!("{cluster}/{environment}/gates"),
+        Role::Manager | Role::Worker => format!("{cluster}/{environment}/datacenter/{datacenter}"),
+    }
+}
+
+/// The configured addresses through which a role finds the other members.
+fn seeds_of(config: &NodeConfig, role: Role) -> Vec<String> {
+    match role {
+        Role::Gate => config.gates.clone(),
+        Role::Manager | Role::Worker => config.peers.iter().chain(&config.join).cloned().collect(),
+    }
+}
+
+fn needs_gossip(config: &NodeConfig, role: Role, seeds: &[String]) -> bool {
+    match role {
+        // Managers and listening gates need no seeds, because others contact them.
+        Role::Manager => true,
+        Role::Gate => !seeds.is_empty() || config.listen.is_some(),
+        // A worker in a manager's process shares that manager's liveness.
+        Role::Worker => !seeds.is_empty() && !config.has_role(Role::Manager),
+    }
+}
+
+async fn run_gossip(gossip: Gossip) {
+    if let Err(error) = gossip.run().await {
+        tracing::error!(error = chain(&error), "gossip stopped");
+    }
+}
+
+/// Counts the changes of other members in the metrics, and passes deaths and health to the role.
+async fn forward_notices(
+    mut notices: mpsc::Receiver<Notice>,
+    observer: Arc<Observer>,
+    on_update: impl Fn(MemberUpdate),
+) {
+    let mut metrics = MemberMetrics { observer, gauges: BTreeMap::new() };
+
+    while let Some(notice) = notices.recv().await {
+        match notice {
+            Notice::StateChanged { node, state, .. } => {
+                metrics.record_state(node, state);
+                if matches!(state, MemberState::Dead | MemberState::Left) {
+                    on_update(MemberUpdate::Gone { node });
+                }
+            }
+            Notice::MetadataChanged { node, metadata } => {
+                if let Some(update) = read_metadata(node, metadata.as_bytes()) {
+                    on_update(update);
+                }
+            }
+        }
+    }
+}
+
+struct MemberMetrics {
+    observer: Arc<Observer>,
+    /// The gauge in which each member is currently counted.
+    gauges: BTreeMap<NodeId, Count>,
+}
+
+impl MemberMetrics {
+    fn record_state(&mut self, node: NodeId, state: MemberState) {
+        if let Some(old_gauge) = self.gauges.remove(&node) {
+            self.observer.decrement(old_gauge);
+        }
+        if let Some(new_gauge) = Count::members(state) {
+            self.observer.count(new_gauge);
+            self.gauges.insert(node, new_gauge);
+        }
+
+        match state {
+            MemberState::Dead => self.observer.count(Count::MemberDead),
+            MemberState::Suspect => self.observer.count(Count::MemberSuspected),
+            MemberState::Alive => self.observer.count(Count::MemberAlive),
+            MemberState::Left | MemberState::Unconfirmed => {}
         }
     }
 }
@@ -283,11 +380,11 @@ impl Members {
 async fn publish_metadata(
     mut metadata: MemberMetadata,
     incarnation: Incarnation,
-    mut changes: watch::Receiver<(Version, OwnHealth)>,
+    mut changes: watch::Receiver<VersionedHealth>,
     inputs: mpsc::Sender<Input>,
 ) {
     loop {
-        let (version, health) = *changes.borrow_and_update();
+        let VersionedHealth { version, health } = *changes.borrow_and_update();
         metadata.health = Some(((incarnation, version), health));
         let input = match metadata.encode() {
             Ok(encoded) => Input::SetMetadata(encoded),
@@ -300,12 +397,12 @@ async fn publish_metadata(
 }
 
 /// Resolves the seeds periodically, because their addresses may change.
-async fn resolve(seeds: Vec<String>, inputs: mpsc::Sender<Input>) {
+async fn resolve_seeds(seeds: Vec<String>, inputs: mpsc::Sender<Input>) {
     loop {
         let mut addresses = BTreeSet::new();
         let mut is_resolved = true;
         for seed in &seeds {
-            match addresses::addresses(seed).await {
+            match seeds::resolve(seed).await {
                 Ok(found) => addresses.extend(found),
                 Err(error) => {
                     is_resolved = false;
@@ -313,6 +410,7 @@ async fn resolve(seeds: Vec<String>, inputs: mpsc::Sender<Input>) {
                 }
             }
         }
+
         if inputs.send(Input::Peers(addresses)).await.is_err() {
             return; // The node has left.
         }

@@ -8,8 +8,8 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
 use crate::NodeConfig;
-use crate::discovery::addresses::addresses;
 use crate::discovery::polling::{POLL_SOON, pause};
+use crate::discovery::seeds;
 use crate::discovery::voter_list::is_own_name;
 use crate::error::NodeError;
 use crate::telemetry::observe::{Observer, Part};
@@ -27,6 +27,7 @@ pub(crate) fn check(advertised: &str) -> Result<(), NodeError> {
     if is_named || advertised.parse::<SocketAddr>().is_ok() {
         return Ok(());
     }
+
     Err(NodeError::Config(format!(
         "invalid address `{advertised}` for `--advertise`; expected HOST:PORT, such as 10.0.0.5:7700"
     )))
@@ -40,48 +41,68 @@ pub(crate) async fn follow(
     observer: &Arc<Observer>,
 ) -> watch::Receiver<SocketAddr> {
     if let Some(Ok(address)) = config.advertise.as_deref().map(str::parse) {
-        return watch::channel(address).1;
+        return fixed_address(address);
     }
+
+    // Other nodes cannot dial a wildcard address, so the route to them selects an interface.
     if bound.ip().is_unspecified() {
-        let has_others = config.others().next().is_some();
+        let has_others = config.other_nodes().next().is_some();
         // The node's own name may resolve to loopback, as in Debian's `/etc/hosts`.
-        let others = config.others().filter(|other| !is_own_name(config, other));
+        let others = config.other_nodes().filter(|other| !is_own_name(config, other));
         bound.set_ip(own_ip(others.map(String::as_str), has_others.then_some(ANYWHERE)).await);
     }
-    let Some(name) = config.advertise.clone() else { return watch::channel(bound).1 };
-    let observer = Arc::clone(observer);
-    let resolve = async move |current| {
-        let found = addresses(&name).await;
-        if let Err(error) = &found
-            && let Some(held_back) = observer.trouble(Part::Link, "no own address", "")
-        {
-            tracing::warn!(name, %error, held_back, "advertised name not resolved, retrying");
-        }
-        found.map_or(current, |found| choose(&found, current))
-    };
-    let (changed, own) = watch::channel(resolve(bound).await);
-    tokio::task::spawn_local(async move {
-        loop {
-            pause(POLL_SOON).await;
-            let current = *changed.borrow();
-            let address = resolve(current).await;
-            if address != current {
-                tracing::info!(%address, "advertised address changed");
-                changed.send_replace(address);
-            }
-        }
-    });
-    own
+
+    let Some(name) = config.advertise.clone() else { return fixed_address(bound) };
+    let (sender, own_address) = watch::channel(resolve_name(&name, bound, observer).await);
+    tokio::task::spawn_local(follow_name(name, sender, Arc::clone(observer)));
+    own_address
 }
 
-/// The address of a name that is closest to the current one.
+/// A channel whose address never changes.
+fn fixed_address(address: SocketAddr) -> watch::Receiver<SocketAddr> {
+    let (_sender, receiver) = watch::channel(address);
+    receiver
+}
+
+/// Resolves the advertised name periodically, and publishes each change of its address.
+async fn follow_name(name: String, sender: watch::Sender<SocketAddr>, observer: Arc<Observer>) {
+    loop {
+        pause(POLL_SOON).await;
+
+        let current = *sender.borrow();
+        let address = resolve_name(&name, current, &observer).await;
+        if address != current {
+            tracing::info!(%address, "advertised address changed");
+            sender.send_replace(address);
+        }
+    }
+}
+
+/// The address of the advertised name, or `current` if the name does not resolve.
+async fn resolve_name(name: &str, current: SocketAddr, observer: &Observer) -> SocketAddr {
+    match seeds::resolve(name).await {
+        Ok(found) => choose(&found, current),
+        Err(error) => {
+            if let Some(held_back) = observer.trouble(Part::Link, "no own address", "") {
+                tracing::warn!(name, %error, held_back, "advertised name not resolved, retrying");
+            }
+            current
+        }
+    }
+}
+
+/// Chooses among the addresses of a name: preferably the current IP, or else one of its family.
 fn choose(found: &BTreeSet<SocketAddr>, current: SocketAddr) -> SocketAddr {
-    let distance = |it: &SocketAddr| (it.ip() != current.ip(), it.is_ipv4() != current.is_ipv4());
+    let distance = |address: &SocketAddr| {
+        let has_other_ip = address.ip() != current.ip();
+        let has_other_family = address.is_ipv4() != current.is_ipv4();
+        (has_other_ip, has_other_family)
+    };
     found.iter().copied().min_by_key(distance).unwrap_or(current)
 }
 
-/// The source address of the route to the first peer that resolves, or else to `otherwise`.
-/// Loopback if there is no route.
+/// The source address of the route to the first peer that is not on loopback. If no peer has a
+/// route, the route to `otherwise` decides. In all other cases, the result is a loopback address.
 async fn own_ip(peers: impl Iterator<Item = &str>, otherwise: Option<&str>) -> IpAddr {
     let mut loopback = None;
     for other in peers {
@@ -91,7 +112,10 @@ async fn own_ip(peers: impl Iterator<Item = &str>, otherwise: Option<&str>) -> I
             Err(error) => tracing::debug!(%error, other, "no route to the peer yet"),
         }
     }
-    if let (None, Some(other)) = (loopback, otherwise) {
+
+    if loopback.is_none()
+        && let Some(other) = otherwise
+    {
         match source_ip(other).await {
             Ok(ip) => return ip,
             Err(error) => tracing::debug!(%error, "no default route"),
@@ -102,10 +126,11 @@ async fn own_ip(peers: impl Iterator<Item = &str>, otherwise: Option<&str>) -> I
 
 /// The source address of the route to `other`. No packet is sent.
 async fn source_ip(other: &str) -> std::io::Result<IpAddr> {
-    let addresses = addresses(other).await?;
+    let addresses = seeds::resolve(other).await?;
     let Some(address) = addresses.first() else {
         return Err(std::io::Error::other("it has no address"));
     };
+
     let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
     socket.connect(address).await?;
     Ok(socket.local_addr()?.ip())

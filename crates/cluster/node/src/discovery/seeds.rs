@@ -21,7 +21,7 @@ const LEADER_SILENCE: Duration = Duration::from_secs(3);
 /// Time for which a linked address outlives its DNS record: a brief DNS failure must not break
 /// healthy links.
 const LINKED_GRACE: Duration = Duration::from_secs(90);
-/// The same for an address without a link.
+/// Time for which an address without a link outlives its DNS record.
 const UNLINKED_GRACE: Duration = Duration::from_secs(6);
 /// Maximum number of addresses per seed. More indicate a configuration error.
 const ADDRESSES_MAX: usize = 100;
@@ -29,26 +29,30 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Resolves a seed: `HOST:PORT`, or `@PATH` of a file with one such address per line, where `#`
 /// starts a comment.
-pub(crate) async fn addresses(seed: &str) -> io::Result<BTreeSet<SocketAddr>> {
+pub(crate) async fn resolve(seed: &str) -> io::Result<BTreeSet<SocketAddr>> {
+    let found = match seed.strip_prefix('@') {
+        Some(path) => resolve_file(path).await?,
+        None => tokio::net::lookup_host(seed).await?.collect(),
+    };
+    Ok(found.into_iter().take(ADDRESSES_MAX).collect())
+}
+
+async fn resolve_file(path: &str) -> io::Result<BTreeSet<SocketAddr>> {
+    if std::fs::metadata(path)?.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("{path} is too large to list nodes")));
+    }
+    let text = hyperscale_charset::read(path)?;
+
     let mut found = BTreeSet::new();
-    match seed.strip_prefix('@') {
-        None => found.extend(tokio::net::lookup_host(seed).await?),
-        Some(path) => {
-            if std::fs::metadata(path)?.len() > FILE_BYTES_MAX {
-                return Err(io::Error::other(format!("{path} is too large to list nodes")));
-            }
-            let text = hyperscale_charset::read(path)?;
-            let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
-            for line in lines.filter(|line| !line.is_empty()) {
-                match tokio::net::lookup_host(line).await {
-                    Ok(addresses) => found.extend(addresses),
-                    // The other lines remain usable.
-                    Err(error) => tracing::debug!(path, line, %error, "no address"),
-                }
-            }
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
+    for line in lines.filter(|line| !line.is_empty()) {
+        match tokio::net::lookup_host(line).await {
+            Ok(addresses) => found.extend(addresses),
+            // The other lines remain usable.
+            Err(error) => tracing::debug!(path, line, %error, "no address"),
         }
     }
-    Ok(found.into_iter().take(ADDRESSES_MAX).collect())
+    Ok(found)
 }
 
 /// Dials every address of a seed for as long as the seed resolves to it. `dial` spawns a task that
@@ -63,8 +67,10 @@ pub(crate) async fn follow(
     let clock = observer.clock();
     let mut tasks = DialTasks::default();
     let is_connected = |address| dial_list.is_connected(address);
+
     loop {
-        let found = addresses(&seed).await;
+        // A failed resolution leaves the dial tasks as they are.
+        let found = resolve(&seed).await;
         let is_resolved = found.as_ref().is_ok_and(|found| !found.is_empty());
         let why = match found {
             Ok(found) => {
@@ -76,11 +82,14 @@ pub(crate) async fn follow(
         if !is_resolved && let Some(held_back) = observer.trouble(Part::Link, "no address", &seed) {
             tracing::warn!(%seed, why, held_back, "no peer address found, retrying");
         }
+
+        // The next resolution comes early if a link or the leader is missing, because a manager may
+        // have moved to another address.
         let due = clock.now() + POLL_EVERY;
         loop {
             pause(POLL_SOON).await;
             let has_leader = clock.now() < snapshot.borrow().leader_seen_at + LEADER_SILENCE;
-            let is_linked = is_resolved && tasks.0.keys().copied().all(is_connected);
+            let is_linked = is_resolved && tasks.by_address.keys().copied().all(is_connected);
             if !has_leader || !is_linked || clock.now() >= due {
                 break;
             }
@@ -88,11 +97,21 @@ pub(crate) async fn follow(
     }
 }
 
-/// The dial task of each address, with the time at which a resolution last returned the address.
+/// The dial tasks of one seed. Dropping this value aborts them.
 #[derive(Debug, Default)]
-struct DialTasks(BTreeMap<SocketAddr, (AbortHandle, Time)>);
+struct DialTasks {
+    by_address: BTreeMap<SocketAddr, DialTask>,
+}
+
+#[derive(Debug)]
+struct DialTask {
+    handle: AbortHandle,
+    /// The time at which a resolution last returned the address.
+    found_at: Time,
+}
 
 impl DialTasks {
+    /// Stops dialing addresses that have been absent for their grace period, and dials new ones.
     fn update(
         &mut self,
         now: Time,
@@ -101,22 +120,24 @@ impl DialTasks {
         is_connected: impl Fn(SocketAddr) -> bool,
         dial: impl Fn(SocketAddr) -> AbortHandle,
     ) {
-        self.0.retain(|&address, (handle, found_at)| {
+        self.by_address.retain(|&address, DialTask { handle, found_at }| {
             if found.contains(&address) {
                 *found_at = now;
             }
-            let kept = if is_connected(address) { LINKED_GRACE } else { UNLINKED_GRACE };
-            let stays = now < *found_at + kept;
+
+            let grace = if is_connected(address) { LINKED_GRACE } else { UNLINKED_GRACE };
+            let stays = now < *found_at + grace;
             if !stays {
                 tracing::info!(seed, %address, "peer address removed");
                 handle.abort();
             }
             stays
         });
+
         for &address in found {
-            self.0.entry(address).or_insert_with(|| {
+            self.by_address.entry(address).or_insert_with(|| {
                 tracing::debug!(seed, %address, "peer address added");
-                (dial(address), now)
+                DialTask { handle: dial(address), found_at: now }
             });
         }
     }
@@ -124,7 +145,9 @@ impl DialTasks {
 
 impl Drop for DialTasks {
     fn drop(&mut self) {
-        self.0.values().for_each(|(handle, _)| handle.abort());
+        for task in self.by_address.values() {
+            task.handle.abort();
+        }
     }
 }
 
@@ -149,10 +172,10 @@ mod tests {
         .unwrap();
         let seed = format!("@{}", path.display());
 
-        assert_eq!(addresses(&seed).await.unwrap(), [at(1), at(2)].into());
-        assert_eq!(addresses("127.0.0.1:7").await.unwrap(), [at(7)].into());
+        assert_eq!(resolve(&seed).await.unwrap(), [at(1), at(2)].into());
+        assert_eq!(resolve("127.0.0.1:7").await.unwrap(), [at(7)].into());
         std::fs::remove_file(&path).unwrap();
-        assert!(addresses(&seed).await.is_err());
+        assert!(resolve(&seed).await.is_err());
     }
 
     #[tokio::test]
@@ -166,7 +189,7 @@ mod tests {
         let mut update = |second, found: &[SocketAddr]| {
             let (now, found) = (Time::from_secs(second), found.iter().copied().collect());
             tasks.update(now, "managers", &found, |address| address == at(2), dial);
-            tasks.0.keys().copied().collect::<Vec<_>>()
+            tasks.by_address.keys().copied().collect::<Vec<_>>()
         };
         update(0, &[at(1), at(2)]);
         update(2, &[at(2)]);

@@ -21,12 +21,15 @@ pub(crate) struct VoterList<'a> {
     pub(crate) entries: &'a [String],
 }
 
-/// How an entry of the list matches this node, judging by its text alone.
+/// How certainly an entry of the list means this node, by its text alone; least certain first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SelfMatch {
     No,
+    /// Only a dial can tell: the entry is some host name, or this node listens on all interfaces.
     Perhaps,
+    /// The entry begins with the name of this node, and has its port.
     ByName,
+    /// The entry is the address that this node listens on or advertises.
     ByAddress,
 }
 
@@ -46,6 +49,7 @@ impl<'a> VoterList<'a> {
         Self { config, role, entries }
     }
 
+    /// Whether the list should include this node, which follows from its length.
     const fn contains_this_node(self) -> bool {
         !self.entries.len().is_multiple_of(2)
     }
@@ -62,49 +66,70 @@ impl<'a> VoterList<'a> {
         self.entries.len() + usize::from(!self.contains_this_node())
     }
 
+    /// The best match of this node among all entries.
     fn self_match(self) -> SelfMatch {
-        let Self { config, entries, .. } = self;
-        let self_match = |entry: &String| match (entry.parse::<SocketAddr>(), config.listen) {
-            _ if config.advertise.as_ref() == Some(entry) => SelfMatch::ByAddress,
-            (Ok(address), Some(listen)) if address == listen => SelfMatch::ByAddress,
-            (Ok(address), Some(listen))
-                if listen.ip().is_unspecified() && address.port() == listen.port() =>
-            {
-                SelfMatch::Perhaps
-            }
-            (Ok(_), _) => SelfMatch::No,
-            (Err(_), _) if is_own_name(config, entry) => SelfMatch::ByName,
-            (Err(_), _) => SelfMatch::Perhaps,
+        self.entries.iter().map(|entry| self.match_entry(entry)).max().unwrap_or(SelfMatch::No)
+    }
+
+    fn match_entry(self, entry: &str) -> SelfMatch {
+        let config = self.config;
+        if config.advertise.as_deref() == Some(entry) {
+            return SelfMatch::ByAddress;
+        }
+
+        let Ok(address) = entry.parse::<SocketAddr>() else {
+            return if is_own_name(config, entry) { SelfMatch::ByName } else { SelfMatch::Perhaps };
         };
-        entries.iter().map(self_match).max().unwrap_or(SelfMatch::No)
+        let Some(listen) = config.listen else { return SelfMatch::No };
+
+        if address == listen {
+            SelfMatch::ByAddress
+        } else if listen.ip().is_unspecified() && address.port() == listen.port() {
+            SelfMatch::Perhaps
+        } else {
+            SelfMatch::No
+        }
+    }
+
+    /// The flag that sets this list, quoted for a message.
+    const fn flag(self) -> &'static str {
+        match self.role {
+            Role::Gate => "`--gates`",
+            Role::Manager | Role::Worker => "`--peers`",
+        }
     }
 
     /// Refuses a list that cannot work.
     pub(crate) fn check(self) -> Result<(), NodeError> {
         let Self { config, role, entries } = self;
-        let (flag, whole) = match role {
-            Role::Gate => ("`--gates`", "cluster"),
-            Role::Manager | Role::Worker => ("`--peers`", "datacenter"),
-        };
-        let count = entries.len();
-        let twice = entries.iter().enumerate().find(|(at, entry)| entries[..*at].contains(entry));
-        // A voter may restart at an address that is not in the list.
-        let ledger = config.data_dir.as_ref().map(|root| root.join(format!("{role}.redb")));
-        let may_have_moved = count > 1 && ledger.is_some_and(|ledger| ledger.exists());
-        let even = match (self.contains_this_node(), self.self_match()) {
-            _ if may_have_moved || config.is_spare => None,
-            (true, SelfMatch::No) => Some(format!("{count} besides this one")),
-            (false, SelfMatch::ByAddress) => Some(format!("{count}, including this one")),
-            _ => None,
-        };
-        let lacks_key = config.certificates.as_ref().is_some_and(|it| it.cluster_key().is_none());
-        let message = if entries.is_empty() && config.is_spare && config.roles.contains(&role) {
-            format!(
-                "a {role} with `--start-as spare` needs {flag}, with the address of another {role}"
-            )
-        } else if entries.is_empty() {
+        let flag = self.flag();
+
+        if entries.is_empty() {
+            if config.is_spare && config.has_role(role) {
+                return Err(NodeError::Config(format!(
+                    "a {role} with `--start-as spare` needs {flag}, with the address of another \
+                     {role}"
+                )));
+            }
             return Ok(());
-        } else if !config.roles.contains(&role) {
+        }
+
+        self.check_required_settings()?;
+        for (index, entry) in entries.iter().enumerate() {
+            if entries[..index].contains(entry) {
+                return Err(NodeError::Config(format!("{flag} lists {entry} twice")));
+            }
+        }
+        self.check_odd_voters()?;
+        self.check_cluster_key()
+    }
+
+    /// Checks the other settings that a node with peers needs.
+    fn check_required_settings(self) -> Result<(), NodeError> {
+        let Self { config, role, .. } = self;
+        let flag = self.flag();
+
+        let message = if !config.has_role(role) {
             format!(
                 "only {role}s accept {flag}; other nodes need `--join` with the addresses of managers"
             )
@@ -114,23 +139,55 @@ impl<'a> VoterList<'a> {
             format!(
                 "a {role} with {flag} also needs `--data-dir`, to keep its identity after a restart"
             )
-        } else if let Some((_, entry)) = twice {
-            format!("{flag} lists {entry} twice")
-        } else if let Some(listed) = even {
-            format!(
-                "a {whole} needs an odd number of {role}s, but {flag} lists {listed}; list all 1, \
-                 3, or 5 of them, or join a running {whole} with `--start-as spare`"
-            )
-        } else if role == Role::Gate && lacks_key {
-            "several gates need a shared key for secrets: `cluster.key` is missing from the \
-             certificate directory; create the directory with `hyperscale cert node`"
-                .to_owned()
         } else {
             return Ok(());
         };
         Err(NodeError::Config(message))
     }
 
+    /// Refuses a list whose text shows that it makes the number of voters even.
+    fn check_odd_voters(self) -> Result<(), NodeError> {
+        let Self { config, role, entries } = self;
+        let count = entries.len();
+
+        // A voter may restart at an address that is not in the list.
+        let ledger = config.data_dir.as_ref().map(|root| root.join(format!("{role}.redb")));
+        let may_have_moved = count > 1 && ledger.is_some_and(|ledger| ledger.exists());
+        if may_have_moved || config.is_spare {
+            return Ok(());
+        }
+
+        let listed = match self.self_match() {
+            SelfMatch::No if self.contains_this_node() => format!("{count} besides this one"),
+            SelfMatch::ByAddress if !self.contains_this_node() => {
+                format!("{count}, including this one")
+            }
+            _ => return Ok(()),
+        };
+
+        let flag = self.flag();
+        let scope = if role == Role::Gate { "cluster" } else { "datacenter" };
+        Err(NodeError::Config(format!(
+            "a {scope} needs an odd number of {role}s, but {flag} lists {listed}; list all 1, \
+             3, or 5 of them, or join a running {scope} with `--start-as spare`"
+        )))
+    }
+
+    /// Any gate may take over a job, so all gates must be able to decrypt its secrets.
+    fn check_cluster_key(self) -> Result<(), NodeError> {
+        if self.role == Role::Gate
+            && let Some(certificates) = &self.config.certificates
+            && certificates.cluster_key().is_none()
+        {
+            let message = "several gates need a shared key for secrets: `cluster.key` is missing \
+                           from the certificate directory; create the directory with `hyperscale \
+                           cert node`";
+            return Err(NodeError::Config(message.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Whether this node may create a ledger at once, or must first find itself in the list.
     pub(crate) fn founding(self) -> Founding {
         if !self.config.is_spare
             && self.contains_this_node()
@@ -144,18 +201,23 @@ impl<'a> VoterList<'a> {
 }
 
 /// Permission to create a ledger, with the voters of one that waits to be created.
+///
+/// The permission and the role's request can arrive in either order:
+///
+/// | State | `request` | `allow` | `take` |
+/// |---|---|---|---|
+/// | `Unlisted` | stores the voters | changes to `Allowed` | returns `None` |
+/// | `Allowed` | stores the voters | has no effect | returns the stored voters once |
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Founding {
     /// No address of the list has led to this node yet.
-    Unlisted {
-        voters: Option<Vec<NodeId>>,
-    },
-    Allowed {
-        voters: Option<Vec<NodeId>>,
-    },
+    Unlisted { voters: Option<Vec<NodeId>> },
+    /// This node has found itself in the list, or does not need to.
+    Allowed { voters: Option<Vec<NodeId>> },
 }
 
 impl Founding {
+    /// Records that the role wants to create a ledger with these voters.
     pub(crate) fn request(&mut self, all: Vec<NodeId>) {
         let (Self::Unlisted { voters } | Self::Allowed { voters }) = self;
         *voters = Some(all);
