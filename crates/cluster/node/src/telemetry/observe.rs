@@ -1,8 +1,8 @@
 //! Metrics of a process, and reporting of background errors.
 //!
-//! Background errors must not be lost, but must not flood the log either. [`Observer::trouble`]
-//! counts each error, and decides whether to log it: once per minute and key, with the number of
-//! suppressed messages.
+//! Background errors must not be lost, but must not flood the log either.
+//! [`Observer::record_error`] counts each error, and decides whether to log it: once per minute and
+//! key, with the number of suppressed messages.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -18,13 +18,14 @@ use crate::telemetry::exposition::{family_head, sample};
 use crate::telemetry::readiness::{HealthReports, ProbeError};
 
 /// Minimum interval between log lines about the same error.
-const QUIET: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of tracked error keys; the least recently logged one is evicted.
 const KEYS_MAX: usize = 1_000;
 
 /// The component in which an error occurred; a metric label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the names of parts")]
+#[expect(missing_docs, reason = "the names of components")]
+// RENAME: Component
 pub enum Part {
     Gate,
     Manager,
@@ -55,9 +56,12 @@ struct Family {
     name: &'static str,
     help: &'static str,
     is_gauge: bool,
+    /// The name of the metric's only label, or an empty string.
     label: &'static str,
 }
 
+/// Defines [`Count`] and [`FAMILIES`] from one table. Each row has the name, the kind, the label,
+/// and the help text of a metric, followed by a variant for each value of the label.
 macro_rules! counts {
     ($($family:literal $kind:ident $label:literal $help:literal { $($variant:ident = $value:literal,)* })*) => {
         /// A counter or gauge of the process, with its label value.
@@ -66,6 +70,7 @@ macro_rules! counts {
         pub enum Count { $($($variant,)*)* }
 
         impl Count {
+            /// Each variant with the name of its metric and its label value.
             const ALL: &[(Self, &'static str, &'static str)] =
                 &[$($((Self::$variant, $family, $value),)*)*];
         }
@@ -290,7 +295,9 @@ impl Count {
 #[derive(Debug)]
 pub struct Observer {
     clock: Clock,
+    /// Indexed by [`Count`].
     counts: Vec<AtomicU64>,
+    /// The number of background errors, indexed by [`Component`].
     errors: Vec<AtomicU64>,
     throttle: Mutex<Throttle>,
     /// An index into `OverloadState::ALL`.
@@ -307,7 +314,7 @@ impl Observer {
             clock: Clock::start(),
             counts: zeros(Count::ALL.len()),
             errors: zeros(Part::ALL.len()),
-            throttle: Mutex::new(Throttle::new(QUIET, KEYS_MAX)),
+            throttle: Mutex::new(Throttle::new(LOG_INTERVAL, KEYS_MAX)),
             overload: AtomicU8::new(0),
             reports: Mutex::default(),
         })
@@ -380,86 +387,120 @@ impl Observer {
     }
 
     /// Counts a background error. If it should be logged, returns the number of errors with the
-    /// same key that were suppressed since the last line.
+    /// same three arguments that were suppressed since the last line.
     #[must_use = "the line is for the caller to write, with its fields"]
-    pub fn trouble(&self, part: Part, what: &'static str, subject: impl Display) -> Option<u64> {
-        if let Some(count) = self.errors.get(part as usize) {
+    // RENAME: record_error
+    pub fn trouble(
+        &self,
+        component: Part,
+        what: &'static str,
+        subject: impl Display,
+    ) -> Option<u64> {
+        if let Some(count) = self.errors.get(component as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
         let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
-        throttle.note(self.clock.now(), (part, what, subject.to_string()))
+        throttle.note(self.clock.now(), ErrorKey { component, what, subject: subject.to_string() })
     }
 
     /// All metrics in Prometheus' text format.
     #[must_use]
+    // RENAME: prometheus_text
     pub fn text(&self) -> String {
         let mut text = String::new();
-        let of = |count: Option<&AtomicU64>| count.map_or(0, |c| c.load(Ordering::Relaxed));
+        self.write_counts(&mut text);
+        self.write_errors(&mut text);
+        self.write_health(&mut text);
+        crate::telemetry::process::write(&mut text);
+        text
+    }
+
+    fn write_counts(&self, text: &mut String) {
         for family in FAMILIES {
-            family_head(&mut text, family.name, family.help, family.is_gauge);
+            family_head(text, family.name, family.help, family.is_gauge);
             for &(count, name, value) in Count::ALL {
                 if name == family.name {
                     let labels: &[(&str, &str)] = &[(family.label, value)];
                     let labels = if family.label.is_empty() { &[] } else { labels };
-                    sample(&mut text, name, labels, of(self.counts.get(count as usize)));
+                    sample(text, name, labels, value_at(&self.counts, count as usize));
                 }
             }
         }
+    }
+
+    fn write_errors(&self, text: &mut String) {
         let name = "hyperscale_node_background_errors_total";
-        family_head(&mut text, name, "Background errors, by component.", false);
-        for part in Part::ALL {
-            let count = of(self.errors.get(part as usize));
-            sample(&mut text, name, &[("part", part.as_str())], count);
+        family_head(text, name, "Background errors, by component.", false);
+        for component in Part::ALL {
+            let count = value_at(&self.errors, component as usize);
+            sample(text, name, &[("part", component.as_str())], count);
         }
+    }
+
+    fn write_health(&self, text: &mut String) {
         let name = "hyperscale_node_overload";
         let help = "Overload state of this process: 0 healthy, 1 busy, 2 stressed, 3 overloaded.";
-        family_head(&mut text, name, help, true);
-        sample(&mut text, name, &[], self.overload() as u64);
+        family_head(text, name, help, true);
+        sample(text, name, &[], self.overload() as u64);
+
         let name = "hyperscale_node_ready";
-        family_head(&mut text, name, "1 if `/readyz` responds with 200, else 0.", true);
-        sample(&mut text, name, &[], self.readiness().is_ok().into());
+        family_head(text, name, "1 if `/readyz` responds with 200, else 0.", true);
+        sample(text, name, &[], self.readiness().is_ok().into());
+
         let name = "hyperscale_node_quorum";
         let help = "1 if this gate or manager is linked to a majority of voters that has a leader, \
                     else 0.";
-        family_head(&mut text, name, help, true);
+        family_head(text, name, help, true);
         for (role, has_quorum) in self.reports().quorums() {
-            sample(&mut text, name, &[("role", role.as_str())], has_quorum.into());
+            sample(text, name, &[("role", role.as_str())], has_quorum.into());
         }
-        crate::telemetry::process::write(&mut text);
-        text
     }
 }
 
-type Key = (Part, &'static str, String);
+fn value_at(values: &[AtomicU64], index: usize) -> u64 {
+    values.get(index).map_or(0, |value| value.load(Ordering::Relaxed))
+}
+
+/// Errors with the same key count as repetitions of each other.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct ErrorKey {
+    component: Part,
+    what: &'static str,
+    /// The peer, job, or other thing that the error is about.
+    subject: String,
+}
 
 /// Limits the rate of log lines per error key.
 #[derive(Debug)]
 struct Throttle {
-    quiet: Duration,
+    interval: Duration,
     keys_max: usize,
-    logged: BTreeMap<Key, LastLog>,
+    logged: BTreeMap<ErrorKey, LastLog>,
 }
 
 #[derive(Debug)]
 struct LastLog {
     at: Time,
+    /// The number of lines suppressed since then.
     held_back: u64,
 }
 
 impl Throttle {
-    fn new(quiet: Duration, keys_max: usize) -> Self {
-        Self { quiet, keys_max, logged: BTreeMap::new() }
+    fn new(interval: Duration, keys_max: usize) -> Self {
+        Self { interval, keys_max, logged: BTreeMap::new() }
     }
 
-    fn note(&mut self, now: Time, key: Key) -> Option<u64> {
+    /// Returns the number of suppressed lines if this error should be logged, or else `None`.
+    fn note(&mut self, now: Time, key: ErrorKey) -> Option<u64> {
         if let Some(logged) = self.logged.get_mut(&key) {
-            if now < logged.at + self.quiet {
+            if now < logged.at + self.interval {
                 logged.held_back += 1;
                 return None;
             }
             logged.at = now;
             return Some(std::mem::take(&mut logged.held_back));
         }
+
         if self.logged.len() >= self.keys_max {
             let oldest =
                 self.logged.iter().min_by_key(|(_, logged)| logged.at).map(|(key, _)| key.clone());
@@ -467,6 +508,7 @@ impl Throttle {
                 self.logged.remove(&oldest);
             }
         }
+
         self.logged.insert(key, LastLog { at: now, held_back: 0 });
         Some(0)
     }
@@ -476,8 +518,8 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    fn key(subject: &str) -> Key {
-        (Part::Link, "no link", subject.to_owned())
+    fn key(subject: &str) -> ErrorKey {
+        ErrorKey { component: Part::Link, what: "no link", subject: subject.to_owned() }
     }
 
     #[test]
@@ -531,8 +573,8 @@ mod tests {
         for (at, (count, _, _)) in Count::ALL.iter().enumerate() {
             assert_eq!(*count as usize, at);
         }
-        for (at, part) in Part::ALL.iter().enumerate() {
-            assert_eq!(*part as usize, at);
+        for (at, component) in Part::ALL.iter().enumerate() {
+            assert_eq!(*component as usize, at);
         }
     }
 }

@@ -6,7 +6,9 @@
 //! load. A batch without a response is sent again, so a collector may receive a span twice, with
 //! the same ID.
 
-use std::collections::{BTreeMap, VecDeque};
+mod encode;
+
+use std::collections::VecDeque;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,21 +16,18 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Request, StatusCode, Uri};
-use hyperscale_metrics::otlp::{Message, number_attribute, text_attribute};
-use hyperscale_model::WallTime;
 use hyperscale_net::{Origin, control};
 use hyperscale_plan::Tls;
 use hyperscale_resilience::Backoff;
 use hyperscale_wire::SOFTWARE;
 use serde::Deserialize;
-use serde_json::{Value as Json, json};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 use crate::error::chain;
 use crate::random::random;
 use crate::telemetry::observe::{Count, Observer, Part};
-use crate::telemetry::traces::{Attribute, Source, Span, Value};
+use crate::telemetry::span::Span;
 
 /// Enough for a job with a few thousand attempts during a collector restart; a few MiB.
 const QUEUE_MAX: usize = 4_096;
@@ -44,6 +43,8 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 /// Valid responses are almost empty.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of the part of an error response that the log quotes.
+const QUOTED_CHARS_MAX: usize = 200;
 
 /// An OTLP endpoint over HTTP, such as `http://localhost:4318`. `/v1/traces` is appended, as the
 /// specification requires.
@@ -69,7 +70,7 @@ pub enum ParseOtlpEndpointError {
     NotHttp,
     /// The URL contains credentials or a query.
     #[error("the URL must not contain credentials or a query")]
-    TooMuch,
+    HasCredentialsOrQuery,
 }
 
 impl FromStr for OtlpEndpoint {
@@ -82,10 +83,12 @@ impl FromStr for OtlpEndpoint {
             Some("https") => return Err(ParseOtlpEndpointError::NotHttp),
             Some(_) | None => return Err(ParseOtlpEndpointError::NotUrl),
         }
+
         let authority = uri.authority().ok_or(ParseOtlpEndpointError::NotUrl)?;
         if authority.as_str().contains('@') || uri.query().is_some() {
-            return Err(ParseOtlpEndpointError::TooMuch);
+            return Err(ParseOtlpEndpointError::HasCredentialsOrQuery);
         }
+
         Ok(Self {
             origin: Origin {
                 is_tls: false,
@@ -111,16 +114,16 @@ impl SpanQueue {
         Arc::new(Self { waiting: Mutex::default(), pushed: Notify::new(), observer })
     }
 
-    /// Never waits.
+    /// Queues a span without waiting. A full queue drops its oldest span.
     pub(crate) fn push(&self, span: Span) {
         let mut waiting = self.waiting();
         waiting.push_back(span);
-        self.bound(&mut waiting);
+        self.drop_excess(&mut waiting);
         drop(waiting);
         self.pushed.notify_one();
     }
 
-    /// The next batch.
+    /// Removes and returns the next batch.
     pub(crate) fn take(&self) -> Vec<Span> {
         let mut waiting = self.waiting();
         let count = waiting.len().min(BATCH_MAX);
@@ -133,14 +136,14 @@ impl SpanQueue {
         for span in batch.into_iter().rev() {
             waiting.push_front(span);
         }
-        self.bound(&mut waiting);
+        self.drop_excess(&mut waiting);
     }
 
     fn len(&self) -> usize {
         self.waiting().len()
     }
 
-    fn bound(&self, waiting: &mut VecDeque<Span>) {
+    fn drop_excess(&self, waiting: &mut VecDeque<Span>) {
         let excess = waiting.len().saturating_sub(QUEUE_MAX);
         waiting.drain(..excess);
         self.observer.add(Count::SpanDropped, excess as u64);
@@ -217,39 +220,22 @@ impl Export {
     }
 }
 
+/// Sends batches until the node leaves, and retries those that fail temporarily.
 async fn run(endpoint: OtlpEndpoint, queue: Arc<SpanQueue>, mut is_leaving: watch::Receiver<bool>) {
-    let seed = random().unwrap_or(0); // It only spreads retries.
+    let seed = random().unwrap_or(0); // The seed only spreads retries.
     let mut backoff = Backoff::seeded(RETRY_BASE, seed).with_cap(RETRY_MAX);
-    let mut leaves = is_leaving.clone();
-    let mut too_late = std::pin::pin!(async move {
-        left(&mut leaves).await;
-        tokio::time::sleep(FLUSH_LIMIT).await;
-    });
-    loop {
-        if queue.len() == 0 {
-            tokio::select! {
-                () = queue.pushed.notified() => {}
-                () = left(&mut is_leaving) => {}
-            }
-        }
-        if queue.len() < BATCH_MAX {
-            pause(LINGER, &mut is_leaving).await;
-        }
-        let batch = queue.take();
-        if batch.is_empty() {
-            if *is_leaving.borrow() {
-                return;
-            }
-            continue;
-        }
+    let mut flush_deadline = std::pin::pin!(until_flush_deadline(is_leaving.clone()));
+
+    while let Some(batch) = next_batch(&queue, &mut is_leaving).await {
         let sent = tokio::select! {
             sent = send(&endpoint, &queue.observer, &batch) => sent,
-            () = &mut too_late => Err(ExportError::Timeout),
+            () = &mut flush_deadline => Err(ExportError::Timeout),
         };
         let Err(error) = sent else {
             backoff.reset();
             continue;
         };
+
         if let Some(held_back) = queue.observer.trouble(Part::Traces, "export", &endpoint.host) {
             let spans = batch.len();
             tracing::warn!(error = chain(&error), spans, held_back, "failed to export spans");
@@ -258,17 +244,51 @@ async fn run(endpoint: OtlpEndpoint, queue: Arc<SpanQueue>, mut is_leaving: watc
             queue.observer.add(Count::SpanRefused, batch.len() as u64);
             continue;
         }
+
+        // A node that leaves does not retry. `Export::finish` counts the spans that remain.
         queue.put_back(batch);
         if *is_leaving.borrow() {
             return;
         }
-        let wanted = error.retry_after().unwrap_or_default().min(RETRY_MAX);
-        pause(backoff.next_delay().max(wanted), &mut is_leaving).await;
+
+        let requested_delay = error.retry_after().unwrap_or_default().min(RETRY_MAX);
+        pause(backoff.next_delay().max(requested_delay), &mut is_leaving).await;
     }
 }
 
+/// Waits for a span, and then briefly for more. `None` if the node leaves and the queue is empty.
+async fn next_batch(
+    queue: &SpanQueue,
+    is_leaving: &mut watch::Receiver<bool>,
+) -> Option<Vec<Span>> {
+    loop {
+        if queue.len() == 0 {
+            tokio::select! {
+                () = queue.pushed.notified() => {}
+                () = until_leaving(is_leaving) => {}
+            }
+        }
+        if queue.len() < BATCH_MAX {
+            pause(LINGER, is_leaving).await;
+        }
+
+        let batch = queue.take();
+        if !batch.is_empty() {
+            return Some(batch);
+        }
+        if *is_leaving.borrow() {
+            return None;
+        }
+    }
+}
+
+async fn until_flush_deadline(mut is_leaving: watch::Receiver<bool>) {
+    until_leaving(&mut is_leaving).await;
+    tokio::time::sleep(FLUSH_LIMIT).await;
+}
+
 /// Waits until the node leaves.
-async fn left(is_leaving: &mut watch::Receiver<bool>) {
+async fn until_leaving(is_leaving: &mut watch::Receiver<bool>) {
     // A dropped sender also means shutdown.
     drop(is_leaving.wait_for(|is_leaving| *is_leaving).await);
 }
@@ -277,23 +297,26 @@ async fn left(is_leaving: &mut watch::Receiver<bool>) {
 async fn pause(length: Duration, is_leaving: &mut watch::Receiver<bool>) {
     tokio::select! {
         () = tokio::time::sleep(length) => {}
-        () = left(is_leaving) => {}
+        () = until_leaving(is_leaving) => {}
     }
 }
 
+/// Sends a batch, and counts the spans that the collector accepts and rejects.
 async fn send(
     endpoint: &OtlpEndpoint,
     observer: &Observer,
     batch: &[Span],
 ) -> Result<(), ExportError> {
-    let body = serde_json::to_vec(&request(batch));
+    let body = serde_json::to_vec(&encode::request(batch));
     let body = body.map_err(|error| ExportError::Unwritable(error.into()))?;
     let result = tokio::time::timeout(RESPONSE_TIMEOUT, post(endpoint, body)).await;
     let response = result.map_err(|_late| ExportError::Timeout)??;
+
     let partial = response.partial_success.unwrap_or_default();
     let refused = partial.rejected_spans.as_u64().min(batch.len() as u64);
     observer.add(Count::SpanExported, batch.len() as u64 - refused);
     observer.add(Count::SpanRefused, refused);
+
     if refused > 0
         && let Some(held_back) = observer.trouble(Part::Traces, "refused spans", "")
     {
@@ -340,9 +363,11 @@ impl Count64 {
     }
 }
 
+/// Posts a request on a new connection, and classifies the response by its status.
 async fn post(endpoint: &OtlpEndpoint, body: Vec<u8>) -> Result<ExportResponse, ExportError> {
     let stream = control::connect(&endpoint.origin, &Tls::default()).await;
     let stream = stream.map_err(|failure| ExportError::Unreachable(failure.message.into()))?;
+
     let request = Request::builder()
         .method(Method::POST)
         .uri(&endpoint.path)
@@ -351,6 +376,7 @@ async fn post(endpoint: &OtlpEndpoint, body: Vec<u8>) -> Result<ExportResponse, 
         .header(USER_AGENT, format!("hyperscale/{SOFTWARE}"))
         .body(Bytes::from(body))
         .map_err(|error| ExportError::Unwritable(error.into()))?;
+
     let (head, body) = control::send(stream, request).await?.into_parts();
     // If the body is unreadable, the status alone decides.
     let body = control::read(body, RESPONSE_BYTES_MAX).await.unwrap_or_default();
@@ -358,89 +384,16 @@ async fn post(endpoint: &OtlpEndpoint, body: Vec<u8>) -> Result<ExportResponse, 
     if status.is_success() {
         return Ok(serde_json::from_slice(&body).unwrap_or_default());
     }
+
     // The statuses that the specification defines as retryable.
     if matches!(status.as_u16(), 429 | 502 | 503 | 504) {
         let retry_after = control::retry_after(&head.headers);
         return Err(ExportError::Busy { status, retry_after });
     }
-    let response: String = String::from_utf8_lossy(&body).trim().chars().take(200).collect();
+
+    let response: String =
+        String::from_utf8_lossy(&body).trim().chars().take(QUOTED_CHARS_MAX).collect();
     Err(ExportError::Refused { status, response })
-}
-
-/// An `ExportTraceServiceRequest`.
-fn request(batch: &[Span]) -> Json {
-    let mut by_source: BTreeMap<&Source, Vec<Json>> = BTreeMap::new();
-    for span in batch {
-        by_source.entry(&span.source).or_default().push(span_json(span));
-    }
-    let all = by_source.into_iter().map(|(source, spans)| {
-        json!({
-            "resource": { "attributes": resource(source) },
-            "scopeSpans": [{
-                "scope": { "name": "hyperscale", "version": SOFTWARE },
-                "spans": spans,
-            }],
-        })
-    });
-    json!({ "resourceSpans": all.collect::<Vec<_>>() })
-}
-
-fn resource(source: &Source) -> Vec<Message> {
-    let Source { role, node, datacenter, cluster, environment } = source;
-    let text = |text: &dyn std::fmt::Display| Value::Text(text.to_string());
-    attributes(&[
-        ("service.namespace", text(&"hyperscale")),
-        ("service.name", text(&format_args!("hyperscale-{role}"))),
-        ("service.version", text(&SOFTWARE)),
-        ("service.instance.id", text(node)),
-        ("deployment.environment.name", text(environment)),
-        ("hyperscale.cluster", text(cluster)),
-        ("hyperscale.datacenter", text(datacenter)),
-        ("hyperscale.role", text(role)),
-        ("hyperscale.node", text(node)),
-    ])
-}
-
-fn span_json(span: &Span) -> Json {
-    let events = span.events.iter().map(|event| {
-        json!({
-            "timeUnixNano": nanos(event.at),
-            "name": event.name,
-            "attributes": attributes(&event.attributes),
-        })
-    });
-    let mut json = json!({
-        "traceId": span.subject.trace().to_string(),
-        "spanId": span.subject.span().to_string(),
-        "name": span.subject.name(),
-        "kind": 1, // Internal.
-        "startTimeUnixNano": nanos(span.start),
-        "endTimeUnixNano": nanos(span.end),
-        "attributes": attributes(&span.attributes),
-        "events": events.collect::<Vec<_>>(),
-        "droppedEventsCount": span.events_dropped,
-        "status": match &span.failure {
-            Some(failure) => json!({ "code": 2, "message": failure.message }),
-            None => json!({}), // Unset: nothing went wrong.
-        },
-    });
-    if let Some(parent) = span.subject.parent() {
-        json["parentSpanId"] = parent.to_string().into();
-    }
-    json
-}
-
-fn attributes(attributes: &[Attribute]) -> Vec<Message> {
-    let all = attributes.iter().map(|(key, value)| match value {
-        Value::Text(text) => text_attribute(key, text),
-        Value::Number(number) => number_attribute(key, *number),
-    });
-    all.collect()
-}
-
-/// OTLP encodes 64-bit integers as JSON strings.
-fn nanos(at: WallTime) -> String {
-    (u128::from(at.as_millis()) * 1_000_000).to_string()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use hyperscale_resilience::{OverloadConfig, OverloadDetector, OverloadSample};
 use hyperscale_system::CpuQuota;
 use hyperscale_system::memory::MemoryGauge;
 
+use crate::clock::Clock;
 use crate::telemetry::observe::{Count, Observer};
 
 /// Interval at which the thread's scheduling delay is measured.
@@ -27,7 +28,9 @@ const CONFIG: OverloadConfig =
 
 /// The fraction of its available CPU time that a thread has used. `quota` is in cores.
 fn cpu_share(busy: Duration, wall: Duration, quota: Option<f64>) -> f64 {
-    busy.as_secs_f64() / (wall.max(TICK).as_secs_f64() * quota.map_or(1.0, |cores| cores.min(1.0)))
+    // One thread cannot use more than one core, however large the quota is.
+    let available_cores = quota.map_or(1.0, |cores| cores.min(1.0));
+    busy.as_secs_f64() / (wall.max(TICK).as_secs_f64() * available_cores)
 }
 
 /// Monitors the current thread, and reports changes of the overload state to the observer.
@@ -35,28 +38,41 @@ pub(crate) async fn watch(observer: Arc<Observer>, memory: MemoryGauge, counts_c
     let quota = CpuQuota::of_this_process().cores();
     let clock = observer.clock();
     let mut detector = OverloadDetector::new(CONFIG);
+
     loop {
-        let (mut latest, began, busy) = (Duration::ZERO, clock.now(), thread_busy());
-        for _ in 0..TICKS_PER_SAMPLE {
-            let due = clock.now() + TICK;
-            clock.sleep_until(Some(due)).await;
-            latest = latest.max(clock.now().since(due));
-        }
+        let began = clock.now();
+        let busy_before = thread_busy();
+        let delay = measure_worst_delay(clock).await;
+
         let used = memory.read().map_or(0.0, |memory| memory.share());
-        let cpu = cpu_share(thread_busy().saturating_sub(busy), clock.now().since(began), quota);
+        let busy = thread_busy().saturating_sub(busy_before);
+        let cpu = cpu_share(busy, clock.now().since(began), quota);
         let cpu = if counts_cpu { cpu } else { 0.0 };
-        let sample = OverloadSample { latency: Some(latest), cpu, memory: used };
+        let sample = OverloadSample { latency: Some(delay), cpu, memory: used };
+
+        // The detector returns a state only when it changes.
         if let Some(state) = detector.sample(clock.now(), sample) {
             observer.set_overload(state);
             if state > OverloadState::Healthy {
                 observer.count(Count::Overloaded);
-                let late = latest.as_millis();
-                tracing::warn!(?state, late_ms = late, cpu, memory = used, "node overloaded");
+                let late_ms = delay.as_millis();
+                tracing::warn!(?state, late_ms, cpu, memory = used, "node overloaded");
             } else {
                 tracing::info!("node no longer overloaded");
             }
         }
     }
+}
+
+/// Sleeps through the ticks of one sample, and returns the longest delay of a wake-up.
+async fn measure_worst_delay(clock: Clock) -> Duration {
+    let mut worst = Duration::ZERO;
+    for _ in 0..TICKS_PER_SAMPLE {
+        let due = clock.now() + TICK;
+        clock.sleep_until(Some(due)).await;
+        worst = worst.max(clock.now().since(due));
+    }
+    worst
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub(crate) fn write(text: &mut String) {
         family_head(text, name, "User and system CPU time, in seconds.", false);
         text.push_str(&format!("{name} {:.2}\n", cpu.as_secs_f64()));
     }
+
     let gauges = [
         ("process_resident_memory_bytes", "Resident memory, in bytes.", resident),
         ("process_threads", "Threads.", threads),

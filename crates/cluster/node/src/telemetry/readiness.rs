@@ -68,15 +68,18 @@ pub struct ProbeError {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VoterStatus {
     pub(crate) is_leaving: bool,
+    /// The node may not create a ledger, because it has not found itself in its list of voters.
     pub(crate) is_unlisted: bool,
     /// Zero until the ledger exists.
     pub(crate) voters: usize,
     /// Voters with a link, and this node if it votes.
     pub(crate) reached: usize,
     pub(crate) votes: bool,
-    pub(crate) standing: Freshness,
+    /// Whether the ledger has a leader, and this node has caught up with it.
+    pub(crate) freshness: Freshness,
     /// The role has committed what it needs to act: a gate its session, a leader its fencing token.
     pub(crate) takes_part: bool,
+    /// The number of nodes that peers are linked to, and that this node still waits for.
     pub(crate) awaited: usize,
 }
 
@@ -92,30 +95,37 @@ pub(crate) struct HealthReport {
 
 impl VoterStatus {
     pub(crate) fn report(self) -> HealthReport {
-        let Self { voters, reached, standing, .. } = self;
-        let has_majority = reached > voters / 2;
-        let readiness = if self.is_leaving {
+        let has_quorum = self.has_majority() && self.freshness != Freshness::Leaderless;
+        HealthReport {
+            readiness: self.readiness(),
+            has_quorum,
+            is_progressing: has_quorum && self.freshness != Freshness::Behind,
+        }
+    }
+
+    const fn has_majority(self) -> bool {
+        self.reached > self.voters / 2
+    }
+
+    /// Returns the most basic reason why the voter is not ready, because it causes the later ones.
+    fn readiness(self) -> Result<(), Unready> {
+        let Self { voters, reached, freshness, .. } = self;
+        if self.is_leaving {
             Err(Unready::Draining)
         } else if voters == 0 {
             Err(if self.is_unlisted { Unready::Unlisted } else { Unready::NoLedger })
-        } else if !has_majority {
+        } else if !self.has_majority() {
             Err(Unready::NoQuorum { reached, voters })
         } else if !self.votes {
             Err(Unready::Spare)
-        } else if standing == Freshness::Leaderless {
+        } else if freshness == Freshness::Leaderless {
             Err(Unready::NoLeader)
-        } else if standing == Freshness::Behind || !self.takes_part {
+        } else if freshness == Freshness::Behind || !self.takes_part {
             Err(Unready::CatchingUp)
         } else if self.awaited > 0 {
             Err(Unready::Linking { nodes: self.awaited })
         } else {
             Ok(())
-        };
-        let has_quorum = has_majority && standing != Freshness::Leaderless;
-        HealthReport {
-            readiness,
-            has_quorum,
-            is_progressing: has_quorum && standing != Freshness::Behind,
         }
     }
 }
@@ -132,14 +142,20 @@ impl HealthReport {
         is_registered: bool,
         health: OwnHealth,
     ) -> Self {
-        let readiness = match health {
-            _ if is_draining => Err(Unready::Draining),
-            _ if !is_registered => Err(Unready::Unregistered),
-            OwnHealth { is_ready: false, .. } => Err(Unready::Exhausted),
-            OwnHealth { overload: OverloadState::Overloaded, .. } => Err(Unready::Overloaded),
-            OwnHealth { is_progressing: false, .. } => Err(Unready::NoProgress),
-            OwnHealth { .. } => Ok(()),
+        let readiness = if is_draining {
+            Err(Unready::Draining)
+        } else if !is_registered {
+            Err(Unready::Unregistered)
+        } else if !health.is_ready {
+            Err(Unready::Exhausted)
+        } else if matches!(health.overload, OverloadState::Overloaded) {
+            Err(Unready::Overloaded)
+        } else if !health.is_progressing {
+            Err(Unready::NoProgress)
+        } else {
+            Ok(())
         };
+
         Self { readiness, has_quorum: false, is_progressing: health.is_progressing }
     }
 
@@ -156,13 +172,15 @@ impl HealthReport {
 #[derive(Debug, Default)]
 pub(crate) struct AwaitedNodes {
     nodes: BTreeSet<NodeId>,
+    /// The end of the wait; `None` until the first peer has reported its links.
     until: Option<Time>,
 }
 
 impl AwaitedNodes {
     /// Only the first seconds count: a peer that returns later does not make this node unready.
     pub(crate) fn add(&mut self, now: Time, nodes: impl Iterator<Item = NodeId>) {
-        if now < *self.until.get_or_insert(now + AWAITED_FOR) {
+        let until = *self.until.get_or_insert(now + AWAITED_FOR);
+        if now < until {
             self.nodes.extend(nodes);
         }
     }
@@ -184,14 +202,20 @@ impl AwaitedNodes {
 /// The last reports of the roles of a process.
 #[derive(Debug, Default)]
 pub(crate) struct HealthReports {
-    /// Each with its time, unless the loop of the role is not running.
-    roles: BTreeMap<Role, (HealthReport, Option<Time>)>,
+    roles: BTreeMap<Role, LastReport>,
     is_draining: bool,
+}
+
+#[derive(Debug)]
+struct LastReport {
+    report: HealthReport,
+    /// `None` before the role's loop has started and after it has ended, when it cannot stall.
+    at: Option<Time>,
 }
 
 impl HealthReports {
     pub(crate) fn note(&mut self, role: Role, report: HealthReport, at: Option<Time>) {
-        self.roles.insert(role, (report, at));
+        self.roles.insert(role, LastReport { report, at });
     }
 
     pub(crate) fn note_left(&mut self, role: Role) {
@@ -203,27 +227,30 @@ impl HealthReports {
     }
 
     pub(crate) fn liveness(&self, now: Time) -> Result<(), ProbeError> {
-        self.roles.iter().try_for_each(|(&role, (_, at))| match at {
-            Some(at) if now >= *at + STALLED_AFTER => {
-                Err(ProbeError { role, why: Unready::Stalled })
+        for (&role, last) in &self.roles {
+            if last.at.is_some_and(|at| now >= at + STALLED_AFTER) {
+                return Err(ProbeError { role, why: Unready::Stalled });
             }
-            Some(_) | None => Ok(()),
-        })
+        }
+        Ok(())
     }
 
     pub(crate) fn readiness(&self, now: Time) -> Result<(), ProbeError> {
         self.liveness(now)?;
-        self.roles.iter().try_for_each(|(&role, (report, _))| {
-            let readiness =
-                if self.is_draining { Err(Unready::Draining) } else { report.readiness };
-            readiness.map_err(|why| ProbeError { role, why })
-        })
+
+        for (&role, last) in &self.roles {
+            if self.is_draining {
+                return Err(ProbeError { role, why: Unready::Draining });
+            }
+            last.report.readiness.map_err(|why| ProbeError { role, why })?;
+        }
+        Ok(())
     }
 
     /// For each role with a ledger, whether it has a quorum.
     pub(crate) fn quorums(&self) -> impl Iterator<Item = (Role, bool)> {
         let voters = self.roles.iter().filter(|(role, _)| **role != Role::Worker);
-        voters.map(|(&role, (report, _))| (role, report.has_quorum))
+        voters.map(|(&role, last)| (role, last.report.has_quorum))
     }
 }
 
@@ -237,7 +264,7 @@ mod tests {
         voters: 3,
         reached: 2,
         votes: true,
-        standing: Freshness::Current,
+        freshness: Freshness::Current,
         takes_part: true,
         awaited: 0,
     };
@@ -258,13 +285,13 @@ mod tests {
                 false,
             ),
             (VoterStatus { votes: false, ..READY }, Unready::Spare, true),
-            (VoterStatus { standing: Freshness::Leaderless, ..READY }, Unready::NoLeader, false),
-            (VoterStatus { standing: Freshness::Behind, ..READY }, Unready::CatchingUp, true),
+            (VoterStatus { freshness: Freshness::Leaderless, ..READY }, Unready::NoLeader, false),
+            (VoterStatus { freshness: Freshness::Behind, ..READY }, Unready::CatchingUp, true),
             (VoterStatus { takes_part: false, ..READY }, Unready::CatchingUp, true),
             (VoterStatus { awaited: 2, ..READY }, Unready::Linking { nodes: 2 }, true),
         ];
         for (voter, why, has_quorum) in rows {
-            let is_progressing = has_quorum && voter.standing != Freshness::Behind;
+            let is_progressing = has_quorum && voter.freshness != Freshness::Behind;
             assert_eq!(
                 voter.report(),
                 HealthReport { readiness: Err(why), has_quorum, is_progressing },

@@ -14,21 +14,18 @@
 //! A span contains only the events that this node has observed: after a takeover, the later ones.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_gate::Event as GateEvent;
 use hyperscale_manager::Event as ManagerEvent;
-use hyperscale_model::{
-    AttemptId, DatacenterId, EndStatus, JobId, NodeId, PartId, Role, SplitMix, Time, TraceId,
-    WallTime,
-};
-use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, Subject as Guarded};
+use hyperscale_model::{AttemptId, EndStatus, JobId, NodeId, PartId, Time, TraceId, WallTime};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, Subject as FencedSubject};
 use hyperscale_worker::Event as WorkerEvent;
 
 use crate::clock::Clock;
 use crate::telemetry::otlp::SpanQueue;
+use crate::telemetry::span::{Attribute, Failure, Source, Span, SpanEvent, Subject, failure, text};
 
 /// Maximum number of open spans; that of the oldest job is evicted.
 const OPEN_MAX: usize = 10_000;
@@ -40,164 +37,34 @@ pub(crate) fn trace_of(attempt: &AttemptId) -> TraceId {
     attempt.shard.job.into()
 }
 
-/// The id of a span within its trace, as 16 hexadecimal digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SpanId(u64);
-
-impl fmt::Display for SpanId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-/// What a span is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Subject {
-    Job(JobId),
-    Part(PartId),
-    Attempt(AttemptId),
-}
-
-impl Subject {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Job(_) => "job",
-            Self::Part(_) => "part",
-            Self::Attempt(_) => "attempt",
-        }
-    }
-
-    pub(crate) fn trace(self) -> TraceId {
-        self.job().into()
-    }
-
-    /// A hash of the subject's IDs, to avoid collisions within a trace. Never zero, which is
-    /// invalid.
-    pub(crate) fn span(self) -> SpanId {
-        let (kind, part, position, number) = match self {
-            Self::Job(_) => (1, 0, 0, 0),
-            Self::Part(part) => (2, part.part.0, 0, 0),
-            Self::Attempt(AttemptId { shard, number }) => {
-                let position = u64::from(shard.workflow.0) << 16 | u64::from(shard.shard.0);
-                (3, shard.part.0, position, number.0)
-            }
-        };
-        let job = self.job().as_u128();
-        #[expect(clippy::cast_possible_truncation, reason = "the halves of 128 bits")]
-        let (high, low) = ((job >> 64) as u64, job as u64);
-        let words = [high, low, kind, u64::from(part), position, u64::from(number)];
-        let mixed = words.iter().fold(0, |mixed, word| SplitMix::new(mixed ^ word).next_u64());
-        SpanId(mixed.max(1))
-    }
-
-    pub(crate) fn parent(self) -> Option<SpanId> {
-        match self {
-            Self::Job(_) => None,
-            Self::Part(part) => Some(Self::Job(part.job).span()),
-            Self::Attempt(attempt) => Some(Self::Part(attempt.shard.part_id()).span()),
-        }
-    }
-
-    const fn job(self) -> JobId {
-        match self {
-            Self::Job(job) => job,
-            Self::Part(part) => part.job,
-            Self::Attempt(attempt) => attempt.shard.job,
-        }
-    }
-
-    /// The attributes that identify the subject.
-    fn attributes(self) -> Vec<Attribute> {
-        let mut attributes = vec![("hyperscale.job", Value::Text(self.job().to_string()))];
-        match self {
-            Self::Job(_) => {}
-            Self::Part(part) => attributes.push(("hyperscale.part", part.part.0.into())),
-            Self::Attempt(AttemptId { shard, number }) => attributes.extend([
-                ("hyperscale.part", shard.part.0.into()),
-                ("hyperscale.workflow", shard.workflow.0.into()),
-                ("hyperscale.shard", shard.shard.0.into()),
-                ("hyperscale.attempt", number.0.into()),
-            ]),
-        }
-        attributes
-    }
-}
-
-/// The node that exports a span: its resource, in OTLP's terms.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Source {
-    pub(crate) role: Role,
-    pub(crate) node: NodeId,
-    pub(crate) datacenter: DatacenterId,
-    pub(crate) cluster: String,
-    pub(crate) environment: String,
-}
-
-pub(crate) type Attribute = (&'static str, Value);
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Value {
-    Text(String),
-    Number(i64),
-}
-
-impl<T: Into<i64>> From<T> for Value {
-    fn from(number: T) -> Self {
-        Self::Number(number.into())
-    }
-}
-
-fn text(text: impl fmt::Display) -> Value {
-    Value::Text(text.to_string())
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SpanEvent {
-    pub(crate) at: WallTime,
-    pub(crate) name: &'static str,
-    pub(crate) attributes: Vec<Attribute>,
-}
-
-/// The error of a span: a machine-readable kind, and a message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) kind: &'static str,
-    pub(crate) message: String,
-}
-
-fn failure(kind: &'static str, message: impl fmt::Display) -> Failure {
-    Failure { kind, message: message.to_string() }
-}
-
-/// A finished span.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) source: Arc<Source>,
-    pub(crate) subject: Subject,
-    pub(crate) start: WallTime,
-    pub(crate) end: WallTime,
-    pub(crate) failure: Option<Failure>,
-    pub(crate) attributes: Vec<Attribute>,
-    pub(crate) events: Vec<SpanEvent>,
-    pub(crate) events_dropped: u32,
-}
-
+/// What this node has observed of a span that has not been exported yet.
 #[derive(Debug, Default)]
 struct OpenSpan {
+    /// The time at which the part or attempt arrived at this node.
     received: Option<WallTime>,
+    /// The end of an attempt whose worker still waits for the leader to commit it.
     ended: Option<WallTime>,
     events: Vec<SpanEvent>,
     events_dropped: u32,
 }
 
 impl OpenSpan {
-    fn note(&mut self, at: WallTime, name: &'static str, attributes: Vec<Attribute>) {
+    fn add_event(&mut self, at: WallTime, name: &'static str, attributes: Vec<Attribute>) {
         if self.events.len() < EVENTS_MAX {
             self.events.push(SpanEvent { at, name, attributes });
         } else {
             self.events_dropped = self.events_dropped.saturating_add(1);
         }
     }
+}
+
+/// The parts of a span that are only known at its end.
+struct SpanOutcome {
+    start: WallTime,
+    end: WallTime,
+    failure: Option<Failure>,
+    /// Attributes in addition to those that identify the subject.
+    attributes: Vec<Attribute>,
 }
 
 /// Builds spans from a role's events. Does nothing without a collector.
@@ -245,6 +112,7 @@ impl Traces {
 }
 
 impl Recorder {
+    /// Records the spans of jobs.
     fn on_gate(&mut self, now: Time, event: &GateEvent) {
         let at = self.wall(now);
         match event {
@@ -253,25 +121,20 @@ impl Recorder {
             }
             GateEvent::JobTakenOver { job, fence } => {
                 let attributes = vec![("hyperscale.fence", text(fence))];
-                self.open(Subject::Job(*job)).note(at, "job taken over", attributes);
+                self.open(Subject::Job(*job)).add_event(at, "job taken over", attributes);
             }
             GateEvent::PartMoved { job, to } => {
                 let attributes = vec![("hyperscale.datacenter", text(to))];
-                self.open(Subject::Job(*job)).note(at, "part moved", attributes);
+                self.open(Subject::Job(*job)).add_event(at, "part moved", attributes);
             }
-            GateEvent::Deposed { subject: Guarded::Job(job), .. } => {
+
+            GateEvent::Deposed { subject: FencedSubject::Job(job), .. } => {
                 self.open.remove(&Subject::Job(*job)); // The new owner exports the span.
             }
             GateEvent::JobEnded { job, test, status, started } => {
-                let subject = Subject::Job(*job);
-                let mut open = self.take(subject);
-                if let Some(started) = started {
-                    open.note(*started, "load started", Vec::new());
-                }
-                let mut attributes = of_status(status);
-                attributes.push(("hyperscale.test", text(test)));
-                self.close(subject, open, (job.created(), at), failure_of(status), attributes);
+                self.close_job(*job, test, status, *started, at);
             }
+
             GateEvent::LeadershipGained
             | GateEvent::LeadershipLost
             | GateEvent::SessionOpened { .. }
@@ -285,11 +148,12 @@ impl Recorder {
             | GateEvent::DatacenterHealth { .. }
             | GateEvent::JobRefused { .. }
             | GateEvent::StaleFence { .. }
-            | GateEvent::Deposed { subject: Guarded::Leadership, .. }
+            | GateEvent::Deposed { subject: FencedSubject::Leadership, .. }
             | GateEvent::Malformed { .. } => {}
         }
     }
 
+    /// Records the spans of parts, and of the attempts that their workers cannot export.
     fn on_manager(&mut self, now: Time, event: &ManagerEvent) {
         let at = self.wall(now);
         match event {
@@ -298,53 +162,45 @@ impl Recorder {
                 // The event repeats when the job gets a new owner.
                 self.open(Subject::Part(*part)).received.get_or_insert(at);
             }
+
             ManagerEvent::WorkflowPlaced { part, workflow, shards } => {
                 let shards = i64::try_from(*shards).unwrap_or(i64::MAX);
                 let attributes = vec![
                     ("hyperscale.workflow", workflow.0.into()),
                     ("hyperscale.shards", shards.into()),
                 ];
-                self.open(Subject::Part(*part)).note(at, "workflow placed", attributes);
+                self.open(Subject::Part(*part)).add_event(at, "workflow placed", attributes);
             }
             ManagerEvent::WorkflowEnded { part, workflow, status } => {
-                let mut attributes = of_status(status);
+                let mut attributes = status_attributes(status);
                 attributes.push(("hyperscale.workflow", workflow.0.into()));
-                self.open(Subject::Part(*part)).note(at, "workflow ended", attributes);
+                self.open(Subject::Part(*part)).add_event(at, "workflow ended", attributes);
             }
+
             ManagerEvent::AttemptOpened { attempt, worker } => {
                 let mut attributes = Subject::Attempt(*attempt).attributes();
                 attributes.push(("hyperscale.worker", text(worker)));
                 let part = Subject::Part(attempt.shard.part_id());
-                self.open(part).note(at, "attempt opened", attributes);
+                self.open(part).add_event(at, "attempt opened", attributes);
             }
             ManagerEvent::AttemptLost { attempt, worker, cause, started, counted_until } => {
                 let mut open = OpenSpan::default();
                 if let Some(until) = counted_until {
-                    open.note(*until, "metrics end", Vec::new());
+                    open.add_event(*until, "metrics end", Vec::new());
                 }
-                let attributes = vec![("hyperscale.worker", text(worker))];
-                let times = (started.unwrap_or(at), at);
-                let failure = Some(lost(*cause));
-                self.close(Subject::Attempt(*attempt), open, times, failure, attributes);
+                let outcome =
+                    failed_attempt(*worker, loss_failure(*cause), started.unwrap_or(at), at);
+                self.close(Subject::Attempt(*attempt), open, outcome);
             }
             ManagerEvent::AttemptRefused { attempt, worker, why } => {
-                let attributes = vec![("hyperscale.worker", text(worker))];
-                let (open, failure) = (OpenSpan::default(), Some(refused(why)));
-                self.close(Subject::Attempt(*attempt), open, (at, at), failure, attributes);
+                let outcome = failed_attempt(*worker, refusal_failure(why), at, at);
+                self.close(Subject::Attempt(*attempt), OpenSpan::default(), outcome);
             }
+
             ManagerEvent::PartEnded { part, status, started } => {
-                let subject = Subject::Part(*part);
-                let mut open = self.take(subject);
-                let begun = [open.received, *started].into_iter().flatten().min().unwrap_or(at);
-                if let Some(started) = started {
-                    open.note(*started, "load started", Vec::new());
-                }
-                if let Some(since) = self.leads_since.filter(|since| *since > begun) {
-                    open.note(since, "part taken over", Vec::new());
-                }
-                let (failure, attributes) = (failure_of(status), of_status(status));
-                self.close(subject, open, (begun, at), failure, attributes);
+                self.close_part(*part, status, *started, at);
             }
+
             ManagerEvent::LeadershipLost
             | ManagerEvent::Electorate(_)
             | ManagerEvent::ManagersAlert(_)
@@ -365,6 +221,7 @@ impl Recorder {
         }
     }
 
+    /// Records the spans of attempts.
     fn on_worker(&mut self, now: Time, event: &WorkerEvent) {
         let at = self.wall(now);
         match event {
@@ -373,26 +230,24 @@ impl Recorder {
             }
             WorkerEvent::AttemptStarted { attempt, start_in } => {
                 let open = self.open(Subject::Attempt(*attempt));
-                open.note(at + *start_in, "load started", Vec::new());
+                open.add_event(at + *start_in, "load started", Vec::new());
             }
-            WorkerEvent::LeaseLost => self.note_all(at, "lease lost"),
-            WorkerEvent::LeaseRegained => self.note_all(at, "lease regained"),
+            WorkerEvent::LeaseLost => self.add_event_to_running(at, "lease lost"),
+            WorkerEvent::LeaseRegained => self.add_event_to_running(at, "lease regained"),
+
             WorkerEvent::AttemptEnded { attempt, .. } => {
                 self.open(Subject::Attempt(*attempt)).ended.get_or_insert(at);
             }
             WorkerEvent::AttemptEndAcknowledged { attempt, end } => {
-                let subject = Subject::Attempt(*attempt);
-                let open = self.take(subject);
-                let ended = open.ended.unwrap_or(at);
-                let times = (open.received.unwrap_or(ended), ended);
-                let (word, failure) = ended_as(end);
-                self.close(subject, open, times, failure, vec![("hyperscale.status", text(word))]);
+                self.close_attempt(*attempt, end, at);
             }
+
             // The leader exports the spans of refused attempts, and of those that it has closed.
             WorkerEvent::AttemptRefused { attempt, .. }
             | WorkerEvent::AttemptForgotten { attempt, .. } => {
                 self.open.remove(&Subject::Attempt(*attempt));
             }
+
             WorkerEvent::LeaderChanged { .. }
             | WorkerEvent::StaleFence { .. }
             | WorkerEvent::CoreLost { .. }
@@ -403,10 +258,75 @@ impl Recorder {
         }
     }
 
+    /// Exports the span of a job, which starts at the creation time in the job's ID.
+    fn close_job(
+        &mut self,
+        job: JobId,
+        test: &str,
+        status: &EndStatus,
+        load_started: Option<WallTime>,
+        end: WallTime,
+    ) {
+        let subject = Subject::Job(job);
+        let mut open = self.take(subject);
+        if let Some(started) = load_started {
+            open.add_event(started, "load started", Vec::new());
+        }
+
+        let mut attributes = status_attributes(status);
+        attributes.push(("hyperscale.test", text(test)));
+        let outcome =
+            SpanOutcome { start: job.created(), end, failure: failure_of(status), attributes };
+        self.close(subject, open, outcome);
+    }
+
+    fn close_part(
+        &mut self,
+        part: PartId,
+        status: &EndStatus,
+        load_started: Option<WallTime>,
+        end: WallTime,
+    ) {
+        let subject = Subject::Part(part);
+        let mut open = self.take(subject);
+
+        // A leader that took over has not seen the part arrive, but knows when its load started.
+        let start = [open.received, load_started].into_iter().flatten().min().unwrap_or(end);
+        if let Some(started) = load_started {
+            open.add_event(started, "load started", Vec::new());
+        }
+        if let Some(since) = self.leads_since
+            && since > start
+        {
+            open.add_event(since, "part taken over", Vec::new());
+        }
+
+        let outcome = SpanOutcome {
+            start,
+            end,
+            failure: failure_of(status),
+            attributes: status_attributes(status),
+        };
+        self.close(subject, open, outcome);
+    }
+
+    /// Exports the span of an attempt. It ends with the load, not with the leader's acknowledgment.
+    fn close_attempt(&mut self, attempt: AttemptId, reason: &AttemptEnd, acknowledged: WallTime) {
+        let subject = Subject::Attempt(attempt);
+        let open = self.take(subject);
+        let end = open.ended.unwrap_or(acknowledged);
+        let start = open.received.unwrap_or(end);
+
+        let attributes = vec![("hyperscale.status", text(attempt_status(reason)))];
+        let outcome = SpanOutcome { start, end, failure: attempt_failure(reason), attributes };
+        self.close(subject, open, outcome);
+    }
+
     fn wall(&self, now: Time) -> WallTime {
         self.wall_at_zero + Duration::from_nanos(now.as_nanos())
     }
 
+    /// The open span of a subject, which is created if necessary.
     fn open(&mut self, subject: Subject) -> &mut OpenSpan {
         if self.open.len() >= OPEN_MAX && !self.open.contains_key(&subject) {
             self.open.pop_first();
@@ -418,35 +338,31 @@ impl Recorder {
         self.open.remove(&subject).unwrap_or_default()
     }
 
-    fn note_all(&mut self, at: WallTime, name: &'static str) {
+    /// Adds an event to the spans of all attempts that are still running.
+    fn add_event_to_running(&mut self, at: WallTime, name: &'static str) {
         for open in self.open.values_mut().filter(|open| open.ended.is_none()) {
-            open.note(at, name, Vec::new());
+            open.add_event(at, name, Vec::new());
         }
     }
 
-    fn close(
-        &self,
-        subject: Subject,
-        open: OpenSpan,
-        (start, end): (WallTime, WallTime),
-        failure: Option<Failure>,
-        more: Vec<Attribute>,
-    ) {
+    /// Completes a span, and queues it for export.
+    fn close(&self, subject: Subject, open: OpenSpan, outcome: SpanOutcome) {
         let mut attributes = subject.attributes();
-        attributes.extend(more);
-        if let Some(failure) = &failure {
+        attributes.extend(outcome.attributes);
+        if let Some(failure) = &outcome.failure {
             attributes.push(("error.type", text(failure.kind)));
         }
+
         let OpenSpan { mut events, events_dropped, .. } = open;
         events.sort_by_key(|event| event.at);
-        // The start may come from another node's clock.
-        let (source, end) = (Arc::clone(&self.source), end.max(start));
+
         self.spans.push(Span {
-            source,
+            source: Arc::clone(&self.source),
             subject,
-            start,
-            end,
-            failure,
+            start: outcome.start,
+            // The start may come from another node's clock.
+            end: outcome.end.max(outcome.start),
+            failure: outcome.failure,
             attributes,
             events,
             events_dropped,
@@ -454,7 +370,13 @@ impl Recorder {
     }
 }
 
-fn of_status(status: &EndStatus) -> Vec<Attribute> {
+/// The outcome of an attempt that the leader exports in place of its worker.
+fn failed_attempt(worker: NodeId, failure: Failure, start: WallTime, end: WallTime) -> SpanOutcome {
+    let attributes = vec![("hyperscale.worker", text(worker))];
+    SpanOutcome { start, end, failure: Some(failure), attributes }
+}
+
+fn status_attributes(status: &EndStatus) -> Vec<Attribute> {
     let mut attributes = vec![("hyperscale.status", text(status.as_str()))];
     match status {
         EndStatus::Cancelled { by } => attributes.push(("hyperscale.cancelled_by", text(by))),
@@ -475,20 +397,31 @@ fn failure_of(status: &EndStatus) -> Option<Failure> {
     }
 }
 
-fn ended_as(end: &AttemptEnd) -> (&'static str, Option<Failure>) {
+const fn attempt_status(end: &AttemptEnd) -> &'static str {
     match end {
-        AttemptEnd::Finished => ("finished", None),
-        AttemptEnd::Stopped => ("stopped", None),
-        AttemptEnd::Aborted { message, .. } => ("aborted", Some(failure("test", message))),
-        AttemptEnd::CoreLost { message } => ("core_lost", Some(failure("core_lost", message))),
-        AttemptEnd::OutOfMemory => ("out_of_memory", Some(lost(LoadCause::Memory))),
-        AttemptEnd::Drained => ("drained", Some(lost(LoadCause::WorkerDrained))),
-        AttemptEnd::Moved => ("moved", None),
-        AttemptEnd::Stalled => ("stalled", Some(lost(LoadCause::NoProgress))),
+        AttemptEnd::Finished => "finished",
+        AttemptEnd::Stopped => "stopped",
+        AttemptEnd::Aborted { .. } => "aborted",
+        AttemptEnd::CoreLost { .. } => "core_lost",
+        AttemptEnd::OutOfMemory => "out_of_memory",
+        AttemptEnd::Drained => "drained",
+        AttemptEnd::Moved => "moved",
+        AttemptEnd::Stalled => "stalled",
     }
 }
 
-fn lost(cause: LoadCause) -> Failure {
+fn attempt_failure(end: &AttemptEnd) -> Option<Failure> {
+    match end {
+        AttemptEnd::Finished | AttemptEnd::Stopped | AttemptEnd::Moved => None,
+        AttemptEnd::Aborted { message, .. } => Some(failure("test", message)),
+        AttemptEnd::CoreLost { message } => Some(failure("core_lost", message)),
+        AttemptEnd::OutOfMemory => Some(loss_failure(LoadCause::Memory)),
+        AttemptEnd::Drained => Some(loss_failure(LoadCause::WorkerDrained)),
+        AttemptEnd::Stalled => Some(loss_failure(LoadCause::NoProgress)),
+    }
+}
+
+fn loss_failure(cause: LoadCause) -> Failure {
     match cause {
         LoadCause::WorkerLost => {
             failure("worker_lost", "the worker was silent for longer than its lease")
@@ -503,7 +436,7 @@ fn lost(cause: LoadCause) -> Failure {
     }
 }
 
-fn refused(why: &RefuseAttempt) -> Failure {
+fn refusal_failure(why: &RefuseAttempt) -> Failure {
     match why {
         RefuseAttempt::NoCores { free } => {
             failure("no_cores", format_args!("the worker has only {free} free cores"))

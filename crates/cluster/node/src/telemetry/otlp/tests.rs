@@ -1,10 +1,11 @@
 use hyperscale_mock_server::{MockServer, Response, discard_input};
-use hyperscale_model::{DatacenterId, JobId, NodeId, PartId, PartIndex, Role};
+use hyperscale_model::{DatacenterId, JobId, NodeId, PartId, PartIndex, Role, WallTime};
+use serde_json::Value as Json;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
 use super::*;
-use crate::telemetry::traces::Subject;
+use crate::telemetry::span::{Source, Subject};
 
 const ACCEPTED: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
 
@@ -83,8 +84,8 @@ fn an_endpoint_is_an_http_url_to_which_the_path_of_traces_is_added() {
         ("/v1/traces", E::NotUrl),
         ("grpc://localhost:4317", E::NotUrl),
         ("https://tempo.example", E::NotHttp),
-        ("http://ann:secret@tempo.example", E::TooMuch),
-        ("http://tempo.example?key=1", E::TooMuch),
+        ("http://ann:secret@tempo.example", E::HasCredentialsOrQuery),
+        ("http://tempo.example?key=1", E::HasCredentialsOrQuery),
     ] {
         assert_eq!(text.parse::<OtlpEndpoint>(), Err(error), "{text}");
     }

@@ -1,11 +1,13 @@
 use std::collections::BTreeSet;
 
 use hyperscale_model::{
-    AttemptNumber, FailureCause, Fence, PartIndex, ShardId, ShardIndex, WorkflowIndex,
+    AttemptNumber, DatacenterId, FailureCause, Fence, PartIndex, Role, ShardId, ShardIndex,
+    WorkflowIndex,
 };
 
 use super::*;
 use crate::telemetry::observe::Observer;
+use crate::telemetry::span::{SpanId, Value};
 
 const CREATED: u64 = 1_700_000_000_000;
 
