@@ -29,13 +29,13 @@ impl SampleOutputs for Outputs {
         settings: &str,
         attempt: AttemptId,
         targets: &Targets,
-    ) -> Result<Box<dyn SampleWriter>, String> {
+    ) -> Result<Box<dyn SampleWriter>, Box<dyn std::error::Error + Send + Sync>> {
         // The error could quote a credential.
         let outputs: Vec<SampleOutput> = serde_json::from_str(settings).map_err(|_unknown| {
             "this worker does not know the job's outputs of samples; upgrade it".to_owned()
         })?;
         if outputs.len() > OUTPUTS_MAX {
-            return Err(format!("a job can have at most {OUTPUTS_MAX} outputs of samples"));
+            return Err(format!("a job can have at most {OUTPUTS_MAX} outputs of samples").into());
         }
         let AttemptId { shard, number } = attempt;
         let instance =

@@ -1,5 +1,7 @@
 //! The loop that passes inputs to a role and carries out its outputs.
 
+use std::time::Duration;
+
 use hyperscale_model::{JobId, Role, Time, TraceId};
 use tokio::sync::mpsc;
 
@@ -9,26 +11,47 @@ use crate::telemetry::readiness::{HealthReport, REPORT_EVERY};
 use crate::transport::link::LinkEvent;
 
 /// Maximum number of link events that are handled before outputs are flushed.
-const BATCH: usize = 256;
+const LINK_EVENTS_PER_FLUSH: usize = 256;
 /// Maximum number of log lines about a role's unfinished work.
-const ACTIVE_MAX: usize = 50;
+const UNFINISHED_LINES_MAX: usize = 50;
+/// Minimum wait for the next tick. A deadline that has passed already must not starve other tasks.
+const TICK_DELAY_MIN: Duration = Duration::from_micros(500);
 
 /// The driver of a role: its state machine, together with its links and storage.
 pub(crate) trait Host {
     /// Input that does not arrive through a link.
     type Command;
     const ROLE: Role;
+
+    /// Handles a new link, a closed link, or a message.
     fn on_link(&mut self, now: Time, event: LinkEvent);
+
     fn on_command(&mut self, now: Time, command: Self::Command);
+
+    /// Lets the role act on the time. Called at its deadline, and regularly while it is idle.
     fn tick(&mut self, now: Time);
+
+    /// The time at which the role next needs a tick.
     fn next_deadline(&self) -> Option<Time>;
+
     /// Executes the role's pending outputs.
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError>;
+
+    /// The role's current readiness and progress, for the probes of an orchestrator.
     fn report(&mut self, now: Time) -> HealthReport;
+
     /// Called when the role's report or the overload state of the process has changed.
     fn on_health(&mut self, now: Time, health: hyperscale_model::OwnHealth);
-    /// Descriptions of the unfinished work, each with its job.
-    fn active(&self) -> Vec<(JobId, String)>;
+
+    /// The work to list in the log if the role ends now.
+    fn unfinished_work(&self) -> Vec<UnfinishedWork>;
+}
+
+/// A job or an attempt that has not ended.
+#[derive(Debug)]
+pub(crate) struct UnfinishedWork {
+    pub(crate) job: JobId,
+    pub(crate) description: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,21 +70,25 @@ pub(crate) async fn drive<H: Host>(
 ) -> Result<(), NodeError> {
     let result = run_loop(host, observer, links, commands).await;
     observer.reports().note_left(H::ROLE);
-    log_unfinished(&host.active());
+    log_unfinished(&host.unfinished_work());
     result
 }
 
-fn log_unfinished(active: &[(JobId, String)]) {
-    for (job, what) in active.iter().take(ACTIVE_MAX) {
-        tracing::warn!(%job, trace_id = %TraceId::from(*job), what, "still active when the role \
-                                                                     ended");
+fn log_unfinished(work: &[UnfinishedWork]) {
+    for UnfinishedWork { job, description } in work.iter().take(UNFINISHED_LINES_MAX) {
+        tracing::warn!(
+            %job, trace_id = %TraceId::from(*job), what = description,
+            "still active when the role ended"
+        );
     }
-    if active.len() > ACTIVE_MAX {
-        let more = active.len() - ACTIVE_MAX;
+
+    if work.len() > UNFINISHED_LINES_MAX {
+        let more = work.len() - UNFINISHED_LINES_MAX;
         tracing::warn!(more, "more was still active when the role ended");
     }
 }
 
+/// Repeats three steps: execute the role's outputs, publish its health, and wait for an input.
 async fn run_loop<H: Host>(
     host: &mut H,
     observer: &Observer,
@@ -69,26 +96,34 @@ async fn run_loop<H: Host>(
     mut commands: mpsc::Receiver<H::Command>,
 ) -> Result<(), NodeError> {
     let clock = observer.clock();
-    let mut known = None;
+    let mut last_health = None;
+
     loop {
         if host.flush(clock.now())? == Progress::Left {
             return Ok(());
         }
+
         let now = clock.now();
         let report = host.report(now);
         observer.reports().note(H::ROLE, report, Some(now));
+
+        // A change of health is an input too, so its outputs are flushed before the loop waits.
         let overload = observer.overload();
-        if known.replace((report, overload)) != Some((report, overload)) {
+        if last_health != Some((report, overload)) {
+            last_health = Some((report, overload));
             host.on_health(now, report.health(overload));
             continue;
         }
-        // A deadline that has passed already must not starve links and timers.
-        let (soon, latest) = (now + std::time::Duration::from_micros(500), now + REPORT_EVERY);
-        let deadline = host.next_deadline().map_or(latest, |at| at.clamp(soon, latest));
+
+        // Even an idle role wakes up regularly, because its reports prove that it is alive.
+        let earliest = now + TICK_DELAY_MIN;
+        let latest = now + REPORT_EVERY;
+        let deadline = host.next_deadline().map_or(latest, |at| at.clamp(earliest, latest));
+
         tokio::select! {
             Some(event) = links.recv() => {
                 host.on_link(clock.now(), event);
-                for _ in 0..BATCH {
+                for _ in 0..LINK_EVENTS_PER_FLUSH {
                     let Ok(event) = links.try_recv() else { break };
                     host.on_link(clock.now(), event);
                 }

@@ -1,26 +1,36 @@
-//! Driver of a gate.
+//! Driver of a gate: connects its state machine to the ledger, the disk, links, and clients.
+//!
+//! A gate leaves in steps, so that its jobs continue elsewhere without waiting for a timeout:
+//!
+//! | State | Ends when |
+//! |---|---|
+//! | running | the gate is asked to leave |
+//! | giving up its jobs | the state machine has left, and other gates own the jobs |
+//! | handing over leadership | this gate does not lead, or is the only voter |
+//!
+//! After [`LEAVE_LIMIT`], the gate ends even if the last two steps are incomplete.
+
+mod events;
+pub(crate) mod handle;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
-use hyperscale_gate::{
-    DatacenterChange, Event, Gate, GateConfig, Input, Output, Reply, Request, RequestId,
-};
-use hyperscale_history::{History, HistoryError, Retention};
-use hyperscale_ledger::{Input as LedgerInput, Ledger, LedgerConfig, Output as LedgerOutput};
-use hyperscale_model::{
-    ClientId, Electorate, EndStatus, JobId, NodeId, Role, Time, TraceId, Unreadable, release_needed,
-};
-use hyperscale_wire::{GateToGate, HistoryTransfer, Letter, Message};
-use tokio::sync::{mpsc, oneshot};
+use hyperscale_gate::{Gate, GateConfig, Input, Output, Reply, RequestId};
+use hyperscale_history::HistoryError;
+use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
+use hyperscale_model::{JobId, NodeId, OwnHealth, Role, Time, TraceId, Version};
+use hyperscale_wire::{GateToGate, Letter, Message};
+use tokio::sync::oneshot;
 
+use self::handle::{Command, GateHandle};
 use crate::error::{NodeError, chain};
 use crate::random::random;
-use crate::roles::drive::{Host, Progress};
-use crate::roles::histories::{ChunkReply, Transfers};
+use crate::roles::drive::{Host, Progress, UnfinishedWork};
+use crate::roles::history_transfers::Transfers;
+use crate::roles::ledger::{log_dropped, open_ledger, unreadable};
 use crate::roles::mailboxes::Mailboxes;
 use crate::security::audit::Audit;
 use crate::security::tls::Certificates;
@@ -37,112 +47,7 @@ use crate::transport::links::{Change, Links, RoleStatus};
 /// Maximum time for a leaving gate to hand over to the other gates.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
-pub(crate) enum Command {
-    SendLetters(Vec<Letter>),
-    FetchLetters(JobId, oneshot::Sender<Vec<Letter>>),
-    Request {
-        id: RequestId,
-        client: ClientId,
-        request: Request,
-        reply: oneshot::Sender<Reply>,
-    },
-    Abandon {
-        id: RequestId,
-    },
-    /// Gossip reports that a gate is dead or has left.
-    Gone {
-        node: NodeId,
-    },
-    /// Sends `transfer` to another gate. `reply` receives the response to the query with that
-    /// number.
-    History {
-        to: NodeId,
-        transfer: HistoryTransfer,
-        reply: Option<(u64, ChunkReply)>,
-    },
-    HistoryFetched {
-        is_done: bool,
-    },
-    Leave,
-}
-
-/// Sends requests to a gate, from any thread.
-#[derive(Debug, Clone)]
-pub struct GateHandle {
-    pub(crate) commands: mpsc::Sender<Command>,
-    pub(crate) last: Arc<AtomicU64>,
-    pub(crate) observer: Arc<Observer>,
-    pub(crate) history: History,
-    pub(crate) retention: Retention,
-}
-
-/// Abandons a request if it is dropped before the reply arrives.
-struct AbandonGuard<'a> {
-    commands: &'a mpsc::Sender<Command>,
-    id: RequestId,
-    is_answered: bool,
-}
-
-impl Drop for AbandonGuard<'_> {
-    fn drop(&mut self) {
-        if !self.is_answered && self.commands.try_send(Command::Abandon { id: self.id }).is_err() {
-            tracing::debug!("request not delivered, gate busy or stopped");
-        }
-    }
-}
-
-impl GateHandle {
-    /// Sends letters of a coordinator to their workers.
-    ///
-    /// # Errors
-    ///
-    /// If the gate has stopped.
-    pub async fn send_letters(&self, letters: Vec<Letter>) -> Result<(), NodeError> {
-        self.commands.send(Command::SendLetters(letters)).await.map_err(|_gone| NodeError::Stopped)
-    }
-
-    /// Waits for letters to the coordinator of a job. A later call ends the wait without any.
-    ///
-    /// # Errors
-    ///
-    /// If the gate has stopped.
-    pub async fn fetch_letters(&self, job: JobId) -> Result<Vec<Letter>, NodeError> {
-        let (reader, letters) = oneshot::channel();
-        let sent = self.commands.send(Command::FetchLetters(job, reader)).await;
-        sent.map_err(|_gone| NodeError::Stopped)?;
-        Ok(letters.await.unwrap_or_default())
-    }
-
-    /// The metrics and health of the gate's process.
-    #[must_use]
-    pub fn observer(&self) -> &Arc<Observer> {
-        &self.observer
-    }
-
-    /// This gate's own store of finished runs.
-    #[must_use]
-    pub const fn history(&self) -> &History {
-        &self.history
-    }
-
-    /// Sends a request and waits for the reply. Dropping the future abandons the request.
-    ///
-    /// # Errors
-    ///
-    /// If the gate has stopped.
-    pub async fn ask(&self, client: ClientId, request: Request) -> Result<Reply, NodeError> {
-        let id = RequestId(self.last.fetch_add(1, Ordering::Relaxed));
-        let (reply, answer) = oneshot::channel();
-        let command = Command::Request { id, client, request, reply };
-        self.commands.send(command).await.map_err(|_gone| NodeError::Stopped)?;
-        let mut waiting = AbandonGuard { commands: &self.commands, id, is_answered: false };
-        let answer = answer.await.map_err(|_gone| NodeError::Stopped);
-        waiting.is_answered = true;
-        answer
-    }
-}
-
+/// A gate's state machine, with everything that carries out its outputs.
 pub(crate) struct GateHost {
     gate: Gate,
     node: NodeId,
@@ -155,7 +60,8 @@ pub(crate) struct GateHost {
     checkpoints: Checkpoints,
     pub(crate) links: Links,
     chunks: LedgerChunks,
-    waiting: BTreeMap<RequestId, oneshot::Sender<Reply>>,
+    /// The clients that wait for a reply.
+    pending_replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     observer: Arc<Observer>,
     /// Deadline for leaving, even if the handover is incomplete.
     leaves_at: Option<Time>,
@@ -166,15 +72,17 @@ pub(crate) struct GateHost {
 }
 
 impl GateHost {
+    /// Restores the gate from its blobs, checkpoints, and ledger, and then calls `open_handle`.
     pub(crate) fn open(
         config: GateConfig,
         timers: LedgerTimers,
         storage: Storage,
-        handle: impl FnOnce() -> Result<GateHandle, NodeError>,
+        open_handle: impl FnOnce() -> Result<GateHandle, NodeError>,
         observer: Arc<Observer>,
     ) -> Result<Self, NodeError> {
         let now = observer.clock().now();
         let node = config.node;
+
         let mut gate = Gate::new(config, random()?);
         for bytes in storage.blobs(Role::Gate)? {
             gate.handle(now, Input::Blob { bytes });
@@ -183,12 +91,14 @@ impl GateHost {
         for (job, kept) in checkpoints.all()? {
             gate.handle(now, Input::Checkpoint { job, kept });
         }
+
         let audit = Audit::new(storage.trail("gate")?, Part::Gate, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "gate", node, timers, now)?;
         gate.handle(now, Input::Resumed { last_index: ledger.last_index() });
         gate.handle(now, if ledger.is_founded() { Input::Founded } else { Input::Tick });
-        let (links, waiting) = (Links::new(Arc::clone(&observer)), BTreeMap::new());
-        let (chunks, handle) = (LedgerChunks::default(), handle()?);
+
+        let links = Links::new(Arc::clone(&observer));
+        let handle = open_handle()?;
         Ok(Self {
             gate,
             node,
@@ -200,8 +110,8 @@ impl GateHost {
             mailboxes: Mailboxes::default(),
             checkpoints,
             links,
-            chunks,
-            waiting,
+            chunks: LedgerChunks::default(),
+            pending_replies: BTreeMap::new(),
             observer,
             leaves_at: None,
             has_handed_over: false,
@@ -210,6 +120,7 @@ impl GateHost {
         })
     }
 
+    /// Carries out an output of the ledger. Most outputs become inputs of the gate.
     fn on_ledger(&mut self, now: Time, output: LedgerOutput) -> Result<(), NodeError> {
         let input = match output {
             LedgerOutput::Committed { index, entry, proposal } => {
@@ -232,6 +143,7 @@ impl GateHost {
             // A gate grants nothing that depends on a confirmed lease.
             LedgerOutput::Confirmed { .. } => return Ok(()),
         };
+
         self.gate.handle(now, input);
         Ok(())
     }
@@ -247,66 +159,41 @@ impl GateHost {
 
     /// A failed write to the history is fatal only with a data directory: the client of a local run
     /// still gets its result.
-    fn check_saved(&self, what: &str, kept: Result<(), HistoryError>) -> Result<(), NodeError> {
-        match kept {
+    fn check_saved(&self, what: &str, saved: Result<(), HistoryError>) -> Result<(), NodeError> {
+        match saved {
             Err(error) if !self.storage.is_durable() => {
                 tracing::warn!(error = chain(&error), "{what} not saved");
                 Ok(())
             }
-            kept => Ok(kept?),
+            saved => Ok(saved?),
         }
     }
 
+    /// Carries out an output of the gate. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
             Output::Found { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
-            Output::Removed => return Err(NodeError::Removed),
-            Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
-            Output::FetchHistory { from } => self.transfers.fetch(from),
-            Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
-            Output::Leave => self.leave(now),
-            Output::Send { to, message } => self.links.send(to, &message),
             Output::Propose { proposal, entry } => {
                 self.ledger.handle(now, LedgerInput::Propose { proposal, entry });
             }
-            Output::Reply { id, reply } => {
-                let reply = match reply {
-                    Reply::Stored { job, otherwise } => match self.handle.history.result(job) {
-                        Ok(Some(result)) => Reply::Results(Arc::new(result)),
-                        Ok(None) => Reply::Error(otherwise),
-                        Err(error) => {
-                            let trouble = self.observer.trouble(
-                                Part::Gate,
-                                "failed to read a job's results",
-                                job,
-                            );
-                            if let Some(held_back) = trouble {
-                                let error = chain(&error);
-                                let trace_id = TraceId::from(job);
-                                tracing::error!(
-                                    %job, %trace_id, error, held_back,
-                                    "failed to read a job's results"
-                                );
-                            }
-                            error_reply(
-                                RequestErrorKind::NotFound,
-                                "the gate cannot read the job's results; see its log",
-                            )
-                        }
-                    },
-                    other => other,
-                };
-                if let Some(waiting) = self.waiting.remove(&id)
-                    && waiting.send(reply).is_err()
-                {
-                    self.observer.count(Count::ReplyUnwanted);
-                    tracing::debug!(request = id.0, "response discarded, client disconnected");
-                }
+            Output::Snapshot { snapshot, .. } => {
+                self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
             }
+
+            Output::Removed => return Err(NodeError::Removed),
+            Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
+            Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
+            Output::Leave => self.leave(now),
+
+            Output::Send { to, message } => self.links.send(to, &message),
+            Output::Reply { id, reply } => self.send_reply(id, reply),
+            Output::FetchHistory { from } => self.transfers.fetch(from),
+
             Output::StoreBlob { hash, bytes } => {
+                // A large blob comes back as a memory mapping, which replaces the copy on the heap.
                 let mapped = self.storage.put_blob(Role::Gate, hash, &bytes)?;
                 self.storage.shared_blobs.put(hash, mapped.as_ref().unwrap_or(&bytes));
                 if let Some(bytes) = mapped {
@@ -317,6 +204,7 @@ impl GateHost {
                 self.storage.shared_blobs.retain(&needed);
                 self.storage.drop_blobs(Role::Gate, &needed)?;
             }
+
             Output::StoreCheckpoint { job, checkpoint } => {
                 self.checkpoints.put(job, &checkpoint)?;
             }
@@ -330,151 +218,96 @@ impl GateHost {
             Output::StoreMark { mark } => {
                 self.check_saved("note", self.handle.history.mark(&mark))?
             }
-            Output::Snapshot { snapshot, .. } => {
-                self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
-            }
+
             Output::Decided(decision) => self.audit.note(&decision),
             Output::Event(event) => {
                 self.traces.on_gate(now, &event);
-                log(&self.observer, &event);
+                events::log(&self.observer, &event);
             }
         }
         Ok(())
     }
-}
 
-pub(crate) fn open_ledger(
-    storage: &Storage,
-    name: &str,
-    node: NodeId,
-    timers: LedgerTimers,
-    now: Time,
-) -> Result<Ledger, NodeError> {
-    let store = storage.ledger(name)?;
-    let mut config = LedgerConfig::new(node);
-    (config.election, config.leader_lease) = (timers.election, timers.leader_lease);
-    Ok(Ledger::open(config, store, random()?, now)?)
-}
+    /// Sends a reply to the client that waits for it. The state machine cannot read the history, so
+    /// a reply that refers to stored results is completed here.
+    fn send_reply(&mut self, id: RequestId, reply: Reply) {
+        let reply = match reply {
+            Reply::Stored { job, otherwise } => self.read_stored_results(job, otherwise),
+            other => other,
+        };
 
-/// The error of a role that has halted.
-pub(crate) fn unreadable(ledger: &Ledger, Unreadable { index, error }: Unreadable) -> NodeError {
-    let what = index.map_or_else(|| "the snapshot".to_owned(), |index| format!("entry {index}"));
-    NodeError::Unreadable {
-        what,
-        error,
-        needed: release_needed(ledger.written_by(index).as_deref()),
+        if let Some(client) = self.pending_replies.remove(&id)
+            && client.send(reply).is_err()
+        {
+            self.observer.count(Count::ReplyUnwanted);
+            tracing::debug!(request = id.0, "response discarded, client disconnected");
+        }
     }
-}
 
-pub(crate) fn log_dropped(observer: &Observer, part: Part, from: NodeId, error: &str) {
-    if let Some(held_back) = observer.trouble(part, "unreadable ledger message", from) {
-        tracing::error!(%from, error, held_back, "unreadable ledger message dropped");
+    fn read_stored_results(&self, job: JobId, if_missing: RequestError) -> Reply {
+        let error = match self.handle.history.result(job) {
+            Ok(Some(result)) => return Reply::Results(Arc::new(result)),
+            Ok(None) => return Reply::Error(if_missing),
+            Err(error) => error,
+        };
+
+        if let Some(held_back) =
+            self.observer.trouble(Part::Gate, "failed to read a job's results", job)
+        {
+            let error = chain(&error);
+            let trace_id = TraceId::from(job);
+            tracing::error!(%job, %trace_id, error, held_back, "failed to read a job's results");
+        }
+        Reply::Error(RequestError {
+            kind: RequestErrorKind::NotFound,
+            message: "the gate cannot read the job's results; see its log".to_owned(),
+        })
     }
-}
 
-fn error_reply(kind: RequestErrorKind, message: &str) -> Reply {
-    Reply::Error(RequestError { kind, message: message.to_owned() })
-}
+    /// Routes a message to the ledger, a history transfer, a coordinator, or the gate itself.
+    fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
+        let Some(message) = self.chunks.receive(now, &mut self.ledger, from, message) else {
+            return; // The ledger has consumed the message.
+        };
 
-pub(crate) fn log_voters(electorate: &Electorate) {
-    let voters: Vec<String> = electorate.voters.iter().map(NodeId::to_string).collect();
-    let needed = hyperscale_ledger::quorum(voters.len());
-    tracing::info!(voters = voters.join(" "), needed, "ledger voters changed");
-}
+        match message {
+            Message::GateToGate(GateToGate::History(transfer)) => {
+                self.transfers.receive(&self.links, from, transfer);
+            }
+            Message::Letter(message) => self.mailboxes.add(*message),
+            message => self.gate.handle(now, Input::Message { from, message }),
+        }
+    }
 
-fn log(observer: &Observer, event: &Event) {
-    match event {
-        Event::LeadershipGained => {
-            observer.count(Count::LeadershipGained);
-            tracing::info!("gained leadership of the gates' ledger");
-        }
-        Event::LeadershipLost => {
-            observer.count(Count::LeadershipLost);
-            tracing::warn!("lost leadership of the gates' ledger");
-        }
-        Event::SessionOpened { gate } => tracing::info!(%gate, "gate joined"),
-        Event::SessionEnded { gate, has_left: true } => tracing::info!(%gate, "gate left"),
-        Event::SessionEnded { gate, has_left: false } => {
-            observer.count(Count::GateLost);
-            tracing::warn!(%gate, "gate lost, jobs moved to other gates");
-        }
-        Event::GateStuck { gate } => tracing::warn!(%gate, "gate stopped applying the ledger"),
-        Event::NodeRemoved { node, by } => tracing::warn!(%node, by, "node removed"),
-        Event::Electorate(electorate) => log_voters(electorate),
-        Event::Datacenter { datacenter, change } => match change {
-            DatacenterChange::Reached => tracing::info!(%datacenter, "datacenter reached"),
-            DatacenterChange::Healed => tracing::info!(%datacenter, "datacenter stable again"),
-            DatacenterChange::Suspected => {
-                observer.count(Count::DatacenterSuspected);
-                tracing::warn!(%datacenter, "datacenter stopped responding");
-            }
-            DatacenterChange::Lost => {
-                observer.count(Count::DatacenterLost);
-                tracing::error!(%datacenter, "datacenter unreachable");
-            }
-        },
-        Event::DatacenterHealth { datacenter, health, reason } => {
-            let (health, reason) = (health.as_str(), reason.as_deref().unwrap_or_default());
-            tracing::info!(%datacenter, health, reason, "datacenter health changed");
-        }
-        Event::PartMoved { job, to } => {
-            observer.count(Count::PartMoved);
-            let trace_id = TraceId::from(*job);
-            tracing::warn!(%job, %trace_id, %to, "part moved to another datacenter");
-        }
-        Event::PlanMissing { job } => {
-            let trace_id = TraceId::from(*job);
-            tracing::error!(
-                %job, %trace_id,
-                "plan of a running job missing, asking other gates and managers for it"
-            );
-        }
-        Event::JobUnrecovered { job, gates } => {
-            let gates: Vec<String> = gates.iter().map(NodeId::to_string).collect();
-            let (gates, trace_id) = (gates.join(", "), TraceId::from(*job));
-            tracing::warn!(
-                %job, %trace_id, gates,
-                "job waits for its metrics from unreachable gates; restart them, or remove them \
-                 with `hyperscale cluster remove` if they are lost"
-            );
-        }
-        Event::JobTakenOver { job, fence } => {
-            observer.count(Count::JobTakenOver);
-            tracing::info!(%job, trace_id = %TraceId::from(*job), %fence, "job taken over");
-        }
-        Event::JobAccepted { job } => {
-            observer.count(Count::JobAccepted);
-            tracing::info!(%job, trace_id = %TraceId::from(*job), "job accepted");
-        }
-        Event::JobRefused { error } => {
-            observer.count(Count::JobRefused);
-            tracing::info!(%error, "job refused");
-        }
-        Event::JobEnded { job, status, .. } => {
-            observer.count(match status {
-                // Only workflows are skipped, never jobs.
-                EndStatus::Completed | EndStatus::Skipped { .. } => Count::JobCompleted,
-                EndStatus::Failed { .. } => Count::JobFailed,
-                EndStatus::Cancelled { .. } => Count::JobCancelled,
-                EndStatus::TimedOut => Count::JobTimedOut,
-            });
-            tracing::info!(%job, trace_id = %TraceId::from(*job), ?status, "job ended");
-        }
-        Event::StaleFence { from, fence, held } => {
-            observer.count(Count::StaleFence);
-            if let Some(held_back) = observer.trouble(Part::Gate, "stale fence", from) {
-                tracing::warn!(%from, %fence, %held, held_back, "message with a stale fencing \
-                                                                 token rejected");
+    fn forward_coordinator_messages(&self, messages: Vec<Letter>) {
+        // The client names the manager, and must not reach any other node.
+        for message in messages {
+            if self.links.has_role(message.manager, Role::Manager) {
+                self.links.send(message.manager, &Message::Letter(message.into()));
             }
         }
-        Event::Deposed { subject, held } => {
-            if let Some(held_back) = observer.trouble(Part::Gate, "deposed", held) {
-                tracing::warn!(?subject, %held, held_back, "another node has taken over");
+    }
+
+    /// Executes outputs until none is left. The outputs of the gate and of the ledger are inputs of
+    /// each other, so one round can cause another.
+    fn execute_all(&mut self, now: Time) -> Result<(), NodeError> {
+        loop {
+            if let Some(voters) = self.links.founding.take() {
+                tracing::info!(voters = voters.len(), "gates' ledger created");
+                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
             }
-        }
-        Event::Malformed { what, error } => {
-            if let Some(held_back) = observer.trouble(Part::Gate, "unreadable", what) {
-                tracing::error!(what, error, held_back, "unreadable");
+
+            let ledger_outputs: Vec<LedgerOutput> = self.ledger.drain().collect();
+            let outputs: Vec<Output> = self.gate.drain().collect();
+            if ledger_outputs.is_empty() && outputs.is_empty() {
+                return Ok(());
+            }
+
+            for output in outputs {
+                self.execute(now, output)?;
+            }
+            for output in ledger_outputs {
+                self.on_ledger(now, output)?;
             }
         }
     }
@@ -485,23 +318,17 @@ impl Host for GateHost {
     const ROLE: Role = Role::Gate;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
-        let input = match self.links.on(event) {
+        let input = match self.links.handle_event(event) {
             Change::Up(peer) if peer.role == Role::Gate => {
+                // The link may replace an earlier one, whose unfinished transfers cannot continue.
                 self.chunks.connect(peer.node);
                 self.transfers.disconnect(peer.node);
                 Input::GateConnected { gate: peer.node }
             }
             Change::Up(peer) => Input::ManagerConnected { manager: peer.node },
-            Change::Message(from, message) => {
-                match self.chunks.receive(now, &mut self.ledger, from, *message) {
-                    Some(Message::GateToGate(GateToGate::History(transfer))) => {
-                        return self.transfers.receive(&self.links, from, transfer);
-                    }
-                    Some(Message::Letter(letter)) => return self.mailboxes.add(*letter),
-                    Some(message) => Input::Message { from, message },
-                    None => return,
-                }
-            }
+
+            Change::Message(from, message) => return self.on_message(now, from, *message),
+
             Change::Down(node) => {
                 self.transfers.disconnect(node);
                 self.ledger.handle(now, LedgerInput::Unlinked(node));
@@ -509,35 +336,36 @@ impl Host for GateHost {
             }
             Change::Nothing => return,
         };
+
         self.gate.handle(now, input);
     }
 
     fn on_command(&mut self, now: Time, command: Command) {
         match command {
             Command::Request { id, client, request, reply } => {
-                self.waiting.insert(id, reply);
+                self.pending_replies.insert(id, reply);
                 self.gate.handle(now, Input::Request { id, client, request });
             }
-            Command::SendLetters(letters) => {
-                // The client names the manager, and must not reach any other node.
-                for letter in letters {
-                    if self.links.has_role(letter.manager, Role::Manager) {
-                        self.links.send(letter.manager, &Message::Letter(letter.into()));
-                    }
-                }
-            }
-            Command::FetchLetters(job, reader) => self.mailboxes.fetch(now, job, reader),
             Command::Abandon { id } => {
-                self.waiting.remove(&id);
+                self.pending_replies.remove(&id);
                 self.gate.handle(now, Input::RequestAbandoned { id });
             }
-            Command::Gone { node } => self.gate.handle(now, Input::MemberGone { node }),
+
+            Command::SendCoordinatorMessages(messages) => {
+                self.forward_coordinator_messages(messages)
+            }
+            Command::FetchCoordinatorMessages(job, reader) => {
+                self.mailboxes.fetch(now, job, reader)
+            }
+
             Command::History { to, transfer, reply } => {
                 self.transfers.send(&self.links, to, transfer, reply);
             }
             Command::HistoryFetched { is_done } => {
                 self.gate.handle(now, Input::HistoryFetched { is_done });
             }
+
+            Command::MemberGone { node } => self.gate.handle(now, Input::MemberGone { node }),
             Command::Leave => self.leave(now),
         }
     }
@@ -545,9 +373,14 @@ impl Host for GateHost {
     fn tick(&mut self, now: Time) {
         self.mailboxes.expire(now);
         self.ledger.handle(now, LedgerInput::Tick);
-        // Every input also acts as a tick. The certificate may have been renewed.
-        let ends = self.certificates.as_ref().and_then(Certificates::ends);
-        self.gate.handle(now, ends.map_or(Input::Tick, |ends| Input::Certificate { ends }));
+
+        // The certificate may have been renewed, so its expiry is passed on each time. No separate
+        // tick is needed then, because every input also acts as a tick.
+        let input = match self.certificates.as_ref().and_then(Certificates::expires_at) {
+            Some(ends) => Input::Certificate { ends },
+            None => Input::Tick,
+        };
+        self.gate.handle(now, input);
     }
 
     fn next_deadline(&self) -> Option<Time> {
@@ -556,52 +389,42 @@ impl Host for GateHost {
     }
 
     fn report(&mut self, now: Time) -> HealthReport {
-        let (is_leaving, takes_part) = (self.leaves_at.is_some(), self.gate.takes_part());
-        self.links.report(
-            now,
-            &self.ledger,
-            RoleStatus { role: Self::ROLE, node: self.node, is_leaving, takes_part },
-        )
+        let status = RoleStatus {
+            role: Self::ROLE,
+            node: self.node,
+            is_leaving: self.leaves_at.is_some(),
+            takes_part: self.gate.takes_part(),
+        };
+        self.links.report(now, &self.ledger, status)
     }
 
-    fn on_health(&mut self, now: Time, health: hyperscale_model::OwnHealth) {
-        self.links
-            .gossip_handle
-            .iter()
-            .for_each(|gossip| gossip.publish_health(health, Default::default()));
+    fn on_health(&mut self, now: Time, health: OwnHealth) {
+        if let Some(gossip) = &self.links.gossip_handle {
+            gossip.publish_health(health, Version::default());
+        }
         self.gate.handle(now, Input::Health(health));
     }
 
-    fn active(&self) -> Vec<(JobId, String)> {
-        self.gate.active().map(|job| (job, "job".to_owned())).collect()
+    fn unfinished_work(&self) -> Vec<UnfinishedWork> {
+        self.gate
+            .active()
+            .map(|job| UnfinishedWork { job, description: "job".to_owned() })
+            .collect()
     }
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
-        loop {
-            if let Some(voters) = self.links.founding.take() {
-                tracing::info!(voters = voters.len(), "gates' ledger created");
-                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
-            }
-            let ledger_outputs: Vec<LedgerOutput> = self.ledger.drain().collect();
-            let outputs: Vec<Output> = self.gate.drain().collect();
-            if ledger_outputs.is_empty() && outputs.is_empty() {
-                break;
-            }
-            for output in outputs {
-                self.execute(now, output)?;
-            }
-            for output in ledger_outputs {
-                self.on_ledger(now, output)?;
-            }
-        }
+        self.execute_all(now)?;
         let Some(leaves_at) = self.leaves_at else { return Ok(Progress::Running) };
+
         if self.gate.has_left() && !self.has_handed_over {
             self.has_handed_over = true;
             self.ledger.handle(now, LedgerInput::HandOver);
             return self.flush(now);
         }
-        let is_needed = self.gate.leads() && self.ledger.status().voters != [self.node].into();
-        if now >= leaves_at || (self.gate.has_left() && !is_needed) {
+
+        let awaits_successor =
+            self.gate.leads() && self.ledger.status().voters != [self.node].into();
+        if now >= leaves_at || (self.gate.has_left() && !awaits_successor) {
             self.links.close();
             return Ok(Progress::Left);
         }

@@ -1,4 +1,4 @@
-//! Letters that wait at a gate until the coordinator of their job fetches them.
+//! Messages from workers that wait at a gate until the coordinator of their job fetches them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 /// A mailbox is removed when its coordinator has not asked for this long.
 const KEPT_FOR: Duration = Duration::from_secs(10);
-/// Letters beyond this size of a mailbox are dropped. Their senders repeat them.
+/// A mailbox of this size drops further messages. Their senders repeat them.
 const BYTES_MAX: usize = 8 << 20;
 
 /// Only the gate that a coordinator asks has a mailbox for its job.
@@ -18,27 +18,35 @@ pub(crate) struct Mailboxes(BTreeMap<JobId, Mailbox>);
 
 #[derive(Debug)]
 struct Mailbox {
-    letters: Vec<Letter>,
+    messages: Vec<Letter>,
+    /// The memory that the queued messages use.
     bytes: usize,
+    /// The coordinator's request that waits for messages.
     reader: Option<oneshot::Sender<Vec<Letter>>>,
     asked_at: Time,
 }
 
 impl Mailboxes {
-    /// Gives the reader the letters of a job, as soon as there are any.
+    /// Sends the messages of a job to `reader` as soon as there are any. Replaces an earlier
+    /// reader.
     pub(crate) fn fetch(&mut self, now: Time, job: JobId, reader: oneshot::Sender<Vec<Letter>>) {
-        let empty = Mailbox { letters: Vec::new(), bytes: 0, reader: None, asked_at: now };
+        let empty = Mailbox { messages: Vec::new(), bytes: 0, reader: None, asked_at: now };
         let mailbox = self.0.entry(job).or_insert(empty);
-        (mailbox.reader, mailbox.asked_at) = (Some(reader), now);
+        mailbox.reader = Some(reader);
+        mailbox.asked_at = now;
         mailbox.deliver();
     }
 
-    pub(crate) fn add(&mut self, letter: Letter) {
-        if let Some(mailbox) = self.0.get_mut(&letter.job).filter(|it| it.bytes < BYTES_MAX) {
-            mailbox.bytes += size_of::<Letter>() + letter.bytes.len();
-            mailbox.letters.push(letter);
-            mailbox.deliver();
+    /// Queues a message, or drops it if the mailbox of its job is missing or full.
+    pub(crate) fn add(&mut self, message: Letter) {
+        let Some(mailbox) = self.0.get_mut(&message.job) else { return };
+        if mailbox.bytes >= BYTES_MAX {
+            return;
         }
+
+        mailbox.bytes += size_of::<Letter>() + message.bytes.len();
+        mailbox.messages.push(message);
+        mailbox.deliver();
     }
 
     pub(crate) fn expire(&mut self, now: Time) {
@@ -48,10 +56,15 @@ impl Mailboxes {
 
 impl Mailbox {
     fn deliver(&mut self) {
-        let Some(reader) = self.reader.take_if(|_| !self.letters.is_empty()) else { return };
-        match reader.send(std::mem::take(&mut self.letters)) {
+        if self.messages.is_empty() {
+            return;
+        }
+        let Some(reader) = self.reader.take() else { return };
+
+        match reader.send(std::mem::take(&mut self.messages)) {
             Ok(()) => self.bytes = 0,
-            Err(unread) => self.letters = unread,
+            // The reader has stopped waiting, so the messages stay for the next one.
+            Err(unread) => self.messages = unread,
         }
     }
 }

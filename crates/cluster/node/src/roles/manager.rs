@@ -1,26 +1,27 @@
-//! Driver of a manager.
+//! Driver of a manager: connects its state machine to the ledger, the disk, and links.
+
+mod events;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
-use hyperscale_manager::{Event, Input, Manager, ManagerConfig, Output};
-use hyperscale_model::{Class, JobId, NodeId, OwnHealth, Role, Time, TraceId, Version};
-use hyperscale_resilience::Crossing;
-use hyperscale_wire::{Process, Witness};
+use hyperscale_manager::{Input, Manager, ManagerConfig, Output};
+use hyperscale_model::{NodeId, OwnHealth, Role, Time, Version};
+use hyperscale_wire::{Hello, Message, Process, Witness};
 use tokio::sync::mpsc;
 
-use crate::discovery::members::Rumor;
-use crate::discovery::witness::{Kubernetes, has_ended_here};
+use crate::discovery::exit_probe::{Kubernetes, PodQueryError, has_ended_here};
+use crate::discovery::members::MemberUpdate;
 use crate::error::NodeError;
-use crate::roles::drive::{Host, Progress, deliver};
-use crate::roles::gate::{log_dropped, log_voters, open_ledger, unreadable};
+use crate::roles::drive::{Host, Progress, UnfinishedWork, deliver};
+use crate::roles::ledger::{log_dropped, open_ledger, unreadable};
 use crate::security::audit::Audit;
 use crate::storage::directory::Storage;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Observer, Part};
 use crate::telemetry::readiness::HealthReport;
-use crate::telemetry::traces::{Traces, trace_of};
+use crate::telemetry::traces::Traces;
 use crate::timers::LedgerTimers;
 use crate::transport::ledger_chunks::LedgerChunks;
 use crate::transport::link::LinkEvent;
@@ -29,17 +30,27 @@ use crate::transport::links::{Change, Links, RoleStatus};
 /// Maximum time for a leaving leader to wait for a successor.
 const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 
+/// An input of the manager that does not arrive through a link.
 #[derive(Debug)]
 pub(crate) enum Command {
-    Gossip(Rumor),
-    /// What Kubernetes has said about the process with this token.
-    Examined {
+    Gossip(MemberUpdate),
+    /// The outcome of asking Kubernetes about the worker process with this token.
+    PodProbed {
         token: u64,
-        has_ended: Result<bool, String>,
+        has_ended: Result<bool, PodQueryError>,
     },
     Leave,
 }
 
+/// The means to ask Kubernetes whether the container of a worker has terminated.
+#[derive(Debug, Clone)]
+pub(crate) struct PodProbe {
+    pub(crate) kubernetes: Kubernetes,
+    /// The manager's own command queue.
+    pub(crate) responses: mpsc::Sender<Command>,
+}
+
+/// A manager's state machine, with everything that carries out its outputs.
 pub(crate) struct ManagerHost {
     manager: Manager,
     node: NodeId,
@@ -52,13 +63,14 @@ pub(crate) struct ManagerHost {
     leaves_at: Option<Time>,
     audit: Audit,
     pub(crate) traces: Traces,
-    /// The API server, and the queue for its responses.
-    pub(crate) kubernetes: Option<(Kubernetes, mpsc::Sender<Command>)>,
-    /// The processes about which Kubernetes is being asked.
-    examined: BTreeSet<u64>,
+    /// `None` outside of Kubernetes.
+    pub(crate) pod_probe: Option<PodProbe>,
+    /// The tokens of the processes about which Kubernetes is being asked.
+    pending_probes: BTreeSet<u64>,
 }
 
 impl ManagerHost {
+    /// Restores the manager from its blobs and its ledger.
     pub(crate) fn open(
         config: ManagerConfig,
         timers: LedgerTimers,
@@ -67,14 +79,17 @@ impl ManagerHost {
     ) -> Result<Self, NodeError> {
         let now = observer.clock().now();
         let node = config.node;
+
         let mut manager = Manager::new(config);
         for bytes in storage.blobs(Role::Manager)? {
             manager.handle(now, Input::Blob { bytes });
         }
+
         let audit = Audit::new(storage.trail("manager")?, Part::Manager, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "manager", node, timers, now)?;
         manager.handle(now, Input::Resumed { last_index: ledger.last_index() });
         manager.handle(now, if ledger.is_founded() { Input::Founded } else { Input::Tick });
+
         let links = Links::new(Arc::clone(&observer));
         let chunks = LedgerChunks::default();
         Ok(Self {
@@ -88,11 +103,12 @@ impl ManagerHost {
             leaves_at: None,
             audit,
             traces: Traces::default(),
-            kubernetes: None,
-            examined: BTreeSet::new(),
+            pod_probe: None,
+            pending_probes: BTreeSet::new(),
         })
     }
 
+    /// Carries out an output of the ledger. Most outputs become inputs of the manager.
     fn on_ledger(&mut self, now: Time, output: LedgerOutput) -> Result<(), NodeError> {
         let input = match output {
             LedgerOutput::Committed { index, entry, proposal } => {
@@ -114,6 +130,7 @@ impl ManagerHost {
                 return Ok(());
             }
         };
+
         self.manager.handle(now, input);
         Ok(())
     }
@@ -123,206 +140,156 @@ impl ManagerHost {
         if self.leaves_at.is_some() {
             return;
         }
+
         self.links.announce_leaving();
         let is_alone = self.ledger.status().voters.len() <= 1;
         self.leaves_at = Some(if is_alone { now } else { now + LEAVE_LIMIT });
         self.ledger.handle(now, LedgerInput::HandOver);
     }
 
-    fn examine(&mut self, now: Time, process: Process, asked_by: NodeId) {
+    /// Looks for proof that the process of a worker has ended, and reports only such a proof. With
+    /// it, the leader `asked_by` can move the worker's load before the lease expires.
+    fn probe_exit(&mut self, now: Time, process: Process, asked_by: NodeId) {
         let token = process.token;
         if has_ended_here(&process) {
-            return self.on_ended(now, token, asked_by);
+            return self.confirm_exit(now, token, asked_by);
         }
-        if let Some((container, (kubernetes, commands))) =
-            process.container.zip(self.kubernetes.clone())
-            && asked_by == self.node
-            && self.examined.insert(token)
-        {
+
+        // Kubernetes gives all managers the same response, so only the leader itself asks.
+        if asked_by != self.node {
+            return;
+        }
+        let Some(container) = process.container else { return };
+        let Some(probe) = self.pod_probe.clone() else { return };
+
+        if self.pending_probes.insert(token) {
             tokio::task::spawn_local(async move {
-                let has_ended = kubernetes.has_ended(&container).await;
-                deliver(&commands, Command::Examined { token, has_ended }).await;
+                let has_ended = probe.kubernetes.has_ended(&container).await;
+                deliver(&probe.responses, Command::PodProbed { token, has_ended }).await;
             });
         }
     }
 
-    fn on_ended(&mut self, now: Time, token: u64, asked_by: NodeId) {
-        let message = Witness::ProcessEnded { token }.into();
-        match asked_by == self.node {
-            true => self.manager.handle(now, Input::Message { from: self.node, message }),
-            false => self.links.send(asked_by, &message),
+    fn on_pod_probed(&mut self, now: Time, token: u64, has_ended: Result<bool, PodQueryError>) {
+        self.pending_probes.remove(&token);
+
+        match has_ended {
+            Ok(true) => self.confirm_exit(now, token, self.node),
+            Ok(false) => {}
+            Err(error) => {
+                if let Some(held_back) = self.observer.trouble(Part::Manager, "pods", "") {
+                    let error = error.to_string();
+                    tracing::warn!(error, held_back, "failed to ask Kubernetes about a worker");
+                }
+            }
         }
     }
 
+    fn confirm_exit(&mut self, now: Time, token: u64, asked_by: NodeId) {
+        let message = Witness::ProcessEnded { token }.into();
+        if asked_by == self.node {
+            self.manager.handle(now, Input::Message { from: self.node, message });
+        } else {
+            self.links.send(asked_by, &message);
+        }
+    }
+
+    /// Carries out an output of the manager. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
             Output::Found { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
+            Output::Propose { proposal, entry } => {
+                self.ledger.handle(now, LedgerInput::Propose { proposal, entry });
+            }
+            Output::Snapshot { snapshot, .. } => {
+                self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
+            }
+
             Output::Removed => return Err(NodeError::Removed),
             Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
             Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
             Output::Leave => self.leave(now),
-            Output::Send { to, message } => {
-                match self.storage.shared_blobs.requested_by(&message) {
-                    Some((hash, bytes)) => {
-                        self.manager.handle(now, Input::BlobShared { from: to, hash, bytes });
-                    }
-                    None => self.links.send(to, &message),
-                }
-            }
-            Output::Examine { process, asked_by } => self.examine(now, process, asked_by),
-            Output::Propose { proposal, entry } => {
-                self.ledger.handle(now, LedgerInput::Propose { proposal, entry });
-            }
+
+            Output::Send { to, message } => self.send(now, to, &message),
+            Output::Examine { process, asked_by } => self.probe_exit(now, process, asked_by),
+
             Output::StoreBlob { hash, bytes } => {
+                // A large blob comes back as a memory mapping, which replaces the copy on the heap.
                 if let Some(bytes) = self.storage.put_blob(Role::Manager, hash, &bytes)? {
                     self.manager.handle(now, Input::BlobStored { hash, bytes });
                 }
             }
             Output::DropBlobs { needed } => self.storage.drop_blobs(Role::Manager, &needed)?,
-            Output::Snapshot { snapshot, .. } => {
-                self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
-            }
+
             Output::Decided(decision) => self.audit.note(&decision),
             Output::Event(event) => {
                 self.traces.on_manager(now, &event);
-                log(&self.observer, &event);
+                events::log(&self.observer, &event);
             }
         }
         Ok(())
     }
-}
 
-fn log(observer: &Observer, event: &Event) {
-    match event {
-        Event::LeadershipGained { fence } => {
-            observer.count(Count::LeadershipGained);
-            tracing::info!(%fence, "gained leadership of the datacenter");
+    /// Sends a message. A request for a blob that the gate of this process holds is served at once.
+    fn send(&mut self, now: Time, to: NodeId, message: &Message) {
+        match self.storage.shared_blobs.requested_by(message) {
+            Some((hash, bytes)) => {
+                self.manager.handle(now, Input::BlobShared { from: to, hash, bytes });
+            }
+            None => self.links.send(to, message),
         }
-        Event::LeadershipLost => {
-            observer.count(Count::LeadershipLost);
-            observer.set(Count::ManagersAlert, 0); // The next leader reports it.
-            tracing::warn!("lost leadership of the datacenter");
-        }
-        Event::Electorate(electorate) => log_voters(electorate),
-        Event::ManagersAlert(Crossing { from: was, to }) => {
-            observer.set(Count::ManagersAlert, to.map_or(0, |trouble| trouble as u64 + 1));
-            match to {
-                Some(trouble) => tracing::warn!(?trouble, ?was, "managers unhealthy"),
-                None => tracing::info!(?was, "managers healthy again"),
+    }
+
+    /// Executes outputs until none is left. The outputs of the manager and of the ledger are inputs
+    /// of each other, so one round can cause another.
+    fn execute_all(&mut self, now: Time) -> Result<(), NodeError> {
+        loop {
+            if let Some(voters) = self.links.founding.take() {
+                tracing::info!(voters = voters.len(), "datacenter's ledger created");
+                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
+            }
+
+            let ledger_outputs: Vec<LedgerOutput> = self.ledger.drain().collect();
+            let outputs: Vec<Output> = self.manager.drain().collect();
+            if ledger_outputs.is_empty() && outputs.is_empty() {
+                return Ok(());
+            }
+
+            for output in outputs {
+                self.execute(now, output)?;
+            }
+            for output in ledger_outputs {
+                self.on_ledger(now, output)?;
             }
         }
-        Event::PartAccepted { part } => {
-            observer.count(Count::PartAccepted);
-            tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, "part accepted");
-        }
-        Event::PartRefused { part, why } => {
-            observer.count(Count::PartRefused);
-            if let Some(held_back) = observer.trouble(Part::Manager, "part refused", part) {
-                tracing::warn!(job = %part.job, trace_id = %TraceId::from(part.job), %part, ?why, held_back, "part refused");
+    }
+
+    fn on_link_up(&mut self, now: Time, peer: &Hello) {
+        self.links.advertise_managers(peer.node);
+
+        let input = match peer.role {
+            Role::Gate => Input::GateConnected { gate: peer.node },
+            Role::Manager => {
+                self.chunks.connect(peer.node);
+                Input::ManagerConnected { manager: peer.node }
             }
-        }
-        Event::WorkflowPlaced { part, workflow, shards } => {
-            let workflow = workflow.0;
-            tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, workflow, shards, "workflow placed");
-        }
-        Event::WorkflowEnded { part, workflow, status } => {
-            let workflow = workflow.0;
-            tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, workflow, ?status, "workflow ended");
-        }
-        Event::AttemptLost { attempt, worker, cause, .. } => {
-            observer.count(Count::AttemptLost);
-            if let Some(held_back) = observer.trouble(Part::Manager, "attempt lost", attempt) {
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::warn!(%job, %trace_id, %attempt, %worker, ?cause, held_back, "attempt lost");
+            Role::Worker => {
+                Input::WorkerConnected { worker: peer.node, incarnation: peer.incarnation }
             }
-        }
-        Event::AttemptRefused { attempt, worker, why } => {
-            let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-            tracing::info!(%job, %trace_id, %attempt, %worker, ?why, "attempt refused");
-        }
-        Event::AttemptOpened { attempt, worker } => {
-            observer.count(Count::AttemptReopened);
-            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, %worker, "attempt opened");
-        }
-        Event::AttemptSuspected { attempt, worker } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "no progress", attempt) {
-                observer.count(Count::AttemptSuspected);
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::warn!(%job, %trace_id, %attempt, %worker, held_back, "attempt makes no progress, revoked");
-            }
-        }
-        Event::LoadSpreads { attempt, cores } => {
-            observer.count(Count::LoadSpread);
-            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, cores, "load spreads");
-        }
-        Event::CoresReleased { attempt } => {
-            observer.count(Count::CoresReleased);
-            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, "paused load gives its cores back");
-        }
-        Event::DeadlineExtended { part, by } => {
-            observer.count(Count::DeadlineExtended);
-            tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, ?by, "deadline extended");
-        }
-        Event::Shed { class } => match class {
-            Class::Dispatch => observer.count(Count::ShedDispatch),
-            Class::Progress => observer.count(Count::ShedProgress),
-            Class::Bulk => observer.count(Count::ShedBulk),
-            Class::Control => tracing::error!("control message shed; please report this as a bug"),
-        },
-        Event::PartEnded { part, status, .. } => {
-            observer.count(Count::PartEnded);
-            tracing::info!(job = %part.job, trace_id = %TraceId::from(part.job), %part, ?status, "part ended");
-        }
-        Event::EndUnacknowledged { part, times } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "end unheard", part) {
-                tracing::error!(
-                    job = %part.job, trace_id = %TraceId::from(part.job), %part, times, held_back,
-                    "end of a part not acknowledged by any gate"
-                );
-            }
-        }
-        Event::StopIgnored { worker, attempt } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "stop ignored", worker) {
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::error!(
-                    %job, %trace_id, %attempt, %worker, held_back,
-                    "worker ignored a stop, lease not renewed"
-                );
-            }
-        }
-        Event::WorkerJoined { worker, incarnation } => {
-            observer.count(Count::WorkerJoined);
-            tracing::info!(%worker, %incarnation, "worker joined");
-        }
-        Event::WorkerEnded { worker, witness } => {
-            tracing::warn!(%worker, %witness, "worker's process ended, its load moves at once");
-        }
-        Event::LedgerSucceeds { leader, fence } => {
-            tracing::warn!(%leader, %fence, "took the place of the datacenter's lost ledger");
-        }
-        Event::StaleFence { from, fence, held } => {
-            observer.count(Count::StaleFence);
-            if let Some(held_back) = observer.trouble(Part::Manager, "stale fence", from) {
-                tracing::warn!(%from, %fence, %held, held_back, "message with a stale fencing \
-                                                                 token rejected");
-            }
-        }
-        Event::LateDelta { attempt, requests } => {
-            observer.add(Count::LateRequests, *requests);
-            if let Some(held_back) = observer.trouble(Part::Manager, "late delta", attempt) {
-                tracing::warn!(
-                    job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, requests, held_back,
-                    "late metrics rejected, attempt already closed"
-                );
-            }
-        }
-        Event::Malformed { what, error } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "unreadable", what) {
-                tracing::error!(what, error, held_back, "unreadable");
-            }
+        };
+        self.manager.handle(now, input);
+    }
+
+    /// Routes a message to the ledger, toward a coordinator or its worker, or to the manager
+    /// itself.
+    fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
+        match self.chunks.receive(now, &mut self.ledger, from, message) {
+            Some(Message::Letter(message)) => self.links.relay(from, message),
+            Some(message) => self.manager.handle(now, Input::Message { from, message }),
+            None => {} // The ledger has consumed the message.
         }
     }
 }
@@ -332,61 +299,26 @@ impl Host for ManagerHost {
     const ROLE: Role = Role::Manager;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
-        let change = self.links.on(event);
-        if let Change::Up(peer) = &change {
-            self.links.advertise_managers(peer.node);
-        }
-        let input = match change {
-            Change::Up(peer) if peer.role == Role::Gate => Input::GateConnected { gate: peer.node },
-            Change::Up(peer) if peer.role == Role::Manager => {
-                self.chunks.connect(peer.node);
-                Input::ManagerConnected { manager: peer.node }
-            }
-            Change::Up(peer) => {
-                Input::WorkerConnected { worker: peer.node, incarnation: peer.incarnation }
-            }
-            Change::Message(from, message) => {
-                match self.chunks.receive(now, &mut self.ledger, from, *message) {
-                    Some(hyperscale_wire::Message::Letter(letter)) => {
-                        return self.links.relay(from, letter);
-                    }
-                    Some(message) => Input::Message { from, message },
-                    None => return,
-                }
-            }
+        match self.links.handle_event(event) {
+            Change::Up(peer) => self.on_link_up(now, &peer),
+            Change::Message(from, message) => self.on_message(now, from, *message),
             Change::Down(node) => {
                 self.ledger.handle(now, LedgerInput::Unlinked(node));
-                Input::Disconnected { node }
+                self.manager.handle(now, Input::Disconnected { node });
             }
-            Change::Nothing => return,
-        };
-        self.manager.handle(now, input);
+            Change::Nothing => {}
+        }
     }
 
     fn on_command(&mut self, now: Time, command: Command) {
         match command {
-            Command::Gossip(Rumor::Gone { node }) => {
+            Command::Gossip(MemberUpdate::Gone { node }) => {
                 self.manager.handle(now, Input::MemberGone { node })
             }
-            Command::Gossip(Rumor::Health { node, said, health }) => {
-                self.manager.handle(now, Input::MemberHealth { node, said, health });
+            Command::Gossip(MemberUpdate::Health { node, version, health }) => {
+                self.manager.handle(now, Input::MemberHealth { node, said: version, health });
             }
-            Command::Examined { token, has_ended } => {
-                self.examined.remove(&token);
-                match has_ended {
-                    Ok(true) => self.on_ended(now, token, self.node),
-                    Ok(false) => {}
-                    Err(error) => {
-                        if let Some(held_back) = self.observer.trouble(Part::Manager, "pods", "") {
-                            tracing::warn!(
-                                error,
-                                held_back,
-                                "failed to ask Kubernetes about a worker"
-                            );
-                        }
-                    }
-                }
-            }
+            Command::PodProbed { token, has_ended } => self.on_pod_probed(now, token, has_ended),
             Command::Leave => self.leave(now),
         }
     }
@@ -402,50 +334,41 @@ impl Host for ManagerHost {
     }
 
     fn report(&mut self, now: Time) -> HealthReport {
-        let (is_leaving, takes_part) = (self.leaves_at.is_some(), !self.manager.is_taking_over());
-        self.links.report(
-            now,
-            &self.ledger,
-            RoleStatus { role: Self::ROLE, node: self.node, is_leaving, takes_part },
-        )
+        let status = RoleStatus {
+            role: Self::ROLE,
+            node: self.node,
+            is_leaving: self.leaves_at.is_some(),
+            takes_part: !self.manager.is_taking_over(),
+        };
+        self.links.report(now, &self.ledger, status)
     }
 
     fn on_health(&mut self, now: Time, health: OwnHealth) {
-        self.links
-            .gossip_handle
-            .iter()
-            .for_each(|gossip| gossip.publish_health(health, Version::NONE));
+        if let Some(gossip) = &self.links.gossip_handle {
+            gossip.publish_health(health, Version::NONE);
+        }
         self.manager.handle(now, Input::Health(health));
     }
 
-    fn active(&self) -> Vec<(JobId, String)> {
+    fn unfinished_work(&self) -> Vec<UnfinishedWork> {
         if self.manager.leading().is_none() {
-            return Vec::new(); // The leader logs them.
+            return Vec::new(); // Only the leader logs the open attempts.
         }
-        let open = self.manager.state().open_attempts();
-        open.map(|(attempt, at)| (attempt.shard.job, format!("{attempt} on {}", at.worker)))
+
+        let attempts = self.manager.state().open_attempts();
+        attempts
+            .map(|(attempt, record)| UnfinishedWork {
+                job: attempt.shard.job,
+                description: format!("{attempt} on {}", record.worker),
+            })
             .collect()
     }
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
-        loop {
-            if let Some(voters) = self.links.founding.take() {
-                tracing::info!(voters = voters.len(), "datacenter's ledger created");
-                self.ledger.handle(now, LedgerInput::Bootstrap { voters });
-            }
-            let ledger_outputs: Vec<LedgerOutput> = self.ledger.drain().collect();
-            let outputs: Vec<Output> = self.manager.drain().collect();
-            if ledger_outputs.is_empty() && outputs.is_empty() {
-                break;
-            }
-            for output in outputs {
-                self.execute(now, output)?;
-            }
-            for output in ledger_outputs {
-                self.on_ledger(now, output)?;
-            }
-        }
-        if self.leaves_at.is_some_and(|at| now >= at || self.manager.leading().is_none()) {
+        self.execute_all(now)?;
+
+        let Some(leaves_at) = self.leaves_at else { return Ok(Progress::Running) };
+        if now >= leaves_at || self.manager.leading().is_none() {
             self.links.close();
             return Ok(Progress::Left);
         }

@@ -3,6 +3,14 @@
 //! A job's outputs travel among its secrets, because they contain credentials. Each attempt has its
 //! own writer, whose totals reach the submitter as counters in the attempt's last window. That
 //! window waits only briefly for the writer, because the wait adds to the duration of the test.
+//!
+//! | State of a writer | Events of its attempt | Ends when |
+//! |---|---|---|
+//! | open | are passed on | the last window arrives |
+//! | holding | are held back | the writer is done, or after [`HOLD_MAX`] |
+//! | closing | are passed on | the writer is done, or after [`CLOSING_MAX`] |
+//!
+//! The writer of an attempt that ends without a last window goes directly from open to closing.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -19,7 +27,7 @@ pub const SAMPLE_OUTPUTS: &str = "samples:outputs";
 pub const SAMPLED_REQUESTS: &str = "samples:requests";
 /// The counter of lost samples, with the tags `output` and `reason`.
 pub const SAMPLES_LOST: &str = "samples:lost";
-/// The same for samples that a worker was still trying to deliver when their attempt ended.
+/// The counter of samples that a worker was still trying to deliver when their attempt ended.
 pub const SAMPLES_PENDING: &str = "samples:pending";
 
 /// Maximum time for which the end of an attempt waits for its outputs.
@@ -28,6 +36,7 @@ const HOLD_MAX: Duration = Duration::from_millis(100);
 const CLOSE_WITHIN: Duration = Duration::from_secs(10);
 /// A writer that hangs is abandoned after this time.
 const CLOSING_MAX: Duration = Duration::from_secs(12);
+/// Interval at which writers are checked while events wait for them.
 const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// Destinations of a worker's samples.
@@ -52,7 +61,7 @@ pub trait SampleOutputs: std::fmt::Debug + Send + Sync {
         settings: &str,
         attempt: AttemptId,
         targets: &Targets,
-    ) -> Result<Box<dyn SampleWriter>, String>;
+    ) -> Result<Box<dyn SampleWriter>, Box<dyn std::error::Error + Send + Sync>>;
 }
 
 /// The running outputs of an attempt. Dropping it ends them at once.
@@ -80,11 +89,34 @@ pub struct LostSamples {
     pub is_pending: bool,
 }
 
+/// The reason why an attempt cannot have the outputs that its job asks for.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenWriterError {
+    #[error("this worker cannot write samples")]
+    Unsupported,
+    #[error(transparent)]
+    Output(#[from] Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// The writer of an attempt whose end the worker has not seen yet.
 struct OpenWriter {
     writer: Box<dyn SampleWriter>,
+    /// The number of requests in the attempt's windows so far.
     requests: u64,
-    /// After the load: the delayed last window and end event, and the deadline for releasing them.
-    held: Option<(Vec<EngineEvent>, Time)>,
+    /// `None` until the last window arrives.
+    held: Option<HeldEvents>,
+}
+
+/// The last window of an attempt and the events after it, which wait for the writer's totals.
+struct HeldEvents {
+    events: Vec<EngineEvent>,
+    deadline: Time,
+}
+
+impl OpenWriter {
+    fn is_hold_over(&self, now: Time) -> bool {
+        self.held.as_ref().is_some_and(|held| self.writer.is_done() || now >= held.deadline)
+    }
 }
 
 /// The writer of an attempt that has ended.
@@ -116,37 +148,41 @@ impl Writers {
     }
 
     /// Sets the sample sink of an attempt, and removes the output settings from the test's secrets.
-    pub(crate) fn begin(&mut self, work: &mut Work) -> Result<(), String> {
-        let Some(outputs) = work.secrets.0.remove(SAMPLE_OUTPUTS) else {
+    pub(crate) fn begin(&mut self, work: &mut Work) -> Result<(), OpenWriterError> {
+        let Some(settings) = work.secrets.0.remove(SAMPLE_OUTPUTS) else {
             work.samples = self.sampling.sink.get().cloned();
             return Ok(());
         };
-        let writers = self.sampling.outputs.as_ref().ok_or("this worker cannot write samples")?;
-        let writer = writers.open(&outputs, work.attempt, &self.targets)?;
+
+        let outputs = self.sampling.outputs.as_ref().ok_or(OpenWriterError::Unsupported)?;
+        let writer = outputs.open(&settings, work.attempt, &self.targets)?;
         work.samples = Some(writer.sink());
         self.open.insert(work.attempt, OpenWriter { writer, requests: 0, held: None });
         Ok(())
     }
 
     /// Returns an event of the engine, unless it must wait for the attempt's outputs.
-    pub(crate) fn pass(
+    pub(crate) fn pass_or_hold(
         &mut self,
         now: Time,
         attempt: AttemptId,
         event: EngineEvent,
     ) -> Option<EngineEvent> {
         let Some(open) = self.open.get_mut(&attempt) else { return Some(event) };
+
         if let EngineEvent::Window { figures, .. } = &event {
             open.requests += figures.figures.requests();
             if figures.is_last {
                 open.writer.close(CLOSE_WITHIN);
-                open.held = Some((Vec::new(), now + HOLD_MAX));
+                open.held = Some(HeldEvents { events: Vec::new(), deadline: now + HOLD_MAX });
             }
         }
-        if let Some((held, _)) = &mut open.held {
-            held.push(event);
+
+        if let Some(held) = &mut open.held {
+            held.events.push(event);
             return None;
         }
+
         if matches!(event, EngineEvent::Ended { .. } | EngineEvent::Unprepared { .. }) {
             self.discard(now, attempt);
         }
@@ -162,31 +198,38 @@ impl Writers {
     }
 
     /// Returns the events whose wait is over, and logs the losses of writers that have ended.
-    pub(crate) fn due(&mut self, now: Time) -> Vec<EngineEvent> {
+    pub(crate) fn poll(&mut self, now: Time) -> Vec<EngineEvent> {
         self.polled_at = now;
-        let is_due = |_: &AttemptId, open: &mut OpenWriter| {
-            open.held
-                .as_ref()
-                .is_some_and(|(_, deadline)| open.writer.is_done() || now >= *deadline)
-        };
+        let events = self.release_held_events(now);
+        self.remove_closed_writers(now);
+        events
+    }
+
+    /// Ends the holds that are over. The last window of each gets the writer's totals so far.
+    fn release_held_events(&mut self, now: Time) -> Vec<EngineEvent> {
         let mut events = Vec::new();
-        for (attempt, OpenWriter { writer, requests, held }) in self.open.extract_if(.., is_due) {
-            let mut held = held.map(|(held, _)| held).unwrap_or_default();
+        for (attempt, open) in self.open.extract_if(.., |_, open| open.is_hold_over(now)) {
+            let OpenWriter { writer, requests, held } = open;
+            let mut held = held.map(|held| held.events).unwrap_or_default();
             if let Some(EngineEvent::Window { figures, .. }) = held.first_mut() {
                 add_sample_counters(figures, requests, &writer.losses());
             }
+
             events.append(&mut held);
             self.closing.push(ClosingWriter { attempt, writer, deadline: now + CLOSING_MAX });
         }
+        events
+    }
+
+    fn remove_closed_writers(&mut self, now: Time) {
         let has_ended =
             |closing: &mut ClosingWriter| closing.writer.is_done() || now >= closing.deadline;
         for ClosingWriter { attempt, writer, .. } in self.closing.extract_if(.., has_ended) {
-            for loss in writer.losses() {
-                let (job, output, reason) = (attempt.shard.job, &loss.output, &loss.reason);
-                tracing::warn!(%job, %attempt, output, samples = loss.samples, reason, "samples lost");
+            let job = attempt.shard.job;
+            for LostSamples { output, samples, reason, .. } in writer.losses() {
+                tracing::warn!(%job, %attempt, output, samples, reason, "samples lost");
             }
         }
-        events
     }
 
     /// Whether attempts that have ended still have samples to deliver.
@@ -195,28 +238,38 @@ impl Writers {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        self.open.values().any(|open| open.held.is_some()).then(|| self.polled_at + POLL_EVERY)
+        let is_holding = self.open.values().any(|open| open.held.is_some());
+        is_holding.then(|| self.polled_at + POLL_EVERY)
     }
 }
 
+/// Adds the totals of a writer to the last window of its attempt.
 fn add_sample_counters(window: &mut WindowFigures, requests: u64, losses: &[LostSamples]) {
     let mut recorder = Recorder::new(0, 0);
-    let mut count = |metric: &str, tags: &[(&str, &str)], count: u64| {
-        let (metric, tags) = (metric.to_owned(), tags.iter().copied().collect());
-        let series =
-            recorder.series(SeriesKey { metric, tags, unit: Unit::NONE }, MetricKind::Counter);
-        #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
-        recorder.record(series, Duration::ZERO, count as f64);
-    };
-    count(SAMPLED_REQUESTS, &[], requests);
+    record_counter(&mut recorder, SAMPLED_REQUESTS, &[], requests);
+
     for loss in losses {
-        // Without the destination, which for a file differs in each attempt.
+        // The tag omits the destination, which for a file differs in each attempt.
         let output = loss.output.split('=').next().unwrap_or_default();
         let metric = if loss.is_pending { SAMPLES_PENDING } else { SAMPLES_LOST };
-        // A counter of zero is not reported, so a missing end counts as one sample.
-        count(metric, &[("output", output), ("reason", &loss.reason)], loss.samples.max(1));
+        let tags = [("output", output), ("reason", loss.reason.as_str())];
+        // A counter of zero is not reported, so a failure without lost samples counts as one.
+        record_counter(&mut recorder, metric, &tags, loss.samples.max(1));
     }
+
+    // The series of a window are ordered by key and kind.
     let series = &mut window.figures.series;
     series.extend(recorder.take().series);
     series.sort_by(|(a, a_values), (b, b_values)| (a, a_values.kind()).cmp(&(b, b_values.kind())));
+}
+
+fn record_counter(recorder: &mut Recorder, metric: &str, tags: &[(&str, &str)], count: u64) {
+    let key = SeriesKey {
+        metric: metric.to_owned(),
+        tags: tags.iter().copied().collect(),
+        unit: Unit::NONE,
+    };
+    let series = recorder.series(key, MetricKind::Counter);
+    #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+    recorder.record(series, Duration::ZERO, count as f64);
 }

@@ -1,27 +1,31 @@
 //! Driver of a worker and its load engine.
+//!
+//! The worker's state machine and the engine do not know each other. This driver translates between
+//! them, and periodically reports the state of the load threads and of the memory.
+
+mod events;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_engine::{AttemptUpdate, CoreEvent, Engine, RunEnd, Stop, Work};
-use hyperscale_model::{AttemptId, JobId, OwnHealth, Role, Time};
+use hyperscale_model::{AttemptId, OwnHealth, Role, Time};
 use hyperscale_plan::Capabilities;
 use hyperscale_system::VitalSign;
 use hyperscale_system::memory::{Memory, MemoryGauge, release};
 use hyperscale_wire::{AttemptEnd, Letter, Message, StopMode, Witness};
 use hyperscale_worker::{
-    EngineCommand, EngineEvent, Event, Input, Output, Preparation, Worker, WorkerConfig,
+    EngineCommand, EngineEvent, Input, Output, Preparation, Worker, WorkerConfig,
 };
 
-use crate::JOINED;
+use crate::discovery::exit_probe::has_ended_here;
 use crate::discovery::members::GossipHandle;
-use crate::discovery::witness::has_ended_here;
 use crate::error::NodeError;
-use crate::roles::drive::{Host, Progress};
+use crate::roles::drive::{Host, Progress, UnfinishedWork};
 use crate::roles::samples::Writers;
 use crate::storage::shared_blobs::SharedBlobs;
 use crate::storage::worker_lock::WorkerLock;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Observer, Part};
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::{Traces, trace_of};
 use crate::transport::link::LinkEvent;
@@ -33,17 +37,23 @@ const THREAD_CHECK: Duration = Duration::from_secs(1);
 const MEMORY_CHECK: Duration = Duration::from_millis(100);
 /// Interval at which the worker looks for new capabilities, which reads a small file.
 const CAPABILITY_CHECK: Duration = Duration::from_secs(5);
+/// The used fraction of the memory limit above which free memory is returned to the system.
+const RELEASE_MEMORY_ABOVE: f64 = 0.5;
 
+/// An input of the worker that does not arrive through a link.
 #[derive(Debug)]
 pub(crate) enum Command {
+    /// An event from a thread of the load engine.
     Core(CoreEvent),
     /// Finish running attempts within the drain limit, then leave.
     Drain,
-    /// Cut running attempts, report them, then leave.
-    Hurry,
+    /// Interrupt running attempts, report them, then leave.
+    ShortenDrain,
+    /// Leave at once.
     Leave,
 }
 
+/// A worker's state machine, with everything that carries out its outputs.
 pub(crate) struct WorkerHost {
     worker: Worker,
     engine: Engine,
@@ -52,18 +62,19 @@ pub(crate) struct WorkerHost {
     pub(crate) gossip: Option<GossipHandle>,
     shared_blobs: SharedBlobs,
     observer: Arc<Observer>,
-    next_check: Time,
+    next_thread_check: Time,
     memory: MemoryGauge,
     next_memory_check: Time,
     pub(crate) read_capabilities: fn() -> Capabilities,
     next_capability_check: Time,
     /// Active attempts at the last check of memory.
-    attempts: usize,
+    last_attempt_count: usize,
     /// The worker leaves once the samples of its last attempts are delivered.
     is_drained: bool,
     has_left: bool,
     pub(crate) traces: Traces,
-    pub(crate) vital_sign: Option<VitalSign>,
+    /// Held while the worker runs, so that other nodes on this machine can detect its exit.
+    pub(crate) liveness_lock: Option<VitalSign>,
     /// Fields are dropped in order, so the lock outlives the engine.
     pub(crate) directory_lock: Option<WorkerLock>,
 }
@@ -85,67 +96,73 @@ impl WorkerHost {
             gossip: None,
             shared_blobs,
             observer,
-            next_check: Time::ZERO,
+            next_thread_check: Time::ZERO,
             memory,
             next_memory_check: Time::ZERO,
             read_capabilities: Capabilities::default,
             next_capability_check: Time::ZERO,
-            attempts: 0,
+            last_attempt_count: 0,
             is_drained: false,
             has_left: false,
             traces: Traces::default(),
-            vital_sign: None,
+            liveness_lock: None,
             directory_lock: None,
         }
     }
 
-    fn notify(&mut self, now: Time, event: EngineEvent) {
+    fn notify_worker(&mut self, now: Time, event: EngineEvent) {
         self.worker.handle(now, Input::Engine(event));
     }
 
-    fn on_attempt_update(&mut self, now: Time, attempt: AttemptId, news: AttemptUpdate) {
-        let event = match news {
+    /// Passes an update from the engine to the worker. A coordinator message bypasses the worker's
+    /// state machine, and goes directly to the leader.
+    fn on_attempt_update(&mut self, now: Time, attempt: AttemptId, update: AttemptUpdate) {
+        let event = match update {
             AttemptUpdate::Prepared => EngineEvent::Prepared { attempt },
             AttemptUpdate::Unprepared(message) => EngineEvent::Unprepared { attempt, message },
             AttemptUpdate::Window(window, figures) => {
                 let draws_made = self.engine.draws_made(attempt);
                 EngineEvent::Window { attempt, window, figures, draws_made }
             }
+
             AttemptUpdate::Letter { core, bytes } => {
                 let Some(manager) = self.worker.link_to_leader() else { return };
                 // The manager fills in the worker, which it knows from the link.
-                let letter =
+                let message =
                     Letter { job: attempt.shard.job, manager, worker: manager, core, bytes };
-                return self.links.send(manager, &Message::Letter(letter.into()));
+                return self.links.send(manager, &Message::Letter(message.into()));
             }
+
             AttemptUpdate::RowsWanted => {
                 EngineEvent::RowsWanted { attempt, draws_made: self.engine.draws_made(attempt) }
             }
             AttemptUpdate::Ended { end, published, draws_made } => {
-                let end = match end {
-                    RunEnd::Finished => AttemptEnd::Finished,
-                    RunEnd::Stopped => AttemptEnd::Stopped,
-                    RunEnd::Aborted(abort, message) => {
-                        AttemptEnd::Aborted { message, abort: Some(abort) }
-                    }
-                    RunEnd::Lost(message) => AttemptEnd::CoreLost { message },
-                };
+                let end = attempt_end(end);
                 EngineEvent::Ended { attempt, end, published, draws_made: Some(draws_made) }
             }
         };
-        if let Some(event) = self.writers.pass(now, attempt, event) {
-            self.notify(now, event);
+
+        // The last events of an attempt wait briefly for its sample outputs; `tick` releases them.
+        if let Some(event) = self.writers.pass_or_hold(now, attempt, event) {
+            self.notify_worker(now, event);
         }
     }
 
-    fn prepare(&mut self, now: Time, mut work: Work) -> Result<(), String> {
+    /// Opens the sample outputs of an attempt and hands it to the engine, or reports the failure.
+    fn prepare(&mut self, now: Time, mut work: Work) {
         let attempt = work.attempt;
-        self.writers.begin(&mut work)?;
+        if let Err(error) = self.writers.begin(&mut work) {
+            return self.notify_worker(
+                now,
+                EngineEvent::Unprepared { attempt, message: error.to_string() },
+            );
+        }
+
         if !self.engine.prepare(work) {
             self.discard(now, attempt);
-            return Err("a load thread of this worker does not accept work".to_owned());
+            let message = "a load thread of this worker does not accept work".to_owned();
+            self.notify_worker(now, EngineEvent::Unprepared { attempt, message });
         }
-        Ok(())
     }
 
     fn discard(&mut self, now: Time, attempt: AttemptId) {
@@ -153,73 +170,158 @@ impl WorkerHost {
         self.writers.discard(now, attempt);
     }
 
-    fn command(&mut self, now: Time, command: EngineCommand) {
-        let (attempt, is_delivered) = match command {
-            EngineCommand::Prepare(preparation) => {
-                let attempt = preparation.assignment.attempt;
-                if let Err(message) = self.prepare(now, work(*preparation)) {
-                    self.notify(now, EngineEvent::Unprepared { attempt, message });
-                }
-                return;
-            }
+    /// Passes a command of the worker to the engine.
+    fn command_engine(&mut self, now: Time, command: EngineCommand) {
+        match command {
+            EngineCommand::Prepare(preparation) => self.prepare(now, engine_work(*preparation)),
             EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late } => {
-                (attempt, self.engine.run(attempt, start_in, job_elapsed, load_elapsed, late))
+                let is_delivered =
+                    self.engine.run(attempt, start_in, job_elapsed, load_elapsed, late);
+                self.check_delivery(now, attempt, is_delivered);
             }
             EngineCommand::Lease { until } => {
                 self.engine.lease(self.observer.clock().instant(until));
-                return;
             }
             EngineCommand::Steer { attempt, steering } => {
-                (attempt, self.engine.steer(attempt, steering))
+                let is_delivered = self.engine.steer(attempt, steering);
+                self.check_delivery(now, attempt, is_delivered);
             }
+
+            // Data rows and shared iterations, which the leader hands out in batches.
             EngineCommand::LeaseRows { attempt, until } => {
-                (attempt, self.engine.lease_rows(attempt, until))
+                let is_delivered = self.engine.lease_rows(attempt, until);
+                self.check_delivery(now, attempt, is_delivered);
             }
             EngineCommand::Supply { attempt, batches, supply } => {
-                (attempt, self.engine.supply(attempt, batches, supply))
+                let is_delivered = self.engine.supply(attempt, batches, supply);
+                self.check_delivery(now, attempt, is_delivered);
             }
             EngineCommand::TakeBack { attempt, keep } => {
                 if let Some(draws) = self.engine.take_back(attempt, keep) {
-                    self.notify(now, EngineEvent::TakenBack { attempt, draws });
+                    self.notify_worker(now, EngineEvent::TakenBack { attempt, draws });
                 }
-                return;
             }
+
+            // The ways to end an attempt.
             EngineCommand::Stop { attempt, mode, within } => {
                 let stop = match mode {
                     StopMode::Graceful => Stop::Graceful,
                     StopMode::Now | StopMode::Kill => Stop::Now,
                 };
-                (attempt, self.engine.stop(attempt, stop, within))
+                let is_delivered = self.engine.stop(attempt, stop, within);
+                self.check_delivery(now, attempt, is_delivered);
             }
             EngineCommand::HandOver { attempt, at, within } => {
-                (attempt, self.engine.hand_over(attempt, at, within))
+                let is_delivered = self.engine.hand_over(attempt, at, within);
+                self.check_delivery(now, attempt, is_delivered);
             }
-            EngineCommand::Discard { attempt } => {
-                self.discard(now, attempt);
-                return;
-            }
-        };
-        if !is_delivered {
-            self.engine.discard(attempt);
-            self.lost(now, attempt);
+            EngineCommand::Discard { attempt } => self.discard(now, attempt),
         }
     }
 
-    fn lost(&mut self, now: Time, attempt: AttemptId) {
+    /// Gives up an attempt if a command did not reach its load threads.
+    fn check_delivery(&mut self, now: Time, attempt: AttemptId, is_delivered: bool) {
+        if !is_delivered {
+            self.engine.discard(attempt);
+            self.report_lost_attempt(now, attempt);
+        }
+    }
+
+    /// Reports the end of an attempt whose load thread has ended or hangs.
+    fn report_lost_attempt(&mut self, now: Time, attempt: AttemptId) {
         self.writers.discard(now, attempt);
         if let Some(held_back) = self.observer.trouble(Part::Worker, "core gone", attempt) {
-            let (job, trace_id) = (attempt.shard.job, trace_of(&attempt));
+            let job = attempt.shard.job;
+            let trace_id = trace_of(&attempt);
             tracing::error!(%job, %trace_id, %attempt, held_back, "attempt lost, load thread gone");
         }
+
         let message = "a load thread of the worker ended or hung".to_owned();
         let end = AttemptEnd::CoreLost { message };
         // The attempt's other cores may still be drawing rows, so the number of draws is unknown.
-        let (published, draws_made) = (Default::default(), None);
-        self.notify(now, EngineEvent::Ended { attempt, end, published, draws_made });
+        self.notify_worker(
+            now,
+            EngineEvent::Ended { attempt, end, published: Default::default(), draws_made: None },
+        );
+    }
+
+    /// Reports lost load threads with their attempts, and the progress of the other attempts.
+    fn check_threads(&mut self, now: Time) {
+        self.next_thread_check = now + THREAD_CHECK;
+
+        let lost = self.engine.lost();
+        for core in lost.cores {
+            self.notify_worker(now, EngineEvent::CoreLost { core });
+        }
+        for attempt in lost.attempts {
+            self.report_lost_attempt(now, attempt);
+        }
+
+        for (attempt, progress) in self.engine.progress().collect::<Vec<_>>() {
+            let event = EngineEvent::Progress {
+                attempt,
+                steps: progress.steps,
+                setup_extensions: progress.setup_extensions,
+            };
+            self.notify_worker(now, event);
+        }
+    }
+
+    /// Reports the memory usage, and returns free memory to the system when that is harmless.
+    fn check_memory(&mut self, now: Time) {
+        let attempts = self.worker.active().count();
+        let is_idle = attempts == 0;
+        let has_attempt_ended = attempts < self.last_attempt_count;
+        self.last_attempt_count = attempts;
+        self.next_memory_check = now + if is_idle { THREAD_CHECK } else { MEMORY_CHECK };
+
+        let Some(memory @ Memory { used, limit }) = self.memory.read() else { return };
+
+        // Memory is not released during steady load, because cores that allocate would have to
+        // wait.
+        if memory.share() > RELEASE_MEMORY_ABOVE && (has_attempt_ended || is_idle) {
+            release();
+        }
+        self.worker.handle(now, Input::Memory { used, limit });
+    }
+
+    /// Carries out an output of the worker.
+    fn execute(&mut self, now: Time, output: Output) {
+        match output {
+            // A request for a blob that the gate of this process holds is served at once.
+            Output::Send { to, message } => match self.shared_blobs.requested_by(&message) {
+                Some((hash, bytes)) => self.worker.handle(now, Input::BlobShared { hash, bytes }),
+                None => self.links.send(to, &message),
+            },
+
+            // The leader asks whether another worker on this machine has exited.
+            Output::Examine { process, asked_by } => {
+                if has_ended_here(&process) {
+                    let token = process.token;
+                    self.links.send(asked_by, &Witness::ProcessEnded { token }.into());
+                }
+            }
+
+            Output::Engine(command) => self.command_engine(now, command),
+            Output::Event(event) => {
+                self.traces.on_worker(now, &event);
+                events::log(&self.observer, &event);
+            }
+            Output::Drained => self.is_drained = true,
+        }
     }
 }
 
-fn work(preparation: Preparation) -> Work {
+fn attempt_end(end: RunEnd) -> AttemptEnd {
+    match end {
+        RunEnd::Finished => AttemptEnd::Finished,
+        RunEnd::Stopped => AttemptEnd::Stopped,
+        RunEnd::Aborted(abort, message) => AttemptEnd::Aborted { message, abort: Some(abort) },
+        RunEnd::Lost(message) => AttemptEnd::CoreLost { message },
+    }
+}
+
+fn engine_work(preparation: Preparation) -> Work {
     let Preparation { assignment, plan, blobs, cores } = preparation;
     Work {
         attempt: assignment.attempt,
@@ -240,102 +342,23 @@ fn work(preparation: Preparation) -> Work {
     }
 }
 
-fn log(observer: &Observer, event: &Event) {
-    match event {
-        Event::LeaderChanged { leader, fence } => {
-            tracing::info!(target: JOINED, %leader, "connected to the datacenter's leader ({fence})");
-        }
-        Event::LeaseLost => {
-            observer.count(Count::LeaseLost);
-            if let Some(held_back) = observer.trouble(Part::Worker, "lease lost", "") {
-                tracing::warn!(held_back, "load stopped, no leader reachable");
-            }
-        }
-        Event::LeaseRegained => tracing::info!("load resumed, leader reachable again"),
-        Event::AttemptRefused { attempt, why } => {
-            observer.count(Count::AttemptRefused);
-            if let Some(held_back) = observer.trouble(Part::Worker, "attempt refused", attempt) {
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::warn!(%job, %trace_id, %attempt, ?why, held_back, "attempt refused");
-            }
-        }
-        Event::AttemptReceived { attempt } => {
-            let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-            tracing::info!(%job, %trace_id, %attempt, "attempt received");
-        }
-        Event::AttemptStarted { attempt, .. } => {
-            observer.count(Count::AttemptStarted);
-            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, "attempt started");
-        }
-        Event::AttemptEnded { attempt, end } => {
-            observer.count(Count::AttemptEnded);
-            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, ?end, "attempt ended");
-        }
-        Event::AttemptEndAcknowledged { attempt, .. } => {
-            let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-            tracing::debug!(%job, %trace_id, %attempt, "end of attempt committed");
-        }
-        Event::StaleFence { from, fence, held } => {
-            observer.count(Count::StaleFence);
-            if let Some(held_back) = observer.trouble(Part::Worker, "stale fence", from) {
-                tracing::warn!(%from, %fence, %held, held_back, "message with a stale fencing \
-                                                                 token rejected");
-            }
-        }
-        Event::AttemptForgotten { attempt, uncounted_requests } => {
-            observer.count(Count::AttemptForgotten);
-            if let Some(held_back) = observer.trouble(Part::Worker, "attempt forgotten", attempt) {
-                tracing::warn!(
-                    job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, uncounted_requests, held_back,
-                    "attempt discarded, unknown to the leader"
-                );
-            }
-        }
-        Event::CoreLost { core } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "core lost", core) {
-                tracing::error!(core, held_back, "load thread ended or hung, core disabled");
-            }
-        }
-        Event::MemoryShort { attempt, used, limit } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "memory short", attempt) {
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::error!(%job, %trace_id, %attempt, used, limit, held_back, "worker almost out of memory, largest attempt stopped");
-            }
-        }
-        Event::StopIgnored { attempt } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "stop ignored", attempt) {
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::error!(%job, %trace_id, %attempt, held_back, "load engine ignored a stop, \
-                                                                       attempt discarded");
-            }
-        }
-        Event::Stalled { attempt } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "stalled", attempt) {
-                let (job, trace_id) = (attempt.shard.job, trace_of(attempt));
-                tracing::error!(%job, %trace_id, %attempt, held_back, "attempt without progress given up");
-            }
-        }
-        // A stop command and an engine event can race.
-        Event::UnexpectedEngineEvent { attempt, what } => {
-            tracing::info!(job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, what, "unexpected message from the load engine");
-        }
-    }
-}
-
 impl Host for WorkerHost {
     type Command = Command;
     const ROLE: Role = Role::Worker;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
-        let input = match self.links.on(event) {
+        let input = match self.links.handle_event(event) {
             Change::Up(peer) => Input::Connected { manager: peer.node },
             Change::Message(from, message) => match *message {
-                Message::Letter(it) => return self.engine.deliver(it.job, it.core, it.bytes),
+                Message::Letter(message) => {
+                    return self.engine.deliver(message.job, message.core, message.bytes);
+                }
                 message => Input::Message { from, message },
             },
             Change::Down(manager) => Input::Disconnected { manager },
             Change::Nothing => return,
         };
+
         self.worker.handle(now, input);
     }
 
@@ -343,57 +366,43 @@ impl Host for WorkerHost {
         match command {
             Command::Core(event) => {
                 let attempt = event.attempt();
-                for news in self.engine.join(event) {
-                    self.on_attempt_update(now, attempt, news);
+                for update in self.engine.join(event) {
+                    self.on_attempt_update(now, attempt, update);
                 }
             }
             Command::Drain => self.worker.handle(now, Input::Drain),
-            Command::Hurry => self.worker.handle(now, Input::Hurry),
+            Command::ShortenDrain => self.worker.handle(now, Input::Hurry),
             Command::Leave => self.has_left = true,
         }
     }
 
     fn tick(&mut self, now: Time) {
-        for event in self.writers.due(now) {
-            self.notify(now, event);
+        for event in self.writers.poll(now) {
+            self.notify_worker(now, event);
         }
-        if now >= self.next_check {
-            self.next_check = now + THREAD_CHECK;
-            let lost = self.engine.lost();
-            for core in lost.cores {
-                self.notify(now, EngineEvent::CoreLost { core });
-            }
-            for attempt in lost.attempts {
-                self.lost(now, attempt);
-            }
-            for (attempt, progress) in self.engine.progress().collect::<Vec<_>>() {
-                let (steps, setup_extensions) = (progress.steps, progress.setup_extensions);
-                self.notify(now, EngineEvent::Progress { attempt, steps, setup_extensions });
-            }
+
+        if now >= self.next_thread_check {
+            self.check_threads(now);
         }
         if now >= self.next_memory_check {
-            let attempts = self.worker.active().count();
-            self.next_memory_check = now + if attempts == 0 { THREAD_CHECK } else { MEMORY_CHECK };
-            let has_freed = attempts < std::mem::replace(&mut self.attempts, attempts);
-            if let Some(memory @ Memory { used, limit }) = self.memory.read() {
-                // Not during steady load: cores that allocate would have to wait.
-                if memory.share() > 0.5 && (has_freed || attempts == 0) {
-                    release();
-                }
-                self.worker.handle(now, Input::Memory { used, limit });
-            }
+            self.check_memory(now);
         }
         if now >= self.next_capability_check {
             self.next_capability_check = now + CAPABILITY_CHECK;
             self.worker.handle(now, Input::Capabilities((self.read_capabilities)()));
         }
+
         self.worker.handle(now, Input::Tick);
     }
 
     fn next_deadline(&self) -> Option<Time> {
-        let checks =
-            [Some(self.next_check), Some(self.next_memory_check), self.writers.next_deadline()];
-        checks.into_iter().chain([self.worker.next_deadline()]).flatten().min()
+        let deadlines = [
+            Some(self.next_thread_check),
+            Some(self.next_memory_check),
+            self.writers.next_deadline(),
+            self.worker.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     fn report(&mut self, now: Time) -> HealthReport {
@@ -403,46 +412,33 @@ impl Host for WorkerHost {
 
     fn on_health(&mut self, now: Time, health: OwnHealth) {
         self.worker.handle(now, Input::Overload(health.overload));
-        self.gossip
-            .iter()
-            .for_each(|it| it.publish_health(self.worker.health(), self.worker.version()));
+        if let Some(gossip) = &self.gossip {
+            gossip.publish_health(self.worker.health(), self.worker.version());
+        }
     }
 
-    fn active(&self) -> Vec<(JobId, String)> {
-        self.worker.active().map(|attempt| (attempt.shard.job, attempt.to_string())).collect()
+    fn unfinished_work(&self) -> Vec<UnfinishedWork> {
+        self.worker
+            .active()
+            .map(|attempt| UnfinishedWork {
+                job: attempt.shard.job,
+                description: attempt.to_string(),
+            })
+            .collect()
     }
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
+        // Executing an output can give the worker an input, which causes further outputs.
         loop {
             let outputs: Vec<Output> = self.worker.drain().collect();
             if outputs.is_empty() {
                 break;
             }
             for output in outputs {
-                match output {
-                    Output::Send { to, message } => {
-                        match self.shared_blobs.requested_by(&message) {
-                            Some((hash, bytes)) => {
-                                self.worker.handle(now, Input::BlobShared { hash, bytes })
-                            }
-                            None => self.links.send(to, &message),
-                        }
-                    }
-                    Output::Examine { process, asked_by } => {
-                        if has_ended_here(&process) {
-                            let token = process.token;
-                            self.links.send(asked_by, &Witness::ProcessEnded { token }.into());
-                        }
-                    }
-                    Output::Engine(command) => self.command(now, command),
-                    Output::Event(event) => {
-                        self.traces.on_worker(now, &event);
-                        log(&self.observer, &event);
-                    }
-                    Output::Drained => self.is_drained = true,
-                }
+                self.execute(now, output);
             }
         }
+
         if self.has_left || (self.is_drained && !self.writers.is_closing()) {
             self.links.close();
             return Ok(Progress::Left);
