@@ -17,8 +17,7 @@ impl Clock {
     /// Starts a clock at time zero.
     #[must_use]
     pub fn start() -> Self {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let wall_at_zero = WallTime(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX));
+        let wall_at_zero = read_wall_clock();
         Self { zero: Instant::now(), wall_at_zero }
     }
 
@@ -30,10 +29,10 @@ impl Clock {
 
     /// The current wall-clock time, which may step when the system clock is adjusted.
     pub(crate) fn wall(&self) -> WallTime {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        WallTime(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX))
+        read_wall_clock()
     }
 
+    /// Converts a time of this clock for APIs that take an `Instant`.
     pub(crate) fn instant(&self, at: Time) -> Instant {
         self.zero + Duration::from_nanos(at.as_nanos())
     }
@@ -44,11 +43,16 @@ impl Clock {
         self.wall_at_zero
     }
 
-    /// Never returns if `at` is `None`.
+    /// Sleeps until `at`. Never returns if `at` is `None`.
     pub(crate) async fn sleep_until(&self, at: Option<Time>) {
         match at {
             Some(at) => tokio::time::sleep_until(self.instant(at).into()).await,
             None => std::future::pending().await,
         }
     }
+}
+
+fn read_wall_clock() -> WallTime {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallTime(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }

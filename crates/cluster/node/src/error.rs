@@ -136,11 +136,19 @@ impl From<CertError> for NodeError {
 
 pub(crate) const NO_RANDOM_NUMBERS: &str = "cannot get random numbers from the operating system";
 
+/// Returns a function for `map_err` that adds the failed operation to an I/O error.
+pub(crate) fn io_error(what: &str) -> impl FnOnce(io::Error) -> NodeError {
+    let what = what.to_owned();
+    move |source| NodeError::Io { what, source }
+}
+
+/// Returns a function for `map_err` that adds the file and the failed operation to an I/O error.
 pub(crate) fn disk(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> NodeError {
     let path = path.display().to_string();
     move |source| NodeError::Disk { path, what, source }
 }
 
+/// Returns a function for `map_err` that explains why the ledger of `node` does not open.
 pub(crate) fn ledger_error(path: &Path, node: NodeId) -> impl FnOnce(StoreError) -> NodeError {
     let path = path.to_owned();
     move |error| match error {

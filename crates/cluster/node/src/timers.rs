@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use crate::error::NodeError;
 
+const WINDOW_MIN: Duration = Duration::from_millis(50);
+const WINDOW_MAX: Duration = Duration::from_secs(60);
+const RENEWAL_MIN: Duration = Duration::from_millis(100);
+
 /// Interval of a leader's heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
@@ -13,6 +17,7 @@ const REAP_MIN: Duration = Duration::from_secs(10);
 /// Workers give up no attempt that has made progress within this time.
 const JOB_SILENCE_MIN: Duration = Duration::from_secs(5);
 
+/// With a shorter limit, a core that is merely busy would count as hung.
 const CORE_SILENCE_MIN: Duration = Duration::from_secs(3);
 
 /// A shorter limit would leave no time to report the last metrics of a stopped attempt.
@@ -79,87 +84,91 @@ impl Timers {
     ///
     /// Lists each violated inequality, with names and values.
     pub fn check(&self) -> Result<(), NodeError> {
-        let Self {
-            window,
-            execution_lease,
-            renewal,
-            leader_lease,
-            election,
-            retention,
-            reap_voters_after,
-            drain: _,
-            stop_limit,
-            core_silence,
-            job_silence,
-        } = *self;
-        let (shortest, longest) = (Duration::from_millis(50), Duration::from_secs(60));
-        let rows = [
-            (
-                shortest <= window && window <= longest,
-                format!("window must be between {shortest:?} and {longest:?}, but is {window:?}"),
-            ),
-            (
-                Duration::from_millis(100) <= renewal,
-                format!("renewal must be at least 100ms, but is {renewal:?}"),
-            ),
-            (
-                3 * HEARTBEAT <= election,
-                format!(
-                    "election must be at least 3 × heartbeat, but {election:?} < 3 × {HEARTBEAT:?}"
-                ),
-            ),
-            (
-                2 * HEARTBEAT <= leader_lease,
-                format!(
-                    "leader_lease must be at least 2 × heartbeat, but {leader_lease:?} < 2 × \
-                     {HEARTBEAT:?}"
-                ),
-            ),
-            (
-                execution_lease > leader_lease + 2 * election + 2 * renewal,
-                format!(
-                    "execution_lease must be greater than leader_lease + 2 × election + 2 × \
-                     renewal, but {execution_lease:?} ≤ {leader_lease:?} + 2 × {election:?} + 2 × \
-                     {renewal:?} = {:?}",
-                    leader_lease + 2 * election + 2 * renewal
-                ),
-            ),
-            (
-                retention >= 2 * window,
-                format!(
-                    "retention must be at least 2 × window, but {retention:?} < 2 × {window:?}"
-                ),
-            ),
-            (
-                stop_limit >= STOP_LIMIT_MIN,
-                format!("stop_limit must be at least {STOP_LIMIT_MIN:?}, but is {stop_limit:?}"),
-            ),
-            (
-                core_silence >= CORE_SILENCE_MIN,
-                format!(
-                    "core_silence must be at least {CORE_SILENCE_MIN:?}, so that busy cores do not \
-                     count as hung, but is {core_silence:?}"
-                ),
-            ),
-            (
-                job_silence >= JOB_SILENCE_MIN,
-                format!("job_silence must be at least {JOB_SILENCE_MIN:?}, but is {job_silence:?}"),
-            ),
-            (
-                reap_voters_after.is_none_or(|after| after >= REAP_MIN),
-                format!(
-                    "reap_voters_after must be at least {REAP_MIN:?}, so that restarting nodes do \
-                     not count as lost, but is {:?}",
-                    reap_voters_after.unwrap_or_default()
-                ),
-            ),
-        ];
-        let broken: Vec<String> =
-            rows.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text).collect();
-        if broken.is_empty() {
+        let Self { window, retention, .. } = *self;
+        let mut violations = Vec::new();
+
+        if !(WINDOW_MIN..=WINDOW_MAX).contains(&window) {
+            violations.push(format!(
+                "window must be between {WINDOW_MIN:?} and {WINDOW_MAX:?}, but is {window:?}"
+            ));
+        }
+        self.check_failover_timers(&mut violations);
+        if retention < 2 * window {
+            violations.push(format!(
+                "retention must be at least 2 × window, but {retention:?} < 2 × {window:?}"
+            ));
+        }
+        self.check_timeouts(&mut violations);
+
+        if violations.is_empty() {
             return Ok(());
         }
-        Err(NodeError::Config(format!("invalid timers: {}", broken.join("; "))))
+        Err(NodeError::Config(format!("invalid timers: {}", violations.join("; "))))
+    }
+
+    /// Checks that a leader survives a late heartbeat, and that load survives a change of leader.
+    fn check_failover_timers(&self, violations: &mut Vec<String>) {
+        let Self { execution_lease, renewal, leader_lease, election, .. } = *self;
+
+        if renewal < RENEWAL_MIN {
+            violations
+                .push(format!("renewal must be at least {RENEWAL_MIN:?}, but is {renewal:?}"));
+        }
+        if election < 3 * HEARTBEAT {
+            violations.push(format!(
+                "election must be at least 3 × heartbeat, but {election:?} < 3 × {HEARTBEAT:?}"
+            ));
+        }
+        if leader_lease < 2 * HEARTBEAT {
+            violations.push(format!(
+                "leader_lease must be at least 2 × heartbeat, but {leader_lease:?} < 2 × \
+                 {HEARTBEAT:?}"
+            ));
+        }
+
+        // The worst failover takes the old leader's lease, the longest election timeout, and one
+        // renewal interval each before and after them. A worker's lease must outlast all of that.
+        let worst_failover = leader_lease + 2 * election + 2 * renewal;
+        if execution_lease <= worst_failover {
+            violations.push(format!(
+                "execution_lease must be greater than leader_lease + 2 × election + 2 × \
+                 renewal, but {execution_lease:?} ≤ {leader_lease:?} + 2 × {election:?} + 2 × \
+                 {renewal:?} = {worst_failover:?}"
+            ));
+        }
+    }
+
+    /// Checks the minimum of each timeout after which an attempt, a core, or a voter is given up.
+    fn check_timeouts(&self, violations: &mut Vec<String>) {
+        let Self { stop_limit, core_silence, job_silence, reap_voters_after, .. } = *self;
+
+        if stop_limit < STOP_LIMIT_MIN {
+            violations.push(format!(
+                "stop_limit must be at least {STOP_LIMIT_MIN:?}, but is {stop_limit:?}"
+            ));
+        }
+
+        if core_silence < CORE_SILENCE_MIN {
+            violations.push(format!(
+                "core_silence must be at least {CORE_SILENCE_MIN:?}, so that busy cores do not \
+                 count as hung, but is {core_silence:?}"
+            ));
+        }
+
+        if job_silence < JOB_SILENCE_MIN {
+            violations.push(format!(
+                "job_silence must be at least {JOB_SILENCE_MIN:?}, but is {job_silence:?}"
+            ));
+        }
+
+        if let Some(reap_after) = reap_voters_after
+            && reap_after < REAP_MIN
+        {
+            violations.push(format!(
+                "reap_voters_after must be at least {REAP_MIN:?}, so that restarting nodes do \
+                 not count as lost, but is {reap_after:?}"
+            ));
+        }
     }
 }
 
