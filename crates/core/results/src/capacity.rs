@@ -1,6 +1,6 @@
 //! The result of a capacity search.
 
-mod broke;
+mod diagnosis;
 pub(crate) mod overload;
 #[cfg(test)]
 mod tests;
@@ -11,10 +11,10 @@ use hyperscale_model::Verdict;
 use hyperscale_plan::{Bounds, Search, SearchEnd, Template, Trial, TrialKind, TrialOutcome};
 
 use crate::format::{decimal, share, us};
-use crate::held::Capacity;
 use crate::live::ThresholdView;
+use crate::load_limit::Capacity;
+use crate::period::Stretch;
 use crate::result::JobResult;
-use crate::stretch::Stretch;
 use crate::summary::Summary;
 
 /// The result mentions failures if more than one in this many requests failed at the passing rate.
@@ -44,7 +44,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     if let Some(normal) = search.normal().filter(|it| it.job == result.summary.job) {
         let (from, to) = trial::measured_time(result, &normal.order);
         let measured = Stretch::of(Stretch::between(&result.series, from, to));
-        search.usual = Some(broke::usual(result, &measured));
+        search.usual = Some(diagnosis::usual(result, &measured));
     }
     result.summary.capacity = Some(Capacity::of(&search, None));
     if let Err(end) = search.next() {

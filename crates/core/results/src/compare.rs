@@ -4,10 +4,10 @@
 //! is unsound, if all medians are uncertain or one with enough requests is, if a metric is suspect,
 //! or if the runs did not do the same.
 
-mod alike;
 mod capacity;
 mod measured;
 mod metrics;
+mod mismatches;
 mod noise;
 mod outliers;
 mod percentiles;
@@ -123,10 +123,10 @@ pub fn compare(
     if let Some(searches) = capacity::compare([before, after].map(Side::summary), tolerance) {
         return searches;
     }
-    let names = alike::common_names([before, after].map(Side::summary));
+    let names = mismatches::common_names([before, after].map(Side::summary));
     let measured = [(before, 0), (after, 1)].map(|(run, side)| {
         let mut summary = measured::without_warmup(run.summary());
-        alike::rename(&mut summary, &names[side]);
+        mismatches::rename(&mut summary, &names[side]);
         summary
     });
     let summaries = measured.each_ref();
@@ -140,7 +140,7 @@ pub fn compare(
     let tolerance = medians().map(|judged| judged.tolerance).fold(least, f64::max);
 
     let mut changes: Vec<Change> = latencies.iter().map(|it| it.change.clone()).collect();
-    let mut mismatches = alike::other_steps(summaries);
+    let mut mismatches = mismatches::other_steps(summaries);
     changes.extend(shares::failures(summaries));
     changes.extend(outliers::unanswered(&runs));
     if !changes.iter().any(|it| it.is_real && it.is_worse) {
@@ -152,8 +152,8 @@ pub fn compare(
     }
     let (custom, lacking) = metrics::custom(&runs, bounds);
     changes.extend(custom);
-    mismatches.extend(lacking.into_iter().chain(alike::other_mix(summaries)));
-    mismatches.extend(alike::other_load(summaries));
+    mismatches.extend(lacking.into_iter().chain(mismatches::other_mix(summaries)));
+    mismatches.extend(mismatches::other_load(summaries));
     let size = |change: &Change| match change.is_real {
         true => (change.after.abs().max(1e-9) / change.before.abs().max(1e-9)).ln().abs(),
         false => 0.0,

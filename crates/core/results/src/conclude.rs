@@ -7,10 +7,10 @@ use hyperscale_metrics::{BuiltIn, Definition, Scraped, SlowRequest};
 use crate::breakdown::SlowView;
 use crate::capacity::conclude_trial;
 use crate::charts::{ChartWindow, metrics_over_time};
-use crate::held::Ramp;
+use crate::load_limit::Ramp;
 use crate::number::nine_digits;
+use crate::period::Stretch;
 use crate::result::{JobResult, SeriesPoint};
-use crate::stretch::Stretch;
 use crate::summary::AfterWarmup;
 use crate::totals::MetricSummary;
 

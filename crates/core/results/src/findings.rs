@@ -1,8 +1,8 @@
 //! Sentences about each step that got slower or began to fail, and what changed with it. They report
 //! correlations, never causes.
 
-pub(crate) mod gauges;
 mod rises;
+pub(crate) mod target_metrics;
 #[cfg(test)]
 mod tests;
 
@@ -11,9 +11,9 @@ use hyperscale_metrics::{Histogram, Spent, StepFigures};
 use self::rises::{Kind, Rise, Subject};
 use crate::breakdown::{Growth, NAMED_FROM, NAMED_MAX, phases_us, server_timing};
 use crate::format::{job_time, length, many, share, us};
+use crate::period::Stretch;
 use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
-use crate::stretch::Stretch;
 use crate::totals::Latency;
 
 /// Maximum number of lasting changes, and of passing ones, that get sentences.
@@ -179,7 +179,8 @@ impl Teller<'_> {
             return vec![first + ".", mix.to_owned()];
         }
         let metrics = self.result.target_metrics.as_ref();
-        let metrics = metrics.and_then(|it| gauges::clause(&gauges::moved(it, rise, self.series)));
+        let metrics = metrics
+            .and_then(|it| target_metrics::clause(&target_metrics::moved(it, rise, self.series)));
         let mut causes = Growth::clause(&rise.grown()).into_iter().chain(metrics);
         first += &causes.next().map(|it| format!("; in {it}")).unwrap_or_default();
         let mut sentences = vec![first + "."];

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::{AccountView, percent};
 use crate::input::SummaryInput;
-use crate::limited::share_of;
+use crate::saturation::share_of;
 
 /// The generator was the bottleneck if it failed to send more than this share of a load.
 const MISSED_LIMIT: f64 = 0.1;
@@ -95,7 +95,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::limited::Limited;
+    use crate::saturation::Limited;
 
     /// A window with 25 iterations, of which `late` started late.
     fn window(late: usize) -> Point {

@@ -8,8 +8,8 @@ use hyperscale_plan::{Plan, TimeBase};
 use hyperscale_wire::RowsUsed;
 
 use crate::account::AccountView;
-use crate::limited::Limited;
 use crate::live::ThresholdView;
+use crate::saturation::Limited;
 use crate::views::{DatacenterFigures, GapView};
 
 /// Input for a [`Summary`](crate::Summary).

@@ -12,7 +12,6 @@ mod account;
 mod annotations;
 mod breakdown;
 mod capacity;
-mod chance;
 mod charts;
 mod client_verdict;
 pub mod compare;
@@ -21,19 +20,20 @@ mod conclude;
 mod findings;
 mod format;
 mod generator;
-mod held;
 mod idle;
 mod input;
-mod limited;
 mod live;
+mod load_limit;
 mod number;
+mod period;
 mod python;
 mod ramp;
 mod result;
 #[cfg(test)]
 mod sample;
+mod saturation;
+mod statistics;
 mod step_summary;
-mod stretch;
 mod summary;
 mod totals;
 mod verdict;
@@ -49,7 +49,6 @@ pub use crate::annotations::{Mark, Remark, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{Overload, TrialProgress};
 pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
-pub use crate::chance::{count_rise, share_rise};
 pub use crate::charts::{
     ChartDatacenter, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
     PlannedStep, ScaleChange, Schedule, Share, metrics_over_time, script_tags,
@@ -61,18 +60,19 @@ pub use crate::format::{
     share, shortened, shortened_name, us, utc,
 };
 pub use crate::generator::GeneratorView;
-pub use crate::held::{Capacity, Ramp, RampUnit};
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
 pub use crate::input::SummaryInput;
-pub use crate::limited::Limited;
 pub use crate::live::{
     ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, in_flight, live_rate,
     threshold_label, threshold_scope,
 };
+pub use crate::load_limit::{Capacity, Ramp, RampUnit};
 pub use crate::number::{millis, nine_digits};
+pub use crate::period::Stretch;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
+pub use crate::saturation::Limited;
+pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
-pub use crate::stretch::Stretch;
 pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::evidence::{Assessment, DatacenterLoad, Doubt, Evidence};

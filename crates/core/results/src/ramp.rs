@@ -6,11 +6,11 @@ use hyperscale_metrics::LoadCause;
 use hyperscale_plan::{Load, Split, Threshold, Workflow};
 
 use crate::format::{many, rate};
-use crate::held::{Ramp, RampUnit};
 use crate::idle::IdleView;
+use crate::load_limit::{Ramp, RampUnit};
 use crate::number::millis;
+use crate::period::{Stretch, iteration_seconds, metric_label};
 use crate::result::{JobResult, SeriesPoint};
-use crate::stretch::{Stretch, iteration_seconds, metric_label};
 
 /// A ramp is evaluated in at most this many periods, each with at least this many requests.
 const STRETCHES: (u64, u64) = (30, 50);

@@ -5,7 +5,7 @@ pub(crate) mod failures;
 pub(crate) mod load;
 #[cfg(test)]
 mod tests;
-mod unknown;
+mod worst_case;
 
 use hyperscale_metrics::LoadCause;
 use hyperscale_model::Verdict;

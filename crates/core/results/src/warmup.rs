@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::idle::IdleView;
 use crate::number::millis;
+use crate::period::Stretch;
 use crate::result::{JobResult, SeriesPoint};
-use crate::stretch::Stretch;
 use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
 use crate::totals::MetricSummary;
 

@@ -2,8 +2,8 @@
 
 use hyperscale_metrics::{Histogram, StepIndex};
 
+use crate::period::Stretch;
 use crate::result::SeriesPoint;
-use crate::stretch::Stretch;
 
 /// A median must change by this share, by these seconds, and by these standard deviations.
 const SHARE_MIN: f64 = 0.05;
@@ -88,7 +88,7 @@ impl<'a> Thirds<'a> {
                 steps.find(|it| (it.0, it.1) == drift.step && !it.2.latency.is_empty())?;
             Some((median(&step.latency).0 - center - slope * (middle(&period) - second)).abs())
         });
-        1.48 * crate::chance::median(distances).unwrap_or(0.0)
+        1.48 * crate::statistics::median(distances).unwrap_or(0.0)
     }
 
     /// Whether a step is faster at the end than before, as when a backlog is worked off.

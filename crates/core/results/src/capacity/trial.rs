@@ -7,14 +7,14 @@ use hyperscale_plan::{
     Aggregate, Load, Order, Search, SearchState, Threshold, Trial, TrialKind, TrialOutcome,
 };
 
-use super::broke::{Failed, is_of_failures};
+use super::diagnosis::{Failed, is_of_failures};
 use super::trend::Thirds;
-use crate::chance::share_rise;
 use crate::format::{share, us};
 use crate::live::ThresholdView;
 use crate::number::millis;
+use crate::period::{Stretch, iteration_seconds, metric_label};
 use crate::result::{JobResult, SeriesPoint};
-use crate::stretch::{Stretch, iteration_seconds, metric_label};
+use crate::statistics::share_rise;
 use crate::totals::Latency;
 
 /// Maximum share of a trial's load that may be missing.

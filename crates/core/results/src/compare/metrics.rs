@@ -3,8 +3,8 @@
 use crate::{Better, Change, Latency, MetricSummary, Mismatch, MismatchKind, Summary, count_rise};
 use hyperscale_metrics::{FlowMetric, MetricKind, Unit};
 
-use crate::compare::alike::mismatch;
 use crate::compare::measured::RunLatencies;
+use crate::compare::mismatches::mismatch;
 use crate::compare::noise::{Percentile, Step};
 use crate::compare::percentiles::judge;
 use crate::compare::shares::{self, REAL, SUSPECT};

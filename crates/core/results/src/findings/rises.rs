@@ -7,8 +7,8 @@ use std::time::Duration;
 use hyperscale_metrics::{Histogram, SparseHistogram, StepFigures, StepIndex};
 use hyperscale_model::Outcome;
 
-use crate::chance::{median, share_rise};
 use crate::result::SeriesPoint;
+use crate::statistics::{median, share_rise};
 
 /// The requests of a step are divided into at most this many periods, each of at least a second.
 const PERIODS_MAX: u64 = 60;

@@ -10,7 +10,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Distribution, Load, Stage, Threshold};
 
 use super::*;
-use crate::held::Ramp;
+use crate::load_limit::Ramp;
 use crate::result::SeriesPoint;
 use crate::sample;
 

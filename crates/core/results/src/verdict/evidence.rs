@@ -17,7 +17,7 @@ use crate::verdict::load::{
     ALWAYS, Missing, Profile, Range, SentLoad, lowered_peak, missing_at_peak, missing_in_scope,
     while_running,
 };
-use crate::verdict::unknown::{MetricSamples, steps_of};
+use crate::verdict::worst_case::{MetricSamples, steps_of};
 use crate::verdict::{exceeds, max_missing};
 
 /// The load of a datacenter that the test asked for.

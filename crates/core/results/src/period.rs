@@ -8,9 +8,9 @@ use hyperscale_metrics::{
 };
 use hyperscale_plan::Load;
 
-use crate::limited::Limited;
 use crate::live::threshold_scope;
 use crate::result::{JobResult, SeriesPoint};
+use crate::saturation::Limited;
 
 /// A period of a job: consecutive points of its series, merged.
 #[derive(Debug)]

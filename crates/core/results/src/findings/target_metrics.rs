@@ -9,9 +9,9 @@ use hyperscale_metrics::TargetMetrics;
 
 use super::rises::Rise;
 use crate::breakdown::NAMED_MAX;
-use crate::chance::median;
 use crate::format::{bytes, decimal};
 use crate::result::SeriesPoint;
+use crate::statistics::median;
 
 /// Minimum number of values before and after the onset.
 const VALUES_MIN: usize = 3;

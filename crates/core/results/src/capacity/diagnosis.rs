@@ -6,11 +6,11 @@ use hyperscale_plan::{Excess, Search, Usual, UsualStep};
 use crate::breakdown::{Growth, server_timing};
 use crate::capacity::exact_rate;
 use crate::capacity::trend::Thirds;
-use crate::chance::median;
-use crate::findings::{failing_how, gauges, mean_us};
+use crate::findings::{failing_how, mean_us, target_metrics};
 use crate::format::{share, us};
+use crate::period::Stretch;
 use crate::result::JobResult;
-use crate::stretch::Stretch;
+use crate::statistics::median;
 use crate::totals::Latency;
 
 /// Each plan of a search carries the usual latency of at most this many steps.
@@ -86,7 +86,7 @@ impl Failed<'_> {
                 sentences.extend(self.server_timing(&name, step, usual.as_ref()));
             }
         }
-        sentences.extend(gauges::clause(&self.moved()).map(|it| format!("In {it}.")));
+        sentences.extend(target_metrics::clause(&self.moved()).map(|it| format!("In {it}.")));
         sentences
     }
 
@@ -185,7 +185,7 @@ impl Failed<'_> {
 
     /// The metrics that have gone far outside their usual range during the trial, even if that
     /// range grows with the rate.
-    fn moved(&self) -> Vec<gauges::Moved<'_>> {
+    fn moved(&self) -> Vec<target_metrics::Moved<'_>> {
         let known = self.search.usual.as_ref().zip(self.search.normal());
         let Some(((usual, normal), metrics)) = known.zip(self.result.target_metrics.as_ref())
         else {
