@@ -1,13 +1,12 @@
 //! Live views of a running job.
 
 use hyperscale_model::{JobId, JobState};
-use hyperscale_plan::{
-    Amount, DatacenterFilter, FlowMetric, Load, LoadKind, Threshold, Unit, Workflow,
-};
+use hyperscale_plan::{Amount, Load, LoadKind, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::format::{count, duration, job_time, rate};
+use crate::format::{count, duration, rate};
 use crate::idle::IdleView;
+use crate::threshold::ThresholdView;
 use crate::totals::{Latency, MetricSummary};
 use crate::views::{DatacenterFigures, GapView, RowsView};
 
@@ -135,21 +134,31 @@ impl ScaleView {
     /// `amount` is the current scale, or `None` if the workflow was never scaled.
     #[must_use]
     pub fn of(workflow: &Workflow, amount: Option<Amount>) -> Self {
-        let (load, name) = (&workflow.load, workflow.name.clone());
-        let (most, initial, is_users) = match (load, load.kind()) {
-            (Load::ExternallyControlled { vus, max_vus, .. }, _) => (*max_vus, *vus, true),
-            (_, LoadKind::Looping) => (load.vus_max(), load.vus_max(), true),
-            (_, LoadKind::Arrivals | LoadKind::Iterations) => (100, 100, false),
+        let load = &workflow.load;
+        // Looping VUs are scaled by their number, and other loads in percent.
+        let is_users =
+            matches!(load, Load::ExternallyControlled { .. }) || load.kind() == LoadKind::Looping;
+        let (full_scale, initial) = match load {
+            Load::ExternallyControlled { vus, max_vus, .. } => (*max_vus, *vus),
+            _ if is_users => (load.vus_max(), load.vus_max()),
+            _ => (100, 100),
         };
-        let amount = amount.map_or(initial, |amount| amount.scale_vus(most));
+        let amount = amount.map_or(initial, |amount| amount.scale_vus(full_scale));
+
         let most = match (load, workflow.ceiling) {
-            (Load::ExternallyControlled { .. }, _) | (_, None) => most,
-            (_, Some(ceiling)) => {
-                u32::try_from(u64::from(most) * u64::from(ceiling) / 100).unwrap_or(u32::MAX)
+            (Load::ExternallyControlled { .. }, _) | (_, None) => full_scale,
+            (_, Some(percent)) => {
+                u32::try_from(u64::from(full_scale) * u64::from(percent) / 100).unwrap_or(u32::MAX)
             }
         };
-        let is_fixed = load.kind() == LoadKind::Iterations;
-        Self { workflow: name, amount: (!is_fixed).then_some(amount), most, is_users }
+
+        let is_scalable = load.kind() != LoadKind::Iterations;
+        Self {
+            workflow: workflow.name.clone(),
+            amount: is_scalable.then_some(amount),
+            most,
+            is_users,
+        }
     }
 }
 
@@ -184,111 +193,4 @@ pub struct LiveStep {
     /// Outcomes that are not ok, with their counts.
     #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub failures: Vec<(String, u64)>,
-}
-
-/// The state of a threshold.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
-pub struct ThresholdView {
-    /// The expression as written in the test, or a sentence if `is_about_load` is true.
-    pub expression: String,
-    /// True if this is not one of the test's thresholds, and `expression` is a sentence that
-    /// describes a problem with the load itself.
-    #[serde(default)]
-    pub is_about_load: bool,
-    /// Scope, such as the step `shop/pay`; empty if it applies to the whole job.
-    #[serde(default)]
-    pub scope: String,
-    /// True if the threshold passes. Otherwise, it has failed or is inconclusive.
-    pub passed: bool,
-    /// The reason, if it neither passed nor failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_judged: Option<String>,
-    /// A problem that a script's threshold ignores, as it does in k6.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
-    /// Measured value.
-    pub value: Option<f64>,
-    /// Unit of the value, such as `seconds`; empty for plain numbers.
-    #[serde(default)]
-    pub unit: Unit,
-    /// The time since which the threshold has been failing, in milliseconds from the start of the
-    /// job.
-    pub broken_since_ms: Option<u64>,
-}
-
-impl ThresholdView {
-    /// A failed pseudo-threshold that describes a problem with the load itself.
-    #[must_use]
-    pub const fn of_load(sentence: String) -> Self {
-        Self {
-            expression: sentence,
-            is_about_load: true,
-            scope: String::new(),
-            passed: false,
-            not_judged: None,
-            warning: None,
-            value: None,
-            unit: Unit::NONE,
-            broken_since_ms: None,
-        }
-    }
-
-    /// Whether it was judged, and did not pass.
-    #[must_use]
-    pub const fn has_failed(&self) -> bool {
-        !self.passed && self.not_judged.is_none()
-    }
-
-    /// The condition with its scope. Different thresholds of one test have different labels.
-    #[must_use]
-    pub fn label(&self) -> String {
-        label(&self.expression, &self.scope)
-    }
-}
-
-/// A threshold's condition with its scope, for messages.
-#[must_use]
-pub fn threshold_label(threshold: &Threshold) -> String {
-    label(&threshold.expression, &threshold_scope(threshold))
-}
-
-fn label(expression: &str, scope: &str) -> String {
-    if scope.is_empty() { expression.to_owned() } else { format!("{expression} ({scope})") }
-}
-
-/// Human-readable scope of a threshold; empty if it applies to the whole job.
-#[must_use]
-pub fn threshold_scope(threshold: &Threshold) -> String {
-    let filter = &threshold.filter;
-    let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    // Do not repeat filters that the expression already has, as in `latency.p95{step=pay}`.
-    let written = threshold.expression.split_once('{').map_or("", |(_, rest)| rest);
-    let named = |what: &str, names: &[String]| {
-        let is_new = names.iter().any(|name| !written.contains(name.as_str()));
-        is_new.then(|| format!("{what}{}", names.join(", ")))
-    };
-    let datacenters = match &filter.datacenter {
-        DatacenterFilter::All => None,
-        DatacenterFilter::Each => Some("each datacenter".to_owned()),
-        DatacenterFilter::Named(names) => named("datacenter ", names),
-    };
-    let during = threshold
-        .during
-        .map(|(from, to)| format!("from {} to {}", job_time(millis(from)), job_time(millis(to))));
-    let after = (!threshold.after.is_zero())
-        .then(|| format!("after {}", job_time(millis(threshold.after))));
-    let parts = [
-        named("workflow ", &filter.workflow),
-        named("", &filter.step),
-        named("check ", &filter.check),
-        named("status ", &filter.status),
-        datacenters,
-        during,
-        after,
-    ];
-    // This tag is internal: only implicit thresholds have it.
-    let tags = filter.tags.iter().filter(|(name, _)| *name != FlowMetric::ENDED_BY_REQUEST.0);
-    let tags = tags.map(|(name, values)| named(&format!("{name} "), values));
-    parts.into_iter().chain(tags).flatten().collect::<Vec<_>>().join("; ")
 }

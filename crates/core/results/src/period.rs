@@ -4,20 +4,22 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     Aggregate, DatacenterFilter, DatacenterMetrics, Figures, Filter, FlowMetric, Histogram, Point,
-    Threshold, ThresholdResult, judge, read,
+    StepFigures, StepIndex, Threshold, ThresholdResult, judge, read,
 };
 use hyperscale_plan::Load;
 
-use crate::live::threshold_scope;
 use crate::result::{JobResult, SeriesPoint};
 use crate::saturation::Limited;
 
 /// A period of a job: consecutive points of its series, merged.
 #[derive(Debug)]
+// RENAME: PeriodStats
 pub struct Stretch<'a> {
     pub(crate) points: &'a [SeriesPoint],
     /// The merged metrics of all points.
+    // RENAME: stats
     pub figures: Figures<Histogram>,
+    /// The latency of all steps together.
     pub(crate) latency: Histogram,
 }
 
@@ -25,10 +27,21 @@ impl<'a> Stretch<'a> {
     /// Merges consecutive points.
     #[must_use]
     pub fn of(points: &'a [SeriesPoint]) -> Self {
-        let (mut figures, mut latency) = (Figures::<Histogram>::default(), Histogram::new());
-        points.iter().for_each(|point| figures.merge(&point.figures));
-        figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
-        Self { points, figures, latency }
+        let mut stats = Figures::<Histogram>::default();
+        for point in points {
+            stats.merge(&point.figures);
+        }
+
+        let mut latency = Histogram::new();
+        for (_, step) in &stats.steps {
+            latency.merge_dense(&step.latency);
+        }
+        Self { points, figures: stats, latency }
+    }
+
+    /// Merges the points of a series that begin in a range of job time.
+    pub(crate) fn in_range(series: &'a [SeriesPoint], from_ms: u64, to_ms: u64) -> Self {
+        Self::of(Self::between(series, from_ms, to_ms))
     }
 
     /// The points that begin in a range of milliseconds.
@@ -38,24 +51,48 @@ impl<'a> Stretch<'a> {
         &points[first(from)..first(to.max(from))]
     }
 
-    /// Divides points into at most `most` periods, each with at least one second and `requests`
-    /// requests. A smaller remainder joins the last period.
-    pub(crate) fn cut(points: &'a [SeriesPoint], most: u64, requests: u64) -> Vec<Self> {
-        let all: u64 = points.iter().map(|point| point.length_ms).sum();
-        let length = all.div_ceil(most).max(1_000);
-        let (mut ends, mut so_far) = (Vec::new(), (0, 0));
-        for (at, point) in points.iter().enumerate() {
-            so_far = (so_far.0 + point.length_ms, so_far.1 + point.figures.requests());
-            if so_far.0 >= length && so_far.1 >= requests {
-                ends.push(at + 1);
-                so_far = (0, 0);
+    /// Divides points into at most `periods_max` periods, each with at least one second and
+    /// `requests_min` requests. A smaller remainder joins the last period.
+    pub(crate) fn divide(
+        points: &'a [SeriesPoint],
+        periods_max: u64,
+        requests_min: u64,
+    ) -> Vec<Self> {
+        let total_ms: u64 = points.iter().map(|point| point.length_ms).sum();
+        let length_min_ms = total_ms.div_ceil(periods_max).max(1_000);
+
+        let mut ends = Vec::new();
+        let mut length_ms = 0;
+        let mut requests = 0;
+        for (index, point) in points.iter().enumerate() {
+            length_ms += point.length_ms;
+            requests += point.figures.requests();
+            if length_ms >= length_min_ms && requests >= requests_min {
+                ends.push(index + 1);
+                length_ms = 0;
+                requests = 0;
             }
         }
         if let Some(last) = ends.last_mut() {
             *last = points.len();
         }
+
         let starts = std::iter::once(0).chain(ends.iter().copied());
         starts.zip(&ends).map(|(from, to)| Self::of(&points[from..*to])).collect()
+    }
+
+    /// The metrics of a step, or of a named part of a step, if it has any latencies in this period.
+    pub(crate) fn measured_step(
+        &self,
+        index: StepIndex,
+        part: Option<&str>,
+    ) -> Option<&StepFigures<Histogram>> {
+        self.figures
+            .steps_and_parts()
+            .find(|(step, name, stats)| {
+                *step == index && *name == part && !stats.latency.is_empty()
+            })
+            .map(|(.., stats)| stats)
     }
 
     pub(crate) fn start_ms(&self) -> u64 {
@@ -72,8 +109,9 @@ impl<'a> Stretch<'a> {
         Duration::from_millis(self.end_ms() - self.start_ms())
     }
 
-    /// `None` if the period has no value for the threshold. Points have no per-datacenter data.
-    pub(crate) fn judge(
+    /// Evaluates a threshold over this period alone. Returns `None` if the period has no value for
+    /// it, or if it selects datacenters, which the points do not tell apart.
+    pub(crate) fn evaluate(
         &self,
         result: &JobResult,
         threshold: &Threshold,
@@ -81,73 +119,74 @@ impl<'a> Stretch<'a> {
         if threshold.filter.datacenter != DatacenterFilter::All {
             return None;
         }
+
         let vus = self.points.iter().map(|point| point.vus).max().unwrap_or(0);
         let scopes = [DatacenterMetrics { datacenter: "", figures: &self.figures, vus }];
-        let judged = judge(threshold, result.plan.names(), &scopes, self.length(), true);
-        judged.value.map(|_| judged)
+        let evaluated = judge(threshold, result.plan.names(), &scopes, self.length(), true);
+        evaluated.value.is_some().then_some(evaluated)
+    }
+
+    /// Whether this period has a value for a threshold, and that value fails.
+    pub(crate) fn fails(&self, result: &JobResult, threshold: &Threshold) -> bool {
+        self.evaluate(result, threshold).is_some_and(|evaluated| !evaluated.holds)
     }
 
     /// Whether the period's unanswered requests could make a threshold fail.
     pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
         let may_have_unanswered = result.plan.policies().has_external_requests
             || self.figures.steps.iter().any(|(_, step)| step.unanswered() > 0);
-        may_have_unanswered && threshold.filter.datacenter == DatacenterFilter::All && {
-            let scopes =
-                [DatacenterMetrics { datacenter: "", figures: &self.figures.to_sparse(), vus: 0 }];
-            crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())
+        if !may_have_unanswered || threshold.filter.datacenter != DatacenterFilter::All {
+            return false;
         }
+
+        let scopes =
+            [DatacenterMetrics { datacenter: "", figures: &self.figures.to_sparse(), vus: 0 }];
+        crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())
     }
 
     /// The reason, if the generator was the bottleneck.
     pub(crate) fn generator_limit(&self) -> Option<String> {
-        let point = |it: &SeriesPoint| {
-            let figures = Figures { lag: it.figures.lag.clone(), ..Figures::default() };
+        // Of the metrics, only the schedule lag says something about the generator.
+        let timeline_point = |stored: &SeriesPoint| {
+            let stats = Figures { lag: stored.figures.lag.clone(), ..Figures::default() };
             let point = Point {
-                figures,
+                figures: stats,
                 shift: None,
-                vus: it.vus,
-                busiest_core: it.busiest_core,
-                strain: it.strain,
+                vus: stored.vus,
+                busiest_core: stored.busiest_core,
+                strain: stored.strain,
             };
-            (Duration::from_millis(it.length_ms), point)
+            (Duration::from_millis(stored.length_ms), point)
         };
-        let points: Vec<_> = self.points.iter().map(point).collect();
-        let limited = Limited::of(points.iter().map(|(length, point)| (*length, point)));
-        limited.matters_within(self.length()).then(|| limited.reason())
+
+        let points: Vec<_> = self.points.iter().map(timeline_point).collect();
+        let saturation = Limited::of(points.iter().map(|(length, point)| (*length, point)));
+        saturation.matters_within(self.length()).then(|| saturation.reason())
     }
 }
 
-/// A threshold without its limit: `latency.p95`, or `latency.p95 of shop/pay`.
-pub(crate) fn metric_label(threshold: &Threshold) -> String {
-    let written = &threshold.expression;
-    let after_filter = written.rfind('}').unwrap_or(0);
-    let end = written[after_filter..].find(['<', '>', '=', '!']).map(|at| after_filter + at);
-    let metric = written[..end.unwrap_or(written.len())].trim();
-    // "failed fails" would read badly.
-    let metric = if metric == "failed" { "the threshold on failures" } else { metric };
-    match threshold_scope(threshold) {
-        scope if scope.is_empty() => metric.to_owned(),
-        scope if scope.starts_with("from +") || scope.starts_with("after +") => {
-            format!("{metric} {scope}")
-        }
-        scope => format!("{metric} of {scope}"),
-    }
-}
-
-/// A percentile of the time that the iterations of the load took.
+/// A percentile of the duration of a job's iterations, without the workflows that run only once.
+/// If no durations were recorded, the latency of requests serves as an estimate.
 pub(crate) fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
-    let loads = result.plan.workflows.iter().filter(|it| !matches!(it.load, Load::Once { .. }));
-    let filter =
-        Filter { workflow: loads.map(|it| it.name.clone()).collect(), ..Filter::default() };
-    let mut accounts =
-        result.summary.account.iter().filter(|it| filter.workflow.contains(&it.workflow));
-    if accounts.any(|account| account.cut > 9.0 * account.done) {
+    let workflows = result
+        .plan
+        .workflows
+        .iter()
+        .filter(|workflow| !matches!(workflow.load, Load::Once { .. }))
+        .map(|workflow| workflow.name.clone());
+    let filter = Filter { workflow: workflows.collect(), ..Filter::default() };
+
+    // If over 90 % of the iterations were interrupted, the few that finished are not typical.
+    let is_mostly_interrupted = result.summary.account.iter().any(|account| {
+        filter.workflow.contains(&account.workflow) && account.cut > 9.0 * account.done
+    });
+    if is_mostly_interrupted {
         return Duration::from_millis(result.summary.duration_ms).as_secs_f64();
     }
-    let all = Stretch::of(&result.series);
-    let scopes = [DatacenterMetrics { datacenter: "", figures: &all.figures, vus: 0 }];
-    let times = read(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes);
-    let of_iterations =
-        times.and_then(|it| it.aggregate(Aggregate::Percentile(percent), Duration::ZERO));
-    of_iterations.unwrap_or_else(|| all.latency.percentile(percent).as_secs_f64())
+
+    let whole_job = Stretch::of(&result.series);
+    let scopes = [DatacenterMetrics { datacenter: "", figures: &whole_job.figures, vus: 0 }];
+    read(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes)
+        .and_then(|durations| durations.aggregate(Aggregate::Percentile(percent), Duration::ZERO))
+        .unwrap_or_else(|| whole_job.latency.percentile(percent).as_secs_f64())
 }

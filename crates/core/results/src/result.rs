@@ -71,6 +71,21 @@ pub struct JobResult {
     pub failing_trial: Option<Box<JobResult>>,
 }
 
+impl JobResult {
+    /// The job time at which the job began to stop, or `u64::MAX` if it has no such event.
+    pub(crate) fn stop_ms(&self) -> u64 {
+        let stop = self.events.iter().find(|event| event.kind == "stopping");
+        stop.map_or(u64::MAX, |event| event.at_ms)
+    }
+
+    /// The job time at which the warm-up ended, or 0 if the summary has none.
+    pub(crate) fn warmup_end_ms(&self) -> u64 {
+        let Some(after_warmup) = &self.summary.after_warmup else { return 0 };
+        let (_, end_ms) = after_warmup.during_ms;
+        end_ms
+    }
+}
+
 /// Metrics of a time range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
@@ -85,6 +100,8 @@ pub struct SeriesPoint {
     pub busiest_core: u16,
     /// Counts and sparse histograms by step.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
+    #[serde(rename = "figures")]
+    // RENAME: stats
     pub figures: Figures<SparseHistogram>,
     /// The causes of delay on the most strained core.
     #[serde(default)]
@@ -107,11 +124,11 @@ pub struct EventRecord {
 }
 
 impl SeriesPoint {
-    /// Converts a timeline to points in time order; `figures` selects the metrics of each point.
+    /// Converts a timeline to points in time order; `stats_of` selects the metrics of each point.
     #[must_use]
     pub fn all(
         series: &Timeline,
-        figures: impl Fn(&Point) -> Figures<SparseHistogram>,
+        stats_of: impl Fn(&Point) -> Figures<SparseHistogram>,
     ) -> Vec<Self> {
         series
             .iter()
@@ -120,9 +137,17 @@ impl SeriesPoint {
                 length_ms: millis(length),
                 vus: point.vus,
                 busiest_core: point.busiest_core,
-                figures: figures(point),
+                figures: stats_of(point),
                 strain: point.strain,
             })
             .collect()
+    }
+
+    pub(crate) const fn middle_ms(&self) -> u64 {
+        self.at_ms + self.length_ms / 2
+    }
+
+    pub(crate) const fn end_ms(&self) -> u64 {
+        self.at_ms + self.length_ms
     }
 }

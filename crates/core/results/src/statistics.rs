@@ -1,27 +1,46 @@
-//! Whether chance explains the difference between two counts.
+//! Significance tests, which tell whether chance explains the difference between two counts.
+//!
+//! Both use the G-test, which stays close to the exact test for few events. The square root of the
+//! G statistic can be read as a number of standard deviations.
 
 /// One term of the G statistic.
-fn term(seen: f64, expected: f64) -> f64 {
-    if seen > 0.0 { 2.0 * seen * (seen / expected).ln() } else { 0.0 }
+fn g_term(observed: f64, expected: f64) -> f64 {
+    if observed > 0.0 { 2.0 * observed * (observed / expected).ln() } else { 0.0 }
 }
 
-/// By how many standard deviations the second share is above the first. Each is a part and a whole.
-/// The G-test is used, which stays close to the exact test for few events.
+/// The number of standard deviations by which the second fraction is above the first; negative if
+/// it is below. Each fraction is given as a part and a total, such as failed and all requests.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 pub fn share_rise(first: (u64, u64), second: (u64, u64)) -> f64 {
-    let [(a, of_a), (b, of_b)] =
-        [first, second].map(|(part, all)| (part.min(all) as f64, all as f64));
-    let both = (a + b) / (of_a + of_b).max(1.0);
-    let of = |part: f64, all: f64| term(part, all * both) + term(all - part, all * (1.0 - both));
-    (of(a, of_a) + of(b, of_b)).max(0.0).sqrt().copysign(b * of_a - a * of_b)
+    let as_floats = |(part, total): (u64, u64)| (part.min(total) as f64, total as f64);
+    let (first_part, first_total) = as_floats(first);
+    let (second_part, second_total) = as_floats(second);
+
+    // If nothing has changed, both samples are expected to have the pooled fraction.
+    let pooled = (first_part + second_part) / (first_total + second_total).max(1.0);
+    let terms = |part: f64, total: f64| {
+        g_term(part, total * pooled) + g_term(total - part, total * (1.0 - pooled))
+    };
+    let g = terms(first_part, first_total) + terms(second_part, second_total);
+
+    let direction = second_part * first_total - first_part * second_total;
+    g.max(0.0).sqrt().copysign(direction)
 }
 
-/// The same for two numbers of events, each with the number of occasions for them.
+/// Like [`share_rise`], for events that can happen several times on one occasion, such as requests
+/// in an iteration.
 #[must_use]
-pub fn count_rise((a, of_a): (f64, f64), (b, of_b): (f64, f64)) -> f64 {
-    let both = (a + b) / (of_a + of_b);
-    (term(a, of_a * both) + term(b, of_b * both)).max(0.0).sqrt().copysign(b * of_a - a * of_b)
+pub fn count_rise(
+    (first_events, first_occasions): (f64, f64),
+    (second_events, second_occasions): (f64, f64),
+) -> f64 {
+    let pooled = (first_events + second_events) / (first_occasions + second_occasions);
+    let g = g_term(first_events, first_occasions * pooled)
+        + g_term(second_events, second_occasions * pooled);
+
+    let direction = second_events * first_occasions - first_events * second_occasions;
+    g.max(0.0).sqrt().copysign(direction)
 }
 
 /// The median, or the upper of the two middle values.

@@ -1,0 +1,158 @@
+//! How thresholds are shown and classified. Their final evaluation is in `verdict`.
+
+use hyperscale_metrics::{Aggregate, BuiltIn, Comparison, Source};
+use hyperscale_plan::{DatacenterFilter, FlowMetric, Threshold, Unit};
+use serde::{Deserialize, Serialize};
+
+use crate::format::job_time;
+use crate::number::millis;
+
+/// The state of a threshold.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+pub struct ThresholdView {
+    /// The expression as written in the test, or a sentence if `is_about_load` is true.
+    pub expression: String,
+    /// True if this is not one of the test's thresholds, and `expression` is a sentence that
+    /// describes a problem with the load itself.
+    #[serde(default)]
+    pub is_about_load: bool,
+    /// Scope, such as the step `shop/pay`; empty if it applies to the whole job.
+    #[serde(default)]
+    pub scope: String,
+    /// True if the threshold passes. Otherwise, it has failed or is inconclusive.
+    pub passed: bool,
+    /// The reason, if it neither passed nor failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_judged: Option<String>,
+    /// A problem that a script's threshold ignores, as it does in k6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// Measured value.
+    pub value: Option<f64>,
+    /// Unit of the value, such as `seconds`; empty for plain numbers.
+    #[serde(default)]
+    pub unit: Unit,
+    /// The time since which the threshold has been failing, in milliseconds from the start of the
+    /// job.
+    pub broken_since_ms: Option<u64>,
+}
+
+impl ThresholdView {
+    /// A failed pseudo-threshold that describes a problem with the load itself.
+    #[must_use]
+    pub const fn of_load(sentence: String) -> Self {
+        Self {
+            expression: sentence,
+            is_about_load: true,
+            scope: String::new(),
+            passed: false,
+            not_judged: None,
+            warning: None,
+            value: None,
+            unit: Unit::NONE,
+            broken_since_ms: None,
+        }
+    }
+
+    /// Whether the threshold has neither passed nor is inconclusive.
+    #[must_use]
+    pub const fn has_failed(&self) -> bool {
+        !self.passed && self.not_judged.is_none()
+    }
+
+    /// The condition with its scope. Different thresholds of one test have different labels.
+    #[must_use]
+    pub fn label(&self) -> String {
+        label(&self.expression, &self.scope)
+    }
+}
+
+/// A threshold's condition with its scope, for messages.
+#[must_use]
+pub fn threshold_label(threshold: &Threshold) -> String {
+    label(&threshold.expression, &threshold_scope(threshold))
+}
+
+fn label(expression: &str, scope: &str) -> String {
+    if scope.is_empty() { expression.to_owned() } else { format!("{expression} ({scope})") }
+}
+
+/// Human-readable scope of a threshold; empty if it applies to the whole job.
+#[must_use]
+pub fn threshold_scope(threshold: &Threshold) -> String {
+    let filter = &threshold.filter;
+
+    // Do not repeat filters that the expression already has, as in `latency.p95{step=pay}`.
+    let written = threshold.expression.split_once('{').map_or("", |(_, rest)| rest);
+    let describe_filter = |prefix: &str, names: &[String]| {
+        let is_new = names.iter().any(|name| !written.contains(name.as_str()));
+        is_new.then(|| format!("{prefix}{}", names.join(", ")))
+    };
+
+    let datacenters = match &filter.datacenter {
+        DatacenterFilter::All => None,
+        DatacenterFilter::Each => Some("each datacenter".to_owned()),
+        DatacenterFilter::Named(names) => describe_filter("datacenter ", names),
+    };
+    let during = threshold
+        .during
+        .map(|(from, to)| format!("from {} to {}", job_time(millis(from)), job_time(millis(to))));
+    let after = (!threshold.after.is_zero())
+        .then(|| format!("after {}", job_time(millis(threshold.after))));
+    let parts = [
+        describe_filter("workflow ", &filter.workflow),
+        describe_filter("", &filter.step),
+        describe_filter("check ", &filter.check),
+        describe_filter("status ", &filter.status),
+        datacenters,
+        during,
+        after,
+    ];
+
+    // This tag is internal: only implicit thresholds have it.
+    let tags = filter.tags.iter().filter(|(name, _)| *name != FlowMetric::ENDED_BY_REQUEST.0);
+    let tags = tags.map(|(name, values)| describe_filter(&format!("{name} "), values));
+    parts.into_iter().chain(tags).flatten().collect::<Vec<_>>().join("; ")
+}
+
+/// A threshold without its limit: `latency.p95`, or `latency.p95 of shop/pay`.
+pub(crate) fn metric_label(threshold: &Threshold) -> String {
+    let written = &threshold.expression;
+    // A filter such as `{step=pay}` can contain the same characters as the operator.
+    let after_filter = written.rfind('}').unwrap_or(0);
+    let end = written[after_filter..].find(['<', '>', '=', '!']).map(|at| after_filter + at);
+    let metric = written[..end.unwrap_or(written.len())].trim();
+
+    // "failed fails" would read badly.
+    let metric = if metric == "failed" { "the threshold on failures" } else { metric };
+    match threshold_scope(threshold) {
+        scope if scope.is_empty() => metric.to_owned(),
+        scope if scope.starts_with("from +") || scope.starts_with("after +") => {
+            format!("{metric} {scope}")
+        }
+        scope => format!("{metric} of {scope}"),
+    }
+}
+
+/// What a threshold's metric is measured from; `None` if the metric is not built in.
+pub(crate) fn metric_source(threshold: &Threshold) -> Option<Source> {
+    BuiltIn::named(&threshold.metric).map(|metric| metric.definition().source)
+}
+
+/// Whether a threshold asks for a value above its limit.
+pub(crate) const fn is_lower_bound(threshold: &Threshold) -> bool {
+    matches!(threshold.op, Comparison::Greater | Comparison::GreaterEqual)
+}
+
+/// Whether a threshold is about failed requests, in a test file or in a script.
+pub(crate) fn is_about_failures(threshold: &Threshold) -> bool {
+    threshold.metric == BuiltIn::Failed.definition().name
+        || threshold.metric.starts_with("http_req_failed")
+}
+
+/// Whether a threshold makes no sense for a part of a run. Counts and rates grow with time or load,
+/// so only a limit of zero applies to each part as it does to the whole.
+pub(crate) fn needs_whole_run(threshold: &Threshold) -> bool {
+    matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate) && threshold.value > 0.0
+}
