@@ -1,7 +1,7 @@
-//! The load account of each workflow, prepared for display.
+//! The load account of each workflow: its planned and actual load, prepared for display.
 
 use hyperscale_metrics::{Account, CauseDescription, LoadCause, OwnLimit, Side};
-use hyperscale_plan::{LoadKind, Plan, Workflow};
+use hyperscale_plan::{Load, LoadKind, Plan, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::format::{count, decimal, many, plain, share};
@@ -56,6 +56,16 @@ pub struct LoadShape {
     pub duration_ms: Option<u64>,
 }
 
+impl LoadShape {
+    fn of(load: &Load) -> Self {
+        Self {
+            peak: load.peak_rate().unwrap_or_else(|| load.vus_max().into()),
+            is_rate: load.peak_rate().is_some(),
+            duration_ms: load.iterations().is_none().then(|| millis(load.duration())),
+        }
+    }
+}
+
 /// The unit of a load account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
@@ -86,6 +96,20 @@ pub struct MissingView {
     pub advice: String,
 }
 
+impl MissingView {
+    fn new(plan: &Plan, workflow: &Workflow, cause: LoadCause, amount: f64) -> Self {
+        let description = describe_cause(workflow, cause);
+        Self {
+            cause,
+            amount,
+            side: description.side,
+            counts: counts_as_missing(plan, cause),
+            text: description.sentence.to_owned(),
+            advice: description.advice.to_owned(),
+        }
+    }
+}
+
 /// Iterations that reached one limit of Hyperscale.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
@@ -98,6 +122,18 @@ pub struct LimitView {
     pub text: String,
     /// Suggested remedy.
     pub advice: String,
+}
+
+impl LimitView {
+    fn new(limit: OwnLimit, iterations: u64) -> Self {
+        let description = limit.words();
+        Self {
+            limit,
+            iterations,
+            text: description.sentence.to_owned(),
+            advice: description.advice.to_owned(),
+        }
+    }
 }
 
 /// One line of explanation for a load account.
@@ -129,84 +165,92 @@ pub fn account_sentences(accounts: &[AccountView]) -> impl Iterator<Item = Strin
 }
 
 impl AccountView {
-    /// The account of one of a plan's workflows.
+    /// Converts the account of one of a plan's workflows to the unit in which it is shown.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
     pub fn new(plan: &Plan, workflow: &Workflow, account: &Account) -> Self {
-        // VU time is shown in whole milliseconds.
-        let (unit, step, per) = match workflow.load.kind() {
-            LoadKind::Looping => (AccountUnit::VuSeconds, 1_000, 1e3),
-            LoadKind::Iterations | LoadKind::Arrivals => (AccountUnit::Iterations, 1, 1.0),
+        let unit = match workflow.load.kind() {
+            LoadKind::Looping => AccountUnit::VuSeconds,
+            LoadKind::Iterations | LoadKind::Arrivals => AccountUnit::Iterations,
         };
-        let steps = |amount: u64| (amount + step / 2) / step;
-        let amount = |steps: u64| steps as f64 / per;
-        let missing = account.missing.iter().map(|&(cause, amount)| (cause, steps(amount)));
-        let mut missing: Vec<_> = missing.filter(|(_, steps)| *steps > 0).collect();
-        let (planned, cut) = (steps(account.planned), steps(account.cut));
-        let all_missing: u64 = missing.iter().map(|(_, steps)| steps).sum();
-        // The rounded amounts must still add up.
-        let done = if step == 1 { account.done } else { planned.saturating_sub(cut + all_missing) };
+        // VU time is counted in microseconds, rounded to milliseconds, and shown in seconds.
+        let round = |amount: u64| match unit {
+            AccountUnit::VuSeconds => (amount + 500) / 1_000,
+            AccountUnit::Iterations => amount,
+        };
+        let in_unit = |rounded: u64| match unit {
+            AccountUnit::VuSeconds => rounded as f64 / 1e3,
+            AccountUnit::Iterations => rounded as f64,
+        };
+
+        let mut missing: Vec<_> =
+            account.missing.iter().map(|&(cause, amount)| (cause, round(amount))).collect();
+        missing.retain(|(_, amount)| *amount > 0);
         missing.sort_by_key(|(_, amount)| std::cmp::Reverse(*amount));
-        let causes = missing.iter().map(|&(cause, missing)| {
-            let words = words_for(workflow, cause);
-            MissingView {
-                cause,
-                amount: amount(missing),
-                side: words.side,
-                counts: counts(plan, cause),
-                text: words.sentence.to_owned(),
-                advice: words.advice.to_owned(),
-            }
-        });
-        let limits = account.limited.iter().map(|&(limit, iterations)| {
-            let words = limit.words();
-            let (text, advice) = (words.sentence.to_owned(), words.advice.to_owned());
-            LimitView { limit, iterations, text, advice }
-        });
-        let load = &workflow.load;
+        let causes = missing
+            .iter()
+            .map(|&(cause, amount)| MissingView::new(plan, workflow, cause, in_unit(amount)));
+
+        let planned = round(account.planned);
+        let interrupted = round(account.cut);
+        let total_missing: u64 = missing.iter().map(|(_, amount)| amount).sum();
+        let done = match unit {
+            // The rounded amounts must still add up.
+            AccountUnit::VuSeconds => planned.saturating_sub(interrupted + total_missing),
+            AccountUnit::Iterations => account.done,
+        };
+
         Self {
             workflow: workflow.name.clone(),
             unit,
-            planned: amount(planned),
-            done: amount(done),
-            cut: amount(cut),
-            missing: amount(all_missing),
-            repeated: amount(steps(account.repeated)),
+            planned: in_unit(planned),
+            done: in_unit(done),
+            cut: in_unit(interrupted),
+            missing: in_unit(total_missing),
+            repeated: in_unit(round(account.repeated)),
             causes: causes.collect(),
             iterations: account.iterations,
-            limits: limits.collect(),
+            limits: account
+                .limited
+                .iter()
+                .map(|&(limit, iterations)| LimitView::new(limit, iterations))
+                .collect(),
             has_setup: !workflow.vu_setup.is_empty(),
-            shape: Some(LoadShape {
-                peak: load.peak_rate().unwrap_or_else(|| load.vus_max().into()),
-                is_rate: load.peak_rate().is_some(),
-                duration_ms: load.iterations().is_none().then(|| millis(load.duration())),
-            }),
+            shape: Some(LoadShape::of(&workflow.load)),
         }
     }
 
     /// An amount with the account's unit.
     fn amount_text(&self, amount: f64) -> String {
-        let one = match self.unit {
+        let singular = match self.unit {
             AccountUnit::Iterations => "iteration",
             AccountUnit::VuSeconds => "VU-second",
         };
         let number = rounded(amount);
-        format!("{number} {one}{}", if number == "1" { "" } else { "s" })
+        format!("{number} {singular}{}", if number == "1" { "" } else { "s" })
     }
 
     /// The sum as text; `None` if all planned load was done.
     #[must_use]
     pub fn sum_text(&self) -> Option<String> {
-        let parts = [(self.cut, "cut"), (self.missing, "missing")];
         // If one decimal would hide an amount, show more for all of them, so that they add up.
-        let is_fine = [self.done, self.missing].iter().any(|amount| (0.001..0.1).contains(amount));
-        let rounded = |amount| if is_fine { decimal(amount) } else { rounded(amount) };
-        let more = parts.iter().filter(|(amount, _)| *amount > 0.0);
-        let more: String = more.map(|(n, name)| format!(" + {} {name}", rounded(*n))).collect();
-        (!more.is_empty()).then(|| {
-            let (name, planned) = (plain(&self.workflow), self.amount_text(self.planned));
-            format!("{name}: {planned} planned = {} done{more}", rounded(self.done))
-        })
+        let has_tiny_amount =
+            [self.done, self.missing].iter().any(|amount| (0.001..0.1).contains(amount));
+        let format_amount = if has_tiny_amount { decimal } else { rounded };
+
+        let mut not_done = String::new();
+        for (amount, label) in [(self.cut, "cut"), (self.missing, "missing")] {
+            if amount > 0.0 {
+                not_done += &format!(" + {} {label}", format_amount(amount));
+            }
+        }
+        if not_done.is_empty() {
+            return None;
+        }
+
+        let name = plain(&self.workflow);
+        let planned = self.amount_text(self.planned);
+        Some(format!("{name}: {planned} planned = {} done{not_done}", format_amount(self.done)))
     }
 
     /// One remark for each cause of missing load, each limit, and repeated load.
@@ -222,6 +266,7 @@ impl AccountView {
             advice: missing.advice.clone(),
             is_warning: !missing.cause.is_intended(),
         });
+
         let limits = self.limits.iter().map(|limit| AccountRemark {
             what: format!(
                 "{} of {} of {name} reached a limit",
@@ -232,21 +277,26 @@ impl AccountView {
             advice: limit.advice.clone(),
             is_warning: true,
         });
+
         let repeated = (self.repeated > 0.0).then(|| AccountRemark {
             what: format!("{} of {name} ran again", self.amount_text(self.repeated)),
             why: "a worker had begun it, and did not finish".to_owned(),
             advice: "the target may have received its requests twice".to_owned(),
             is_warning: true,
         });
+
         missing.chain(limits).chain(repeated).collect()
     }
 }
 
 /// Describes a cause in the terms of the workflow's language.
-fn words_for(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
+fn describe_cause(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
     let words = cause.words();
+    if workflow.locust().is_none() {
+        return words;
+    }
+
     match cause {
-        _ if workflow.locust().is_none() => words,
         LoadCause::VuFailed => CauseDescription {
             sentence: "users failed, or stopped without doing their task",
             advice: "see the failures, and whether they ran out of data",
@@ -267,14 +317,14 @@ fn words_for(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
 }
 
 /// Whether load that is missing for a cause counts toward `max_missing`.
-pub(crate) fn counts(plan: &Plan, cause: LoadCause) -> bool {
+pub(crate) fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
     use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
     let is_excused = plan.policies().excuses_generator_limits
         && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
     !cause.is_intended() && !is_excused
 }
 
-/// With one decimal, or with three if it would be zero.
+/// Formats an amount with one decimal, or with three if it is below 0.1.
 fn rounded(amount: f64) -> String {
     decimal(if amount < 0.1 { amount } else { (amount * 10.0).round() / 10.0 })
 }

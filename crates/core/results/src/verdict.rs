@@ -1,5 +1,10 @@
 //! The verdict of a job. It is decided only here; outputs just display it.
+//!
+//! First, `evidence` evaluates each threshold. It asks `load` whether the threshold's scope got its
+//! planned load, and `worst_case` whether requests of unknown outcome could change the result.
+//! Then [`verdict`] combines the thresholds with the planned and actual load of the whole job.
 
+pub(crate) mod assessment;
 pub(crate) mod evidence;
 pub(crate) mod failures;
 pub(crate) mod load;
@@ -14,43 +19,41 @@ use hyperscale_plan::{MAX_MISSING_DEFAULT, Plan};
 use crate::account::{AccountView, percent};
 use crate::format::share;
 use crate::idle::DatacenterSkew;
-use crate::live::ThresholdView;
+use crate::threshold::ThresholdView;
 
 /// The verdict, with its reason if it is inconclusive.
 ///
-/// A job has failed if a threshold has failed. Otherwise it is inconclusive if more than
-/// `max_missing` of a workflow's load is missing or was sent [`DatacenterSkew`], if Hyperscale's own limits
-/// ended more than that share of its iterations, or if a threshold is not judged.
+/// A job has failed if a threshold has failed. Otherwise, it is inconclusive if a threshold is, or
+/// if more than the fraction `max_missing` of a workflow:
+///
+/// - was not sent,
+/// - did not run in all datacenters at the same time, or
+/// - was ended by one of Hyperscale's own limits.
 #[must_use]
 pub fn verdict(
     thresholds: &[ThresholdView],
     accounts: &[AccountView],
-    apart: Option<&DatacenterSkew>,
+    skew: Option<&DatacenterSkew>,
     max_missing: f64,
 ) -> (Verdict, Option<String>) {
     if thresholds.iter().any(ThresholdView::has_failed) {
         return (Verdict::Broken, None);
     }
-    let name = |account: &AccountView| match accounts {
-        [_] => String::new(),
-        _ => format!(" of {}", account.workflow),
-    };
-    let doubts = accounts
-        .iter()
-        .flat_map(|it| [missing(it, &name(it)), limited(it, &name(it)), idle(it, &name(it))]);
-    let apart = apart.map(|apart| (apart.share, apart.to_string()));
-    let worst = doubts.flatten().chain(apart).max_by(|(one, _), (other, _)| one.total_cmp(other));
-    let of_load = worst.filter(|(part, _)| exceeds(*part, max_missing)).map(|(_, reason)| reason);
-    let of_threshold = || {
-        let mut open =
-            thresholds.iter().filter_map(|it| Some((it.label(), it.not_judged.as_ref()?)));
-        open.next().map(|(label, why)| format!("`{label}` is not judged: {why}"))
-    };
-    match of_load.or_else(of_threshold) {
-        Some(reason) => (Verdict::Inconclusive, Some(reason)),
-        None if thresholds.is_empty() => (Verdict::NotJudged, None),
-        None => (Verdict::Passed, None),
+
+    if let Some(problem) = worst_load_problem(accounts, skew)
+        && exceeds(problem.fraction, max_missing)
+    {
+        return (Verdict::Inconclusive, Some(problem.reason));
     }
+
+    for threshold in thresholds {
+        if let Some(why) = &threshold.not_judged {
+            let reason = format!("`{}` is not judged: {why}", threshold.label());
+            return (Verdict::Inconclusive, Some(reason));
+        }
+    }
+
+    if thresholds.is_empty() { (Verdict::NotJudged, None) } else { (Verdict::Passed, None) }
 }
 
 /// Maximum share of a test's load that may be missing.
@@ -59,39 +62,93 @@ pub fn max_missing(plan: &Plan) -> f64 {
     plan.run.max_missing.unwrap_or(MAX_MISSING_DEFAULT)
 }
 
-/// A share that equals the limit must not exceed it by rounding.
+/// Whether a fraction is above a limit by more than a rounding error.
 fn exceeds(share: f64, limit: f64) -> bool {
     share > limit + 1e-9
 }
 
-/// The missing share of the intended load, with a description.
-fn missing(account: &AccountView, name: &str) -> Option<(f64, String)> {
-    let counted = || account.causes.iter().filter(|missing| missing.counts);
-    let largest = counted().next()?;
-    let intended = account.causes.iter().filter(|missing| missing.cause.is_intended());
-    let wanted = account.planned - intended.map(|missing| missing.amount).sum::<f64>();
-    let missing: f64 = counted().map(|missing| missing.amount).sum();
-    let mostly = if counted().count() > 1 { "mostly, " } else { "" };
-    let (part, why) = (percent(missing, wanted), &largest.text);
-    Some((missing / wanted, format!("{part} of the load{name} is missing: {mostly}{why}")))
+/// A way in which a workflow did not run as planned.
+struct LoadProblem {
+    /// The affected fraction of the workflow, from 0 to 1.
+    fraction: f64,
+    reason: String,
 }
 
-/// VUs that ran for their whole duration without starting an iteration were stuck in their setup.
-fn idle(account: &AccountView, name: &str) -> Option<(f64, String)> {
-    let unfinished = account.causes.iter().filter(|it| it.cause == LoadCause::SetupUnfinished);
-    let unfinished: f64 = unfinished.map(|it| it.amount).sum();
-    let is_idle = account.iterations == 0
+fn worst_load_problem(
+    accounts: &[AccountView],
+    skew: Option<&DatacenterSkew>,
+) -> Option<LoadProblem> {
+    let mut problems = Vec::new();
+    for account in accounts {
+        // A reason names its workflow only if the test has several.
+        let of_workflow = match accounts {
+            [_] => String::new(),
+            _ => format!(" of {}", account.workflow),
+        };
+        problems.extend(missing_load(account, &of_workflow));
+        problems.extend(limited_iterations(account, &of_workflow));
+        problems.extend(stuck_in_setup(account, &of_workflow));
+    }
+    if let Some(skew) = skew {
+        problems.push(LoadProblem { fraction: skew.share, reason: skew.to_string() });
+    }
+
+    problems.into_iter().max_by(|a, b| a.fraction.total_cmp(&b.fraction))
+}
+
+/// The missing load that counts against `max_missing`, if there is any.
+fn missing_load(account: &AccountView, of_workflow: &str) -> Option<LoadProblem> {
+    let losses = || account.causes.iter().filter(|missing| missing.counts);
+    // The causes are sorted by amount, the largest first.
+    let main_cause = &losses().next()?.text;
+    let lost: f64 = losses().map(|missing| missing.amount).sum();
+
+    // Load that was skipped on purpose is left out, or it would make real losses look smaller.
+    let skipped = account.causes.iter().filter(|missing| missing.cause.is_intended());
+    let expected = account.planned - skipped.map(|missing| missing.amount).sum::<f64>();
+
+    let percentage = percent(lost, expected);
+    let mostly = if losses().count() > 1 { "mostly, " } else { "" };
+    Some(LoadProblem {
+        fraction: lost / expected,
+        reason: format!("{percentage} of the load{of_workflow} is missing: {mostly}{main_cause}"),
+    })
+}
+
+/// Detects VUs that spent their whole time in their setup. Setup time counts as load that was done,
+/// so [`missing_load`] does not necessarily notice them.
+fn stuck_in_setup(account: &AccountView, of_workflow: &str) -> Option<LoadProblem> {
+    let unfinished_setup: f64 = account
+        .causes
+        .iter()
+        .filter(|missing| missing.cause == LoadCause::SetupUnfinished)
+        .map(|missing| missing.amount)
+        .sum();
+    let spent_in_setup = account.done + unfinished_setup;
+    let otherwise_missing = account.missing - unfinished_setup;
+
+    // The setup is to blame only if nothing else, such as a stop, kept the VUs from running.
+    let is_stuck = account.iterations == 0
         && account.has_setup
-        && account.missing - unfinished < (account.done + unfinished) / 10.0
+        && otherwise_missing < spent_in_setup / 10.0
         && account.causes.iter().all(|missing| missing.counts);
-    is_idle.then(|| (1.0, format!("no iteration{name} began: `each_vu.setup` took all the time")))
+    is_stuck.then(|| LoadProblem {
+        fraction: 1.0,
+        reason: format!("no iteration{of_workflow} began: `each_vu.setup` took all the time"),
+    })
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a share")]
-fn limited(account: &AccountView, name: &str) -> Option<(f64, String)> {
-    let largest = account.limits.iter().max_by_key(|limit| limit.iterations)?;
+/// The iterations that reached one of Hyperscale's own limits, if any did.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn limited_iterations(account: &AccountView, of_workflow: &str) -> Option<LoadProblem> {
+    let main_limit = &account.limits.iter().max_by_key(|limit| limit.iterations)?.text;
     let limited: u64 = account.limits.iter().map(|limit| limit.iterations).sum();
-    let (part, why) = (share(limited, account.iterations), &largest.text);
-    let reason = format!("{part} of the iterations{name} reached a limit: {why}");
-    Some((limited as f64 / account.iterations as f64, reason))
+
+    let percentage = share(limited, account.iterations);
+    Some(LoadProblem {
+        fraction: limited as f64 / account.iterations as f64,
+        reason: format!(
+            "{percentage} of the iterations{of_workflow} reached a limit: {main_limit}"
+        ),
+    })
 }

@@ -2,22 +2,22 @@
 //! got its load and has known outcomes.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, Comparison, DatacenterFilter, DatacenterMetrics, Figures, LoadCause,
-    Source, SparseHistogram, Threshold, ThresholdResult, Unit, judge, matches_any,
+    Aggregate, DatacenterFilter, DatacenterMetrics, Figures, LoadCause, Source, SparseHistogram,
+    StepFigures, StepName, Threshold, ThresholdResult, Unit, judge, matches_any,
 };
 use hyperscale_plan::Plan;
 
-use crate::account::{counts, percent};
-use crate::format::many;
+use crate::account::counts_as_missing;
+use crate::threshold::{is_lower_bound, metric_source};
+use crate::verdict::assessment::{Assessment, Doubt};
 use crate::verdict::load::{
-    ALWAYS, Missing, Profile, Range, SentLoad, lowered_peak, missing_at_peak, missing_in_scope,
+    Missing, Profile, SentLoad, TimeRange, lowered_peak, missing_at_peak, missing_in_scope,
     while_running,
 };
-use crate::verdict::worst_case::{MetricSamples, steps_of};
+use crate::verdict::worst_case::{LostRequests, MetricSamples, Unanswered, covered_steps};
 use crate::verdict::{exceeds, max_missing};
 
 /// The load of a datacenter that the test asked for.
@@ -44,92 +44,6 @@ pub struct Evidence<'a> {
     pub sent: &'a [DatacenterLoad],
 }
 
-/// The reason why a threshold cannot be judged.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Doubt {
-    /// This share of the load in its scope is missing.
-    Missing(f64, LoadCause),
-    /// This share of the load at the peak of its scope, or of the whole test in its time, is
-    /// missing.
-    MissingPeak(f64, LoadCause),
-    /// The generator could not send this share of its requests.
-    Unsent(f64),
-    /// Its workflows were running during its time range, but none of their requests was due then.
-    NoRequests,
-    /// It covers this datacenter, which was left out.
-    LeftOut(String),
-    /// It may have failed only because this datacenter started later than the others.
-    Delayed(String),
-    /// This number of its requests were overdue when they were cancelled.
-    Unanswered(u64),
-    /// This number of iterations ended before recording its metric.
-    Unfinished(u64),
-    /// Up to this number of requests were lost with a worker or a datacenter.
-    Unreported(u64),
-}
-
-impl fmt::Display for Doubt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let part = |share: &f64| percent(*share, 1.0);
-        match self {
-            Self::Missing(share, cause) => {
-                write!(f, "{} of its load is missing: {}", part(share), cause.words().sentence)
-            }
-            Self::MissingPeak(share, cause) => {
-                write!(f, "{} of its peak load is missing: {}", part(share), cause.words().sentence)
-            }
-            Self::Unsent(share) => {
-                write!(f, "the generator could not send {} of its requests", part(share))
-            }
-            Self::NoRequests => f.write_str("no request was sent in its time"),
-            Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
-            Self::Delayed(datacenter) => {
-                write!(f, "{datacenter} started late, which alone could break it")
-            }
-            Self::Unanswered(count) => {
-                write!(f, "{} could break it", many(*count, "unanswered request"))
-            }
-            Self::Unfinished(count) => {
-                write!(f, "{} could break it", many(*count, "unfinished iteration"))
-            }
-            Self::Unreported(count) => {
-                write!(
-                    f,
-                    "up to {} of unknown outcome could break it: their metrics were lost",
-                    many(*count, "request")
-                )
-            }
-        }
-    }
-}
-
-/// The final evaluation of a threshold.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Assessment {
-    /// The measured value, and the result of comparing it with the limit.
-    pub judged: ThresholdResult,
-    /// Set if the threshold is not judged: it has then neither passed nor failed.
-    pub doubt: Option<Doubt>,
-    /// Set if it passes only because k6 would pass it.
-    pub warning: Option<String>,
-}
-
-impl Assessment {
-    /// Sort key by severity: passed, not judged, failed; then by value.
-    fn rank(&self, op: Comparison) -> (u8, f64) {
-        let state = if self.doubt.is_some() { 1 } else { 2 * u8::from(!self.judged.holds) };
-        let value = self.judged.value.unwrap_or(0.0);
-        (
-            state,
-            if matches!(op, Comparison::Greater | Comparison::GreaterEqual) {
-                -value
-            } else {
-                value
-            },
-        )
-    }
-}
-
 impl Evidence<'_> {
     /// Evaluates a threshold for the final verdict. `scopes` are the settled metrics of its time
     /// range, whose length is `over`.
@@ -140,268 +54,371 @@ impl Evidence<'_> {
         scopes: &[DatacenterMetrics<'_, SparseHistogram>],
         over: Duration,
     ) -> Assessment {
-        let within = |is_chosen: &dyn Fn(&str) -> bool| {
-            let scopes: Vec<_> =
-                scopes.iter().filter(|it| is_chosen(it.datacenter)).copied().collect();
-            let sent: Vec<_> = self.sent.iter().filter(|it| is_chosen(&it.datacenter)).collect();
-            self.together(threshold, &scopes, &sent, over)
+        let assess_datacenters = |is_selected: &dyn Fn(&str) -> bool| {
+            let evaluation = Evaluation {
+                job: *self,
+                threshold,
+                workflows: self.covered_workflows(threshold),
+                scopes: scopes
+                    .iter()
+                    .filter(|scope| is_selected(scope.datacenter))
+                    .copied()
+                    .collect(),
+                sent: self.sent.iter().filter(|load| is_selected(&load.datacenter)).collect(),
+                over,
+            };
+            evaluation.assess()
         };
-        let each = match &threshold.filter.datacenter {
-            DatacenterFilter::All => return within(&|_| true),
-            DatacenterFilter::Named(names) => return within(&|name| matches_any(names, name)),
+
+        match &threshold.filter.datacenter {
+            DatacenterFilter::All => assess_datacenters(&|_| true),
+            DatacenterFilter::Named(names) => assess_datacenters(&|name| matches_any(names, name)),
             DatacenterFilter::Each => {
-                self.sent.iter().map(|one| (one, within(&|name| name == one.datacenter)))
+                let assessments = self.sent.iter().filter_map(|load| {
+                    let assessment = assess_datacenters(&|name| name == load.datacenter);
+                    (!self.is_excused(load, &assessment)).then_some(assessment)
+                });
+                let worst = assessments.max_by(|a, b| a.cmp_severity(b, threshold));
+                // If all datacenters are excused, the threshold is evaluated without any data.
+                worst.unwrap_or_else(|| assess_datacenters(&|_| false))
             }
-        };
-        // `best_effort` tolerates a missing datacenter, but not a failure that was measured there.
-        let is_excused = |one: &DatacenterLoad, it: &Assessment| {
-            self.plan.run.best_effort.is_some()
-                && (one.is_lost || one.is_left_out)
-                && (it.judged.holds || it.judged.value.is_none() || one.is_left_out)
-        };
-        let is_waived = |one: &DatacenterLoad| one.is_left_out && max_missing(self.plan) >= 1.0;
-        let each = each.filter(|(one, it)| !is_excused(one, it) && !is_waived(one));
-        let worst = each.map(|(_, it)| it).max_by(|one, other| {
-            let [one, other] = [one, other].map(|it| it.rank(threshold.op));
-            one.0.cmp(&other.0).then(one.1.total_cmp(&other.1))
-        });
-        worst.unwrap_or_else(|| within(&|_| false))
+        }
     }
 
-    fn together(
+    /// Whether a threshold that applies to each datacenter may ignore this one.
+    fn is_excused(&self, datacenter: &DatacenterLoad, assessment: &Assessment) -> bool {
+        let is_best_effort = self.plan.run.best_effort.is_some();
+        if datacenter.is_left_out {
+            return is_best_effort || max_missing(self.plan) >= 1.0;
+        }
+
+        // `best_effort` tolerates a lost datacenter, but not a failure that was measured there.
+        is_best_effort && datacenter.is_lost && !is_measured_failure(assessment.judged)
+    }
+
+    /// The indices of the workflows whose load a threshold is about: those that produce its metric,
+    /// or, if none is known to, all that its filter allows.
+    fn covered_workflows(&self, threshold: &Threshold) -> BTreeSet<usize> {
+        let plan = self.plan;
+        let filter = &threshold.filter;
+        let workflow_if_selected =
+            |step: &StepName| filter.chooses(step).then_some(usize::from(step.workflow.0));
+
+        let producers: BTreeSet<usize> = match metric_source(threshold) {
+            Some(Source::Request) => plan.steps.iter().filter_map(workflow_if_selected).collect(),
+            // Scripts define their checks at run time, so those appear only as series.
+            Some(Source::Check) => plan
+                .checks
+                .iter()
+                .filter(|check| matches_any(&filter.check, &check.name))
+                .filter_map(|check| workflow_if_selected(plan.steps.get(check.step.get())?))
+                .chain(self.workflows_with_series(threshold))
+                .collect(),
+            Some(Source::Load) | None => self.workflows_with_series(threshold).collect(),
+        };
+        if !producers.is_empty() {
+            return producers;
+        }
+
+        plan.workflows
+            .iter()
+            .enumerate()
+            .filter(|(_, workflow)| matches_any(&filter.workflow, &workflow.name))
+            .map(|(index, _)| index)
+            .collect()
+    }
+
+    /// The indices of the workflows that recorded a series that a threshold selects.
+    fn workflows_with_series(&self, threshold: &Threshold) -> impl Iterator<Item = usize> {
+        let keys = self.totals.series.iter().map(|(key, _)| key);
+        keys.filter(|key| key.metric == threshold.metric && threshold.filter.chooses_series(key))
+            .filter_map(|key| key.tags.get("workflow"))
+            .filter_map(|name| {
+                self.plan.workflows.iter().position(|workflow| workflow.name == name)
+            })
+    }
+
+    /// For each of these workflows, its load in each of these datacenters.
+    fn profiles<'s>(
         &self,
-        threshold: &Threshold,
-        scopes: &[DatacenterMetrics<'_, SparseHistogram>],
-        sent: &[&DatacenterLoad],
-        over: Duration,
-    ) -> Assessment {
-        let judged = judge(threshold, self.plan.names(), scopes, over, true);
-        let workflows = self.workflows_of(threshold);
-        let steps = steps_of(threshold, self.plan, scopes, |index| workflows.contains(&index));
-        let sampled = MetricSamples::new(threshold, self.plan, scopes, &steps);
-        let is_left_out = !sent.is_empty() && sent.iter().all(|it| it.is_left_out);
+        workflows: impl Iterator<Item = usize>,
+        datacenters: &[&'s DatacenterLoad],
+    ) -> Vec<Vec<Profile<'s>>> {
+        let mut profiles = Vec::new();
+        for index in workflows {
+            let Some(workflow) = self.plan.workflows.get(index) else { continue };
+            let loads = datacenters.iter().filter_map(|datacenter| datacenter.workflows.get(index));
+            profiles.push(loads.map(|sent| Profile::new(&workflow.load, sent)).collect());
+        }
+        profiles
+    }
+}
+
+/// The evaluation of one threshold over a selection of datacenters, whose metrics are merged.
+struct Evaluation<'a> {
+    job: Evidence<'a>,
+    threshold: &'a Threshold,
+    /// The indices of the workflows that the threshold covers.
+    workflows: BTreeSet<usize>,
+    /// The metrics of the selected datacenters in the threshold's time range.
+    scopes: Vec<DatacenterMetrics<'a, SparseHistogram>>,
+    /// The load of the selected datacenters.
+    sent: Vec<&'a DatacenterLoad>,
+    /// The length of the threshold's time range.
+    over: Duration,
+}
+
+impl Evaluation<'_> {
+    /// Compares the measured value with the limit, and looks for a reason to doubt the result.
+    fn assess(&self) -> Assessment {
+        let Self { threshold, over, .. } = *self;
+        let plan = self.job.plan;
+        let result = judge(threshold, plan.names(), &self.scopes, over, true);
+
         // Missing load does not excuse a measured failure.
-        let has_failed = !judged.holds && judged.value.is_some() && !is_left_out;
-        let policies = self.plan.policies();
-        let mut assessment = Assessment { judged, doubt: None, warning: None };
-        if has_failed {
-            assessment.doubt = self.delayed(threshold, (scopes, sent), &workflows, over);
-            return assessment;
+        let is_left_out = !self.sent.is_empty() && self.sent.iter().all(|load| load.is_left_out);
+        if is_measured_failure(result) && !is_left_out {
+            return Assessment { judged: result, doubt: self.delayed_datacenter(), warning: None };
         }
-        let is_unanswered = sampled.could_break((0.0, 0), true, over);
-        if policies.passes_without_data && !sampled.has_data() && threshold.unit == Unit::SHARE {
-            assessment.warning = Some("it has no data, and passes as in k6".to_owned());
-        } else if policies.ignores_unanswered && is_unanswered {
-            let doubt = Doubt::Unanswered(sampled.unknown());
-            assessment.warning = Some(format!("{doubt}, but it passes as in k6"));
+
+        let steps =
+            covered_steps(threshold, plan, &self.scopes, |index| self.workflows.contains(&index));
+        let samples = MetricSamples::new(threshold, plan, &self.scopes, &steps);
+        let warning = self.compatibility_warning(&samples);
+
+        // `max_missing: 100%` accepts whatever was measured.
+        if max_missing(plan) >= 1.0 {
+            return Assessment { judged: result, doubt: None, warning };
         }
-        let allowed = max_missing(self.plan);
-        if allowed >= 1.0 {
-            return assessment;
-        }
-        let source = BuiltIn::named(&threshold.metric).map(|it| it.definition().source);
-        let profiles = self.profiles(workflows.iter().copied(), sent);
-        let unsent = || {
-            let share = unsent_share(&steps);
-            (!policies.excuses_generator_limits && exceeds(share, allowed))
-                .then_some(Doubt::Unsent(share))
-        };
-        let unanswered = || {
-            let has_no_data = judged.value.is_none() && sampled.unknown() > 0;
-            let doubt = if source.is_some() { Doubt::Unanswered } else { Doubt::Unfinished };
-            (!policies.ignores_unanswered && (has_no_data || is_unanswered))
-                .then(|| doubt(sampled.unknown()))
-        };
-        let unreported = || {
-            let (range, counts) = (during(threshold).unwrap_or(ALWAYS), self.counts_for(threshold));
-            let lost: f64 = profiles.iter().flatten().map(|it| it.unreported(range, &counts)).sum();
-            let reported = self.requests_of(&workflows, scopes);
-            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
-            let doubt = Doubt::Unreported(lost.ceil() as u64);
-            let is_of_requests = source != Some(Source::Load);
-            (is_of_requests
-                && sampled.could_break((lost, reported), !policies.ignores_unanswered, over))
-            .then_some(doubt)
-        };
-        // A count of zero would pass, but it may only mean that all VUs hang.
-        let silent = || {
-            let runs =
-                during(threshold).and_then(|range| while_running(&profiles, range)).is_some();
-            let is_of_requests = matches!(source, Some(Source::Request | Source::Check));
-            let is_silent = runs && is_of_requests && self.requests_of(&workflows, scopes) == 0;
-            (is_silent && judged.holds).then_some(Doubt::NoRequests)
-        };
-        let missing = self.missing_load(threshold, &profiles, sent);
-        assessment.doubt =
-            missing.or_else(unsent).or_else(unanswered).or_else(unreported).or_else(silent);
-        assessment
+
+        let profiles = self.job.profiles(self.workflows.iter().copied(), &self.sent);
+        let doubt = self
+            .missing_load(&profiles)
+            .or_else(|| self.unsent_requests(&steps))
+            .or_else(|| self.unanswered_requests(&samples, result))
+            .or_else(|| self.unreported_requests(&samples, &profiles))
+            .or_else(|| self.pass_without_requests(&profiles, result));
+        Assessment { judged: result, doubt, warning }
     }
 
-    /// The late datacenter, if a lower limit on a rate or a count would hold without its delay.
-    fn delayed(
+    /// A warning about a problem that the plan's policies ignore, because k6 does.
+    fn compatibility_warning(&self, samples: &MetricSamples<'_>) -> Option<String> {
+        let policies = self.job.plan.policies();
+        if policies.passes_without_data && !samples.has_data() && self.threshold.unit == Unit::SHARE
+        {
+            Some("it has no data, and passes as in k6".to_owned())
+        } else if policies.ignores_unanswered && samples.could_fail_by_unanswered(self.over) {
+            let doubt = Doubt::Unanswered(samples.unknown_count());
+            Some(format!("{doubt}, but it passes as in k6"))
+        } else {
+            None
+        }
+    }
+
+    /// A doubt if the generator could not send too many of the covered requests.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn unsent_requests(&self, steps: &[&StepFigures<SparseHistogram>]) -> Option<Doubt> {
+        if self.job.plan.policies().excuses_generator_limits {
+            return None;
+        }
+
+        let unsent: u64 = steps.iter().map(|step| step.unsent).sum();
+        let sent: u64 = steps.iter().map(|step| step.outcomes.total()).sum();
+        let fraction = unsent as f64 / (unsent + sent).max(1) as f64;
+        exceeds(fraction, max_missing(self.job.plan)).then_some(Doubt::Unsent(fraction))
+    }
+
+    /// A doubt if requests or iterations that never ended could make the threshold fail.
+    fn unanswered_requests(
         &self,
-        threshold: &Threshold,
-        (scopes, sent): (&[DatacenterMetrics<'_, SparseHistogram>], &[&DatacenterLoad]),
-        workflows: &BTreeSet<usize>,
-        over: Duration,
+        samples: &MetricSamples<'_>,
+        result: ThresholdResult,
     ) -> Option<Doubt> {
-        let loads = sent.iter().flat_map(|one| {
-            workflows.iter().filter_map(move |index| Some((one, one.workflows.get(*index)?)))
+        if self.job.plan.policies().ignores_unanswered {
+            return None;
+        }
+
+        let unknown = samples.unknown_count();
+        let has_only_unknown = result.value.is_none() && unknown > 0;
+        if !has_only_unknown && !samples.could_fail_by_unanswered(self.over) {
+            return None;
+        }
+
+        let is_built_in = metric_source(self.threshold).is_some();
+        Some(if is_built_in { Doubt::Unanswered(unknown) } else { Doubt::Unfinished(unknown) })
+    }
+
+    /// A doubt if requests whose metrics were lost could make the threshold fail.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
+    fn unreported_requests(
+        &self,
+        samples: &MetricSamples<'_>,
+        profiles: &[Vec<Profile<'_>>],
+    ) -> Option<Doubt> {
+        if metric_source(self.threshold) == Some(Source::Load) {
+            return None;
+        }
+
+        let range = self.time_range().unwrap_or(TimeRange::WHOLE_TEST);
+        let counts = |cause| self.counts_as_missing(cause);
+        let unreported: f64 =
+            profiles.iter().flatten().map(|profile| profile.unreported(range, &counts)).sum();
+        let lost = LostRequests { unreported, reported: self.reported_requests() };
+
+        let unanswered = if self.job.plan.policies().ignores_unanswered {
+            Unanswered::Ignored
+        } else {
+            Unanswered::Counted
+        };
+        samples
+            .could_fail(lost, unanswered, self.over)
+            .then_some(Doubt::Unreported(unreported.ceil() as u64))
+    }
+
+    /// A doubt if the threshold passes in a time range in which its workflows ran without a
+    /// request. A count of zero would pass, but it may only mean that all VUs hang.
+    fn pass_without_requests(
+        &self,
+        profiles: &[Vec<Profile<'_>>],
+        result: ThresholdResult,
+    ) -> Option<Doubt> {
+        let was_running = while_running(profiles, self.time_range()?).is_some();
+        let needs_requests =
+            matches!(metric_source(self.threshold), Some(Source::Request | Source::Check));
+        let is_silent = was_running && needs_requests && self.reported_requests() == 0;
+        (is_silent && result.holds).then_some(Doubt::NoRequests)
+    }
+
+    /// A doubt about a failure, if a lower bound on a rate or a count might have passed without the
+    /// delay of the datacenter that was furthest behind.
+    fn delayed_datacenter(&self) -> Option<Doubt> {
+        let Self { threshold, job, .. } = *self;
+        let loads = self.sent.iter().flat_map(|datacenter| {
+            let covered =
+                self.workflows.iter().filter_map(|index| datacenter.workflows.get(*index));
+            covered.map(move |load| (&datacenter.datacenter, load))
         });
-        let (late, load) = loads.max_by_key(|(_, load)| load.behind)?;
-        let is_floor = matches!(threshold.op, Comparison::Greater | Comparison::GreaterEqual);
-        (is_floor && !load.behind.is_zero() && max_missing(self.plan) < 1.0).then_some(())?;
-        let could_hold = match (threshold.aggregate, threshold.during) {
+        let (datacenter, load) = loads.max_by_key(|(_, load)| load.behind)?;
+
+        let delay_matters =
+            is_lower_bound(threshold) && !load.behind.is_zero() && max_missing(job.plan) < 1.0;
+        if !delay_matters {
+            return None;
+        }
+
+        let could_pass = match (threshold.aggregate, threshold.during) {
+            // The delay made the job longer, and so lowered its mean rate.
             (Aggregate::Rate, None) => {
-                let over = over.saturating_sub(load.behind);
-                judge(threshold, self.plan.names(), scopes, over, true).holds
+                let without_delay = self.over.saturating_sub(load.behind);
+                judge(threshold, job.plan.names(), &self.scopes, without_delay, true).holds
             }
+            // The time range may have begun before the datacenter did.
             (Aggregate::Rate | Aggregate::Count, Some((from, _))) => {
-                from < load.running.0 + load.behind
+                let (first_start, _) = load.running;
+                from < first_start + load.behind
             }
             _ => false,
         };
-        could_hold.then(|| Doubt::Delayed(late.datacenter.clone()))
+        could_pass.then(|| Doubt::Delayed(datacenter.clone()))
     }
 
-    /// The load that a threshold needs and did not get. `own` has the profiles of its workflows in
-    /// its datacenters.
-    fn missing_load(
-        &self,
-        threshold: &Threshold,
-        own: &[Vec<Profile<'_>>],
-        sent: &[&DatacenterLoad],
-    ) -> Option<Doubt> {
-        if let Some(left_out) = sent.iter().find(|it| it.is_left_out)
-            && threshold.filter.datacenter != DatacenterFilter::All
+    /// A doubt if the threshold did not get the load that it needs. `own` has the profiles of its
+    /// workflows in its datacenters.
+    fn missing_load(&self, own: &[Vec<Profile<'_>>]) -> Option<Doubt> {
+        if let Some(left_out) = self.sent.iter().find(|load| load.is_left_out)
+            && self.threshold.filter.datacenter != DatacenterFilter::All
         {
             return Some(Doubt::LeftOut(left_out.datacenter.clone()));
         }
+
         // All workflows and datacenters share the target: one may measure the effect of another's
         // spike.
-        let all =
-            self.profiles(0..self.plan.workflows.len(), &self.sent.iter().collect::<Vec<_>>());
-        let late = || {
-            let [own_on_time, all_on_time] = [own, &all].map(|workflows| {
-                let of = |one: &Vec<_>| one.iter().map(Profile::on_time).collect();
-                workflows.iter().map(of).collect::<Vec<Vec<_>>>()
-            });
-            if threshold.during.is_some() {
-                return self.missing_of(threshold, &own_on_time, &all_on_time);
-            }
-            // Without a `during`, the threshold also covers a peak that came late.
-            let ranges = while_running(&own_on_time, ALWAYS).zip(while_running(own, ALWAYS))?;
-            let lowered = lowered_peak(&all, ranges).filter(|it| self.is_too_much(it));
-            lowered.map(|it| Doubt::MissingPeak(it.share, it.cause))
-        };
-        self.missing_of(threshold, own, &all).or_else(late)
+        let all_datacenters: Vec<_> = self.job.sent.iter().collect();
+        let all = self.job.profiles(0..self.job.plan.workflows.len(), &all_datacenters);
+        self.missing_in_scope_or_peak(own, &all).or_else(|| self.missing_by_late_start(own, &all))
     }
 
-    /// Load that is missing in a threshold's scope, at its peak, or at the peak of `all` load in
-    /// its time range.
-    fn missing_of(
+    /// Looks for too much missing load in the threshold's scope, then at the peak of that scope,
+    /// and then at the peak of `all` load in the same time.
+    fn missing_in_scope_or_peak(
         &self,
-        threshold: &Threshold,
         own: &[Vec<Profile<'_>>],
         all: &[Vec<Profile<'_>>],
     ) -> Option<Doubt> {
         let is_too_much = |missing: &Missing| self.is_too_much(missing);
-        let (during, counts_here) = (during(threshold), self.counts_for(threshold));
-        if let Some(it) = missing_in_scope(own, during, &counts_here).filter(is_too_much) {
-            return Some(Doubt::Missing(it.share, it.cause));
+        let counts_for_threshold = |cause| self.counts_as_missing(cause);
+        let counts_for_job = |cause| counts_as_missing(self.job.plan, cause);
+
+        let in_scope = missing_in_scope(own, self.time_range(), &counts_for_threshold);
+        if let Some(missing) = in_scope.filter(is_too_much) {
+            return Some(Doubt::Missing(missing.share, missing.cause));
         }
-        let range = while_running(own, during.unwrap_or(ALWAYS))?;
-        let of_all =
-            || missing_at_peak(all, range, &|cause| counts(self.plan, cause)).filter(is_too_much);
-        let at_peak = missing_at_peak(own, range, &counts_here).filter(is_too_much).or_else(of_all);
-        at_peak.map(|it| Doubt::MissingPeak(it.share, it.cause))
+
+        let range = while_running(own, self.time_range().unwrap_or(TimeRange::WHOLE_TEST))?;
+        let missing = missing_at_peak(own, range, &counts_for_threshold)
+            .filter(is_too_much)
+            .or_else(|| missing_at_peak(all, range, &counts_for_job).filter(is_too_much))?;
+        Some(Doubt::MissingPeak(missing.share, missing.cause))
+    }
+
+    /// Looks for load that was sent, but too late to fall into the threshold's time range, or to
+    /// coincide with other load as planned.
+    fn missing_by_late_start(
+        &self,
+        own: &[Vec<Profile<'_>>],
+        all: &[Vec<Profile<'_>>],
+    ) -> Option<Doubt> {
+        let own_on_time = on_time(own);
+        if self.threshold.during.is_some() {
+            return self.missing_in_scope_or_peak(&own_on_time, &on_time(all));
+        }
+
+        // Without a `during`, the threshold also covers a peak that came late, so only the height
+        // of the peak matters.
+        let planned = while_running(&own_on_time, TimeRange::WHOLE_TEST)?;
+        let actual = while_running(own, TimeRange::WHOLE_TEST)?;
+        let missing = lowered_peak(all, planned, actual)?;
+        self.is_too_much(&missing).then_some(Doubt::MissingPeak(missing.share, missing.cause))
     }
 
     fn is_too_much(&self, missing: &Missing) -> bool {
-        exceeds(missing.share, max_missing(self.plan))
+        exceeds(missing.share, max_missing(self.job.plan))
     }
 
-    /// The causes of missing load that count for a threshold. A threshold that names a datacenter
-    /// needs it, even with `best_effort`.
-    fn counts_for(&self, threshold: &Threshold) -> impl Fn(LoadCause) -> bool {
-        let is_named = matches!(threshold.filter.datacenter, DatacenterFilter::Named(_));
-        move |cause| counts(self.plan, cause) || (is_named && cause == LoadCause::BestEffort)
+    /// Whether a cause of missing load counts for the threshold. A threshold that names a
+    /// datacenter needs that datacenter, even with `best_effort`.
+    fn counts_as_missing(&self, cause: LoadCause) -> bool {
+        let is_named = matches!(self.threshold.filter.datacenter, DatacenterFilter::Named(_));
+        counts_as_missing(self.job.plan, cause) || (is_named && cause == LoadCause::BestEffort)
     }
 
-    /// The load of each of these workflows in each of these datacenters.
-    fn profiles<'s>(
-        &self,
-        workflows: impl Iterator<Item = usize>,
-        sent: &[&'s DatacenterLoad],
-    ) -> Vec<Vec<Profile<'s>>> {
-        let of = |index: usize| {
-            let load = &self.plan.workflows.get(index)?.load;
-            Some(
-                sent.iter()
-                    .filter_map(|it| Some(Profile::new(load, it.workflows.get(index)?)))
-                    .collect(),
-            )
-        };
-        workflows.filter_map(of).collect()
-    }
-
-    /// The indices of the workflows whose load a threshold is about.
-    fn workflows_of(&self, threshold: &Threshold) -> BTreeSet<usize> {
-        let (plan, filter) = (self.plan, &threshold.filter);
-        let of_step = |step: &hyperscale_metrics::StepName| {
-            filter.chooses(step).then_some(usize::from(step.workflow.0))
-        };
-        let series = self.totals.series.iter().map(|(key, _)| key);
-        let series =
-            series.filter(|key| key.metric == threshold.metric && filter.chooses_series(key));
-        let of_series = series.filter_map(|key| {
-            plan.workflows.iter().position(|it| Some(it.name.as_str()) == key.tags.get("workflow"))
-        });
-        let known: BTreeSet<usize> = match BuiltIn::named(&threshold.metric)
-            .map(|it| it.definition().source)
-        {
-            Some(Source::Request) => plan.steps.iter().filter_map(of_step).collect(),
-            Some(Source::Check) => {
-                let checks = plan.checks.iter().filter(|it| matches_any(&filter.check, &it.name));
-                checks
-                    .filter_map(|it| of_step(plan.steps.get(it.step.get())?))
-                    .chain(of_series)
-                    .collect()
+    /// The number of requests of all steps in the covered workflows.
+    fn reported_requests(&self) -> u64 {
+        let mut requests = 0;
+        for (index, stats) in self.scopes.iter().flat_map(|scope| &scope.figures.steps) {
+            if let Some(step) = self.job.plan.steps.get(index.get())
+                && self.workflows.contains(&usize::from(step.workflow.0))
+            {
+                requests += stats.outcomes.total();
             }
-            Some(Source::Load) | None => of_series.collect(),
-        };
-        let all = plan
-            .workflows
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| matches_any(&filter.workflow, &it.name));
-        if known.is_empty() { all.map(|(index, _)| index).collect() } else { known }
+        }
+        requests
     }
 
-    fn requests_of(
-        &self,
-        workflows: &BTreeSet<usize>,
-        scopes: &[DatacenterMetrics<'_, SparseHistogram>],
-    ) -> u64 {
-        let steps = scopes.iter().flat_map(|scope| &scope.figures.steps).filter(|(index, _)| {
-            self.plan
-                .steps
-                .get(index.get())
-                .is_some_and(|it| workflows.contains(&usize::from(it.workflow.0)))
-        });
-        steps.map(|(_, step)| step.outcomes.total()).sum()
+    /// The threshold's `during`, or `None` if it applies to the whole test.
+    fn time_range(&self) -> Option<TimeRange> {
+        self.threshold.during.map(|(from, to)| TimeRange::between(from, to))
     }
 }
 
-fn during(threshold: &Threshold) -> Option<Range> {
-    threshold.during.map(|(from, to)| (from.as_secs_f64(), to.as_secs_f64()))
+/// Whether a threshold fails because of its value, and not for lack of data.
+const fn is_measured_failure(result: ThresholdResult) -> bool {
+    !result.holds && result.value.is_some()
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a share")]
-fn unsent_share(steps: &[&hyperscale_metrics::StepFigures<SparseHistogram>]) -> f64 {
-    let unsent: u64 = steps.iter().map(|step| step.unsent).sum();
-    let sent: u64 = steps.iter().map(|step| step.outcomes.total()).sum();
-    unsent as f64 / (unsent + sent).max(1) as f64
+/// Moves all profiles to the times for which they were planned.
+fn on_time<'a>(workflows: &[Vec<Profile<'a>>]) -> Vec<Vec<Profile<'a>>> {
+    workflows.iter().map(|profiles| profiles.iter().map(Profile::on_time).collect()).collect()
 }
 
 /// Whether the unanswered requests in these metrics could make a threshold fail.
@@ -411,6 +428,6 @@ pub(crate) fn is_undecided(
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
     over: Duration,
 ) -> bool {
-    let steps = steps_of(threshold, plan, scopes, |_| true);
-    MetricSamples::new(threshold, plan, scopes, &steps).could_break((0.0, 0), true, over)
+    let steps = covered_steps(threshold, plan, scopes, |_| true);
+    MetricSamples::new(threshold, plan, scopes, &steps).could_fail_by_unanswered(over)
 }

@@ -1,4 +1,4 @@
-//! Failed requests that no threshold judges.
+//! Failed requests that no threshold covers.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_plan::Plan;
 
-/// The first line of a summary mentions unjudged failures if they are at least one in this many
+/// The first line of a summary mentions these failures if they are at least one in this many
 /// requests of a workflow.
 const MANY_FROM: u64 = 20;
 
@@ -24,6 +24,7 @@ impl UnjudgedFailures {
     }
 
     /// Removes the failures that a threshold selects; `scopes` are the metrics of its time range.
+    // RENAME: remove_covered_by
     pub fn judge(
         &mut self,
         threshold: &Threshold,
@@ -38,15 +39,17 @@ impl UnjudgedFailures {
         if threshold.metric != BuiltIn::Failed.definition().name {
             return;
         }
+
         let scopes = scopes.iter().filter(|scope| match &threshold.filter.datacenter {
             DatacenterFilter::Named(names) => matches_any(names, scope.datacenter),
             DatacenterFilter::All | DatacenterFilter::Each => true,
         });
-        for (index, step) in scopes.flat_map(|scope| &scope.figures.steps) {
-            let is_chosen =
-                plan.steps.get(index.get()).is_some_and(|it| threshold.filter.chooses(it));
-            if let Some(left) = self.0.get_mut(index).filter(|_| is_chosen) {
-                *left = left.saturating_sub(step.outcomes.failed());
+        for (index, stats) in scopes.flat_map(|scope| &scope.figures.steps) {
+            if let Some(step) = plan.steps.get(index.get())
+                && threshold.filter.chooses(step)
+                && let Some(uncovered) = self.0.get_mut(index)
+            {
+                *uncovered = uncovered.saturating_sub(stats.outcomes.failed());
             }
         }
     }
@@ -61,12 +64,13 @@ impl UnjudgedFailures {
     #[must_use]
     pub fn are_many(&self, plan: &Plan, totals: &Figures<SparseHistogram>) -> bool {
         let mut workflows = BTreeMap::<_, (u64, u64)>::new();
-        for (index, step) in &totals.steps {
-            let workflow = plan.steps.get(index.get()).map(|it| it.workflow);
+        for (index, stats) in &totals.steps {
+            let workflow = plan.steps.get(index.get()).map(|step| step.workflow);
             let (failed, ended) = workflows.entry(workflow).or_default();
             *failed += self.0.get(index).copied().unwrap_or(0);
-            *ended += step.outcomes.ended();
+            *ended += stats.outcomes.ended();
         }
+
         workflows.values().any(|(failed, ended)| *failed > 0 && failed * MANY_FROM >= *ended)
     }
 }

@@ -1,4 +1,10 @@
 //! Computes the load that is missing in a threshold's scope, and at the peak of that scope.
+//!
+//! A [`Profile`] draws the planned load over time as straight [`Segment`]s, so the load of any time
+//! range is the area below them. The peak is checked separately, because a short spike is a small
+//! part of that area, and could be missed entirely within `max_missing`.
+//!
+//! A parameter named `counts` tells whether a cause of missing load counts toward `max_missing`.
 
 use std::time::Duration;
 
@@ -8,8 +14,37 @@ use hyperscale_plan::{Load, LoadKind, Stage};
 /// The peak is where the planned load is at least this share of its highest value.
 const PEAK_FROM: f64 = 0.9;
 
-/// Start and end, in seconds of test time.
-pub(super) type Range = (f64, f64);
+/// A range of test time, in seconds. It is empty unless `from < to`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TimeRange {
+    from: f64,
+    to: f64,
+}
+
+impl TimeRange {
+    pub(super) const WHOLE_TEST: Self = Self { from: 0.0, to: f64::INFINITY };
+
+    pub(super) const fn between(from: Duration, to: Duration) -> Self {
+        Self { from: from.as_secs_f64(), to: to.as_secs_f64() }
+    }
+
+    fn length(self) -> f64 {
+        self.to - self.from
+    }
+
+    const fn overlap(self, other: Self) -> Self {
+        Self { from: self.from.max(other.from), to: self.to.min(other.to) }
+    }
+
+    /// The smallest range that contains both ranges.
+    const fn span(self, other: Self) -> Self {
+        Self { from: self.from.min(other.from), to: self.to.max(other.to) }
+    }
+
+    fn earlier_by(self, seconds: f64) -> Self {
+        Self { from: self.from - seconds, to: self.to - seconds }
+    }
+}
 
 /// The load that one workflow sent in one datacenter. All times are test times.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -29,6 +64,7 @@ pub struct SentLoad {
     /// requests.
     pub unreported: Vec<Shortfall>,
     /// Present if the workflow has a fixed number of iterations.
+    // RENAME: stalls
     pub standstills: Option<VuStalls>,
 }
 
@@ -45,35 +81,63 @@ pub struct VuStalls {
 /// A linear segment of a planned load.
 #[derive(Debug, Clone, Copy)]
 struct Segment {
-    time: Range,
-    level: (f64, f64),
+    time: TimeRange,
+    start_level: f64,
+    end_level: f64,
 }
 
 impl Segment {
-    fn at(self, at: f64) -> f64 {
-        let ((from, to), (first, last)) = (self.time, self.level);
-        first + (last - first) * (at - from) / (to - from)
+    fn level_at(self, time: f64) -> f64 {
+        let rise = self.end_level - self.start_level;
+        self.start_level + rise * (time - self.time.from) / self.time.length()
     }
 
-    fn area(self, range: Range) -> f64 {
-        let (from, to) = overlap(self.time, range);
-        if from < to { f64::midpoint(self.at(from), self.at(to)) * (to - from) } else { 0.0 }
+    /// The amount of load that this segment plans within a range.
+    fn area(self, range: TimeRange) -> f64 {
+        let TimeRange { from, to } = self.time.overlap(range);
+        if from < to {
+            f64::midpoint(self.level_at(from), self.level_at(to)) * (to - from)
+        } else {
+            0.0
+        }
+    }
+
+    /// The time in which this segment is at `level` or above.
+    fn time_above(self, level: f64) -> Option<TimeRange> {
+        let Self { time, start_level, end_level } = self;
+        let crossing =
+            || time.from + time.length() * (level - start_level) / (end_level - start_level);
+
+        match (start_level >= level, end_level >= level) {
+            (true, true) => Some(time),
+            (true, false) => Some(TimeRange { to: crossing(), ..time }),
+            (false, true) => Some(TimeRange { from: crossing(), ..time }),
+            (false, false) => None,
+        }
     }
 }
 
-fn overlap(one: Range, other: Range) -> Range {
-    (one.0.max(other.0), one.1.min(other.1))
-}
+/// Converts the stages of a load to segments.
+fn stage_segments<T: Copy + Into<f64>>(
+    start: Duration,
+    initial_level: T,
+    stages: &[Stage<T>],
+) -> Vec<Segment> {
+    let mut segments = Vec::new();
+    let mut from = start.as_secs_f64();
+    let mut start_level = initial_level.into();
 
-fn segments<T: Copy + Into<f64>>(mut at: f64, first: T, stages: &[Stage<T>]) -> Vec<Segment> {
-    let mut from = first.into();
-    let segments = stages.iter().map(|stage| {
-        let segment =
-            Segment { time: (at, at + stage.over.as_secs_f64()), level: (from, stage.to.into()) };
-        (at, from) = (segment.time.1, segment.level.1);
-        segment
-    });
-    segments.filter(|segment| segment.time.0 < segment.time.1).collect()
+    for stage in stages {
+        let to = from + stage.over.as_secs_f64();
+        let end_level = stage.to.into();
+        // A stage without a duration only makes the level jump.
+        if from < to {
+            segments.push(Segment { time: TimeRange { from, to }, start_level, end_level });
+        }
+        from = to;
+        start_level = end_level;
+    }
+    segments
 }
 
 /// The planned load of a workflow in a datacenter over time, in the unit of its account per second.
@@ -91,27 +155,33 @@ impl<'a> Profile<'a> {
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
     pub(super) fn new(load: &Load, sent: &'a SentLoad) -> Self {
         let (start, end) = sent.running;
-        let steady = |over| segments(start.as_secs_f64(), 1.0, &[Stage { to: 1.0, over }]);
+        let steady = |over| stage_segments(start, 1.0, &[Stage { to: 1.0, over }]);
         let segments = match load {
-            Load::RampingVus { start_vus, stages, .. } => {
-                segments(start.as_secs_f64(), *start_vus, stages)
-            }
+            Load::RampingVus { start_vus, stages, .. } => stage_segments(start, *start_vus, stages),
             Load::RampingArrivalRate { start_rate, stages, .. } => {
-                segments(start.as_secs_f64(), *start_rate, stages)
+                stage_segments(start, *start_rate, stages)
             }
             // A fixed number of iterations has no schedule, so spread it over the time that it
             // took.
             _ if load.kind() == LoadKind::Iterations => steady(end.saturating_sub(start)),
             _ => steady(load.duration()),
         };
-        let (shortfalls, behind) = (&sent.shortfalls[..], sent.behind.as_secs_f64());
-        let mut profile = Self { kind: load.kind(), segments, shortfalls, behind, sent };
-        let area = profile.planned(ALWAYS);
+        let mut profile = Self {
+            kind: load.kind(),
+            segments,
+            shortfalls: &sent.shortfalls,
+            behind: sent.behind.as_secs_f64(),
+            sent,
+        };
+
+        // So far, the segments have only the shape of the load. Scale them so that their area is
+        // the amount that was planned for this datacenter.
+        let area = profile.planned(TimeRange::WHOLE_TEST);
         let scale = if area > 0.0 { sent.account.planned as f64 / area } else { 0.0 };
-        profile
-            .segments
-            .iter_mut()
-            .for_each(|it| it.level = (it.level.0 * scale, it.level.1 * scale));
+        for segment in &mut profile.segments {
+            segment.start_level *= scale;
+            segment.end_level *= scale;
+        }
         profile
     }
 
@@ -119,11 +189,12 @@ impl<'a> Profile<'a> {
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
     fn at_target(&self) -> Self {
         let Some(VuStalls { vus, times }) = &self.sent.standstills else { return self.clone() };
+
         let level = vu_micros(*vus, Duration::from_secs(1)) as f64;
         let segments = self
             .segments
             .iter()
-            .map(|segment| Segment { level: (level, level), ..*segment })
+            .map(|segment| Segment { start_level: level, end_level: level, ..*segment })
             .collect();
         Self { kind: LoadKind::Looping, segments, shortfalls: times, ..*self }
     }
@@ -131,66 +202,78 @@ impl<'a> Profile<'a> {
     /// The load at its planned times, with a late start as the only missing load.
     pub(super) fn on_time(&self) -> Self {
         let late = self.sent.late.as_secs_f64();
-        let earlier = |it: &Segment| Segment { time: (it.time.0 - late, it.time.1 - late), ..*it };
+        let earlier =
+            |segment: &Segment| Segment { time: segment.time.earlier_by(late), ..*segment };
         let segments = self.segments.iter().map(earlier).collect();
         Self { segments, shortfalls: &[], behind: late, ..*self }
     }
 
-    fn planned(&self, range: Range) -> f64 {
+    fn planned(&self, range: TimeRange) -> f64 {
         self.segments.iter().map(|segment| segment.area(range)).sum()
     }
 
-    /// The load at both ends of a range, which must lie within one segment.
-    fn levels(&self, (from, to): Range) -> (f64, f64) {
-        let segment =
-            self.segments.iter().find(|segment| segment.time.0 <= from && to <= segment.time.1);
-        segment.map_or((0.0, 0.0), |segment| (segment.at(from), segment.at(to)))
+    /// The segment that contains all of a range, if there is one.
+    fn segment_containing(&self, range: TimeRange) -> Option<&Segment> {
+        self.segments
+            .iter()
+            .find(|segment| segment.time.from <= range.from && range.to <= segment.time.to)
     }
 
     /// The part of a shortfall that was due in a range: in proportion to the planned load, or
     /// evenly if none is planned.
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    fn part_of(&self, it: &Shortfall, range: Range) -> f64 {
-        let time = (it.from.as_secs_f64(), it.to.as_secs_f64());
-        let (planned, (from, to)) = (self.planned(time), overlap(time, range));
-        let share = if planned > 0.0 {
-            self.planned((from, to)) / planned
-        } else if it.from < it.to {
-            (to - from).max(0.0) / (time.1 - time.0)
+    fn amount_within(&self, shortfall: &Shortfall, range: TimeRange) -> f64 {
+        let time = TimeRange::between(shortfall.from, shortfall.to);
+        let overlap = time.overlap(range);
+        let planned = self.planned(time);
+
+        let fraction = if planned > 0.0 {
+            self.planned(overlap) / planned
+        } else if shortfall.from < shortfall.to {
+            overlap.length().max(0.0) / time.length()
+        } else if overlap.from <= overlap.to {
+            // The shortfall is a single instant, which lies in the range.
+            1.0
         } else {
-            f64::from(u8::from(from <= to))
+            0.0
         };
-        it.amount as f64 * share
+        shortfall.amount as f64 * fraction
     }
 
     /// Number of requests in a range that may have been sent without a report, for causes that
     /// count.
-    pub(super) fn unreported(&self, range: Range, counts: &impl Fn(LoadCause) -> bool) -> f64 {
-        let counted = self.sent.unreported.iter().filter(|it| counts(it.cause));
-        counted.map(|it| self.part_of(it, range)).sum()
+    pub(super) fn unreported(&self, range: TimeRange, counts: &impl Fn(LoadCause) -> bool) -> f64 {
+        let counted = self.sent.unreported.iter().filter(|shortfall| counts(shortfall.cause));
+        counted.map(|shortfall| self.amount_within(shortfall, range)).sum()
     }
 
     /// Adds the load of a range to a sum. Without a range, uses the account's exact amounts.
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    fn add_to(&self, sum: &mut LoadSum, range: Option<Range>, counts: &impl Fn(LoadCause) -> bool) {
-        let Self { shortfalls, behind, sent: SentLoad { account, .. }, .. } = self;
+    fn add_to(
+        &self,
+        sum: &mut LoadSum,
+        range: Option<TimeRange>,
+        counts: &impl Fn(LoadCause) -> bool,
+    ) {
         let Some(range) = range else {
-            sum.planned += account.planned as f64;
-            return account
-                .missing
-                .iter()
-                .for_each(|&(cause, n)| sum.miss(cause, n as f64, counts));
+            sum.planned += self.sent.account.planned as f64;
+            for &(cause, amount) in &self.sent.account.missing {
+                sum.add_missing(cause, amount as f64, counts);
+            }
+            return;
         };
+
         let planned = self.planned(range);
         sum.planned += planned;
-        shortfalls.iter().for_each(|it| sum.miss(it.cause, self.part_of(it, range), counts));
-        let early = planned - self.planned((range.0 - behind, range.1 - behind));
-        sum.miss(LoadCause::LateStart, early, counts);
+        for shortfall in self.shortfalls {
+            sum.add_missing(shortfall.cause, self.amount_within(shortfall, range), counts);
+        }
+
+        // A load that runs behind sends in this range what was planned for an earlier one.
+        let sent_instead = self.planned(range.earlier_by(self.behind));
+        sum.add_missing(LoadCause::LateStart, planned - sent_instead, counts);
     }
 }
-
-/// The whole duration of a test.
-pub(super) const ALWAYS: Range = (0.0, f64::INFINITY);
 
 /// Planned load, excluding load omitted on purpose, and the missing amounts by cause.
 #[derive(Debug, Default)]
@@ -200,7 +283,7 @@ struct LoadSum {
 }
 
 impl LoadSum {
-    fn miss(&mut self, cause: LoadCause, amount: f64, counts: &impl Fn(LoadCause) -> bool) {
+    fn add_missing(&mut self, cause: LoadCause, amount: f64, counts: &impl Fn(LoadCause) -> bool) {
         if counts(cause) {
             match self.missing.iter_mut().find(|(known, _)| *known == cause) {
                 Some((_, all)) => *all += amount.max(0.0),
@@ -212,7 +295,7 @@ impl LoadSum {
     }
 
     fn missing(&self) -> Option<Missing> {
-        let (cause, _) = self.missing.iter().max_by(|one, other| one.1.total_cmp(&other.1))?;
+        let (cause, _) = self.missing.iter().max_by(|(_, a), (_, b)| a.total_cmp(b))?;
         let missing: f64 = self.missing.iter().map(|(_, amount)| amount).sum();
         (missing > 0.0)
             .then(|| Missing { share: missing / self.planned.max(missing), cause: *cause })
@@ -233,7 +316,7 @@ fn worst(all: impl Iterator<Item = Option<Missing>>) -> Option<Missing> {
 /// The largest missing share among these workflows, each summed over its datacenters.
 pub(super) fn missing_in_scope(
     workflows: &[Vec<Profile<'_>>],
-    during: Option<Range>,
+    during: Option<TimeRange>,
     counts: &impl Fn(LoadCause) -> bool,
 ) -> Option<Missing> {
     worst(workflows.iter().map(|datacenters| {
@@ -244,81 +327,87 @@ pub(super) fn missing_in_scope(
 }
 
 /// The part of a range in which these workflows were planned to run, if there is one.
-pub(super) fn while_running(workflows: &[Vec<Profile<'_>>], range: Range) -> Option<Range> {
-    let times = workflows.iter().flatten().flat_map(|it| &it.segments).map(|segment| segment.time);
-    let running = times.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))?;
-    Some(overlap(running, range)).filter(|(from, to)| from < to)
+pub(super) fn while_running(workflows: &[Vec<Profile<'_>>], range: TimeRange) -> Option<TimeRange> {
+    let segments = workflows.iter().flatten().flat_map(|profile| &profile.segments);
+    let running = segments.map(|segment| segment.time).reduce(TimeRange::span)?;
+    let overlap = running.overlap(range);
+    (overlap.from < overlap.to).then_some(overlap)
 }
 
 /// The missing share of the combined peak load of these workflows. Rates and VUs cannot be added,
 /// so each kind has its own peak.
 pub(super) fn missing_at_peak(
     workflows: &[Vec<Profile<'_>>],
-    during: Range,
+    during: TimeRange,
     counts: &impl Fn(LoadCause) -> bool,
 ) -> Option<Missing> {
     let all: Vec<_> = workflows.iter().flatten().map(Profile::at_target).collect();
     worst([LoadKind::Arrivals, LoadKind::Looping].into_iter().map(|kind| {
-        let alike: Vec<_> = all.iter().filter(|it| it.kind == kind).collect();
+        let same_kind: Vec<_> = all.iter().filter(|profile| profile.kind == kind).collect();
         let mut sum = LoadSum::default();
-        for range in peak(&alike, during) {
-            alike.iter().for_each(|profile| profile.add_to(&mut sum, Some(range), counts));
+        for range in peak_ranges(&same_kind, during) {
+            same_kind.iter().for_each(|profile| profile.add_to(&mut sum, Some(range), counts));
         }
         sum.missing()
     }))
 }
 
-/// The share by which late starts lowered the combined peak load of these workflows.
+/// The fraction by which late starts lowered the combined peak load of these workflows: compares
+/// the planned peak within `planned_range` with the actual peak within `actual_range`.
 pub(super) fn lowered_peak(
     workflows: &[Vec<Profile<'_>>],
-    (planned, actual): (Range, Range),
+    planned_range: TimeRange,
+    actual_range: TimeRange,
 ) -> Option<Missing> {
-    let all: Vec<_> = workflows.iter().flatten().map(Profile::at_target).collect();
-    let on_time: Vec<_> = all.iter().map(Profile::on_time).collect();
+    let as_sent: Vec<_> = workflows.iter().flatten().map(Profile::at_target).collect();
+    let on_time: Vec<_> = as_sent.iter().map(Profile::on_time).collect();
+
     worst([LoadKind::Arrivals, LoadKind::Looping].into_iter().map(|kind| {
-        let [planned, actual] = [(&on_time, planned), (&all, actual)].map(|(loads, range)| {
-            let alike: Vec<_> = loads.iter().filter(|it| it.kind == kind).collect();
-            highest(&combined(&alike, range))
-        });
-        let share = || 1.0 - actual / planned;
-        (actual < planned).then(|| Missing { share: share(), cause: LoadCause::LateStart })
+        let planned = peak_level(&on_time, kind, planned_range);
+        let actual = peak_level(&as_sent, kind, actual_range);
+        (actual < planned)
+            .then(|| Missing { share: 1.0 - actual / planned, cause: LoadCause::LateStart })
     }))
 }
 
-/// The sum of these loads.
-fn combined(loads: &[&Profile<'_>], during: Range) -> Vec<Segment> {
-    let times = loads
-        .iter()
-        .flat_map(|it| &it.segments)
-        .flat_map(|segment| [segment.time.0, segment.time.1]);
-    let mut times: Vec<f64> = times.map(|at| at.clamp(during.0, during.1)).collect();
-    times.sort_by(f64::total_cmp);
-    times.dedup();
-    let sum = times.iter().zip(times.iter().skip(1)).map(|(&from, &to)| {
-        let levels = loads.iter().map(|it| it.levels((from, to)));
-        let level = levels.fold((0.0, 0.0), |sum, more| (sum.0 + more.0, sum.1 + more.1));
-        Segment { time: (from, to), level }
-    });
-    sum.collect()
+/// The highest level that the loads of one kind reach together.
+fn peak_level(profiles: &[Profile<'_>], kind: LoadKind, during: TimeRange) -> f64 {
+    let same_kind: Vec<_> = profiles.iter().filter(|profile| profile.kind == kind).collect();
+    highest_level(&combined_load(&same_kind, during))
 }
 
-fn highest(load: &[Segment]) -> f64 {
-    load.iter().map(|it| it.level.0.max(it.level.1)).fold(0.0, f64::max)
+/// The sum of these loads within a range.
+fn combined_load(profiles: &[&Profile<'_>], during: TimeRange) -> Vec<Segment> {
+    // Between two neighboring boundaries, each load is linear, and so is their sum.
+    let mut boundaries: Vec<f64> = profiles
+        .iter()
+        .flat_map(|profile| &profile.segments)
+        .flat_map(|segment| [segment.time.from, segment.time.to])
+        .map(|time| time.clamp(during.from, during.to))
+        .collect();
+    boundaries.sort_by(f64::total_cmp);
+    boundaries.dedup();
+
+    let mut combined = Vec::new();
+    for (&from, &to) in boundaries.iter().zip(boundaries.iter().skip(1)) {
+        let time = TimeRange { from, to };
+        let mut sum = Segment { time, start_level: 0.0, end_level: 0.0 };
+        for segment in profiles.iter().filter_map(|profile| profile.segment_containing(time)) {
+            sum.start_level += segment.level_at(from);
+            sum.end_level += segment.level_at(to);
+        }
+        combined.push(sum);
+    }
+    combined
+}
+
+fn highest_level(load: &[Segment]) -> f64 {
+    load.iter().map(|segment| segment.start_level.max(segment.end_level)).fold(0.0, f64::max)
 }
 
 /// The ranges in which the sum of these loads is within a tenth of its highest value.
-fn peak(loads: &[&Profile<'_>], during: Range) -> Vec<Range> {
-    let sum = combined(loads, during);
-    let least = PEAK_FROM * highest(&sum);
-    let ranges =
-        sum.into_iter().filter_map(|Segment { time: (from, to), level: (first, last) }| {
-            let crosses = || from + (to - from) * (least - first) / (last - first);
-            match (first >= least, last >= least) {
-                (true, true) => Some((from, to)),
-                (true, false) => Some((from, crosses())),
-                (false, true) => Some((crosses(), to)),
-                (false, false) => None,
-            }
-        });
-    ranges.collect()
+fn peak_ranges(profiles: &[&Profile<'_>], during: TimeRange) -> Vec<TimeRange> {
+    let combined = combined_load(profiles, during);
+    let level = PEAK_FROM * highest_level(&combined);
+    combined.into_iter().filter_map(|segment| segment.time_above(level)).collect()
 }

@@ -1,16 +1,18 @@
 //! Worst-case analysis: would a threshold still pass if every unknown outcome were as bad as
 //! possible?
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, Comparison, DatacenterMetrics, Fixed, FlowMetric, Histogram, Progress, Source,
-    SparseHistogram, StepFigures, Threshold, Values, matches_any, of_series, read,
+    Aggregate, BuiltIn, Comparison, DatacenterMetrics, Fixed, FlowMetric, Histogram, Progress,
+    Source, SparseHistogram, StepFigures, Threshold, Values, matches_any, of_series, read,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, walk};
 
 use crate::python::stuck_calls;
+use crate::threshold::metric_source;
 
 /// Beyond any limit that a test sets for a custom metric.
 const UNBOUNDED: f64 = 1e18;
@@ -20,48 +22,74 @@ const UNBOUNDED: f64 = 1e18;
 pub(super) struct MetricSamples<'a> {
     threshold: &'a Threshold,
     values: Option<Values<Histogram>>,
-    /// The values that are only lower bounds.
-    overdue: SparseHistogram,
-    /// Values that are missing because requests were not answered, or failed before they were
-    /// recorded.
-    lacking: u64,
+    unknown: UnknownSamples,
     /// Number of reported samples, from which those lost with workers are extrapolated.
     reported: u64,
     /// Maximum duration of one of its requests; `None` if the metric is not a request metric.
     slowest: Option<Duration>,
 }
 
+/// Samples whose values are unknown, although their workers reported.
+#[derive(Debug, Default)]
+struct UnknownSamples {
+    /// The ages of requests or iterations that never ended. The metric's values include them, but
+    /// they are only lower bounds.
+    overdue: SparseHistogram,
+    /// The number of samples without any value, because requests were not answered, or iterations
+    /// failed before they recorded the metric.
+    absent: u64,
+}
+
+/// The requests of a threshold's workflows whose metrics were lost with a worker or a datacenter.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LostRequests {
+    /// Estimated number of requests that were sent and never reported.
+    pub(super) unreported: f64,
+    /// For comparison, the number of requests that were reported.
+    pub(super) reported: u64,
+}
+
+/// Whether the worst case includes the [`UnknownSamples`], in addition to the [`LostRequests`].
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Unanswered {
+    Counted,
+    Ignored,
+}
+
 /// The steps in these metrics that a threshold covers. For a metric that is not a request metric,
 /// these are all steps of its workflows.
-pub(super) fn steps_of<'f>(
+pub(super) fn covered_steps<'f>(
     threshold: &Threshold,
     plan: &Plan,
     scopes: &[DatacenterMetrics<'f, SparseHistogram>],
-    is_in_scope: impl Fn(usize) -> bool,
+    covers_workflow: impl Fn(usize) -> bool,
 ) -> Vec<&'f StepFigures<SparseHistogram>> {
-    let source = BuiltIn::named(&threshold.metric).map(|metric| metric.definition().source);
-    let series = scopes.iter().flat_map(|scope| &scope.figures.series);
-    let series = series.filter(|(key, _)| key.metric == threshold.metric);
-    let named = series.filter(|(key, _)| threshold.filter.chooses_series(key));
-    // A protocol's own metrics belong to individual steps.
-    let named: Vec<&str> = named.filter_map(|(key, _)| key.tags.get("step")).collect();
+    let source = metric_source(threshold);
+
+    // A protocol's own metrics belong to individual steps, which their series name in a tag.
+    let tagged_steps: Vec<&str> = scopes
+        .iter()
+        .flat_map(|scope| &scope.figures.series)
+        .filter(|(key, _)| key.metric == threshold.metric && threshold.filter.chooses_series(key))
+        .filter_map(|(key, _)| key.tags.get("step"))
+        .collect();
+
     let steps = scopes.iter().flat_map(|scope| &scope.figures.steps);
-    let chosen = steps.filter(|(index, _)| {
+    let covered = steps.filter(|(index, _)| {
         plan.steps.get(index.get()).is_some_and(|step| match source {
             Some(Source::Request | Source::Check) => threshold.filter.chooses(step),
             Some(Source::Load) => false,
-            None if named.is_empty() || plan.policies().records_own_metrics => {
-                is_in_scope(usize::from(step.workflow.0))
+            None if tagged_steps.is_empty() || plan.policies().records_own_metrics => {
+                covers_workflow(usize::from(step.workflow.0))
             }
-            None => named.contains(&step.name.as_str()),
+            None => tagged_steps.contains(&step.name.as_str()),
         })
     });
-    chosen.map(|(_, figures)| figures).collect()
+    covered.map(|(_, stats)| stats).collect()
 }
 
 impl<'a> MetricSamples<'a> {
-    /// `steps` must be the result of [`steps_of`] for the same `scopes`.
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+    /// `steps` must be the result of [`covered_steps`] for the same `scopes`.
     pub(super) fn new(
         threshold: &'a Threshold,
         plan: &Plan,
@@ -70,47 +98,14 @@ impl<'a> MetricSamples<'a> {
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
         let values = read(metric, filter, plan.names(), scopes);
-        let stuck =
-            if plan.policies().has_external_requests { stuck_calls(filter, scopes) } else { 0 };
-        let unanswered = stuck + steps.iter().map(|step| step.unanswered()).sum::<u64>();
+        let unknown = UnknownSamples::of(threshold, plan, scopes, steps);
+
         let requests = steps.iter().map(|step| step.outcomes.total()).sum();
         let reported = values.as_ref().and_then(Values::samples).unwrap_or(requests);
-        let mut overdue = SparseHistogram::default();
-        let mut add_ages = |is_selected: fn(Progress) -> bool| {
-            let ages = steps.iter().flat_map(|step| step.overdue_ages(is_selected));
-            ages.for_each(|ages| overdue.merge(ages));
-            stuck
-        };
-        let lacking = match BuiltIn::named(metric) {
-            Some(BuiltIn::Latency | BuiltIn::ServiceTime) => add_ages(|_| true),
-            Some(BuiltIn::FirstByte) => add_ages(Progress::is_silent),
-            Some(BuiltIn::Connect | BuiltIn::Tls) => {
-                steps.iter().map(|step| unconnected(step)).sum()
-            }
-            Some(BuiltIn::Failed) => unanswered,
-            Some(BuiltIn::Requests) if !filter.status.is_empty() => unanswered,
-            // In a test file, the checks of unanswered requests already count as failed.
-            Some(BuiltIn::Checks) if plan.policies().ignores_unanswered => unanswered,
-            Some(_) => 0,
-            None => {
-                let unfinished = || scopes.iter().map(|scope| &scope.figures.unfinished);
-                if let Some(Values::Distribution(ages)) =
-                    of_series(metric, filter, unfinished().map(|it| &it.overdue))
-                {
-                    overdue = ages.to_sparse();
-                }
-                let unrecorded =
-                    match of_series(metric, filter, unfinished().map(|it| &it.unrecorded)) {
-                        Some(Values::Counter(count)) => count.get() as u64,
-                        Some(_) | None => 0,
-                    };
-                let hanging = unanswered.max(overdue_iterations(threshold, scopes));
-                unrecorded + hanging.saturating_sub(overdue.len())
-            }
-        };
-        let is_of_requests = BuiltIn::named(metric).is_some() || metric.starts_with("http_req_");
-        let slowest = is_of_requests.then(|| longest_timeout(threshold, plan));
-        Self { threshold, values, overdue, lacking, reported, slowest }
+
+        let is_request_metric = BuiltIn::named(metric).is_some() || metric.starts_with("http_req_");
+        let slowest = is_request_metric.then(|| longest_timeout(threshold, plan));
+        Self { threshold, values, unknown, reported, slowest }
     }
 
     pub(super) fn has_data(&self) -> bool {
@@ -118,37 +113,46 @@ impl<'a> MetricSamples<'a> {
     }
 
     /// Number of values that are unknown although their workers reported.
-    pub(super) fn unknown(&self) -> u64 {
-        self.lacking + self.overdue.len()
+    pub(super) fn unknown_count(&self) -> u64 {
+        self.unknown.absent + self.unknown.overdue.len()
     }
 
-    /// Whether the threshold could fail because of unknown values, given `unreported` requests in
-    /// addition to the `reported` ones of its workflows. Without `counts_unknown`, only the
-    /// unreported requests count.
+    /// Like [`Self::could_fail`], assuming that no metrics were lost.
+    pub(super) fn could_fail_by_unanswered(&self, over: Duration) -> bool {
+        self.could_fail(LostRequests::default(), Unanswered::Counted, over)
+    }
+
+    /// Whether the threshold would fail for some values of the samples that are not known. `over`
+    /// is the length of its time range.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "counts stay below 2^53"
     )]
-    pub(super) fn could_break(
+    pub(super) fn could_fail(
         &self,
-        (unreported, reported): (f64, u64),
-        counts_unknown: bool,
+        lost: LostRequests,
+        unanswered: Unanswered,
         over: Duration,
     ) -> bool {
-        let more = unreported / reported.max(1) as f64;
-        let lost =
-            (if reported == 0 { unreported } else { more * self.reported as f64 }).ceil() as u64;
-        let none = SparseHistogram::default();
-        let (lacking, overdue) =
-            if counts_unknown { (lost + self.lacking, &self.overdue) } else { (lost, &none) };
-        if lacking + overdue.len() == 0 {
+        // Assume that the lost requests had as many samples each as the reported ones.
+        let lost_ratio = lost.unreported / lost.reported.max(1) as f64;
+        let lost_samples =
+            if lost.reported == 0 { lost.unreported } else { lost_ratio * self.reported as f64 };
+
+        let unknown = match unanswered {
+            Unanswered::Counted => &self.unknown,
+            Unanswered::Ignored => &UnknownSamples::default(),
+        };
+        let absent = lost_samples.ceil() as u64 + unknown.absent;
+        if absent + unknown.overdue.len() == 0 {
             return false;
         }
+
         let Threshold { op, value: limit, .. } = *self.threshold;
         let value = |values: &Values<Histogram>| self.threshold.value_of(Some(values), over);
-        match self.extremes(lacking, overdue, more).each_ref().map(value) {
+        match self.extremes(absent, &unknown.overdue, lost_ratio).each_ref().map(value) {
             [Some(low), Some(high)] if op == Comparison::NotEqual => (low..=high).contains(&limit),
             [Some(low), Some(high)] => !op.holds(low, limit) || !op.holds(high, limit),
             // Unknown samples cannot change a gauge's value.
@@ -156,44 +160,125 @@ impl<'a> MetricSamples<'a> {
         }
     }
 
-    /// The values if all unknown samples were as low as possible, and as high as possible.
+    /// The metric's values if all unknown samples were as low as possible, and as high as possible.
+    /// `lost_ratio` is the number of lost requests for each reported one.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn extremes(
         &self,
-        lacking: u64,
+        absent: u64,
         overdue: &SparseHistogram,
-        more: f64,
+        lost_ratio: f64,
     ) -> [Values<Histogram>; 2] {
         match self.values.clone().unwrap_or(Values::Counter(Fixed::default())) {
             Values::Rate { hits, total } => {
-                [hits, hits + lacking].map(|hits| Values::Rate { hits, total: total + lacking })
+                [hits, hits + absent].map(|hits| Values::Rate { hits, total: total + absent })
             }
             // Each unknown sample adds one, or the mean of the known samples if that is more.
             Values::Counter(sum) => {
-                let raised = sum.get() + (sum.get() * more).max(lacking as f64);
+                let raised = sum.get() + (sum.get() * lost_ratio).max(absent as f64);
                 [sum, Fixed::new(raised)].map(Values::Counter)
             }
             Values::Distribution(known) => {
-                let (mut low, mut high) = (known.to_sparse(), known.to_sparse());
-                let (_, least, most) = low.extremes();
-                let is_ranked = matches!(
-                    self.threshold.aggregate,
-                    hyperscale_metrics::Aggregate::Percentile(_)
-                );
-                // A custom metric has no bounds, and a single unbounded value would fail any mean.
-                let (least, most) = match self.slowest {
-                    Some(slowest) => (Fixed::default(), most.max(slowest.into())),
-                    None if is_ranked => (Fixed::new(-UNBOUNDED), Fixed::new(UNBOUNDED)),
-                    None => (least, most),
-                };
-                low.record_many(least, lacking);
+                let mut low = known.to_sparse();
+                let mut high = known.to_sparse();
+                let (min, max) = self.sample_range(&low).into_inner();
+
+                low.record_many(min, absent);
+                // Overdue samples are recorded with their age, but could have taken much longer.
                 high.subtract(overdue);
-                high.record_many(most, lacking + overdue.len());
-                [low, high].map(|all| Values::Distribution(all.to_dense()))
+                high.record_many(max, absent + overdue.len());
+                [low, high].map(|histogram| Values::Distribution(histogram.to_dense()))
             }
             gauge @ Values::Gauge(_) => [gauge.clone(), gauge],
         }
     }
+
+    /// The values that an unknown sample of a distribution could have.
+    fn sample_range(&self, known: &SparseHistogram) -> RangeInclusive<Fixed> {
+        let (_, min, max) = known.extremes();
+        let is_percentile = matches!(self.threshold.aggregate, Aggregate::Percentile(_));
+
+        match self.slowest {
+            Some(slowest) => Fixed::default()..=max.max(slowest.into()),
+            None if is_percentile => Fixed::new(-UNBOUNDED)..=Fixed::new(UNBOUNDED),
+            // A custom metric has no bounds, but a single unbounded value would fail any mean.
+            None => min..=max,
+        }
+    }
+}
+
+impl UnknownSamples {
+    /// Finds the unknown samples of a threshold's metric. What an unanswered request leaves unknown
+    /// depends on the metric: for example, its connect time is known once it has been written.
+    fn of(
+        threshold: &Threshold,
+        plan: &Plan,
+        scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+        steps: &[&StepFigures<SparseHistogram>],
+    ) -> Self {
+        let Threshold { metric, filter, .. } = threshold;
+        // Calls that hang in a custom client have no step and no age.
+        let stuck =
+            if plan.policies().has_external_requests { stuck_calls(filter, scopes) } else { 0 };
+        let unanswered = stuck + steps.iter().map(|step| step.unanswered()).sum::<u64>();
+
+        let Some(built_in) = BuiltIn::named(metric) else {
+            return Self::of_custom_metric(threshold, scopes, unanswered);
+        };
+        let overdue = match built_in {
+            BuiltIn::Latency | BuiltIn::ServiceTime => overdue_ages(steps, |_| true),
+            BuiltIn::FirstByte => overdue_ages(steps, Progress::is_silent),
+            _ => SparseHistogram::default(),
+        };
+        let absent = match built_in {
+            BuiltIn::Latency | BuiltIn::ServiceTime | BuiltIn::FirstByte => stuck,
+            BuiltIn::Connect | BuiltIn::Tls => steps.iter().map(|step| unconnected(step)).sum(),
+            BuiltIn::Failed => unanswered,
+            BuiltIn::Requests if !filter.status.is_empty() => unanswered,
+            // In a test file, the checks of unanswered requests already count as failed.
+            BuiltIn::Checks if plan.policies().ignores_unanswered => unanswered,
+            _ => 0,
+        };
+        Self { overdue, absent }
+    }
+
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+    fn of_custom_metric(
+        threshold: &Threshold,
+        scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+        unanswered_requests: u64,
+    ) -> Self {
+        let Threshold { metric, filter, .. } = threshold;
+
+        let overdue_series = scopes.iter().map(|scope| &scope.figures.unfinished.overdue);
+        let overdue = match of_series(metric, filter, overdue_series) {
+            Some(Values::Distribution(ages)) => ages.to_sparse(),
+            Some(_) | None => SparseHistogram::default(),
+        };
+
+        let unrecorded_series = scopes.iter().map(|scope| &scope.figures.unfinished.unrecorded);
+        let unrecorded = match of_series(metric, filter, unrecorded_series) {
+            Some(Values::Counter(count)) => count.get() as u64,
+            Some(_) | None => 0,
+        };
+
+        // Each hanging request or iteration may withhold a sample, unless it has left its age as
+        // one.
+        let hanging = unanswered_requests.max(overdue_iterations(threshold, scopes));
+        Self { absent: unrecorded + hanging.saturating_sub(overdue.len()), overdue }
+    }
+}
+
+/// The ages of the overdue requests of these steps, selected by how far they had come.
+fn overdue_ages(
+    steps: &[&StepFigures<SparseHistogram>],
+    is_selected: fn(Progress) -> bool,
+) -> SparseHistogram {
+    let mut merged = SparseHistogram::default();
+    for ages in steps.iter().flat_map(|step| step.overdue_ages(is_selected)) {
+        merged.merge(ages);
+    }
+    merged
 }
 
 /// Requests that timed out or became overdue while waiting for a connection. A step that has
@@ -211,13 +296,15 @@ fn overdue_iterations(
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
 ) -> u64 {
     let series = scopes.iter().flat_map(|scope| &scope.figures.series).map(|(key, _)| key);
-    let own: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
-    if own.iter().any(|key| key.tags.get("step").is_some()) {
+    let metric_keys: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
+    if metric_keys.iter().any(|key| key.tags.get("step").is_some()) {
         return 0;
     }
+
     let is_selected = |workflow: Option<&str>| {
         matches_any(&threshold.filter.workflow, workflow.unwrap_or_default())
-            && (own.is_empty() || own.iter().any(|key| key.tags.get("workflow") == workflow))
+            && (metric_keys.is_empty()
+                || metric_keys.iter().any(|key| key.tags.get("workflow") == workflow))
     };
     let overdue = scopes.iter().flat_map(|scope| &scope.figures.unfinished.overdue);
     let of_iterations = overdue.filter(|(key, _)| {
@@ -232,9 +319,11 @@ fn overdue_iterations(
 fn longest_timeout(threshold: &Threshold, plan: &Plan) -> Duration {
     /// The default of k6; the timeouts of a script are not in its plan.
     const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
+
     let is_chosen = |step: hyperscale_plan::StepIndex| {
         plan.steps.get(step.get()).is_some_and(|step| threshold.filter.chooses(step))
     };
+
     let mut longest = Duration::ZERO;
     for workflow in &plan.workflows {
         walk::steps(workflow, &mut |step| {
@@ -243,7 +332,8 @@ fn longest_timeout(threshold: &Threshold, plan: &Plan) -> Duration {
                     let (times, backoff) = request
                         .retry
                         .as_ref()
-                        .map_or((0, Duration::ZERO), |it| (it.times, it.backoff));
+                        .map_or((0, Duration::ZERO), |retry| (retry.times, retry.backoff));
+                    // The backoff doubles with each retry.
                     let waits = backoff.saturating_mul(2u32.saturating_pow(times) - 1);
                     request.timeout.saturating_mul(times.saturating_add(1)).saturating_add(waits)
                 }

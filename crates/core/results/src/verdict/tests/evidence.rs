@@ -13,7 +13,8 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, ScriptIndex, ScriptPart, ScriptStep, Slice};
 
 use crate::sample;
-use crate::verdict::evidence::{Assessment, DatacenterLoad, Doubt, Evidence};
+use crate::verdict::assessment::{Assessment, Doubt};
+use crate::verdict::evidence::{DatacenterLoad, Evidence};
 use crate::verdict::failures::UnjudgedFailures;
 use crate::verdict::load::{SentLoad, VuStalls};
 
