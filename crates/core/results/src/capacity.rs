@@ -1,7 +1,17 @@
 //! The result of a capacity search.
+//!
+//! A search runs one job, called a trial, for each rate that it tries. [`Search`] chooses the
+//! rates, and this module evaluates the trials:
+//!
+//! - `overload` watches a running trial, so that the client can stop one that clearly fails.
+//! - `trial` decides the outcome of a finished trial. It looks for `symptoms` of overload, which
+//!   include a growing `backlog` and a climbing latency (`trend`).
+//! - `diagnosis` describes what gave way in a trial that failed.
 
+mod backlog;
 mod diagnosis;
 pub(crate) mod overload;
+mod symptoms;
 #[cfg(test)]
 mod tests;
 mod trend;
@@ -11,11 +21,11 @@ use hyperscale_model::Verdict;
 use hyperscale_plan::{Bounds, Search, SearchEnd, Template, Trial, TrialKind, TrialOutcome};
 
 use crate::format::{decimal, share, us};
-use crate::live::ThresholdView;
 use crate::load_limit::Capacity;
 use crate::period::Stretch;
 use crate::result::JobResult;
 use crate::summary::Summary;
+use crate::threshold::ThresholdView;
 
 /// The result mentions failures if more than one in this many requests failed at the passing rate.
 const FAILING_NAMED: u64 = 20;
@@ -26,13 +36,14 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     let searching = result.plan.run.searching.as_deref()?;
     let name = result.plan.name.trim_end_matches(Template::SUFFIX);
     result.summary.name = format!("{name} (trial)");
+
     let mut search = searching.search.clone();
     search.left_s -= std::time::Duration::from_millis(result.summary.duration_ms).as_secs_f64();
     // A gate of this release has already evaluated the trial and updated the summary.
     if let Some(known) = &result.summary.capacity {
         search.trials.clone_from(&known.trials);
     } else if matches!(result.summary.status.as_str(), "completed" | "cancelled") {
-        let (trial, thresholds) = trial::judge(result, searching);
+        let (trial, thresholds) = trial::evaluate(result, searching);
         set_verdict(&mut result.summary, &trial, thresholds);
         if !trial.broke.is_empty() {
             result.summary.findings.clone_from(&trial.broke);
@@ -41,11 +52,16 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     } else {
         return None;
     }
-    if let Some(normal) = search.normal().filter(|it| it.job == result.summary.job) {
-        let (from, to) = trial::measured_time(result, &normal.order);
-        let measured = Stretch::of(Stretch::between(&result.series, from, to));
-        search.usual = Some(diagnosis::usual(result, &measured));
+
+    // The fastest trial that passed shows the healthy target, with which later trials are compared.
+    if let Some(normal) = search.normal()
+        && normal.job == result.summary.job
+    {
+        let time = trial::measured_time(result, &normal.order);
+        let measured = Stretch::in_range(&result.series, time.start, time.end);
+        search.usual = Some(diagnosis::usual_state(result, &measured));
     }
+
     result.summary.capacity = Some(Capacity::of(&search, None));
     if let Err(end) = search.next() {
         end_search(result, &search, end);
@@ -55,8 +71,10 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
 
 /// Turns the result of a trial into the result of the whole search.
 pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
-    let (summary, capacity) = (&mut result.summary, Capacity::of(search, Some(end)));
+    let capacity = Capacity::of(search, Some(end));
+    let summary = &mut result.summary;
     summary.name.clone_from(&result.plan.name);
+
     (summary.verdict, summary.inconclusive) = match end {
         SearchEnd::Found | SearchEnd::MaxRate => (Verdict::Passed, None),
         SearchEnd::NeverHolds => (Verdict::Broken, None),
@@ -70,15 +88,19 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
         SearchEnd::Stopped => ("cancelled".to_owned(), Some(capacity.text.clone())),
         _ => ("completed".to_owned(), None),
     };
-    // They are about the last trial, which says nothing about the limit.
+
+    // The findings are about the last trial, which says nothing about the limit.
     summary.findings.clear();
     summary.capacity = Some(capacity);
 }
 
+/// Replaces the verdict and the thresholds of a job with those of its evaluation as a trial.
 fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<ThresholdView>) {
-    if trial.outcome == TrialOutcome::Fails && thresholds.iter().all(|it| it.passed) {
+    // A trial can fail although its thresholds pass. A pseudo-threshold then shows the reason.
+    if trial.outcome == TrialOutcome::Fails && thresholds.iter().all(|view| view.passed) {
         thresholds.push(ThresholdView::of_load(trial.reason.clone()));
     }
+
     (summary.verdict, summary.inconclusive) = match trial.outcome {
         TrialOutcome::Holds => (Verdict::Passed, None),
         TrialOutcome::Fails => (Verdict::Broken, None),
@@ -87,6 +109,7 @@ fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<Thresho
         }
     };
     summary.thresholds = thresholds;
+
     // Generator delays during the warm-up do not count.
     if matches!(trial.outcome, TrialOutcome::Holds | TrialOutcome::Fails) {
         (summary.generator.limited, summary.generator.reason) = (false, None);
@@ -108,66 +131,80 @@ pub fn trial_text(trial: &Trial) -> String {
         (TrialOutcome::Fails, _) => ("✗", trial.reason.clone()),
         _ => ("!", format!("does not count: {}", trial.reason)),
     };
-    let (p95, failed) = (us(trial.p95_us), share(trial.failed, trial.requests));
     if trial.requests == 0 {
-        format!("{sign} {text}")
-    } else {
-        format!("{sign} {text} (p95 {p95}, failed {failed})")
+        return format!("{sign} {text}");
     }
+
+    let p95 = us(trial.p95_us);
+    let failed = share(trial.failed, trial.requests);
+    format!("{sign} {text} (p95 {p95}, failed {failed})")
 }
 
 impl Capacity {
+    /// The result of the trials so far. `ended` is `None` while the search goes on.
     fn of(search: &Search, ended: Option<SearchEnd>) -> Self {
-        let Bounds { holds, above } = search.bounds();
-        let fails = above.filter(|above| above.outcome == TrialOutcome::Fails);
-        let held = holds.map(|holds| {
-            let Trial { requests, failed, .. } = *holds.trial;
-            let rate = exact_rate(holds.trial.order.rate);
-            match () {
-                () if failed > requests / FAILING_NAMED => {
-                    format!("{rate} (with {} failed requests)", share(failed, requests))
-                }
-                () if !holds.is_confirmed => format!("{rate} (not confirmed)"),
-                () => rate,
-            }
-        });
-        let at = above.map(|it| format!("at {} {}", exact_rate(it.order.rate), it.reason));
-        let last = search.trials.last().map_or("", |trial| &trial.reason);
-        let so_far = match (&held, &at) {
-            (Some(held), Some(at)) => format!("it held at {held}; {at}"),
-            (Some(held), None) => format!("it held at {held}"),
-            (None, Some(at)) => at.clone(),
-            (None, None) => "no trial has counted".to_owned(),
-        };
-        let (at, rate) = (at.unwrap_or_default(), held.as_deref().unwrap_or_default());
-        let text = match ended {
-            None => format!("So far, {so_far}"),
-            Some(SearchEnd::Found) => format!("Holds at {rate}; {at}"),
-            Some(SearchEnd::MaxRate) => format!("Holds at {rate}, which is --max-rate"),
-            Some(SearchEnd::NeverHolds) => format!("Holds at no rate; even {at}"),
-            Some(SearchEnd::Generator) if held.is_none() => format!("No answer; even {at}"),
-            Some(SearchEnd::Generator) => format!("Holds at least {rate}; {at}"),
-            Some(SearchEnd::NotRecovered) if let Some((held, Some(_))) = search.contradicted() => {
-                format!(
-                    "The target did not recover: {} held at first, but now {at}",
-                    exact_rate(held.order.rate)
-                )
-            }
-            Some(SearchEnd::NotRecovered) => {
-                format!("The target did not recover: {last}; before, {so_far}")
-            }
-            Some(SearchEnd::Disturbed) => format!("Trials do not count: {last}; before, {so_far}"),
-            Some(SearchEnd::TimeLimit) => format!("The time limit ended the search; {so_far}"),
-            Some(SearchEnd::Stopped) => format!("The search was stopped; {so_far}"),
-        };
+        let bounds = search.bounds();
+        // The upper bound can also be a rate that the generator could not send.
+        let failed = bounds.above.filter(|trial| trial.outcome == TrialOutcome::Fails);
+
         Self {
-            holds: holds.map(|it| it.rate),
-            fails: fails.map(|it| it.order.rate),
+            holds: bounds.holds.map(|bound| bound.rate),
+            fails: failed.map(|trial| trial.order.rate),
             ended,
-            text,
-            broke: fails.map(|it| it.broke.clone()).unwrap_or_default(),
-            failing_job: fails.map(|it| it.job),
+            text: describe_search(search, bounds, ended),
+            broke: failed.map(|trial| trial.broke.clone()).unwrap_or_default(),
+            failing_job: failed.map(|trial| trial.job),
             trials: search.trials.clone(),
         }
     }
+}
+
+/// A sentence with the rate that passed, what happened above it, and why the search ended.
+fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>) -> String {
+    let passed = describe_passed_rate(bounds);
+    let limit =
+        bounds.above.map(|trial| format!("at {} {}", exact_rate(trial.order.rate), trial.reason));
+    let so_far = match (&passed, &limit) {
+        (Some(rate), Some(limit)) => format!("it held at {rate}; {limit}"),
+        (Some(rate), None) => format!("it held at {rate}"),
+        (None, Some(limit)) => limit.clone(),
+        (None, None) => "no trial has counted".to_owned(),
+    };
+    let Some(end) = ended else { return format!("So far, {so_far}") };
+
+    let rate = passed.as_deref().unwrap_or_default();
+    let limit = limit.unwrap_or_default();
+    let last_reason = search.trials.last().map_or("", |trial| &trial.reason);
+    match end {
+        SearchEnd::Found => format!("Holds at {rate}; {limit}"),
+        SearchEnd::MaxRate => format!("Holds at {rate}, which is --max-rate"),
+        SearchEnd::NeverHolds => format!("Holds at no rate; even {limit}"),
+        SearchEnd::Generator if passed.is_none() => format!("No answer; even {limit}"),
+        SearchEnd::Generator => format!("Holds at least {rate}; {limit}"),
+        SearchEnd::NotRecovered if let Some((earlier, Some(_))) = search.contradicted() => {
+            let earlier_rate = exact_rate(earlier.order.rate);
+            format!("The target did not recover: {earlier_rate} held at first, but now {limit}")
+        }
+        SearchEnd::NotRecovered => {
+            format!("The target did not recover: {last_reason}; before, {so_far}")
+        }
+        SearchEnd::Disturbed => format!("Trials do not count: {last_reason}; before, {so_far}"),
+        SearchEnd::TimeLimit => format!("The time limit ended the search; {so_far}"),
+        SearchEnd::Stopped => format!("The search was stopped; {so_far}"),
+    }
+}
+
+/// The rate that passed, with a caveat if it had many failures or lacks a confirmation run.
+fn describe_passed_rate(bounds: Bounds<'_>) -> Option<String> {
+    let passed = bounds.holds?;
+    let Trial { requests, failed, .. } = *passed.trial;
+    let rate = exact_rate(passed.trial.order.rate);
+
+    Some(if failed > requests / FAILING_NAMED {
+        format!("{rate} (with {} failed requests)", share(failed, requests))
+    } else if passed.is_confirmed {
+        rate
+    } else {
+        format!("{rate} (not confirmed)")
+    })
 }

@@ -1,4 +1,4 @@
-//! How much load a target held: in a ramp, and in a search for capacity.
+//! The highest load that a target sustained, as found by a ramp or by a capacity search.
 
 use hyperscale_model::JobId;
 use hyperscale_plan::{SearchEnd, Trial};

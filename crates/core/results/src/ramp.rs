@@ -9,13 +9,16 @@ use crate::format::{many, rate};
 use crate::idle::IdleView;
 use crate::load_limit::{Ramp, RampUnit};
 use crate::number::millis;
-use crate::period::{Stretch, iteration_seconds, metric_label};
+use crate::period::{Stretch, iteration_seconds};
 use crate::result::{JobResult, SeriesPoint};
+use crate::threshold::{metric_label, needs_whole_run};
 
-/// A ramp is evaluated in at most this many periods, each with at least this many requests.
-const STRETCHES: (u64, u64) = (30, 50);
+/// A ramp is evaluated in at most this many periods.
+const PERIODS_MAX: u64 = 30;
+/// Minimum number of requests in a period.
+const PERIOD_REQUESTS_MIN: u64 = 50;
 /// Minimum number of periods for a statement about the load.
-const STRETCHES_MIN: usize = 3;
+const PERIODS_MIN: usize = 3;
 
 /// A job's planned load as a function of time.
 #[derive(Debug)]
@@ -27,15 +30,17 @@ pub(crate) struct LoadCurve<'a> {
 impl<'a> LoadCurve<'a> {
     /// `None` unless a load of the job is a ramp that ran as planned.
     pub(crate) fn of(result: &'a JobResult) -> Option<Self> {
-        let mut units = result.plan.workflows.iter().filter_map(|it| match it.load {
-            _ if it.load.recording().is_some() => None,
+        let mut units = result.plan.workflows.iter().filter_map(|workflow| match workflow.load {
+            _ if workflow.load.recording().is_some() => None,
             Load::RampingArrivalRate { .. } => Some(RampUnit::IterationsPerSecond),
             Load::RampingVus { .. } => Some(RampUnit::Vus),
             _ => None,
         });
         let unit = units.next()?;
-        let is_steered = result.events.iter().any(|it| matches!(&*it.kind, "paused" | "scaled"));
-        let is_planned = !is_steered && result.summary.apart.is_none();
+
+        let was_changed_by_user =
+            result.events.iter().any(|event| matches!(&*event.kind, "paused" | "scaled"));
+        let is_planned = !was_changed_by_user && result.summary.apart.is_none();
         (is_planned && units.all(|other| other == unit)).then_some(Self { result, unit })
     }
 
@@ -50,27 +55,38 @@ impl<'a> LoadCurve<'a> {
                 RampUnit::Vus => load.vus_at(at).map(f64::from),
             }
         };
+
         let copies = if plan.run.split == Split::Each { summary.datacenters.len() } else { 1 };
         let sum: f64 = plan.workflows.iter().zip(workflow_starts_ms).filter_map(load).sum();
         sum * f64::from(u32::try_from(copies).unwrap_or(u32::MAX))
     }
 
-    /// The mean load of a period, shifted back by `earlier` milliseconds.
-    pub(crate) fn during(&self, stretch: &Stretch<'_>, earlier: u64) -> f64 {
-        let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
-        let points = stretch.points.iter();
-        let area = points.map(|it| {
-            self.at((it.at_ms + it.length_ms / 2).saturating_sub(earlier)) * seconds(it.length_ms)
-        });
-        let time: f64 = stretch.points.iter().map(|it| seconds(it.length_ms)).sum();
-        let mean = area.sum::<f64>() / time.max(1e-3);
+    /// The mean load of a period, shifted back by `earlier_ms`, and rounded for display.
+    pub(crate) fn mean_load(&self, period: &Stretch<'_>, earlier_ms: u64) -> f64 {
+        let seconds = |point: &SeriesPoint| Duration::from_millis(point.length_ms).as_secs_f64();
+        let load = |point: &SeriesPoint| self.at(point.middle_ms().saturating_sub(earlier_ms));
+        let area: f64 = period.points.iter().map(|point| load(point) * seconds(point)).sum();
+        let time: f64 = period.points.iter().map(seconds).sum();
+
+        let mean = area / time.max(1e-3);
         if self.unit == RampUnit::Vus { mean.round() } else { (mean * 10.0).round() / 10.0 }
+    }
+
+    /// The time that a change of the load takes to reach all steps. The last step of an iteration
+    /// gets the rate at which that iteration began.
+    fn propagation_ms(&self) -> u64 {
+        match self.unit {
+            RampUnit::IterationsPerSecond => {
+                Duration::try_from_secs_f64(iteration_seconds(self.result, 10.0)).map_or(0, millis)
+            }
+            RampUnit::Vus => 0,
+        }
     }
 
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs are whole")]
     pub(crate) fn format_load(&self, load: f64) -> String {
         match self.unit {
-            // The page of such a test also has rates of requests.
+            // With several steps, a bare rate could be mistaken for a rate of requests.
             RampUnit::IterationsPerSecond if self.result.summary.steps.len() > 1 => {
                 rate(load).replace("/s", " iterations/s")
             }
@@ -81,25 +97,43 @@ impl<'a> LoadCurve<'a> {
 
     /// The periods up to the end of the peak. Later ones are misleading, because queues drain while
     /// the load falls.
-    fn rising<'s>(&self, series: &'s [SeriesPoint]) -> Vec<Stretch<'s>> {
-        let stop = self.result.events.iter().find(|it| it.kind == "stopping").map(|it| it.at_ms);
-        let points = Stretch::between(series, 0, stop.unwrap_or(u64::MAX));
-        let loads: Vec<f64> =
-            points.iter().map(|it| self.at(it.at_ms + it.length_ms / 2)).collect();
+    fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<Stretch<'s>> {
+        let points = Stretch::between(series, 0, self.result.stop_ms());
+        let loads: Vec<f64> = points.iter().map(|point| self.at(point.middle_ms())).collect();
         let peak = loads.iter().copied().fold(0.0, f64::max);
-        let from = loads.iter().position(|load| *load > 0.0).unwrap_or(0);
-        let top = loads.iter().position(|load| *load >= peak).unwrap_or(0);
-        let to = top + loads[top..].iter().take_while(|load| **load >= peak).count();
-        Stretch::cut(&points[from.min(to)..to], STRETCHES.0, STRETCHES.1)
+
+        let start = loads.iter().position(|load| *load > 0.0).unwrap_or(0);
+        let peak_start = loads.iter().position(|load| *load >= peak).unwrap_or(0);
+        let end = peak_start + loads[peak_start..].iter().take_while(|load| **load >= peak).count();
+        Stretch::divide(&points[start.min(end)..end], PERIODS_MAX, PERIOD_REQUESTS_MIN)
     }
 }
 
 /// The reason why a period of a ramp did not pass.
 enum Problem {
+    /// The target did not keep up, as this clause says.
     Target(String),
+    /// The load generator was at its limit.
     Generator,
     /// The cluster did not send the load.
     Missing(LoadCause),
+}
+
+/// The result of one period of a ramp.
+struct LoadLevel {
+    load: f64,
+    /// `None` if the period passed.
+    problem: Option<Problem>,
+}
+
+impl LoadLevel {
+    const fn has_problem(&self) -> bool {
+        self.problem.is_some()
+    }
+
+    const fn has_target_failed(&self) -> bool {
+        matches!(self.problem, Some(Problem::Target(_)))
+    }
 }
 
 impl Ramp {
@@ -107,121 +141,156 @@ impl Ramp {
     /// mentioned but do not set the limit. `series` counts each request at the time at which it was
     /// due.
     pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Option<Self> {
-        let curve = LoadCurve::of(result).filter(|_| !result.plan.thresholds.is_empty())?;
-        let stretches = curve.rising(series);
-        let loads: Vec<f64> = stretches.iter().map(|stretch| curve.during(stretch, 0)).collect();
-        let is_judged = |it: &Stretch<'_>| judged(result, it).next().is_some();
-        if stretches.len() < STRETCHES_MIN
+        if result.plan.thresholds.is_empty() {
+            return None;
+        }
+
+        let curve = LoadCurve::of(result)?;
+        let periods = curve.rising_periods(series);
+        let loads: Vec<f64> = periods.iter().map(|period| curve.mean_load(period, 0)).collect();
+        let has_values = |period: &Stretch<'_>| {
+            applicable_thresholds(result, period)
+                .any(|threshold| period.evaluate(result, threshold).is_some())
+        };
+        if periods.len() < PERIODS_MIN
             || loads.first() >= loads.last()
-            || !stretches.iter().any(is_judged)
+            || !periods.iter().any(has_values)
         {
             return None;
         }
-        let problems: Vec<_> = stretches.iter().map(|stretch| problem(result, stretch)).collect();
-        let lasts = |at: &usize| {
-            let rest = &problems[*at..];
-            rest.iter().take(2).all(Option::is_some)
-                && rest.iter().flatten().count() * 2 >= rest.len()
-        };
-        let end = (0..problems.len()).find(lasts).unwrap_or(problems.len());
-        // The last step of an iteration gets the rate at which that iteration began.
-        let lag = match curve.unit {
-            RampUnit::IterationsPerSecond => {
-                Duration::try_from_secs_f64(iteration_seconds(result, 10.0)).map_or(0, millis)
-            }
-            RampUnit::Vus => 0,
-        };
-        let held = stretches[..end].iter().map(|stretch| curve.during(stretch, lag));
-        let holds = held
-            .filter(|load| *load > 0.0 && loads.get(end).is_none_or(|fails| load < fails))
+
+        let levels: Vec<_> = periods
+            .iter()
+            .zip(loads)
+            .map(|(period, load)| LoadLevel { load, problem: find_problem(result, period) })
+            .collect();
+        let limit_index = first_lasting_problem(&levels).unwrap_or(levels.len());
+        let limit = levels.get(limit_index);
+
+        // A load has passed only once it has reached all steps, and only if it did not fail later.
+        let propagation_ms = curve.propagation_ms();
+        let holds = periods[..limit_index]
+            .iter()
+            .map(|period| curve.mean_load(period, propagation_ms))
+            .filter(|load| *load > 0.0 && limit.is_none_or(|limit| *load < limit.load))
             .reduce(f64::max);
-        let mut text = match holds {
-            Some(holds) => format!("Thresholds held up to {}", curve.format_load(holds)),
-            None => "Thresholds failed from the start of the ramp".to_owned(),
-        };
-        if end == problems.len() {
-            text += ", the end of the ramp";
-        }
-        let mut bad = (0..end).filter(|at| matches!(problems[*at], Some(Problem::Target(_))));
-        if let Some(first) = bad.next() {
-            let (first, last) = (curve.format_load(loads[first]), bad.next_back());
-            text += &match last.map(|last| curve.format_load(loads[last])) {
-                Some(last) => format!(", except in some periods from {first} to {last}"),
-                None => format!(", except briefly at {first}"),
-            };
-        }
-        let (mut fails, from) = (None, loads.get(end).map(|load| curve.format_load(*load)));
-        match (problems.get(end), from) {
-            (Some(Some(Problem::Target(what))), Some(from)) => {
-                text += &match holds {
-                    Some(_) => format!("; above that, {what}"),
-                    None => format!(": at {from} {what}"),
-                };
-                fails = loads.get(end).copied();
-            }
-            (Some(Some(Problem::Missing(cause))), Some(from)) => {
-                let missing = format!("load is missing: {}", cause.words().sentence);
-                text = match holds {
-                    Some(_) => format!("{text}; above that, {missing}"),
-                    None => format!("The ramp shows no limit; from {from} on, {missing}"),
-                };
-            }
-            (_, Some(from)) if holds.is_none() => {
-                text = format!("The generator was the limit from the start, at {from}");
-            }
-            (_, Some(_)) => text += "; above that, the generator was the limit",
-            (_, None) => {}
-        }
-        Some(Self { unit: curve.unit, holds, fails, text })
+
+        Some(Self {
+            unit: curve.unit,
+            holds,
+            fails: limit.filter(|limit| limit.has_target_failed()).map(|limit| limit.load),
+            text: describe_ramp(&curve, holds, &levels[..limit_index], limit),
+        })
     }
 }
 
-/// The thresholds that apply to a period and have a value in it, each with whether it passes.
-fn judged<'a>(
-    result: &'a JobResult,
-    stretch: &'a Stretch<'_>,
-) -> impl Iterator<Item = (&'a Threshold, bool)> {
-    applying(result, stretch).filter_map(|it| Some((it, stretch.judge(result, it)?.holds)))
-}
-
-/// The thresholds that apply to a single period. Counts and rates do not, because they grow with
-/// time or load.
-fn applying<'a>(
-    result: &'a JobResult,
-    stretch: &Stretch<'_>,
-) -> impl Iterator<Item = &'a Threshold> + use<'a> {
-    use hyperscale_plan::Aggregate::{Count, Rate};
-    let first =
-        Duration::from_millis(stretch.points.first().map_or(0, |it| it.at_ms + it.length_ms / 2));
-    let at = IdleView::clock(&result.idle).at(first);
-    result.plan.thresholds.iter().filter(move |threshold| {
-        let is_amount = matches!(threshold.aggregate, Count | Rate) && threshold.value > 0.0;
-        !is_amount && threshold.during.is_none_or(|(from, to)| (from..to).contains(&at))
+/// The index of the first level with a problem that lasts: the next level has a problem too, and so
+/// have at least half of all levels from there on.
+fn first_lasting_problem(levels: &[LoadLevel]) -> Option<usize> {
+    (0..levels.len()).find(|&index| {
+        let rest = &levels[index..];
+        rest.iter().take(2).all(LoadLevel::has_problem)
+            && rest.iter().filter(|level| level.has_problem()).count() * 2 >= rest.len()
     })
 }
 
-fn problem(result: &JobResult, stretch: &Stretch<'_>) -> Option<Problem> {
-    let figures = &stretch.figures;
-    let (from, to) = (stretch.start_ms(), stretch.end_ms());
-    let gap = result.summary.gaps.iter().find(|gap| gap.from_ms < to && gap.to_ms > from);
-    let unsent: u64 = figures.steps.iter().map(|(_, step)| step.unsent).sum();
-    if let Some(gap) = gap {
-        Some(Problem::Missing(gap.cause))
-    } else if stretch.generator_limit().is_some()
-        || figures.dropped_late * 100 > figures.iterations
-        || unsent * 100 > figures.requests()
-    {
-        Some(Problem::Generator)
-    } else if let Some((threshold, _)) = judged(result, stretch).find(|(_, holds)| !holds) {
-        Some(Problem::Target(format!("{} failed", metric_label(threshold))))
-    } else if applying(result, stretch).any(|threshold| stretch.is_undecided(result, threshold)) {
-        Some(Problem::Target("requests went unanswered".to_owned()))
-    } else {
-        let is_short = figures.dropped * 100 > figures.iterations;
-        let mut causes = result.summary.account.iter().flat_map(|account| &account.causes);
-        // Results of earlier releases have no account.
-        let lacked_vus =
-            result.summary.account.is_empty() || causes.any(|it| it.cause == LoadCause::NoFreeVu);
-        (is_short && lacked_vus).then(|| Problem::Target("all VUs were busy".to_owned()))
+/// The result of a ramp as a sentence. `limit` is the first level with a lasting problem.
+fn describe_ramp(
+    curve: &LoadCurve<'_>,
+    highest_passed: Option<f64>,
+    below_limit: &[LoadLevel],
+    limit: Option<&LoadLevel>,
+) -> String {
+    let opening = match highest_passed {
+        Some(load) => format!("Thresholds held up to {}", curve.format_load(load)),
+        None => "Thresholds failed from the start of the ramp".to_owned(),
+    };
+    let exceptions = describe_exceptions(curve, below_limit);
+    let Some(LoadLevel { load, problem: Some(problem) }) = limit else {
+        return format!("{opening}, the end of the ramp{exceptions}");
+    };
+
+    let what = match problem {
+        Problem::Target(clause) => clause.clone(),
+        Problem::Generator => "the generator was the limit".to_owned(),
+        Problem::Missing(cause) => format!("load is missing: {}", cause.words().sentence),
+    };
+    if highest_passed.is_some() {
+        return format!("{opening}{exceptions}; above that, {what}");
     }
+
+    let load = curve.format_load(*load);
+    match problem {
+        Problem::Target(_) => format!("{opening}{exceptions}: at {load} {what}"),
+        Problem::Generator => format!("The generator was the limit from the start, at {load}"),
+        Problem::Missing(_) => format!("The ramp shows no limit; from {load} on, {what}"),
+    }
+}
+
+/// A clause about the levels at which the target failed temporarily; empty if there are none.
+fn describe_exceptions(curve: &LoadCurve<'_>, levels: &[LoadLevel]) -> String {
+    let mut loads = levels
+        .iter()
+        .filter(|level| level.has_target_failed())
+        .map(|level| curve.format_load(level.load));
+    let Some(first) = loads.next() else { return String::new() };
+
+    match loads.next_back() {
+        Some(last) => format!(", except in some periods from {first} to {last}"),
+        None => format!(", except briefly at {first}"),
+    }
+}
+
+/// The thresholds that can be evaluated over a single period, and whose time range it begins in.
+fn applicable_thresholds<'a>(
+    result: &'a JobResult,
+    period: &Stretch<'_>,
+) -> impl Iterator<Item = &'a Threshold> + use<'a> {
+    let job_time = Duration::from_millis(period.points.first().map_or(0, SeriesPoint::middle_ms));
+    let test_time = IdleView::clock(&result.idle).at(job_time);
+
+    result.plan.thresholds.iter().filter(move |threshold| {
+        !needs_whole_run(threshold)
+            && threshold.during.is_none_or(|(from, to)| (from..to).contains(&test_time))
+    })
+}
+
+/// The reason why a period did not pass, if there is one. The target is blamed only if the cluster
+/// and the generator did their part.
+fn find_problem(result: &JobResult, period: &Stretch<'_>) -> Option<Problem> {
+    let mut gaps = result.summary.gaps.iter();
+    if let Some(gap) =
+        gaps.find(|gap| gap.from_ms < period.end_ms() && gap.to_ms > period.start_ms())
+    {
+        return Some(Problem::Missing(gap.cause));
+    }
+
+    let stats = &period.figures;
+    let unsent: u64 = stats.steps.iter().map(|(_, step)| step.unsent).sum();
+    if period.generator_limit().is_some()
+        || exceeds_one_percent(stats.dropped_late, stats.iterations)
+        || exceeds_one_percent(unsent, stats.requests())
+    {
+        return Some(Problem::Generator);
+    }
+
+    let thresholds = || applicable_thresholds(result, period);
+    if let Some(failed) = thresholds().find(|threshold| period.fails(result, threshold)) {
+        return Some(Problem::Target(format!("{} failed", metric_label(failed))));
+    }
+    if thresholds().any(|threshold| period.is_undecided(result, threshold)) {
+        return Some(Problem::Target("requests went unanswered".to_owned()));
+    }
+
+    // Results of earlier releases have no account that says why iterations were dropped.
+    let accounts = &result.summary.account;
+    let mut causes = accounts.iter().flat_map(|account| &account.causes);
+    let lacked_vus =
+        accounts.is_empty() || causes.any(|missing| missing.cause == LoadCause::NoFreeVu);
+    (lacked_vus && exceeds_one_percent(stats.dropped, stats.iterations))
+        .then(|| Problem::Target("all VUs were busy".to_owned()))
+}
+
+const fn exceeds_one_percent(part: u64, total: u64) -> bool {
+    part * 100 > total
 }

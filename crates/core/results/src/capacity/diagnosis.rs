@@ -1,209 +1,293 @@
-//! What broke in a trial: the step, its status, its `Server-Timing`, and the target's metrics.
+//! Describes what gave way in a failed trial: the step, its status codes, its `Server-Timing`, and
+//! the target's metrics. They are compared with the healthy target of an earlier trial, [`Usual`].
 
-use hyperscale_metrics::{BuiltIn, Histogram, StepFigures, TargetMetrics, Threshold};
+use hyperscale_metrics::{Histogram, StepFigures, TargetMetrics, Threshold};
 use hyperscale_plan::{Excess, Search, Usual, UsualStep};
 
-use crate::breakdown::{Growth, server_timing};
+use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
 use crate::capacity::exact_rate;
 use crate::capacity::trend::Thirds;
-use crate::findings::{failing_how, mean_us, target_metrics};
+use crate::findings::target_metrics::MetricChange;
+use crate::findings::wording::main_failure_clause;
 use crate::format::{share, us};
 use crate::period::Stretch;
 use crate::result::JobResult;
 use crate::statistics::median;
+use crate::threshold::is_about_failures;
 use crate::totals::Latency;
 
 /// Each plan of a search carries the usual latency of at most this many steps.
 const STEPS_MAX: usize = 50;
+/// If requests failed, latency is mentioned too only if it grew by more than this factor.
+const NOTABLE_SLOWDOWN: f64 = 1.5;
+/// Requests start irregularly if the variance of their rate exceeds this fraction of its mean. The
+/// fraction is 1 for random starts, and near 0 for evenly spaced ones.
+const IRREGULAR_FROM: f64 = 0.4;
 
-/// The values of a metric in a period.
-fn values_in(metrics: &TargetMetrics, values: &[Option<f64>], period: &Stretch<'_>) -> Vec<f64> {
-    let slot = |ms: u64| usize::try_from(ms / metrics.step_ms.max(1)).unwrap_or(usize::MAX);
-    let within = values.iter().take(slot(period.end_ms())).skip(slot(period.start_ms()));
-    within.flatten().copied().collect()
+/// A trial in which the target was overloaded.
+pub(super) struct FailedTrial<'a> {
+    pub(super) result: &'a JobResult,
+    pub(super) search: &'a Search,
+    /// Iterations per second.
+    pub(super) rate: f64,
+    /// All requests that ended after the warm-up.
+    pub(super) measured: &'a Stretch<'a>,
+    pub(super) thirds: &'a Thirds<'a>,
+    pub(super) failed_threshold: Option<&'a Threshold>,
+}
+
+/// The metrics of a step in some period.
+struct NamedStep<'a> {
+    name: String,
+    stats: &'a StepFigures<Histogram>,
+}
+
+impl FailedTrial<'_> {
+    /// Sentences about the step that failed most, the step that slowed most, and the target's
+    /// metrics.
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let rate = exact_rate(self.rate);
+        let mut sentences = Vec::new();
+
+        let failing = self.failing_step();
+        if let Some(NamedStep { name, stats }) = &failing {
+            let percentage = share(stats.outcomes.failed(), stats.outcomes.ended());
+            let how = main_failure_clause(stats);
+            sentences.push(format!(
+                "At {rate}, {percentage} of the requests of `{name}` failed, {how}."
+            ));
+        }
+
+        if let Some(step) = self.slowed_step() {
+            let usual = self.usual_latency(&step.name);
+            let now_us = Latency::of(&step.stats.latency).mean;
+            let before_us = usual.as_ref().map(|usual| usual.mean_us).filter(|mean| *mean < now_us);
+
+            if failing.is_none() || before_us.is_some_and(|mean| now_us > NOTABLE_SLOWDOWN * mean) {
+                let up_from =
+                    before_us.map(|mean| format!(", up from {}", us(mean))).unwrap_or_default();
+                sentences.push(format!(
+                    "At {rate}, `{}` came to take {} on average{up_from}.",
+                    step.name,
+                    us(now_us)
+                ));
+                sentences.extend(self.server_timing_sentence(&step, usual.as_ref()));
+            }
+        }
+
+        if let Some(clause) = MetricChange::clause(self.changed_metrics()) {
+            sentences.push(format!("In {clause}."));
+        }
+        sentences
+    }
+
+    /// Measures the overload, from which the search estimates how far the rate is above the limit.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    pub(super) fn excess(&self) -> Excess {
+        let last = &self.thirds.last;
+        let third_seconds = last.length().as_secs_f64().max(0.1);
+        let overloaded = self.failing_step().or_else(|| self.slowed_step());
+        let at_end = overloaded.as_ref().and_then(|step| self.step_named(last, &step.name));
+
+        Excess {
+            // The centers of the first and the last third are two thirds apart.
+            climb: self.thirds.climb().map_or(0.0, |climb| climb.rise() / (2.0 * third_seconds)),
+            failures: last.figures.outcomes().failed() as f64 / third_seconds,
+            step_rate: at_end.map_or(0.0, |stats| stats.outcomes.total() as f64 / third_seconds),
+            is_irregular: overloaded.is_some_and(|step| self.starts_irregularly(&step.name)),
+        }
+    }
+
+    /// Whether the requests of a step start at random times, as they do behind a condition.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn starts_irregularly(&self, name: &str) -> bool {
+        let names = self.result.plan.names();
+        let mut rates = Vec::new();
+        for third in self.thirds.all() {
+            for period in Stretch::divide(third.points, 20, 0) {
+                let started = period
+                    .figures
+                    .steps_and_parts()
+                    .find(|(index, part, _)| names.step_or_part(*index, *part) == name)
+                    .map_or(0, |(.., stats)| stats.started);
+                rates.push(started as f64 / period.length().as_secs_f64().max(1.0));
+            }
+        }
+
+        // Half the squared difference of two neighbors estimates the variance without any trend.
+        let variances: f64 = rates.windows(2).map(|pair| (pair[1] - pair[0]).powi(2) / 2.0).sum();
+        variances > IRREGULAR_FROM * rates.iter().sum::<f64>()
+    }
+
+    /// The steps that have latencies in a period.
+    fn steps<'s>(&self, period: &'s Stretch<'_>) -> impl Iterator<Item = NamedStep<'s>> {
+        let steps =
+            period.figures.steps_and_parts().filter(|(.., stats)| !stats.latency.is_empty());
+        steps.map(|(index, part, stats)| NamedStep {
+            name: self.result.plan.names().step_or_part(index, part),
+            stats,
+        })
+    }
+
+    fn step_named<'s>(
+        &self,
+        period: &'s Stretch<'_>,
+        name: &str,
+    ) -> Option<&'s StepFigures<Histogram>> {
+        self.steps(period).find(|step| step.name == name).map(|step| step.stats)
+    }
+
+    /// The step with the most failures, if a threshold on failures failed, or if they are over 5 %
+    /// of the step's requests.
+    fn failing_step(&self) -> Option<NamedStep<'_>> {
+        let step = self.steps(self.measured).max_by_key(|step| step.stats.outcomes.failed())?;
+        let outcomes = &step.stats.outcomes;
+
+        let is_notable = if self.failed_threshold.is_some_and(is_about_failures) {
+            outcomes.failed() > 0
+        } else {
+            outcomes.failed() * 20 > outcomes.ended()
+        };
+        is_notable.then_some(step)
+    }
+
+    /// The latency of a step in the fastest trial that passed.
+    fn recorded_latency(&self, name: &str) -> Option<&UsualStep> {
+        self.search.usual.as_ref()?.steps.get(name)
+    }
+
+    /// The healthy latency of a step: as recorded, or at the start of a climb if that was faster.
+    fn usual_latency(&self, name: &str) -> Option<UsualStep> {
+        let recorded = self.recorded_latency(name).cloned();
+        if self.thirds.climb().is_none() {
+            return recorded;
+        }
+
+        let at_start = self.step_named(&self.thirds.first, name).map(usual_step);
+        recorded.into_iter().chain(at_start).min_by(|a, b| a.mean_us.total_cmp(&b.mean_us))
+    }
+
+    /// The step that kept climbing, or else the one that is furthest above its usual latency.
+    fn slowed_step(&self) -> Option<NamedStep<'_>> {
+        let names = self.result.plan.names();
+        let climbing = self.thirds.climb().map(|climb| names.step_or_part(climb.step, climb.part));
+        let added_us = |step: &NamedStep<'_>| {
+            if climbing.as_ref() == Some(&step.name) {
+                return f64::INFINITY;
+            }
+            let usual_us = self.recorded_latency(&step.name).map_or(0.0, |usual| usual.mean_us);
+            Latency::of(&step.stats.latency).mean - usual_us
+        };
+
+        // If the overload built up, the end of the trial shows it best.
+        let last = &self.thirds.last;
+        let has_built_up = climbing.is_some() || last.latency.mean() > self.measured.latency.mean();
+        let period = if has_built_up { last } else { self.measured };
+        self.steps(period).max_by(|a, b| added_us(a).total_cmp(&added_us(b)))
+    }
+
+    /// A sentence about the parts of `Server-Timing` that explain why a step is slow.
+    fn server_timing_sentence(
+        &self,
+        step: &NamedStep<'_>,
+        usual: Option<&UsualStep>,
+    ) -> Option<String> {
+        // A request that times out has no header. If all did at the end, use the whole trial.
+        let mut spent = &step.stats.spent;
+        if spent.responses == 0
+            && let Some(whole_trial) = self.step_named(self.measured, &step.name)
+        {
+            spent = &whole_trial.spent;
+        }
+
+        let mean_before =
+            |part: &str| usual.and_then(|usual| usual.server_us.get(part)).copied().unwrap_or(0.0);
+        let parts = TimingGrowth::all(spent, mean_before);
+        let added_us = mean_request_us(spent)? - usual.map_or(0.0, |usual| usual.mean_us);
+        let grown = TimingGrowth::explaining_responses(added_us, spent, parts);
+
+        if usual.is_some() {
+            return Some(format!("In {}.", TimingGrowth::clause(&grown)?));
+        }
+        let largest = grown.first()?;
+        Some(format!("`Server-Timing` states {} for `{}`.", us(largest.to), largest.name))
+    }
+
+    /// The target's metrics that ended the trial far outside their usual range: at twice what the
+    /// higher rate would explain, or at a twentieth of their minimum.
+    fn changed_metrics(&self) -> Vec<MetricChange<'_>> {
+        let Some(usual) = &self.search.usual else { return Vec::new() };
+        let Some(normal_trial) = self.search.normal() else { return Vec::new() };
+        let Some(metrics) = &self.result.target_metrics else { return Vec::new() };
+        let rate_factor = (self.rate / normal_trial.order.rate).max(1.0);
+
+        let series = metrics.series.iter().filter(|(name, _)| !usual.growing.contains(*name));
+        let changes = series.filter_map(|(name, values)| {
+            let initial = *values.iter().flatten().next()?;
+            let at_end = median(values_in(metrics, values, &self.thirds.last))?;
+
+            // A metric that was constant on the healthy target has no recorded range.
+            let range = usual.metrics.get(name);
+            let (low, high) = range.copied().unwrap_or((initial, initial));
+            let expected_max = if range.is_some() { high.abs() * rate_factor } else { high.abs() };
+
+            // An integer that went up by one, such as from 0 to 1, has not changed much.
+            let is_large_step = at_end.fract() > 0.0 || at_end > high + 1.0;
+            let has_risen = at_end > expected_max.max(initial) * 2.0 && is_large_step;
+            let has_fallen = low > 0.0 && at_end <= low / 20.0 && at_end < initial;
+            (has_risen || has_fallen).then_some(MetricChange {
+                name,
+                from: f64::midpoint(low, high),
+                to: at_end,
+            })
+        });
+        changes.collect()
+    }
+}
+
+/// Records the healthy target from the measured time of a trial that passed.
+pub(super) fn usual_state(result: &JobResult, measured: &Stretch<'_>) -> Usual {
+    let mut usual = Usual::default();
+
+    let mut steps: Vec<_> = measured.figures.steps_and_parts().collect();
+    steps.sort_by_key(|(.., step)| std::cmp::Reverse(step.latency.len()));
+    for (index, part, step) in steps.into_iter().take(STEPS_MAX) {
+        usual.steps.insert(result.plan.names().step_or_part(index, part), usual_step(step));
+    }
+
+    let Some(metrics) = &result.target_metrics else { return usual };
+    for (name, values) in &metrics.series {
+        let values = values_in(metrics, values, measured);
+        if keeps_growing(&values) {
+            usual.growing.insert(name.clone());
+        }
+
+        let min = values.iter().copied().reduce(f64::min);
+        let max = values.iter().copied().reduce(f64::max);
+        if let Some(range) = min.zip(max) {
+            usual.metrics.insert(name.clone(), range);
+        }
+    }
+    usual
+}
+
+/// Whether at least three in four values are above their predecessor, as with an uptime.
+fn keeps_growing(values: &[f64]) -> bool {
+    let rises = values.windows(2).filter(|pair| pair[1] > pair[0]).count();
+    values.len() > 2 && rises * 4 >= (values.len() - 1) * 3
 }
 
 fn usual_step(step: &StepFigures<Histogram>) -> UsualStep {
     let Latency { p50, mean, .. } = Latency::of(&step.latency);
     let parts = server_timing(&step.spent).into_iter();
-    let server_us = parts.map(|it| (it.name, it.mean_us.clamp(0.0, 1e12))).collect();
+    // The times come from the target's headers, and could have any size.
+    let server_us = parts.map(|part| (part.name, part.mean_us.clamp(0.0, 1e12))).collect();
     UsualStep { p50_us: p50, mean_us: mean, server_us }
 }
 
-/// The target in the measured time of a trial that passed.
-pub(super) fn usual(result: &JobResult, measured: &Stretch<'_>) -> Usual {
-    let mut steps: Vec<_> = measured.figures.steps_and_parts().collect();
-    steps.sort_by_key(|(.., step)| std::cmp::Reverse(step.latency.len()));
-    let steps = steps.into_iter().take(STEPS_MAX).map(|(index, part, step)| {
-        (result.plan.names().step_or_part(index, part), usual_step(step))
-    });
-    let mut usual = Usual { steps: steps.collect(), ..Usual::default() };
-    let Some(metrics) = &result.target_metrics else { return usual };
-    for (name, values) in &metrics.series {
-        let values = values_in(metrics, values, measured);
-        let rises = values.windows(2).filter(|it| it[1] > it[0]).count();
-        if values.len() > 2 && rises * 4 >= (values.len() - 1) * 3 {
-            usual.growing.insert(name.clone());
-        }
-        let range = |pick: fn(f64, f64) -> f64| values.iter().copied().reduce(pick);
-        usual.metrics.extend(range(f64::min).zip(range(f64::max)).map(|it| (name.clone(), it)));
-    }
-    usual
-}
-
-pub(super) fn is_of_failures(threshold: &Threshold) -> bool {
-    threshold.metric == BuiltIn::Failed.definition().name
-        || threshold.metric.starts_with("http_req_failed")
-}
-
-/// A trial that failed.
-pub(super) struct Failed<'a> {
-    pub(super) result: &'a JobResult,
-    pub(super) search: &'a Search,
-    pub(super) rate: f64,
-    pub(super) measured: &'a Stretch<'a>,
-    pub(super) thirds: &'a Thirds<'a>,
-    pub(super) broken: Option<&'a Threshold>,
-}
-
-type Named<'a> = (String, &'a StepFigures<Histogram>);
-
-impl Failed<'_> {
-    pub(super) fn sentences(&self) -> Vec<String> {
-        let at = exact_rate(self.rate);
-        let failures = self.failing().map(|(name, step)| {
-            let part = share(step.outcomes.failed(), step.outcomes.ended());
-            format!("At {at}, {part} of the requests of `{name}` failed, {}.", failing_how(step))
-        });
-        let (is_failing, mut sentences) = (failures.is_some(), Vec::from_iter(failures));
-        if let Some((name, step)) = self.slowed() {
-            let (usual, now) = (self.usual_of(&name), Latency::of(&step.latency).mean);
-            let from = usual.as_ref().map(|it| it.mean_us).filter(|it| *it < now);
-            if !is_failing || from.is_some_and(|it| now > 1.5 * it) {
-                let from = from.map(|it| format!(", up from {}", us(it))).unwrap_or_default();
-                sentences
-                    .push(format!("At {at}, `{name}` came to take {} on average{from}.", us(now)));
-                sentences.extend(self.server_timing(&name, step, usual.as_ref()));
-            }
-        }
-        sentences.extend(target_metrics::clause(&self.moved()).map(|it| format!("In {it}.")));
-        sentences
-    }
-
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    pub(super) fn excess(&self) -> Excess {
-        let last = &self.thirds.0[2];
-        let seconds = last.length().as_secs_f64().max(0.1);
-        let climb = self.thirds.climb().map(|it| (it.medians[2] - it.medians[0]) / (2.0 * seconds));
-        let name = self.failing().or_else(|| self.slowed()).map(|it| it.0);
-        let step = self.steps(last).find(|it| Some(&it.0) == name.as_ref());
-        Excess {
-            climb: climb.unwrap_or(0.0),
-            failures: last.figures.outcomes().failed() as f64 / seconds,
-            step_rate: step.map_or(0.0, |it| it.1.outcomes.total() as f64 / seconds),
-            is_irregular: name.is_some_and(|it| self.is_irregular(&it)),
-        }
-    }
-
-    /// The variance of the starts in a second equals their mean if they are random, and is near zero
-    /// if they are evenly spaced. Differences of neighbors leave out a trend.
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn is_irregular(&self, name: &str) -> bool {
-        let names = self.result.plan.names();
-        let periods = self.thirds.0.iter().flat_map(|it| Stretch::cut(it.points, 20, 0));
-        let counts = periods.map(|period| {
-            let mut steps = period.figures.steps_and_parts();
-            let step = steps.find(|it| names.step_or_part(it.0, it.1) == name);
-            let (count, seconds) =
-                (step.map_or(0, |it| it.2.started), period.length().as_secs_f64());
-            count as f64 / seconds.max(1.0)
-        });
-        let counts: Vec<f64> = counts.collect();
-        let squares: f64 = counts.windows(2).map(|it| (it[1] - it[0]).powi(2) / 2.0).sum();
-        squares > 0.4 * counts.iter().sum::<f64>()
-    }
-
-    fn steps<'s>(&self, period: &'s Stretch<'_>) -> impl Iterator<Item = Named<'s>> {
-        let steps = period.figures.steps_and_parts().filter(|it| !it.2.latency.is_empty());
-        steps.map(|(index, part, step)| (self.result.plan.names().step_or_part(index, part), step))
-    }
-
-    /// The step with the most failures, if they broke a threshold or are many.
-    fn failing(&self) -> Option<Named<'_>> {
-        let most = self.steps(self.measured).max_by_key(|(_, step)| step.outcomes.failed());
-        most.filter(|(_, it)| match self.broken.is_some_and(is_of_failures) {
-            true => it.outcomes.failed() > 0,
-            false => it.outcomes.failed() * 20 > it.outcomes.ended(),
-        })
-    }
-
-    /// A step when it was well: in the normal trial, or at the start of a climb if that was faster.
-    fn usual_of(&self, name: &str) -> Option<UsualStep> {
-        let normal = self.search.usual.as_ref().and_then(|it| it.steps.get(name)).cloned();
-        let first = self.steps(&self.thirds.0[0]).find(|it| it.0 == name);
-        let first = first.filter(|_| self.thirds.climb().is_some()).map(|it| usual_step(it.1));
-        normal.into_iter().chain(first).min_by(|a, b| a.mean_us.total_cmp(&b.mean_us))
-    }
-
-    /// The step that kept climbing, or else the one that is furthest above its usual latency.
-    fn slowed(&self) -> Option<Named<'_>> {
-        let (names, last) = (self.result.plan.names(), &self.thirds.0[2]);
-        let climbing = self.thirds.climb().map(|it| names.step_or_part(it.step.0, it.step.1));
-        let usual = |name: &str| Some(self.search.usual.as_ref()?.steps.get(name)?.mean_us);
-        let added = |(name, step): &Named<'_>| match climbing.as_ref() == Some(name) {
-            true => f64::INFINITY,
-            false => Latency::of(&step.latency).mean - usual(name).unwrap_or(0.0),
-        };
-        let period = if climbing.is_some() || !self.is_steady() { last } else { self.measured };
-        self.steps(period).max_by(|a, b| added(a).total_cmp(&added(b)))
-    }
-
-    /// Whether the last third is as fast as the whole, or has no responses to tell.
-    fn is_steady(&self) -> bool {
-        self.thirds.0[2].latency.mean() <= self.measured.latency.mean()
-    }
-
-    fn server_timing(
-        &self,
-        name: &str,
-        step: &StepFigures<Histogram>,
-        usual: Option<&UsualStep>,
-    ) -> Option<String> {
-        // A request that times out has no header.
-        let all = self.steps(self.measured).find(|it| it.0 == name);
-        let spent = &all.filter(|_| step.spent.responses == 0).map_or(step, |it| it.1).spent;
-        let before = |part: &str| usual.and_then(|it| it.server_us.get(part)).map_or(0.0, |it| *it);
-        let parts: Vec<_> = Growth::of(spent, before).collect();
-        let added = mean_us(spent)? - usual.map_or(0.0, |it| it.mean_us);
-        let grown = Growth::of_responses(added, spent, parts);
-        match usual {
-            Some(_) => Growth::clause(&grown).map(|it| format!("In {it}.")),
-            None => (grown.first())
-                .map(|it| format!("`Server-Timing` states {} for `{}`.", us(it.to), it.name)),
-        }
-    }
-
-    /// The metrics that have gone far outside their usual range during the trial, even if that
-    /// range grows with the rate.
-    fn moved(&self) -> Vec<target_metrics::Moved<'_>> {
-        let known = self.search.usual.as_ref().zip(self.search.normal());
-        let Some(((usual, normal), metrics)) = known.zip(self.result.target_metrics.as_ref())
-        else {
-            return Vec::new();
-        };
-        let load = (self.rate / normal.order.rate).max(1.0);
-        let series = metrics.series.iter().filter(|it| !usual.growing.contains(it.0));
-        let moved = series.filter_map(|(name, values)| {
-            let first = *values.iter().flatten().next()?;
-            let ((low, high), load) =
-                usual.metrics.get(name).map_or(((first, first), 1.0), |it| (*it, load));
-            let to = median(values_in(metrics, values, &self.thirds.0[2]))?;
-            // One more of a thing that is counted is not a large change.
-            let is_up =
-                to > (high.abs() * load).max(first) * 2.0 && (to.fract() > 0.0 || to > high + 1.0);
-            let is_down = low > 0.0 && to <= low / 20.0 && to < first;
-            (is_up || is_down).then_some((name, f64::midpoint(low, high), to))
-        });
-        moved.collect()
-    }
+/// The scraped values of one of the target's metrics within a period.
+fn values_in(metrics: &TargetMetrics, values: &[Option<f64>], period: &Stretch<'_>) -> Vec<f64> {
+    let slot = |ms: u64| usize::try_from(ms / metrics.step_ms.max(1)).unwrap_or(usize::MAX);
+    let within = values.iter().take(slot(period.end_ms())).skip(slot(period.start_ms()));
+    within.flatten().copied().collect()
 }
