@@ -5,6 +5,8 @@
 
 #![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
+use std::ops::Range;
+
 use hyperscale_metrics::TargetMetrics;
 
 use super::rises::Rise;
@@ -15,173 +17,299 @@ use crate::statistics::median;
 
 /// Minimum number of values before and after the onset.
 const VALUES_MIN: usize = 3;
-/// The values after the onset must be this many standard deviations from the expected ones, and
-/// this share of them.
-const DEVIATIONS: f64 = 4.0;
-const SHARE_MIN: f64 = 0.25;
-/// The change must show within this time after the first high period began.
+/// How far the values during a rise must be from the expected ones.
+const CLEAR_MARGIN: Margin = Margin { deviations: 4.0, fraction: 0.25 };
+/// The same for the values right after the onset, where a gradual change is still small.
+const EARLY_MARGIN: Margin = Margin { deviations: 2.0, fraction: 0.05 };
+/// The change must show within this time after the first high interval of the rise.
 const SHOWS_WITHIN_MS: u64 = 2_000;
 
-/// A metric, with its typical value before and after.
-pub(crate) type Moved<'a> = (&'a String, f64, f64);
-
-/// A clause about these metrics, if there are any. Gauges come before rates, and then the largest
-/// changes first.
-pub(crate) fn clause(moved: &[Moved<'_>]) -> Option<String> {
-    let size = |(_, from, to): &Moved<'_>| (to - from).abs() / (to.abs() + from.abs());
-    let is_rate = |it: &Moved<'_>| it.0.starts_with("rate(");
-    let mut moved = moved.to_vec();
-    moved.sort_by(|a, b| is_rate(a).cmp(&is_rate(b)).then(size(b).total_cmp(&size(a))));
-    let clause = |(name, from, to): &Moved<'_>| {
-        format!("`{name}` went from {} to {}", shown(name, *from), shown(name, *to))
-    };
-    let clauses: Vec<String> = moved.iter().take(NAMED_MAX).map(clause).collect();
-    (!clauses.is_empty()).then(|| format!("the target's metrics, {}", clauses.join(", and ")))
+/// One of the target's metrics, with its typical value before and after a change.
+pub(crate) struct MetricChange<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) from: f64,
+    pub(crate) to: f64,
 }
 
-/// A value with three digits. By Prometheus's convention, the name has the unit.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
-fn shown(name: &str, value: f64) -> String {
-    let rounded: f64 = format!("{value:.2e}").parse().unwrap_or(value);
-    match name.split('{').next().is_some_and(|it| it.contains("_bytes")) {
-        true if value >= 0.0 => bytes(value as u64),
-        _ if rounded.abs() >= 1.0 => decimal(rounded),
-        _ => rounded.to_string(),
+impl MetricChange<'_> {
+    /// A clause about these changes that can follow the word "in", or `None` if there are none.
+    /// Gauges come before rates, and larger changes before smaller ones.
+    pub(crate) fn clause(mut changes: Vec<Self>) -> Option<String> {
+        if changes.is_empty() {
+            return None;
+        }
+
+        changes.sort_by(|a, b| {
+            a.is_rate().cmp(&b.is_rate()).then(b.relative_size().total_cmp(&a.relative_size()))
+        });
+        let clauses: Vec<String> = changes.iter().take(NAMED_MAX).map(Self::describe).collect();
+        Some(format!("the target's metrics, {}", clauses.join(", and ")))
     }
+
+    fn is_rate(&self) -> bool {
+        self.name.starts_with("rate(")
+    }
+
+    fn relative_size(&self) -> f64 {
+        (self.to - self.from).abs() / (self.to.abs() + self.from.abs())
+    }
+
+    fn describe(&self) -> String {
+        let Self { name, from, to } = *self;
+        format!("`{name}` went from {} to {}", format_value(name, from), format_value(name, to))
+    }
+}
+
+/// Formats a value with three digits. By Prometheus's convention, the metric's name has the unit.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
+fn format_value(name: &str, value: f64) -> String {
+    let without_labels = name.split('{').next().unwrap_or_default();
+    if without_labels.contains("_bytes") && value >= 0.0 {
+        return bytes(value as u64);
+    }
+
+    let rounded: f64 = format!("{value:.2e}").parse().unwrap_or(value);
+    if rounded.abs() >= 1.0 { decimal(rounded) } else { rounded.to_string() }
+}
+
+/// The metrics that changed their trend with a rise.
+pub(super) fn changed_metrics<'m>(
+    metrics: &'m TargetMetrics,
+    rise: &Rise,
+    series: &[SeriesPoint],
+) -> Vec<MetricChange<'m>> {
+    let slots = Slots::new(metrics, series);
+    let early_end = slots.index(rise.onset_ms.end + SHOWS_WITHIN_MS.max(slots.length_ms)) as f64;
+
+    let changes = metrics.series.iter().filter_map(|(name, values)| {
+        let mut before: Vec<_> = rise
+            .normal_times_ms
+            .iter()
+            .flat_map(|time| slots.readings(values, time.clone()))
+            .collect();
+        // The last value may have been scraped after the change, so drop it if there are enough.
+        before.truncate(before.len().saturating_sub(1).max(VALUES_MIN));
+        let after: Vec<_> = slots.readings(values, rise.onset_ms.start..rise.end_ms()).collect();
+        if before.len().min(after.len()) < VALUES_MIN {
+            return None;
+        }
+
+        let early_count = after.partition_point(|reading| reading.slot < early_end);
+        let early = &after[early_count.saturating_sub(VALUES_MIN)..early_count];
+        if !leaves_all_trends(&before, &after, early) {
+            return None;
+        }
+        Some(MetricChange { name, from: median_value(&before)?, to: median_value(&after)? })
+    });
+    changes.collect()
 }
 
 /// A value of a metric, with what might explain it.
 #[derive(Clone, Copy)]
 struct Reading {
     value: f64,
+    /// The index of its time slot.
     slot: f64,
+    /// The requests in its slot.
     requests: f64,
-    so_far: f64,
+    /// The requests up to the end of its slot.
+    requests_so_far: f64,
 }
 
-/// The metrics that changed their trend with a rise.
-pub(super) fn moved<'m>(
-    metrics: &'m TargetMetrics,
-    rise: &Rise,
-    series: &[SeriesPoint],
-) -> Vec<Moved<'m>> {
-    let step = metrics.step_ms.max(1);
-    let slot_of = |ms: u64| usize::try_from(ms / step).unwrap_or(usize::MAX);
-    let slots = metrics.series.values().map(Vec::len).max().unwrap_or(0);
-    let mut requests = vec![0.0; slots];
-    for point in series {
-        let spanned = slot_of(point.length_ms).max(1);
-        let share = point.figures.requests() as f64 / spanned as f64;
-        requests.iter_mut().skip(slot_of(point.at_ms)).take(spanned).for_each(|it| *it += share);
-    }
-    let so_far = requests.iter().scan(0.0, |sum, more| {
-        *sum += more;
-        Some(*sum)
-    });
-    let so_far: Vec<f64> = so_far.collect();
-    let moved = metrics.series.iter().filter_map(|(name, values)| {
-        let within = |(from, to): (u64, u64)| {
-            let (requests, so_far) = (&requests, &so_far);
-            (slot_of(from)..slot_of(to).min(values.len())).filter_map(move |at| {
-                let (value, slot) = (values[at]?, at as f64);
-                Some(Reading { value, slot, requests: requests[at], so_far: so_far[at] })
-            })
+/// The job's requests in the time slots for which the target's metrics have one value each.
+struct Slots {
+    length_ms: u64,
+    requests: Vec<f64>,
+    requests_so_far: Vec<f64>,
+}
+
+impl Slots {
+    fn new(metrics: &TargetMetrics, series: &[SeriesPoint]) -> Self {
+        let count = metrics.series.values().map(Vec::len).max().unwrap_or(0);
+        let mut slots = Self {
+            length_ms: metrics.step_ms.max(1),
+            requests: vec![0.0; count],
+            requests_so_far: Vec::with_capacity(count),
         };
-        let mut before: Vec<_> = rise.normal.iter().flat_map(|it| within(*it)).collect();
-        // The last value may already have the change, since a slot has that of its end.
-        before.truncate(before.len().saturating_sub(1).max(VALUES_MIN));
-        let after: Vec<_> = within((rise.onset.0, rise.onset.0 + rise.length_ms)).collect();
-        let early = slot_of(rise.onset.1 + SHOWS_WITHIN_MS.max(step)) as f64;
-        let early = after.partition_point(|it| it.slot < early);
-        (before.len().min(after.len()) >= VALUES_MIN && has_changed(&before, &after, early))
-            .then(|| Some((name, typical(&before)?, typical(&after)?)))?
-    });
-    moved.collect()
-}
 
-fn typical(readings: &[Reading]) -> Option<f64> {
-    median(readings.iter().map(|it| it.value))
-}
+        // The requests of a long point are spread evenly over the slots that it spans.
+        for point in series {
+            let first = slots.index(point.at_ms);
+            let spanned = slots.index(point.length_ms).max(1);
+            let per_slot = point.figures.requests() as f64 / spanned as f64;
+            for requests in slots.requests.iter_mut().skip(first).take(spanned) {
+                *requests += per_slot;
+            }
+        }
 
-/// Whether the values are on the same side of all trends, also the last of the `early` ones.
-fn has_changed(before: &[Reading], after: &[Reading], early: usize) -> bool {
-    let recent = &before[before.len() - (before.len() / 3).max(VALUES_MIN)..];
-    let trends = [
-        Trend::constant(before, typical(recent).unwrap_or_default()),
-        Trend::line(before, |it| it.slot),
-        Trend::line(before, |it| it.so_far),
-        Trend::proportional(before, |it| it.requests),
-    ];
-    let early = &after[early.saturating_sub(VALUES_MIN)..early];
-    [1.0, -1.0].into_iter().any(|side: f64| {
-        trends.iter().all(|trend| {
-            let is_off = |readings: &[Reading], deviations: f64, share: f64| {
-                let off = readings.iter().filter(|it| {
-                    let (expected, error) = trend.at(it);
-                    let least = (deviations * error).max(share * expected.abs());
-                    side * (it.value - expected) > least.max(1e-9)
-                });
-                off.count() * 2 > readings.len()
-            };
-            is_off(after, DEVIATIONS, SHARE_MIN) && is_off(early, DEVIATIONS / 2.0, SHARE_MIN / 5.0)
+        let mut total = 0.0;
+        for requests in &slots.requests {
+            total += requests;
+            slots.requests_so_far.push(total);
+        }
+        slots
+    }
+
+    fn index(&self, at_ms: u64) -> usize {
+        usize::try_from(at_ms / self.length_ms).unwrap_or(usize::MAX)
+    }
+
+    /// The values of a metric that were scraped in a range of job time.
+    fn readings(
+        &self,
+        values: &[Option<f64>],
+        time_ms: Range<u64>,
+    ) -> impl Iterator<Item = Reading> {
+        let slots = self.index(time_ms.start)..self.index(time_ms.end).min(values.len());
+        slots.filter_map(|slot| {
+            Some(Reading {
+                value: values[slot]?,
+                slot: slot as f64,
+                requests: self.requests[slot],
+                requests_so_far: self.requests_so_far[slot],
+            })
         })
-    })
+    }
 }
 
-/// A line through the earlier values of a metric.
-struct Trend {
-    x: fn(&Reading) -> f64,
-    /// A point on the line.
-    center: (f64, f64),
-    slope: f64,
-    /// The standard deviation of the values around it.
-    spread: f64,
-    /// The variance of the slope, in units of that of the values.
-    leverage: f64,
-    /// For a metric that wanders: the deviation of one step, the last slot, and the number of values.
-    walk: Option<(f64, f64, f64)>,
+fn median_value(readings: &[Reading]) -> Option<f64> {
+    median(readings.iter().map(|reading| reading.value))
 }
 
 fn mean(readings: &[Reading], of: impl Fn(&Reading) -> f64) -> f64 {
     readings.iter().map(of).sum::<f64>() / readings.len().max(1) as f64
 }
 
+/// Whether the values `after` the onset lie above all trends of the values `before` it, or below
+/// all of them. The `early` values must already do so, or the change did not come with the rise.
+fn leaves_all_trends(before: &[Reading], after: &[Reading], early: &[Reading]) -> bool {
+    let recent_count = (before.len() / 3).max(VALUES_MIN);
+    let recent = &before[before.len() - recent_count..];
+    let trends = [
+        Trend::constant(before, median_value(recent).unwrap_or_default()),
+        Trend::line(before, |reading| reading.slot),
+        Trend::line(before, |reading| reading.requests_so_far),
+        Trend::proportional(before, |reading| reading.requests),
+    ];
+
+    [Direction::Above, Direction::Below].into_iter().any(|direction| {
+        trends.iter().all(|trend| {
+            trend.most_deviate(after, direction, CLEAR_MARGIN)
+                && trend.most_deviate(early, direction, EARLY_MARGIN)
+        })
+    })
+}
+
+#[derive(Clone, Copy)]
+enum Direction {
+    Above,
+    Below,
+}
+
+/// The distance from an expected value beyond which a value deviates. Both limits must be exceeded.
+#[derive(Clone, Copy)]
+struct Margin {
+    /// In standard deviations of the prediction.
+    deviations: f64,
+    /// As a fraction of the expected value.
+    fraction: f64,
+}
+
+/// A least-squares line through the earlier values of a metric.
+struct Trend {
+    /// The variable from which the line predicts a value.
+    x: fn(&Reading) -> f64,
+    /// The point through which the line was fitted.
+    anchor_x: f64,
+    anchor_value: f64,
+    slope: f64,
+    /// The standard deviation of the values around the line.
+    spread: f64,
+    /// The variance of the slope, in units of the variance of the values.
+    leverage: f64,
+    /// Set if the metric wanders away from the line, instead of scattering around it.
+    walk: Option<RandomWalk>,
+}
+
+struct RandomWalk {
+    /// The standard deviation of the change from one slot to the next.
+    step: f64,
+    /// The slot of the last value that the trend was fitted to.
+    last_slot: f64,
+    /// The number of values that the trend was fitted to.
+    count: f64,
+}
+
 impl Trend {
     fn constant(before: &[Reading], value: f64) -> Self {
-        Self::through(before, |_| 0.0, (0.0, value))
+        Self::fit(before, |_| 0.0, 0.0, value)
     }
 
     fn line(before: &[Reading], x: fn(&Reading) -> f64) -> Self {
-        Self::through(before, x, (mean(before, x), mean(before, |it| it.value)))
+        Self::fit(before, x, mean(before, x), mean(before, |reading| reading.value))
     }
 
     fn proportional(before: &[Reading], x: fn(&Reading) -> f64) -> Self {
-        Self::through(before, x, (0.0, 0.0))
+        Self::fit(before, x, 0.0, 0.0)
     }
 
-    fn through(before: &[Reading], x: fn(&Reading) -> f64, center: (f64, f64)) -> Self {
-        let squares = mean(before, |it| (x(it) - center.0).powi(2));
-        let products = mean(before, |it| (x(it) - center.0) * (it.value - center.1));
+    /// Fits the slope of a line that passes through a given point.
+    fn fit(before: &[Reading], x: fn(&Reading) -> f64, anchor_x: f64, anchor_value: f64) -> Self {
         let count = before.len() as f64;
-        let (slope, leverage) =
-            if squares > 0.0 { (products / squares, 1.0 / (squares * count)) } else { (0.0, 0.0) };
-        let rest = |it: &Reading| it.value - center.1 - slope * (x(it) - center.0);
-        let spread = (mean(before, |it| rest(it).powi(2)) * count / (count - 2.0).max(1.0)).sqrt();
-        let steps = before.windows(2).map(|it| (rest(&it[1]) - rest(&it[0])).powi(2));
-        let step = (steps.sum::<f64>() / (count - 1.0)).sqrt();
-        // Independent values differ from their neighbors by 1.41 standard deviations.
-        let last = before.last().filter(|_| step < 1.1 * spread);
-        Self { x, center, slope, spread, leverage, walk: last.map(|it| (step, it.slot, count)) }
+        let dx = |reading: &Reading| x(reading) - anchor_x;
+        let dy = |reading: &Reading| reading.value - anchor_value;
+
+        let x_variance = mean(before, |reading| dx(reading).powi(2));
+        let covariance = mean(before, |reading| dx(reading) * dy(reading));
+        let slope = if x_variance > 0.0 { covariance / x_variance } else { 0.0 };
+        let leverage = if x_variance > 0.0 { 1.0 / (x_variance * count) } else { 0.0 };
+
+        // Fitting a line uses up two degrees of freedom.
+        let residual = |reading: &Reading| dy(reading) - slope * dx(reading);
+        let squared_residuals = mean(before, |reading| residual(reading).powi(2)) * count;
+        let spread = (squared_residuals / (count - 2.0).max(1.0)).sqrt();
+
+        // Independent values differ from their neighbors by 1.41 standard deviations. Clearly
+        // smaller steps mean that each value builds on the previous one.
+        let squared_steps =
+            before.windows(2).map(|pair| (residual(&pair[1]) - residual(&pair[0])).powi(2));
+        let step = (squared_steps.sum::<f64>() / (count - 1.0)).sqrt();
+        let walk = match before.last() {
+            Some(last) if step < 1.1 * spread => {
+                Some(RandomWalk { step, last_slot: last.slot, count })
+            }
+            Some(_) | None => None,
+        };
+
+        Self { x, anchor_x, anchor_value, slope, spread, leverage, walk }
     }
 
-    /// The expected value, with its standard deviation.
-    fn at(&self, reading: &Reading) -> (f64, f64) {
-        let distance = (self.x)(reading) - self.center.0;
-        let error = self.spread * (1.0 + self.leverage * distance.powi(2)).sqrt();
-        let walked = self.walk.map_or(0.0, |(step, last, count)| {
-            let ahead = (reading.slot - last).max(0.0);
-            step * (ahead * (1.0 + ahead / count)).sqrt()
+    /// Whether more than half of these readings deviate from the line in one direction.
+    fn most_deviate(&self, readings: &[Reading], direction: Direction, margin: Margin) -> bool {
+        let deviating = readings.iter().filter(|reading| {
+            let expected = self.anchor_value + self.slope * self.distance(reading);
+            let deviation = match direction {
+                Direction::Above => reading.value - expected,
+                Direction::Below => expected - reading.value,
+            };
+
+            let by_chance = margin.deviations * self.prediction_error(reading);
+            deviation > by_chance.max(margin.fraction * expected.abs()).max(1e-9)
         });
-        (self.center.1 + self.slope * distance, error.max(walked))
+        deviating.count() * 2 > readings.len()
+    }
+
+    fn distance(&self, reading: &Reading) -> f64 {
+        (self.x)(reading) - self.anchor_x
+    }
+
+    /// The standard deviation of the prediction for a reading, which grows with its distance.
+    fn prediction_error(&self, reading: &Reading) -> f64 {
+        let of_line = self.spread * (1.0 + self.leverage * self.distance(reading).powi(2)).sqrt();
+        let of_walk = self.walk.as_ref().map_or(0.0, |walk| {
+            let slots_ahead = (reading.slot - walk.last_slot).max(0.0);
+            walk.step * (slots_ahead * (1.0 + slots_ahead / walk.count)).sqrt()
+        });
+        of_line.max(of_walk)
     }
 }

@@ -1,0 +1,385 @@
+//! Finds the times in which the latency or the error rate of a step was above its normal level.
+//!
+//! The requests of a step are divided into intervals, and a statistic is computed for each. A run
+//! of intervals that are high compared with the earlier ones is a [`Rise`], unless chance explains
+//! it.
+//!
+//! ```text
+//! high                  * * * * *
+//!                     *
+//! normal  * * * * * *             * * *
+//!                     ^ onset     ^ recovered
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use hyperscale_metrics::{Histogram, SparseHistogram, StepFigures};
+use hyperscale_model::Outcome;
+
+use super::rises::{Rise, RiseKind, Statistic, Subject};
+use crate::result::SeriesPoint;
+use crate::statistics::median;
+
+/// The requests of a step are divided into at most this many intervals, each of at least a second.
+const INTERVALS_MAX: u64 = 60;
+/// An interval needs this many requests for its p95, so that three of them lie beyond it.
+const TAIL_REQUESTS_MIN: u64 = 60;
+/// The normal level is the lowest median of this many intervals in a row.
+const NORMAL_INTERVALS: usize = 3;
+/// A gradual rise begins where latency is this factor above normal.
+const ONSET_FACTOR: f64 = 1.2;
+/// A rise that ends is a blip unless it is longer than this, and than a tenth of the run.
+const BLIP_MS: u64 = 10_000;
+/// A rise that does not end needs this time to count as lasting.
+const LASTING_MS: u64 = 3_000;
+/// A rise on top of another must follow this many intervals within this factor of one level.
+const PLATEAU_INTERVALS: usize = 5;
+const PLATEAU_FACTOR: f64 = 1.25;
+
+/// The requests of a subject in one point of a series.
+struct Sample<'a> {
+    point: &'a SeriesPoint,
+    stats: &'a StepFigures<SparseHistogram>,
+}
+
+pub(super) fn rises_of_steps(series: &[SeriesPoint]) -> Vec<Rise> {
+    let mut steps = BTreeMap::<_, Vec<Sample<'_>>>::new();
+    for point in series {
+        for (index, part, stats) in point.figures.steps_and_parts() {
+            steps.entry((index, part)).or_default().push(Sample { point, stats });
+        }
+    }
+
+    let mut rises = Vec::new();
+    for ((index, part), samples) in steps {
+        rises.extend(rises_of_subject(&Subject::Step(index, part.map(str::to_owned)), &samples));
+    }
+    rises
+}
+
+pub(super) fn rises_of_all_requests(series: &[SeriesPoint]) -> Vec<Rise> {
+    let mut totals = Vec::with_capacity(series.len());
+    for point in series {
+        let mut total = StepFigures::default();
+        for (_, step) in &point.figures.steps {
+            total.merge(step);
+        }
+        totals.push(total);
+    }
+
+    let samples: Vec<_> =
+        series.iter().zip(&totals).map(|(point, stats)| Sample { point, stats }).collect();
+    rises_of_subject(&Subject::All, &samples)
+}
+
+/// Looks for rises in each statistic, and reports an event that shows in several of them only once.
+fn rises_of_subject(subject: &Subject, samples: &[Sample<'_>]) -> Vec<Rise> {
+    let requests: u64 = samples.iter().map(|sample| sample.stats.latency.len()).sum();
+
+    let mut rises = Vec::new();
+    for statistic in [Statistic::Median, Statistic::Tail, Statistic::ErrorRate] {
+        let requests_min = match statistic {
+            Statistic::Tail => TAIL_REQUESTS_MIN,
+            // A rare step gets by with fewer requests, so that it still has up to 30 intervals.
+            Statistic::Median | Statistic::ErrorRate => (requests / 30).clamp(3, 20),
+        };
+        let mut found = Curve::of(subject, samples, statistic, requests_min).rises();
+        found.retain(|rise| is_new_event(rise, &rises));
+        rises.extend(found);
+    }
+    rises
+}
+
+/// Whether a rise says something that the known rises of its subject do not.
+fn is_new_event(rise: &Rise, known: &[Rise]) -> bool {
+    // Failures are an event of their own, except for timeouts: those are slow first, and the rise
+    // of latency mentions them.
+    let outcomes = &rise.high.outcomes;
+    let is_mostly_timeouts = outcomes[Outcome::Timeout] * 2 > outcomes.failed();
+    if rise.is_of_failures() && !is_mostly_timeouts {
+        return true;
+    }
+
+    let mut overlapping = known.iter().filter(|other| other.overlaps(rise));
+    overlapping.all(|other| rise.is_lasting() && !other.is_lasting())
+}
+
+/// Consecutive samples, with the value of a statistic over all of them.
+struct Interval<'a> {
+    samples: &'a [Sample<'a>],
+    time_ms: Range<u64>,
+    value: f64,
+}
+
+/// A statistic of a subject over time. Indices and their ranges refer to `intervals`.
+struct Curve<'a> {
+    subject: &'a Subject,
+    statistic: Statistic,
+    intervals: Vec<Interval<'a>>,
+}
+
+/// Where rises are looked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    WholeRun,
+    WithinRise,
+}
+
+impl<'a> Curve<'a> {
+    fn of(
+        subject: &'a Subject,
+        samples: &'a [Sample<'a>],
+        statistic: Statistic,
+        requests_min: u64,
+    ) -> Self {
+        let intervals = interval_ranges(samples, requests_min).into_iter().map(|range| {
+            let samples = &samples[range];
+            Interval {
+                samples,
+                time_ms: time_spanned(samples),
+                value: statistic.of(&merge_samples(samples)),
+            }
+        });
+        Self { subject, statistic, intervals: intervals.collect() }
+    }
+
+    fn rises(&self) -> Vec<Rise> {
+        let mut rises = self.rises_in(0..self.intervals.len(), Scope::WholeRun);
+        if self.statistic == Statistic::Median {
+            rises.extend(self.cold_start());
+        }
+        rises
+    }
+
+    /// Walks through a range, and compares each interval with the normal level of the earlier ones.
+    fn rises_in(&self, range: Range<usize>, scope: Scope) -> Vec<Rise> {
+        let mut rises = Vec::new();
+        let mut index = range.start + NORMAL_INTERVALS;
+
+        while index < range.end {
+            let earlier = range.start..index;
+            let Some(level) = self.normal_level(earlier.clone()) else { break };
+
+            // Within another rise, only a lasting step up from a plateau counts. Otherwise, one
+            // gradual rise would be reported many times.
+            if let Some(high) = self.leading_high_run(index..range.end, level)
+                && let Some(rise) = self.significant_rise(range.start, high.clone(), level)
+                && (scope == Scope::WholeRun
+                    || (rise.is_lasting() && self.ends_in_plateau(earlier, level)))
+            {
+                index = high.end;
+                rises.extend(self.with_further_rises(rise, high));
+            } else {
+                index += 1;
+            }
+        }
+        rises
+    }
+
+    /// Returns a rise, followed by those that came on top of it within its `high` intervals.
+    fn with_further_rises(&self, mut rise: Rise, high: Range<usize>) -> Vec<Rise> {
+        if !rise.is_lasting() || self.statistic != Statistic::Median {
+            return vec![rise];
+        }
+
+        // The requests of the first rise end where the next rise begins.
+        let further = self.rises_in(high.clone(), Scope::WithinRise);
+        if let Some(next_ms) = further.iter().map(|next| next.onset_ms.start).min() {
+            let intervals = &self.intervals[high];
+            let own = intervals.partition_point(|interval| interval.time_ms.start < next_ms);
+            rise.high = merge_intervals(&intervals[..own.max(1)]);
+        }
+        std::iter::once(rise).chain(further).collect()
+    }
+
+    /// The lowest level that lasted in a range; `None` if the range is too short.
+    fn normal_level(&self, range: Range<usize>) -> Option<f64> {
+        self.intervals[range]
+            .windows(NORMAL_INTERVALS)
+            .filter_map(|window| median(window.iter().map(|interval| interval.value)))
+            .reduce(f64::min)
+    }
+
+    fn is_high(&self, interval: &Interval<'_>, level: f64) -> bool {
+        self.statistic.is_high(level, interval.value)
+    }
+
+    /// The high intervals with which a range begins, if there are any.
+    fn leading_high_run(&self, range: Range<usize>, level: f64) -> Option<Range<usize>> {
+        let is_high =
+            |index: usize| index < range.end && self.is_high(&self.intervals[index], level);
+        if !is_high(range.start) {
+            return None;
+        }
+
+        // A single lower interval does not end the run if two high ones follow.
+        let mut end = range.start;
+        while is_high(end) || (is_high(end + 1) && is_high(end + 2)) {
+            end += 1;
+        }
+        Some(range.start..end)
+    }
+
+    fn ends_in_plateau(&self, range: Range<usize>, level: f64) -> bool {
+        let Some(last) = self.intervals[range].last_chunk::<PLATEAU_INTERVALS>() else {
+            return false;
+        };
+        last.iter().all(|interval| {
+            interval.value < level * PLATEAU_FACTOR && interval.value > level / PLATEAU_FACTOR
+        })
+    }
+
+    /// The rise in the intervals `high`, unless chance explains it. It is compared with the earlier
+    /// intervals from `first` on, whose normal level is `level`.
+    fn significant_rise(&self, first: usize, high: Range<usize>, level: f64) -> Option<Rise> {
+        let intervals = &self.intervals;
+        let onset = self.onset(first, high.start, level);
+        let normal_stats = self.normal_stats(first..onset, level);
+        let high_stats = merge_intervals(&intervals[high.clone()]);
+        if !self.statistic.has_risen(&normal_stats, &high_stats) {
+            return None;
+        }
+
+        let start_ms = intervals[onset].time_ms.start;
+        let end_ms = intervals[high.end - 1].time_ms.end;
+        let length_ms = end_ms - start_ms;
+        let has_recovered = high.end < intervals.len();
+        let is_lasting = if has_recovered {
+            let run_ms = intervals[intervals.len() - 1].time_ms.end - intervals[0].time_ms.start;
+            length_ms > BLIP_MS.max(run_ms / 10)
+        } else {
+            length_ms >= LASTING_MS && high.len() > 1
+        };
+
+        let normal_intervals = self.normal_intervals(first..onset, level);
+        Some(Rise {
+            subject: self.subject.clone(),
+            kind: if is_lasting { RiseKind::Lasting } else { RiseKind::Blip },
+            statistic: self.statistic,
+            normal: normal_stats,
+            high: high_stats,
+            normal_times_ms: normal_intervals.map(|interval| interval.time_ms.clone()).collect(),
+            onset_ms: start_ms..intervals[high.start].time_ms.end,
+            length_ms,
+            recovered_ms: has_recovered.then_some(end_ms),
+        })
+    }
+
+    /// The interval in which a rise began. Latency can climb for a while before it counts as high,
+    /// so this walks back down the slope, but leaves enough normal intervals after `first`.
+    fn onset(&self, first: usize, first_high: usize, level: f64) -> usize {
+        if self.statistic == Statistic::ErrorRate {
+            return first_high;
+        }
+
+        let is_on_slope = |&index: &usize| {
+            let value = self.intervals[index].value;
+            value >= level * ONSET_FACTOR && value < self.intervals[index + 1].value
+        };
+        let backwards = (first + NORMAL_INTERVALS..first_high).rev();
+        backwards.take_while(is_on_slope).last().unwrap_or(first_high)
+    }
+
+    /// The intervals of a range that are not high.
+    fn normal_intervals(
+        &self,
+        range: Range<usize>,
+        level: f64,
+    ) -> impl Iterator<Item = &Interval<'a>> {
+        self.intervals[range].iter().filter(move |interval| !self.is_high(interval, level))
+    }
+
+    /// The requests that represent the normal level in a range, which a rise must follow.
+    fn normal_stats(&self, range: Range<usize>, level: f64) -> StepFigures<Histogram> {
+        // An interval next to a high one can have slow requests that its median does not show, so
+        // it is left out if enough others remain.
+        let has_normal_neighbors = |&index: &usize| {
+            let around = &self.intervals[index.saturating_sub(1).max(range.start)..=index + 1];
+            around.iter().all(|interval| !self.is_high(interval, level))
+        };
+        let undisturbed: Vec<_> = range
+            .clone()
+            .filter(has_normal_neighbors)
+            .map(|index| &self.intervals[index])
+            .collect();
+
+        if self.statistic == Statistic::Median && undisturbed.len() >= 2 * NORMAL_INTERVALS {
+            merge_intervals(undisturbed)
+        } else {
+            merge_intervals(self.normal_intervals(range, level))
+        }
+    }
+
+    /// The first intervals, if they are high compared with the level in the first half of the run.
+    fn cold_start(&self) -> Option<Rise> {
+        let level = self.normal_level(0..self.intervals.len() / 2)?;
+        let is_high = |interval: &&Interval<'_>| self.is_high(interval, level);
+        let cold_count = self.intervals.iter().take_while(is_high).count();
+        let (cold, rest) = self.intervals.split_at(cold_count);
+        let start_ms = cold.first()?.time_ms.start;
+        let end_ms = cold.last()?.time_ms.end;
+
+        let normal = merge_intervals(rest.iter().take_while(|interval| !is_high(interval)));
+        let high = merge_intervals(cold);
+        self.statistic.has_risen(&normal, &high).then(|| Rise {
+            subject: self.subject.clone(),
+            kind: RiseKind::ColdStart,
+            statistic: self.statistic,
+            normal,
+            high,
+            normal_times_ms: Vec::new(),
+            onset_ms: start_ms..end_ms,
+            length_ms: end_ms - start_ms,
+            recovered_ms: Some(end_ms),
+        })
+    }
+}
+
+/// Divides samples into ranges with at least `requests_min` requests each. A smaller remainder
+/// joins the last range.
+fn interval_ranges(samples: &[Sample<'_>], requests_min: u64) -> Vec<Range<usize>> {
+    let time = time_spanned(samples);
+    let length_min_ms = ((time.end - time.start) / INTERVALS_MAX).max(1_000);
+
+    let mut ranges = Vec::new();
+    let mut start = 0;
+    let mut requests = 0;
+    for (index, sample) in samples.iter().enumerate() {
+        requests += sample.stats.latency.len();
+        if requests >= requests_min
+            && sample.point.end_ms() - samples[start].point.at_ms >= length_min_ms
+        {
+            ranges.push(start..index + 1);
+            start = index + 1;
+            requests = 0;
+        }
+    }
+
+    if let Some(last) = ranges.last_mut() {
+        last.end = samples.len();
+    }
+    ranges
+}
+
+/// The job time that some samples span, in milliseconds.
+fn time_spanned(samples: &[Sample<'_>]) -> Range<u64> {
+    match (samples.first(), samples.last()) {
+        (Some(first), Some(last)) => first.point.at_ms..last.point.end_ms(),
+        _ => 0..0,
+    }
+}
+
+fn merge_samples<'a>(samples: impl IntoIterator<Item = &'a Sample<'a>>) -> StepFigures<Histogram> {
+    let mut merged = StepFigures::default();
+    for sample in samples {
+        merged.merge(sample.stats);
+    }
+    merged
+}
+
+fn merge_intervals<'a>(
+    intervals: impl IntoIterator<Item = &'a Interval<'a>>,
+) -> StepFigures<Histogram> {
+    merge_samples(intervals.into_iter().flat_map(|interval| interval.samples))
+}
