@@ -115,26 +115,32 @@ impl Change {
     pub fn in_words(&self) -> String {
         let Self { name, unit, before, after, .. } = self;
         let verb = if after > before { "rose" } else { "fell" };
-        let (from, to) = (amount(*before, unit), amount(*after, unit));
-        format!("{name} {verb} from {from} to {to}{}", self.ratio())
+        let from = amount(*before, unit);
+        let to = amount(*after, unit);
+        format!("{name} {verb} from {from} to {to}{}", self.relative_change_suffix())
     }
 
-    fn ratio(&self) -> String {
+    fn relative_change_suffix(&self) -> String {
         if self.unit == Unit::SHARE || self.before <= 0.0 {
             return String::new();
         }
         format!(" ({:+.0} %)", 100.0 * (self.after / self.before - 1.0))
     }
+
+    /// Whether the metric got worse by more than its tolerance and chance allow.
+    pub(crate) const fn is_regression(&self) -> bool {
+        self.is_real && self.is_worse
+    }
 }
 
 impl Comparison {
-    /// Whether it cannot tell, and there is a reason to think that a build is not as good: a metric
-    /// is suspect, or the runs did not do the same.
+    /// Whether the comparison is inconclusive in a way that could hide a regression: a metric is
+    /// suspect, or the steps or the load of the runs differ.
     #[must_use]
     pub fn is_alarming(&self) -> bool {
         self.inconclusive.is_some()
-            && (self.changes.iter().any(|it| it.is_suspect)
-                || self.mismatches.iter().any(|it| !it.is_accepted))
+            && (self.changes.iter().any(|change| change.is_suspect)
+                || self.mismatches.iter().any(|mismatch| !mismatch.is_accepted))
     }
 
     /// The headline without its verdict.
@@ -149,19 +155,17 @@ impl Comparison {
         let is_tiny = |change: &Change| {
             change.unit == Unit::SECONDS && change.before * self.tolerance < Change::SECONDS_MIN
         };
-        match self.changes.iter().any(is_tiny) {
-            true => {
-                format!(
-                    "{} or {}",
-                    short_percent(self.tolerance),
-                    amount(Change::SECONDS_MIN, &Unit::SECONDS)
-                )
-            }
-            false => short_percent(self.tolerance),
+
+        let relative = short_percent(self.tolerance);
+        if self.changes.iter().any(is_tiny) {
+            format!("{relative} or {}", amount(Change::SECONDS_MIN, &Unit::SECONDS))
+        } else {
+            relative
         }
     }
 
-    /// The comparison for a terminal.
+    /// The comparison for a terminal: the headline, how the runs differ, the real changes, the
+    /// uncertain changes (suspect ones first), and the number of unchanged metrics.
     #[must_use]
     pub fn in_words(&self) -> String {
         let mut text = format!("{}\n", self.headline);
@@ -172,24 +176,31 @@ impl Comparison {
         for condition in &self.conditions {
             text.push_str(&format!(" ! {condition}\n"));
         }
+
         for change in self.changes.iter().filter(|change| change.is_real).take(LINES_MAX) {
             let sign = if change.is_worse { "✗" } else { "✓" };
             text.push_str(&format!(" {sign} {}\n", change.in_words()));
         }
-        let mut uncertain: Vec<_> = self.changes.iter().filter(|it| it.is_uncertain).collect();
-        uncertain.sort_by_key(|it| !it.is_suspect);
+
+        let mut uncertain: Vec<_> =
+            self.changes.iter().filter(|change| change.is_uncertain).collect();
+        uncertain.sort_by_key(|change| !change.is_suspect);
         for change in uncertain.into_iter().take(LINES_MAX) {
-            let why = match change.noise < Change::NOISE_UNKNOWN {
-                true => format!("noise {}", short_percent(change.noise)),
-                false => "too few requests".to_owned(),
+            let why = if change.noise < Change::NOISE_UNKNOWN {
+                format!("noise {}", short_percent(change.noise))
+            } else {
+                "too few requests".to_owned()
             };
             text.push_str(&format!(" ? {}: {why}\n", change.in_words()));
         }
-        let same = self.changes.iter().filter(|change| !change.is_real && !change.is_uncertain);
-        let (same, all, tolerance) = (same.count(), self.changes.len(), self.tolerance_in_words());
-        if all > 0 {
+
+        let unchanged =
+            self.changes.iter().filter(|change| !change.is_real && !change.is_uncertain).count();
+        let total = self.changes.len();
+        let tolerance = self.tolerance_in_words();
+        if total > 0 {
             text.push_str(&format!(
-                " {same} of {all} metrics did not change (tolerance {tolerance})\n"
+                " {unchanged} of {total} metrics did not change (tolerance {tolerance})\n"
             ));
         }
         text

@@ -8,7 +8,10 @@ use crate::compare::tolerance::{Tolerance, USUAL_MAX};
 
 /// `None` unless a run is the end of a search. Only the rates are compared, because the latencies
 /// depend on the rate that was found.
-pub(crate) fn compare(runs: [&Summary; 2], tolerance: Option<Tolerance>) -> Option<Comparison> {
+pub(super) fn compare_searches(
+    runs: [&Summary; 2],
+    tolerance: Option<Tolerance>,
+) -> Option<Comparison> {
     let tolerance = tolerance.map_or(USUAL_MAX, Tolerance::share);
     let mut comparison = Comparison {
         before: runs[0].job,
@@ -21,61 +24,91 @@ pub(crate) fn compare(runs: [&Summary; 2], tolerance: Option<Tolerance>) -> Opti
         changes: Vec::new(),
         mismatches: Vec::new(),
     };
-    let doubt = match runs.map(|run| run.capacity.as_ref().filter(|it| it.ended.is_some())) {
+
+    let searches = runs.map(|run| run.capacity.as_ref().filter(|search| search.ended.is_some()));
+    let [before, after] = match searches {
         [None, None] => return None,
-        [Some(before), Some(after)] => {
-            let (change, doubt) = change(before, after, tolerance);
-            comparison.is_worse = change.is_real && change.is_worse;
-            comparison.headline = match (change.is_real, change.is_worse) {
-                (true, true) => format!("WORSE: {}", change.in_words()),
-                (true, false) => format!("BETTER: {}", change.in_words()),
-                (false, _) => "NO CHANGE: capacity is within the tolerance".to_owned(),
-            };
-            comparison.changes.extend(doubt.is_none().then_some(change));
-            doubt
+        [Some(before), Some(after)] => [before, after],
+        _ => {
+            return Some(inconclusive(comparison, "only one of the runs is a search for capacity"));
         }
-        _ => Some("only one of the runs is a search for capacity"),
     };
-    if let Some(doubt) = doubt {
-        comparison.headline = format!("NOT CONCLUSIVE: {doubt}");
-        comparison.inconclusive = Some(doubt.to_owned());
+    if let Some(reason) = incomparable_reason(before, after, tolerance) {
+        return Some(inconclusive(comparison, reason));
     }
+
+    let change = capacity_change(before, after, tolerance);
+    comparison.is_worse = change.is_regression();
+    comparison.headline = if change.is_regression() {
+        format!("WORSE: {}", change.in_words())
+    } else if change.is_real {
+        format!("BETTER: {}", change.in_words())
+    } else {
+        "NO CHANGE: capacity is within the tolerance".to_owned()
+    };
+    comparison.changes.push(change);
     Some(comparison)
 }
 
-/// A change is real if it is beyond the tolerance, and the ranges of the two searches do not
-/// overlap.
-fn change(before: &Capacity, after: &Capacity, tolerance: f64) -> (Change, Option<&'static str>) {
-    let is_sure = |it: &Capacity| {
-        use SearchEnd::{Found, Generator, MaxRate, NeverHolds};
-        matches!(it.ended, Some(Found | MaxRate | Generator | NeverHolds))
-    };
-    let [from, to] = [before, after].map(|it| it.holds.unwrap_or(0.0));
-    let is_below = |low: &Capacity, high: f64| {
-        low.holds.unwrap_or(0.0) < high * (1.0 - tolerance)
-            && low.fails.is_some_and(|it| it <= high)
-    };
-    let doubt = if !is_sure(before) {
+fn inconclusive(comparison: Comparison, reason: &str) -> Comparison {
+    Comparison {
+        headline: format!("NOT CONCLUSIVE: {reason}"),
+        inconclusive: Some(reason.to_owned()),
+        ..comparison
+    }
+}
+
+/// The reason, if the rates of two searches cannot be compared. A search in which no rate failed
+/// has found only a lower bound, so it cannot show that its target has less capacity.
+fn incomparable_reason(
+    before: &Capacity,
+    after: &Capacity,
+    tolerance: f64,
+) -> Option<&'static str> {
+    if !has_finished(before) {
         Some("the first search did not finish")
-    } else if !is_sure(after) {
+    } else if !has_finished(after) {
         Some("the second search did not finish")
-    } else if after.fails.is_none() && to < from * (1.0 - tolerance) {
+    } else if after.fails.is_none() && is_lower(after, before, tolerance) {
         Some("the second search did not reach the rate of the first")
-    } else if before.fails.is_none() && after.fails.is_some() && from < to * (1.0 - tolerance) {
+    } else if before.fails.is_none() && after.fails.is_some() && is_lower(before, after, tolerance)
+    {
         Some("the first search did not reach the rate of the second")
     } else {
         None
+    }
+}
+
+/// A change is real if it is beyond the tolerance, and the weaker target failed at a rate that the
+/// stronger one sustained.
+fn capacity_change(before: &Capacity, after: &Capacity, tolerance: f64) -> Change {
+    let is_clearly_lower = |search: &Capacity, other: &Capacity| {
+        is_lower(search, other, tolerance)
+            && search.fails.is_some_and(|rate| rate <= passed_rate(other))
     };
-    let change = Change {
+
+    Change {
         name: "capacity".to_owned(),
         unit: Unit::NONE.per_second(),
-        before: from,
-        after: to,
+        before: passed_rate(before),
+        after: passed_rate(after),
         noise: tolerance,
-        is_real: doubt.is_none() && (is_below(after, from) || is_below(before, to)),
-        is_worse: to < from,
+        is_real: is_clearly_lower(after, before) || is_clearly_lower(before, after),
+        is_worse: passed_rate(after) < passed_rate(before),
         is_uncertain: false,
         is_suspect: false,
-    };
-    (change, doubt)
+    }
+}
+
+const fn has_finished(search: &Capacity) -> bool {
+    use SearchEnd::{Found, Generator, MaxRate, NeverHolds};
+    matches!(search.ended, Some(Found | MaxRate | Generator | NeverHolds))
+}
+
+fn passed_rate(search: &Capacity) -> f64 {
+    search.holds.unwrap_or(0.0)
+}
+
+fn is_lower(search: &Capacity, other: &Capacity, tolerance: f64) -> bool {
+    passed_rate(search) < passed_rate(other) * (1.0 - tolerance)
 }

@@ -10,6 +10,7 @@ const SLICES: usize = 20;
 
 /// One of two runs to compare.
 #[derive(Debug, Clone, Copy)]
+// RENAME: ComparedRun
 pub enum Side<'a> {
     /// Only its summary is known, as `--out json` writes it.
     Summary(&'a Summary),
@@ -43,7 +44,7 @@ pub(crate) struct RunLatencies<'a> {
 }
 
 impl<'a> RunLatencies<'a> {
-    /// `summary` is that of the run without its warm-up, and with these other names of steps.
+    /// `summary` is the run's summary without its warm-up, in which steps were renamed by `names`.
     pub(crate) fn of(
         side: Side<'_>,
         summary: &'a Summary,
@@ -51,13 +52,14 @@ impl<'a> RunLatencies<'a> {
     ) -> Self {
         let slices = match side {
             Side::Summary(_) => Vec::new(),
-            Side::Result(result) => cut(result, names),
+            Side::Result(result) => time_slices(result, names),
         };
+
         let mut whole = TimeSlice::new();
         for (name, latency) in slices.iter().flatten() {
             whole.entry(name.clone()).or_default().merge_dense(latency);
         }
-        Self { summary, steps: steps(summary), slices, whole }
+        Self { summary, steps: step_latencies(summary), slices, whole }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a run's length")]
@@ -67,7 +69,7 @@ impl<'a> RunLatencies<'a> {
 }
 
 /// The steps that have latencies, by name. Those that share a name are numbered.
-pub(crate) fn steps(summary: &Summary) -> BTreeMap<String, &Latency> {
+pub(crate) fn step_latencies(summary: &Summary) -> BTreeMap<String, &Latency> {
     let mut seen = BTreeMap::<&str, usize>::new();
     let named = summary.steps.iter().map(|step| {
         let number = seen.entry(&step.name).or_default();
@@ -85,11 +87,12 @@ pub(crate) fn steps(summary: &Summary) -> BTreeMap<String, &Latency> {
 pub(crate) fn without_warmup(summary: &Summary) -> Summary {
     fn replace<T: Clone>(all: &mut [T], later: &[T], is_same: impl Fn(&T, &T) -> bool) {
         for item in all {
-            if let Some(found) = later.iter().find(|it| is_same(it, item)) {
+            if let Some(found) = later.iter().find(|candidate| is_same(candidate, item)) {
                 item.clone_from(found);
             }
         }
     }
+
     let mut run = summary.clone();
     if let Some(after) = &summary.after_warmup {
         run.totals.clone_from(&after.totals);
@@ -100,20 +103,28 @@ pub(crate) fn without_warmup(summary: &Summary) -> Summary {
     run
 }
 
-fn cut(result: &JobResult, names: &BTreeMap<String, String>) -> Vec<TimeSlice> {
-    let warm = result.summary.after_warmup.as_ref().map_or(0, |it| it.during_ms.1);
-    let points = || result.series.iter().filter(|it| it.at_ms >= warm && it.figures.requests() > 0);
+/// Divides the time with requests after the warm-up into equal slices. Each point of the series
+/// goes into the slice that contains its middle, and steps are renamed by `names`.
+fn time_slices(result: &JobResult, names: &BTreeMap<String, String>) -> Vec<TimeSlice> {
+    let warmup_end_ms = result.warmup_end_ms();
+    let points = || {
+        result
+            .series
+            .iter()
+            .filter(|point| point.at_ms >= warmup_end_ms && point.figures.requests() > 0)
+    };
     let start = points().map(|point| point.at_ms).min().unwrap_or_default();
     let end = points().map(|point| point.at_ms.saturating_add(point.length_ms)).max();
     let length = u128::from(end.unwrap_or_default() - start).max(1);
+
     let mut slices = vec![TimeSlice::new(); SLICES];
     for point in points() {
         let middle = u128::from(point.at_ms - start) + u128::from(point.length_ms / 2);
         let slice = usize::try_from(middle * SLICES as u128 / length).unwrap_or(0).min(SLICES - 1);
-        for (step, name, figures) in point.figures.steps_and_parts() {
+        for (step, name, stats) in point.figures.steps_and_parts() {
             let name = result.plan.names().step_or_part(step, name);
             let name = names.get(&name).cloned().unwrap_or(name);
-            slices[slice].entry(name).or_default().merge(&figures.latency);
+            slices[slice].entry(name).or_default().merge(&stats.latency);
         }
     }
     slices

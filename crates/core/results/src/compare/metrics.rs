@@ -1,222 +1,278 @@
 //! Changes of the duration of iterations, and of the custom metrics that have a threshold.
 
-use crate::{Better, Change, Latency, MetricSummary, Mismatch, MismatchKind, Summary, count_rise};
+use crate::{Better, Change, Latency, MetricSummary, MismatchKind, Summary, count_rise};
 use hyperscale_metrics::{FlowMetric, MetricKind, Unit};
 
+use crate::compare::Differences;
 use crate::compare::measured::RunLatencies;
 use crate::compare::mismatches::mismatch;
 use crate::compare::noise::{Percentile, Step};
-use crate::compare::percentiles::judge;
-use crate::compare::shares::{self, REAL, SUSPECT};
+use crate::compare::percentiles::compare_percentile;
+use crate::compare::shares::{Proportion, REAL_DEVIATIONS, SUSPECT_DEVIATIONS, proportion_change};
+use crate::compare::tolerance::ToleranceRange;
 
 /// The series of a metric are compared one by one if it has at most this many.
 const SERIES_MAX: usize = 20;
 
-/// The least and the most tolerance.
-type Bounds = (f64, f64);
-/// A series in both runs.
+/// A series in the baseline and in the new run.
 type Pair<'a> = [&'a MetricSummary; 2];
 
-fn value(metric: &MetricSummary, name: &str) -> f64 {
+/// Compares the durations of the iterations of each workflow.
+pub(super) fn iteration_changes(
+    runs: &[RunLatencies<'_>; 2],
+    tolerance: ToleranceRange,
+) -> Vec<Change> {
+    let summaries = runs.each_ref().map(|run| run.summary);
+    let mut pairs = common_series(summaries, FlowMetric::IterationDuration.name());
+    // The durations of several workflows together say nothing.
+    if pairs.len() > 1 {
+        pairs.retain(|[_, new]| !new.tags.is_empty());
+    }
+
+    let mut changes = Vec::new();
+    for [old, new] in pairs {
+        let name = match new.tags.get("workflow") {
+            Some(workflow) => format!("iterations of {workflow}"),
+            None => "iterations".to_owned(),
+        };
+        let series = ComparedSeries { name, runs, old, new, better: Better::Lower, tolerance };
+        changes.extend(series.percentile_changes());
+    }
+    changes
+}
+
+/// Compares the custom metrics that have a threshold in either run. A metric that only one run has
+/// is a mismatch.
+pub(super) fn custom_metric_differences(
+    runs: &[RunLatencies<'_>; 2],
+    tolerance: ToleranceRange,
+) -> Differences {
+    let summaries = runs.each_ref().map(|run| run.summary);
+    // If the thresholds disagree about the better direction, those of the new run decide.
+    let mut directions = summaries[0].judged_metrics.clone();
+    directions.extend(summaries[1].judged_metrics.clone());
+
+    let mut changes = Vec::new();
+    let mut mismatches = Vec::new();
+    for (name, better) in directions {
+        let compare = |[old, new]: Pair<'_>| {
+            ComparedSeries { name: label(new), runs, old, new, better, tolerance }.changes()
+        };
+
+        let pairs = common_series(summaries, &name);
+        if !pairs.is_empty() {
+            changes.extend(pairs.into_iter().flat_map(compare));
+            continue;
+        }
+
+        let [old, new] = summaries.map(|run| run.metrics.iter().find(|metric| metric.name == name));
+        let Some(known) = old.or(new) else { continue };
+        if known.kind == MetricKind::Counter && (old.is_none() || new.is_none()) {
+            // A counter that was never incremented has no series, and counts as zero.
+            let zero = MetricSummary { values: Default::default(), ..known.clone() };
+            changes.extend(compare([old.unwrap_or(&zero), new.unwrap_or(&zero)]));
+        } else if FlowMetric::named(&name).is_none() {
+            let verb = if new.is_some() { "is new" } else { "is gone" };
+            mismatches.push(mismatch(MismatchKind::Steps, format!("the metric {name} {verb}")));
+        }
+    }
+    Differences { changes, mismatches }
+}
+
+/// A metric as a whole, and then its series unless there are too many, as far as both runs have
+/// them.
+fn common_series<'a>([before, after]: [&'a Summary; 2], name: &str) -> Vec<Pair<'a>> {
+    let mut pairs = Vec::new();
+    for new in after.metrics.iter().filter(|metric| metric.name == name) {
+        let old = before.metrics.iter().find(|old| {
+            old.name == new.name
+                && old.tags == new.tags
+                && old.kind == new.kind
+                && old.unit == new.unit
+        });
+        pairs.extend(old.map(|old| [old, new]));
+    }
+
+    if pairs.len() > SERIES_MAX + 1 {
+        pairs.truncate(1);
+    }
+    pairs
+}
+
+/// A series in both runs, with the rules for its comparison.
+struct ComparedSeries<'a> {
+    name: String,
+    runs: &'a [RunLatencies<'a>; 2],
+    old: &'a MetricSummary,
+    new: &'a MetricSummary,
+    better: Better,
+    tolerance: ToleranceRange,
+}
+
+impl ComparedSeries<'_> {
+    fn changes(&self) -> Vec<Change> {
+        // Percentiles are compared by their ratio, which needs positive values.
+        let is_positive = self.aggregates("med").iter().all(|median| *median > 0.0);
+
+        match self.new.kind {
+            MetricKind::Distribution if is_positive => self.percentile_changes(),
+            MetricKind::Distribution => vec![self.mean_change(distribution_error)],
+            MetricKind::Gauge => vec![self.mean_change(gauge_error)],
+            MetricKind::Counter => vec![self.counter_change()],
+            MetricKind::Rate => Vec::from_iter(self.rate_change()),
+        }
+    }
+
+    fn aggregates(&self, name: &str) -> [f64; 2] {
+        [aggregate(self.old, name), aggregate(self.new, name)]
+    }
+
+    fn mean_change(&self, standard_error: fn(&MetricSummary) -> f64) -> Change {
+        let [from, to] = self.aggregates("avg");
+        let error = standard_error(self.old).hypot(standard_error(self.new)).max(1e-12);
+        self.classify(format!("mean of {}", self.name), [from, to], (to - from) / error)
+    }
+
+    /// Counters are compared per iteration, because the runs can have different numbers of those.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn counter_change(&self) -> Change {
+        let [old_iterations, new_iterations] =
+            self.runs.each_ref().map(|run| run.summary.totals.iterations.max(1) as f64);
+        let [old, new] = self.aggregates("count");
+
+        let deviations = count_rise((old.abs(), old_iterations), (new.abs(), new_iterations));
+        let per_iteration = [old / old_iterations, new / new_iterations];
+        self.classify(format!("{} per iteration", self.name), per_iteration, deviations)
+    }
+
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts are whole")]
+    fn rate_change(&self) -> Option<Change> {
+        let proportions = [self.old, self.new].map(|metric| {
+            let total = aggregate(metric, "count");
+            let part = (aggregate(metric, "share") * total).round();
+            Proportion { part: part as u64, total: total as u64 }
+        });
+        self.compare_in_direction(proportions, |[from, to]| {
+            proportion_change(self.name.clone(), from, to)
+        })
+    }
+
+    /// Compares the median and the p95 of a distribution by the rules for latencies.
+    fn percentile_changes(&self) -> Vec<Change> {
+        let unit = &self.new.unit;
+        // Those rules have allowances in seconds, such as for stalls. Values that are not times are
+        // scaled to a median of 10,000 s, where the allowances do not matter.
+        let scale = if *unit == Unit::SECONDS { 1.0 } else { 1e4 / aggregate(self.old, "med") };
+        let latencies = [self.old, self.new].map(|metric| as_latency(metric, scale));
+        let is_valid = |latency: &Latency| {
+            latency.p50 > 0.0 && latency.p95 >= latency.p50 && latency.p95.is_finite()
+        };
+        if !latencies.iter().all(is_valid) {
+            return Vec::new();
+        }
+
+        let steps = [0, 1].map(|side| Step { run: &self.runs[side], latency: &latencies[side] });
+        let changes = [Percentile::P50, Percentile::P95].into_iter().filter_map(|percentile| {
+            let scaled = self.compare_in_direction(steps, |steps| {
+                let result = compare_percentile(&self.name, percentile, steps, self.tolerance);
+                result.is_reported().then_some(result.change)
+            })?;
+            Some(Change {
+                unit: unit.clone(),
+                before: scaled.before / scale,
+                after: scaled.after / scale,
+                ..scaled
+            })
+        });
+        changes.collect()
+    }
+
+    /// Applies `compare`, which takes an increase to be worse. Where a decrease is worse, the runs
+    /// are swapped for the comparison, and its values are swapped back.
+    fn compare_in_direction<T: Copy>(
+        &self,
+        [before, after]: [T; 2],
+        compare: impl Fn([T; 2]) -> Option<Change>,
+    ) -> Option<Change> {
+        let forward = compare([before, after])?;
+        if self.better == Better::Lower || (self.better == Better::Same && forward.is_worse) {
+            return Some(forward);
+        }
+
+        let swapped = compare([after, before])?;
+        Some(Change { before: swapped.after, after: swapped.before, ..swapped })
+    }
+
+    /// Classifies the change of a value that rose by this number of standard deviations.
+    fn classify(&self, name: String, [before, after]: [f64; 2], deviations: f64) -> Change {
+        let tolerance = self.tolerance.min;
+        let is_worse = match self.better {
+            Better::Lower => after > before,
+            Better::Higher => after < before,
+            Better::Same => true,
+        };
+        let is_large = (after - before).abs() > tolerance * before.abs();
+        let is_real = is_large && deviations.abs() > REAL_DEVIATIONS;
+        let is_uncertain = is_large && !is_real && is_worse;
+
+        // The standard error cannot be recovered from a value that did not change: 0 / 0 is NaN.
+        let standard_error = (after - before) / deviations;
+        let noise = REAL_DEVIATIONS * (standard_error / before).abs();
+        let noise =
+            if noise.is_nan() { tolerance } else { noise.clamp(tolerance, Change::NOISE_UNKNOWN) };
+
+        Change {
+            name,
+            unit: self.new.unit.clone(),
+            before,
+            after,
+            noise,
+            is_real,
+            is_worse,
+            is_uncertain,
+            is_suspect: is_uncertain && deviations.abs() > SUSPECT_DEVIATIONS,
+        }
+    }
+}
+
+/// An aggregate of a metric, such as `p95`, or 0 if the metric lacks it.
+fn aggregate(metric: &MetricSummary, name: &str) -> f64 {
     metric.values.get(name).copied().unwrap_or(0.0)
 }
 
+/// The name of a series with its tags, such as `cart{country=de}`.
 fn label(metric: &MetricSummary) -> String {
+    if metric.tags.is_empty() {
+        return metric.name.clone();
+    }
     let tags: Vec<_> = metric.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let tags = if tags.is_empty() { String::new() } else { format!("{{{}}}", tags.join(", ")) };
-    format!("{}{tags}", metric.name)
+    format!("{}{{{}}}", metric.name, tags.join(", "))
 }
 
-/// A metric as a whole, and then its series, as far as both runs have them.
-fn pairs<'a>([before, after]: [&'a Summary; 2], name: &str) -> Vec<Pair<'a>> {
-    let all = after.metrics.iter().filter(|it| it.name == name).filter_map(|new| {
-        let is_same = |it: &&MetricSummary| {
-            (&it.name, &it.tags, it.kind, &it.unit) == (&new.name, &new.tags, new.kind, &new.unit)
-        };
-        Some([before.metrics.iter().find(is_same)?, new])
-    });
-    let mut all: Vec<_> = all.collect();
-    all.truncate(if all.len() > SERIES_MAX + 1 { 1 } else { SERIES_MAX + 1 });
-    all
+/// The standard error of the mean of a distribution.
+fn distribution_error(metric: &MetricSummary) -> f64 {
+    aggregate(metric, "sd") / aggregate(metric, "count").max(1.0).sqrt()
 }
 
-/// The durations of the iterations of each workflow.
-pub(crate) fn iterations(runs: &[RunLatencies<'_>; 2], bounds: Bounds) -> Vec<Change> {
-    let summaries = runs.each_ref().map(|it| it.summary);
-    let mut pairs = pairs(summaries, FlowMetric::IterationDuration.name());
-    // The durations of several workflows together say nothing.
-    if pairs.len() > 1 {
-        pairs.retain(|it| !it[1].tags.is_empty());
-    }
-    let changes = pairs.into_iter().flat_map(|pair| {
-        let workflow = pair[1].tags.get("workflow").map(|it| format!(" of {it}"));
-        let name = format!("iterations{}", workflow.unwrap_or_default());
-        distribution(&name, runs, pair, Better::Lower, bounds)
-    });
-    changes.collect()
+/// The standard error of the mean of a gauge. Its range spans about four standard deviations. Its
+/// values are not independent, so the error is taken as half of one, however many there are.
+fn gauge_error(metric: &MetricSummary) -> f64 {
+    (aggregate(metric, "max") - aggregate(metric, "min")) / 8.0
 }
 
-/// The metrics that have a threshold in one of the runs, and those of them that one run lacks.
-pub(crate) fn custom(runs: &[RunLatencies<'_>; 2], bounds: Bounds) -> (Vec<Change>, Vec<Mismatch>) {
-    let summaries = runs.each_ref().map(|it| it.summary);
-    let mut judged = summaries[0].judged_metrics.clone();
-    judged.extend(summaries[1].judged_metrics.clone());
-    let (mut changes, mut lacking) = (Vec::new(), Vec::new());
-    for (name, better) in judged {
-        let pairs = pairs(summaries, &name);
-        for pair in &pairs {
-            changes.extend(of_pair(runs, *pair, better, bounds));
-        }
-        let own = summaries.map(|run| run.metrics.iter().find(|it| it.name == name));
-        let known = own[0].or(own[1]).filter(|_| pairs.is_empty());
-        match known {
-            // A counter that was never raised has no series.
-            Some(known) if known.kind == MetricKind::Counter && own.contains(&None) => {
-                let zero = MetricSummary { values: Default::default(), ..known.clone() };
-                changes.extend(of_pair(runs, own.map(|it| it.unwrap_or(&zero)), better, bounds));
-            }
-            Some(_) if FlowMetric::named(&name).is_none() => {
-                let verb = if own[1].is_some() { "is new" } else { "is gone" };
-                lacking.push(mismatch(MismatchKind::Steps, format!("the metric {name} {verb}")));
-            }
-            Some(_) | None => {}
-        }
-    }
-    (changes, lacking)
-}
-
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    clippy::cast_precision_loss,
-    reason = "counts are whole, and stay below 2^53"
-)]
-fn of_pair(
-    runs: &[RunLatencies<'_>; 2],
-    pair: Pair<'_>,
-    better: Better,
-    bounds: Bounds,
-) -> Vec<Change> {
-    let (name, unit) = (label(pair[1]), &pair[1].unit);
-    let values = |name| pair.map(|it| value(it, name));
-    let by_rise = |name, values, rise| by_rise(name, unit, values, (rise, better), bounds.0);
-    match pair[1].kind {
-        MetricKind::Distribution if values("med").iter().all(|it| *it > 0.0) => {
-            distribution(&name, runs, pair, better, bounds)
-        }
-        MetricKind::Distribution => {
-            let [a, b] = pair.map(|it| value(it, "sd") / value(it, "count").max(1.0).sqrt());
-            let [from, to] = values("avg");
-            vec![by_rise(
-                format!("mean of {name}"),
-                [from, to],
-                (to - from) / a.hypot(b).max(1e-12),
-            )]
-        }
-        MetricKind::Gauge => {
-            // Its range spans about four standard deviations, and its values are not independent.
-            let [a, b] = pair.map(|it| (value(it, "max") - value(it, "min")) / 8.0);
-            let [from, to] = values("avg");
-            vec![by_rise(
-                format!("mean of {name}"),
-                [from, to],
-                (to - from) / a.hypot(b).max(1e-12),
-            )]
-        }
-        MetricKind::Counter => {
-            let [of_a, of_b] = runs.each_ref().map(|it| it.summary.totals.iterations.max(1) as f64);
-            let [a, b] = values("count");
-            let rise = count_rise((a.abs(), of_a), (b.abs(), of_b));
-            vec![by_rise(format!("{name} per iteration"), [a / of_a, b / of_b], rise)]
-        }
-        MetricKind::Rate => {
-            let [before, after] = pair.map(|it| {
-                let all = value(it, "count");
-                ((value(it, "share") * all).round() as u64, all as u64)
-            });
-            let found =
-                oriented(better, [before, after], |[a, b]| shares::change(name.clone(), a, b));
-            Vec::from_iter(found)
-        }
-    }
-}
-
-/// Applies a comparison for which less is better in the direction that a metric needs.
-fn oriented<T: Copy>(
-    better: Better,
-    [before, after]: [T; 2],
-    compare: impl Fn([T; 2]) -> Option<Change>,
-) -> Option<Change> {
-    let up = compare([before, after])?;
-    if better == Better::Lower || (better == Better::Same && up.is_worse) {
-        return Some(up);
-    }
-    let down = compare([after, before])?;
-    Some(Change { before: down.after, after: down.before, ..down })
-}
-
-/// The change of a value that rose by `rise` standard deviations.
-fn by_rise(
-    name: String,
-    unit: &Unit,
-    [before, after]: [f64; 2],
-    (rise, better): (f64, Better),
-    tolerance: f64,
-) -> Change {
-    let is_worse = match better {
-        Better::Lower => after > before,
-        Better::Higher => after < before,
-        Better::Same => true,
-    };
-    let is_large = (after - before).abs() > tolerance * before.abs();
-    let is_real = is_large && rise.abs() > REAL;
-    let noise = REAL * ((after - before) / rise / before).abs();
-    Change {
-        name,
-        unit: unit.clone(),
-        before,
-        after,
-        noise: if noise.is_nan() {
-            tolerance
-        } else {
-            noise.clamp(tolerance, Change::NOISE_UNKNOWN)
-        },
-        is_real,
-        is_worse,
-        is_uncertain: is_large && !is_real && is_worse,
-        is_suspect: is_large && !is_real && is_worse && rise.abs() > SUSPECT,
-    }
-}
-
+/// Reads a distribution as latencies, where a value of 1 is `scale` seconds.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count is whole")]
-fn distribution(
-    name: &str,
-    runs: &[RunLatencies<'_>; 2],
-    pair: Pair<'_>,
-    better: Better,
-    bounds: Bounds,
-) -> Vec<Change> {
-    let unit = &pair[1].unit;
-    // Other values than times are scaled up, so that the allowances in seconds do not matter.
-    let scale = if *unit == Unit::SECONDS { 1.0 } else { 1e4 / value(pair[0], "med") };
-    let latencies = pair.map(|metric| {
-        let us = |name| value(metric, name).max(0.0) * scale * 1e6;
-        let (count, min, mean, max) =
-            (value(metric, "count") as u64, us("min"), us("avg"), us("max"));
-        let [p50, p90, p95, p99, p99_9] = ["med", "p90", "p95", "p99", "p99.9"].map(us);
-        Latency { count, min, mean, p50, p90, p95, p99, p99_9, max }
-    });
-    let steps = [0, 1].map(|side| Step { run: &runs[side], latency: &latencies[side] });
-    let has_values =
-        latencies.iter().all(|it| it.p50 > 0.0 && it.p95 >= it.p50 && it.p95.is_finite());
-    let changes = [Percentile::P50, Percentile::P95].into_iter().filter(|_| has_values);
-    let changes = changes.filter_map(|percentile| {
-        let change = oriented(better, steps, |steps| {
-            let judged = judge(name, percentile, steps, bounds);
-            (judged.has_enough_requests || percentile == Percentile::P50).then_some(judged.change)
-        })?;
-        let (before, after) = (change.before / scale, change.after / scale);
-        Some(Change { unit: unit.clone(), before, after, ..change })
-    });
-    changes.collect()
+fn as_latency(metric: &MetricSummary, scale: f64) -> Latency {
+    let us = |name| aggregate(metric, name).max(0.0) * scale * 1e6;
+    Latency {
+        count: aggregate(metric, "count") as u64,
+        min: us("min"),
+        mean: us("avg"),
+        p50: us("med"),
+        p90: us("p90"),
+        p95: us("p95"),
+        p99: us("p99"),
+        p99_9: us("p99.9"),
+        max: us("max"),
+    }
 }

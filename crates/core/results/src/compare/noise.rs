@@ -19,9 +19,9 @@ const MEDIAN_REQUESTS_MIN: u64 = 5;
 const SLICES_MIN: usize = 14;
 /// Critical values of Student's t for 10, 11, and 12 or more values, at a level of 1 in 2,000
 /// because a test has many metrics.
-const CHANCE: [f64; 3] = [4.78, 4.59, 4.44];
+const CRITICAL_T: [f64; 3] = [4.78, 4.59, 4.44];
 /// The corresponding critical value of the normal distribution, for ranks.
-const CHANCE_OF_RANK: f64 = 3.29;
+const CRITICAL_Z: f64 = 3.29;
 /// A high percentile is uncertain by at least this many requests.
 const TAIL_REQUESTS: f64 = 10.0;
 /// How much steeper than on average latencies can rise between two high percentiles.
@@ -52,6 +52,7 @@ impl Percentile {
         }
     }
 
+    /// The fraction of the requests that are faster, from 0 to 1.
     const fn rank(self) -> f64 {
         self.percent() / 100.0
     }
@@ -67,17 +68,16 @@ impl Percentile {
         (self.rank() + STEEPNESS * (rank - self.rank())).clamp(rank.min(below), rank.max(above))
     }
 
-    /// The number of requests that are slower.
-    pub(crate) const fn beyond(self, latency: &Latency) -> u64 {
-        latency.count
-            / match self {
-                Self::P50 => 2,
-                Self::P95 => 20,
-                Self::P99 => 100,
-            }
+    /// The number of requests that are slower than this percentile.
+    pub(crate) const fn requests_beyond(self, latency: &Latency) -> u64 {
+        match self {
+            Self::P50 => latency.count / 2,
+            Self::P95 => latency.count / 20,
+            Self::P99 => latency.count / 100,
+        }
     }
 
-    /// In seconds.
+    /// The value of this percentile, in seconds.
     pub(crate) fn of(self, latency: &Latency) -> f64 {
         at_rank(latency, self.rank())
     }
@@ -91,62 +91,101 @@ pub(crate) struct Step<'a> {
 }
 
 /// The largest change of a percentile that chance explains; infinite if there are too few requests.
-pub(crate) fn by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]) -> f64 {
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<'_>; 2]) -> f64 {
     let [from, to] = steps.map(|step| percentile.of(step.latency));
     let [fast, slow] = if from <= to { steps } else { [steps[1], steps[0]] };
-    let (low, high) = (from.min(to), from.max(to));
+    let low = from.min(to);
+    let high = from.max(to);
+    let rise = (high / low).ln();
     let requests = fast.latency.count.min(slow.latency.count);
-    // The worst case: the faster run was lucky, the slower one unlucky.
-    let at = |step: Step<'_>, rank: f64| {
-        // Old windows of a long run are gone, and steps can share a name. A few requests of the
-        // warm-up end after it.
-        let is_whole = |all: &&Histogram| all.len().abs_diff(step.latency.count) * 50 <= all.len();
-        match step.run.whole.get(name).filter(is_whole) {
-            Some(all) => all.percentile(100.0 * rank.clamp(0.0, 1.0)).as_secs_f64(),
-            None => at_rank(step.latency, percentile.steepest(rank)),
+
+    // Bound the true values for the worst case, in which the faster run was lucky, and the slower
+    // one was unlucky and perhaps also hit by a stall.
+    let rank = percentile.rank();
+    let rank_without_stall = rank * (1.0 - stalled_fraction(slow, percentile));
+    let fast_margin = rank_margin(fast, percentile, requests);
+    let slow_margin = rank_margin(slow, percentile, requests);
+    let fast_at_most = latency_near(fast, name, percentile, rank + fast_margin);
+    let slow_at_least = latency_near(slow, name, percentile, rank_without_stall - slow_margin);
+    let fast_error = (fast_at_most / low).ln();
+    let sampling_error = |slow_bound: f64| fast_error.hypot((high / slow_bound).ln());
+
+    let mut noise = if requests < REQUESTS_MIN {
+        f64::INFINITY
+    } else {
+        match noise_of_slices(name, percentile, [fast, slow], rise) {
+            None => sampling_error(slow_at_least),
+            Some(noise) if percentile == Percentile::P50 => noise,
+            // At the edge of a slow group of requests, most slices can jump the same way by chance.
+            Some(noise) => {
+                let slow_bound = latency_near(slow, name, percentile, rank - slow_margin);
+                noise.max(sampling_error(slow_bound))
+            }
         }
     };
-    let fast_at_most = at(fast, percentile.rank() + margin(fast, percentile, requests));
-    let slow_from = |rank: f64| at(slow, rank - margin(slow, percentile, requests));
-    let slow_at_least = slow_from(percentile.rank() * (1.0 - stalled(slow, percentile)));
-    // A late generator is late twice: when it sends, and when it reads the response.
-    let [lag_fast, lag_slow] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
-    let lag = 2.0 * (lag_slow - lag_fast).max(0.0);
 
-    let of_ranks =
-        |slow_at_least: f64| (fast_at_most / low).ln().hypot((high / slow_at_least).ln());
-    let noise =
-        match (noise_of_slices(name, percentile, [fast, slow], (high / low).ln()), percentile) {
-            _ if requests < REQUESTS_MIN => f64::INFINITY,
-            (None, _) => of_ranks(slow_at_least),
-            (Some(noise), Percentile::P50) => noise,
-            // At the edge of a slow group of requests, most parts can jump the same way by chance.
-            (Some(noise), _) => noise.max(of_ranks(slow_from(percentile.rank()))),
-        };
-    let noise = noise.max((lag / low).ln_1p());
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    let drastic = DRASTIC * fast_at_most + STALL / requests as f64 + lag;
-    let noise = if slow_at_least > drastic { noise.min((fast_at_most / low).ln()) } else { noise };
-    match percentile == Percentile::P50 && is_jump(fast.latency, slow.latency) {
-        true => noise.max(2.0 * (high / low).ln()),
-        false => noise,
+    // A late generator is late twice: when it sends, and when it reads the response.
+    let [fast_lag, slow_lag] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
+    let extra_lag = 2.0 * (slow_lag - fast_lag).max(0.0);
+    noise = noise.max((extra_lag / low).ln_1p());
+
+    // Noise must not hide a change that is drastic even in the worst case.
+    let drastic_from = DRASTIC * fast_at_most + STALL / requests as f64 + extra_lag;
+    if slow_at_least > drastic_from {
+        noise = noise.min(fast_error);
+    }
+
+    // A median that has merely jumped between two groups of requests must never count as changed.
+    if percentile == Percentile::P50 && is_jump(fast.latency, slow.latency) {
+        noise = noise.max(2.0 * rise);
+    }
+    noise
+}
+
+/// The latency of a step in seconds, at a rank near `percentile`. It comes from the run's histogram
+/// if possible, and is otherwise a cautious estimate from the summary.
+fn latency_near(step: Step<'_>, name: &str, percentile: Percentile, rank: f64) -> f64 {
+    // The histogram may have other requests than the summary: old windows of a long run are gone,
+    // and steps can share a name. 2 % are allowed, because a few requests of the warm-up end after
+    // it.
+    let matches_summary = |histogram: &&Histogram| {
+        histogram.len().abs_diff(step.latency.count) * 50 <= histogram.len()
+    };
+
+    match step.run.whole.get(name).filter(matches_summary) {
+        Some(histogram) => histogram.percentile(100.0 * rank.clamp(0.0, 1.0)).as_secs_f64(),
+        None => at_rank(step.latency, percentile.steepest(rank)),
     }
 }
 
-/// The largest rise of a median that is usual with too few requests for [`by_chance`].
+/// The largest rise of a median that is usual with too few requests for [`change_by_chance`].
 #[expect(clippy::cast_precision_loss, reason = "there are few requests")]
-pub(crate) fn usual_of_few(steps: [Step<'_>; 2]) -> f64 {
-    let [a, b] = steps.map(|step| step.latency.count as f64);
-    // The deviation of the logarithms, from the faster half: a single slow request says little.
-    let spread = steps.map(|Step { latency, .. }| match latency.count {
-        0..5 => SPREAD_UNKNOWN,
-        count => {
-            (latency.p50 / latency.min.max(1.0)).ln() / (2.0 * (count as f64).ln()).sqrt() * 1.4
-        }
-    });
-    let error = 1.25 * f64::midpoint(spread[0], spread[1]).max(0.1) * (1.0 / a + 1.0 / b).sqrt();
-    let stall = STALL / a.min(b).powi(2) / Percentile::P50.of(steps[0].latency);
-    (3.0 * error).max(stall.ln_1p())
+pub(crate) fn usual_rise_of_few_requests([old, new]: [Step<'_>; 2]) -> f64 {
+    let old_count = old.latency.count as f64;
+    let new_count = new.latency.count as f64;
+
+    // The standard error of a median is 1.25 times that of a mean.
+    let spread = f64::midpoint(log_spread(old.latency), log_spread(new.latency)).max(0.1);
+    let standard_error = 1.25 * spread * (1.0 / old_count + 1.0 / new_count).sqrt();
+
+    // A stall can move the median of very few requests; its allowance shrinks quickly with more.
+    let stall = STALL / old_count.min(new_count).powi(2) / Percentile::P50.of(old.latency);
+    (3.0 * standard_error).max(stall.ln_1p())
+}
+
+/// Estimates the standard deviation of the logarithms of latencies. It uses only the faster half,
+/// because a single slow request says little.
+#[expect(clippy::cast_precision_loss, reason = "there are few requests")]
+fn log_spread(latency: &Latency) -> f64 {
+    if latency.count < 5 {
+        return SPREAD_UNKNOWN;
+    }
+
+    // The minimum of n normal values lies up to √(2 ln n) standard deviations below their median.
+    // For ten values, that bound is too large by a factor of about 1.4.
+    let deviations = (2.0 * (latency.count as f64).ln()).sqrt();
+    (latency.p50 / latency.min.max(1.0)).ln() / deviations * 1.4
 }
 
 /// Whether only the median rose. If half of the requests hit a cache, it jumps between both groups
@@ -159,24 +198,25 @@ fn is_jump(fast: &Latency, slow: &Latency) -> bool {
 
 /// Sampling error of a percentile's rank. `fewer` is the smaller number of requests of both runs.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn margin(step: Step<'_>, percentile: Percentile, fewer: u64) -> f64 {
+fn rank_margin(step: Step<'_>, percentile: Percentile, fewer: u64) -> f64 {
     let rank = percentile.rank();
-    let margin = CHANCE_OF_RANK * (rank * (1.0 - rank) / step.latency.count as f64).sqrt();
+    let margin = CRITICAL_Z * (rank * (1.0 - rank) / step.latency.count as f64).sqrt();
     if percentile == Percentile::P50 { margin } else { margin.max(TAIL_REQUESTS / fewer as f64) }
 }
 
 /// The share of requests that may be slow only because a machine stalled.
-fn stalled(Step { run, .. }: Step<'_>, percentile: Percentile) -> f64 {
+fn stalled_fraction(Step { run, .. }: Step<'_>, percentile: Percentile) -> f64 {
     let delayed =
         if percentile == Percentile::P50 { 0.0 } else { run.summary.generator.delayed_share };
     (STALL / run.seconds() + delayed).clamp(0.0, 0.5)
 }
 
-/// The latency in seconds at a rank, between the percentiles that a summary has.
+/// The latency in seconds at a rank, interpolated between the percentiles that a summary has.
 fn at_rank(latency: &Latency, rank: f64) -> f64 {
     let Latency { min, p50, p90, p95, p99, p99_9, max, .. } = *latency;
     let known =
         [(0.0, min), (0.5, p50), (0.9, p90), (0.95, p95), (0.99, p99), (0.999, p99_9), (1.0, max)];
+
     let rank = rank.max(0.0);
     let around = known.iter().zip(&known[1..]).find(|(_, (above, _))| rank < *above);
     let micros = around.map_or(max, |((below, from), (above, to))| {
@@ -187,18 +227,20 @@ fn at_rank(latency: &Latency, rank: f64) -> f64 {
 
 /// Estimates the noise from the differences between corresponding slices. The share of the whole
 /// run's `rise` that most slices do not show is noise too.
-#[expect(clippy::cast_precision_loss, reason = "there are few parts")]
+#[expect(clippy::cast_precision_loss, reason = "there are few slices")]
 fn noise_of_slices(
     name: &str,
     percentile: Percentile,
     steps: [Step<'_>; 2],
     rise: f64,
 ) -> Option<f64> {
-    let enough = if percentile == Percentile::P50 { MEDIAN_REQUESTS_MIN } else { REQUESTS_MIN };
+    let requests_min =
+        if percentile == Percentile::P50 { MEDIAN_REQUESTS_MIN } else { REQUESTS_MIN };
     let value = |slice: &TimeSlice| {
-        let latency = slice.get(name).filter(|latency| latency.len() >= enough)?;
+        let latency = slice.get(name).filter(|latency| latency.len() >= requests_min)?;
         Some(latency.percentile(percentile.percent()).as_secs_f64()).filter(|value| *value > 0.0)
     };
+
     let pairs = steps[0].run.slices.iter().zip(&steps[1].run.slices);
     let mut rises: Vec<f64> =
         pairs.filter_map(|(a, b)| Some((value(b)? / value(a)?).ln())).collect();
@@ -206,15 +248,22 @@ fn noise_of_slices(
         return None;
     }
     rises.sort_by(f64::total_cmp);
-    // A trimmed mean with Yuen's standard error, so that a stall in a few slices hides no overall
-    // change.
+
+    // A trimmed mean, which drops a fifth of the slices at each end, keeps a stall in a few slices
+    // from hiding an overall change.
     let trimmed = rises.len() / 5;
     let kept = &rises[trimmed..rises.len() - trimmed];
-    let (least, most, n) = (*kept.first()?, *kept.last()?, kept.len() as f64);
-    let clamped = || rises.iter().map(|rise| rise.clamp(least, most));
-    let center = clamped().sum::<f64>() / rises.len() as f64;
-    let squares: f64 = clamped().map(|rise| (rise - center).powi(2)).sum();
-    let chance = CHANCE[kept.len().saturating_sub(10).min(CHANCE.len() - 1)];
-    let mean = kept.iter().sum::<f64>() / n;
-    Some(chance * (squares / (n * (n - 1.0))).sqrt() + (rise - mean).max(0.0))
+    let kept_count = kept.len() as f64;
+    let trimmed_mean = kept.iter().sum::<f64>() / kept_count;
+
+    // Yuen's standard error of that mean clamps the extreme slices instead of dropping them.
+    let lowest = *kept.first()?;
+    let highest = *kept.last()?;
+    let clamped = || rises.iter().map(|rise| rise.clamp(lowest, highest));
+    let clamped_mean = clamped().sum::<f64>() / rises.len() as f64;
+    let squares: f64 = clamped().map(|rise| (rise - clamped_mean).powi(2)).sum();
+    let standard_error = (squares / (kept_count * (kept_count - 1.0))).sqrt();
+
+    let critical_value = CRITICAL_T[kept.len().saturating_sub(10).min(CRITICAL_T.len() - 1)];
+    Some(critical_value * standard_error + (rise - trimmed_mean).max(0.0))
 }

@@ -5,9 +5,9 @@ use hyperscale_metrics::Unit;
 
 use crate::compare::measured::{self, RunLatencies};
 use crate::compare::noise::{self, Percentile, REQUESTS_MIN, Step};
-use crate::compare::tolerance::{self, Tolerance, USUAL_MAX};
+use crate::compare::tolerance::{Tolerance, ToleranceRange};
 
-/// Chance stays below this share of the most that it explains in more than 99 of 100 runs.
+/// In more than 99 of 100 runs, a change by chance stays below this fraction of its upper bound.
 const LIKELY: f64 = 0.75;
 
 /// The comparison of one percentile of a step.
@@ -18,70 +18,95 @@ pub(crate) struct PercentileResult {
     pub(crate) tolerance: f64,
 }
 
-/// The percentiles of all steps that both runs have.
-pub(crate) fn latencies(
-    runs: &[RunLatencies<'_>; 2],
-    given: Option<Tolerance>,
-    equal: &[&Summary],
-) -> Vec<PercentileResult> {
-    let equal: Vec<_> = equal.iter().map(|summary| measured::steps(summary)).collect();
-    let mut all = Vec::new();
-    for (name, first) in &runs[0].steps {
-        let Some(second) = runs[1].steps.get(name) else { continue };
-        let steps =
-            [Step { run: &runs[0], latency: first }, Step { run: &runs[1], latency: second }];
-        for percentile in [Percentile::P50, Percentile::P95, Percentile::P99] {
-            let earlier = equal.iter().filter_map(|steps| Some(percentile.of(steps.get(name)?)));
-            let bounds = match given {
-                Some(given) => (given.share(), given.share()),
-                None => (tolerance::learned(&earlier.collect::<Vec<_>>()), USUAL_MAX),
-            };
-            let judged = judge(name, percentile, steps, bounds);
-            if judged.has_enough_requests || percentile == Percentile::P50 {
-                all.push(judged);
-            }
-        }
+impl PercentileResult {
+    /// A median is always reported, and a high percentile only if it has enough requests.
+    pub(super) fn is_reported(&self) -> bool {
+        self.has_enough_requests || self.percentile == Percentile::P50
     }
-    all
 }
 
-/// The tolerance grows with the noise from `least` to `most`.
-pub(crate) fn judge(
+/// Compares the percentiles of all steps that both runs have. Unless a tolerance is given, it
+/// follows from how much each percentile varied among the earlier runs.
+pub(super) fn compare_steps(
+    [before, after]: &[RunLatencies<'_>; 2],
+    tolerance: Option<Tolerance>,
+    earlier_runs: &[&Summary],
+) -> Vec<PercentileResult> {
+    let earlier_runs: Vec<_> = earlier_runs.iter().copied().map(measured::without_warmup).collect();
+    let earlier_steps: Vec<_> = earlier_runs.iter().map(measured::step_latencies).collect();
+
+    let mut results = Vec::new();
+    for (name, old) in &before.steps {
+        let Some(new) = after.steps.get(name) else { continue };
+        let steps = [Step { run: before, latency: old }, Step { run: after, latency: new }];
+
+        for percentile in [Percentile::P50, Percentile::P95, Percentile::P99] {
+            let history =
+                earlier_steps.iter().filter_map(|run| Some(percentile.of(run.get(name)?)));
+            let range = match tolerance {
+                Some(tolerance) => tolerance.range(),
+                None => ToleranceRange::from_history(&history.collect::<Vec<_>>()),
+            };
+            results.push(compare_percentile(name, percentile, steps, range));
+        }
+    }
+
+    results.retain(PercentileResult::is_reported);
+    results
+}
+
+/// Classifies the change of one percentile as real, suspect, uncertain, or within the tolerance.
+///
+/// Tolerances are fractions. The rise, and all limits that it is compared with, are logarithms of
+/// ratios, so that they are the same in both directions.
+pub(super) fn compare_percentile(
     step: &str,
     percentile: Percentile,
     steps: [Step<'_>; 2],
-    (least, most): (f64, f64),
+    range: ToleranceRange,
 ) -> PercentileResult {
     let [before, after] = steps.map(|step| percentile.of(step.latency));
     let rise = (after / before).ln();
-    let chance = noise::by_chance(step, percentile, steps);
+    let chance = noise::change_by_chance(step, percentile, steps);
+
+    // The tolerance grows with the noise, and always allows a minimal absolute change.
     let has_enough_requests = steps.iter().all(|step| step.latency.count >= REQUESTS_MIN);
-    let tolerance = if has_enough_requests { chance.exp_m1().clamp(least, most) } else { least };
-    let allowed = |share: f64| share.max(Change::SECONDS_MIN / before.min(after)).ln_1p();
-    let bar = match percentile {
-        Percentile::P50 => allowed(least).max(chance),
+    let tolerance =
+        if has_enough_requests { chance.exp_m1().clamp(range.min, range.max) } else { range.min };
+    let allowed_by = |fraction: f64| fraction.max(Change::SECONDS_MIN / before.min(after)).ln_1p();
+
+    let real_from = match percentile {
+        Percentile::P50 => allowed_by(range.min).max(chance),
         // High percentiles vary between runs by more than a run shows, so chance comes on top.
-        Percentile::P95 | Percentile::P99 => allowed(least) + chance,
+        Percentile::P95 | Percentile::P99 => allowed_by(range.min) + chance,
     };
-    let is_real = rise.abs() > bar;
-    // Even with bad luck, it has not grown by twice the tolerance.
-    let is_within = rise <= allowed(tolerance) && rise + LIKELY * chance <= 2.0 * allowed(most);
-    let has_tail = steps.iter().all(|it| percentile.beyond(it.latency) >= REQUESTS_MIN);
-    let usual = match has_enough_requests {
-        _ if percentile != Percentile::P50 && !has_tail => f64::INFINITY,
-        true => bar - (1.0 - LIKELY) * chance,
-        false => noise::usual_of_few(steps),
+    let is_real = rise.abs() > real_from;
+
+    // Even if chance has hidden a part of the rise, it must stay below twice the largest tolerance.
+    let is_within_tolerance =
+        rise <= allowed_by(tolerance) && rise + LIKELY * chance <= 2.0 * allowed_by(range.max);
+
+    let has_tail =
+        steps.iter().all(|step| percentile.requests_beyond(step.latency) >= REQUESTS_MIN);
+    let suspect_from = if percentile != Percentile::P50 && !has_tail {
+        // A high percentile that rests on a few slow requests is never suspect.
+        f64::INFINITY
+    } else if has_enough_requests {
+        real_from - (1.0 - LIKELY) * chance
+    } else {
+        noise::usual_rise_of_few_requests(steps)
     };
+
     let change = Change {
         name: format!("p{} of {step}", percentile.percent()),
         unit: Unit::SECONDS,
         before,
         after,
-        noise: bar.exp_m1().min(Change::NOISE_UNKNOWN),
+        noise: real_from.exp_m1().min(Change::NOISE_UNKNOWN),
         is_real,
         is_worse: after > before,
-        is_uncertain: !is_real && !is_within,
-        is_suspect: !is_real && rise > usual.max(allowed(tolerance)),
+        is_uncertain: !is_real && !is_within_tolerance,
+        is_suspect: !is_real && rise > suspect_from.max(allowed_by(tolerance)),
     };
     PercentileResult { change, percentile, has_enough_requests, tolerance }
 }

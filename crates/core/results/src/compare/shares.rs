@@ -1,32 +1,55 @@
-//! Changes of shares: failed requests, failed checks, and custom rates.
+//! Changes of proportions: failed requests, failed checks, and custom rates.
 
-use crate::{Change, Summary, share_rise};
+use std::collections::BTreeSet;
+
 use hyperscale_metrics::Unit;
 
-/// Standard deviations from which a change of a count is real, and from which it is suspect.
-pub(crate) const REAL: f64 = 3.5;
-pub(crate) const SUSPECT: f64 = 2.7;
-/// A smaller change of a share never counts.
+use crate::{Change, Summary, Totals, share_rise};
+
+/// Standard deviations from which a change of a count is real.
+pub(super) const REAL_DEVIATIONS: f64 = 3.5;
+/// Standard deviations from which a change for the worse is suspect.
+pub(super) const SUSPECT_DEVIATIONS: f64 = 2.7;
+/// A smaller change of a proportion never counts.
 const SHARE_MIN: f64 = 0.001;
 
-/// The change between two parts of a whole, of which less is better. The tolerance does not apply.
-#[expect(clippy::cast_precision_loss, reason = "shares")]
-pub(crate) fn change(name: String, before: (u64, u64), after: (u64, u64)) -> Option<Change> {
-    let share = |(part, all): (u64, u64)| (all > 0).then(|| part as f64 / all as f64);
-    let (from, to, rise) = (share(before)?, share(after)?, share_rise(before, after));
-    // From none to all is never chance, however few there are.
+/// A count out of a total, such as the failed requests out of all requests.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Proportion {
+    pub(super) part: u64,
+    pub(super) total: u64,
+}
+
+/// Compares two proportions of which less is better. The tolerance does not apply. Returns `None`
+/// if a total is zero.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+pub(super) fn proportion_change(
+    name: String,
+    before: Proportion,
+    after: Proportion,
+) -> Option<Change> {
+    if before.total == 0 || after.total == 0 {
+        return None;
+    }
+    let from = before.part as f64 / before.total as f64;
+    let to = after.part as f64 / after.total as f64;
+    let deviations = share_rise((before.part, before.total), (after.part, after.total));
+
+    // A change between none and all always counts, however few samples there are.
     let is_total = (to - from).abs() >= 1.0;
     let is_large = (to - from).abs() > SHARE_MIN;
-    let is_real = is_total || (is_large && rise.abs() > REAL);
-    let is_suspect = !is_real && is_large && rise > SUSPECT;
-    let both = f64::midpoint(from, to);
-    let error = (both * (1.0 - both) * (1.0 / before.1 as f64 + 1.0 / after.1 as f64)).sqrt();
+    let is_real = is_total || (is_large && deviations.abs() > REAL_DEVIATIONS);
+    let is_suspect = !is_real && is_large && deviations > SUSPECT_DEVIATIONS;
+
+    // The noise is only reported, so the normal approximation is good enough for it.
+    let mean = f64::midpoint(from, to);
+    let variance = mean * (1.0 - mean) * (1.0 / before.total as f64 + 1.0 / after.total as f64);
     Some(Change {
         name,
         unit: Unit::SHARE,
         before: from,
         after: to,
-        noise: (REAL * error).max(SHARE_MIN),
+        noise: (REAL_DEVIATIONS * variance.sqrt()).max(SHARE_MIN),
         is_real,
         is_worse: to > from,
         is_uncertain: is_suspect,
@@ -34,34 +57,46 @@ pub(crate) fn change(name: String, before: (u64, u64), after: (u64, u64)) -> Opt
     })
 }
 
-/// The failed requests of each step and of all together, and the failures of each check.
-pub(crate) fn failures([before, after]: [&Summary; 2]) -> Vec<Change> {
-    let of = |totals: &crate::Totals| (totals.failed, totals.ended());
-    let steps = after.steps.iter().filter(|_| before.steps.len().max(after.steps.len()) > 1);
-    let steps = steps.filter_map(|new| {
-        let old = before.steps.iter().find(|it| it.name == new.name)?;
-        change(
-            format!("share of failed requests of {}", new.name),
-            of(&old.totals),
-            of(&new.totals),
-        )
-    });
-    let all = change("share of failed requests".to_owned(), of(&before.totals), of(&after.totals));
-    // A script has a check once for each set of tags.
-    let mut names: Vec<_> = after.checks.iter().map(|it| (&it.step, &it.name)).collect();
-    names.sort();
-    names.dedup();
-    let checks = names.into_iter().filter_map(|(step, name)| {
-        let [old, new] = [before, after].map(|run| {
-            let same = run.checks.iter().filter(|it| (&it.step, &it.name) == (step, name));
-            same.fold((0_u64, 0_u64), |(failed, all), it| {
-                (
-                    failed.saturating_add(it.failed),
-                    all.saturating_add(it.failed).saturating_add(it.passed),
-                )
-            })
-        });
-        change(format!("share of failures of the check `{name}` of {step}"), old, new)
-    });
-    steps.chain(all).chain(checks).collect()
+/// Compares the error rate of each step and of all steps together, and the failures of each check.
+pub(super) fn failure_changes([before, after]: [&Summary; 2]) -> Vec<Change> {
+    let mut changes = Vec::new();
+
+    // A single step would only repeat the totals.
+    if before.steps.len().max(after.steps.len()) > 1 {
+        for new in &after.steps {
+            if let Some(old) = before.steps.iter().find(|step| step.name == new.name) {
+                let name = format!("share of failed requests of {}", new.name);
+                changes.extend(proportion_change(
+                    name,
+                    error_rate(&old.totals),
+                    error_rate(&new.totals),
+                ));
+            }
+        }
+    }
+
+    let name = "share of failed requests".to_owned();
+    changes.extend(proportion_change(name, error_rate(&before.totals), error_rate(&after.totals)));
+
+    let checks: BTreeSet<_> = after.checks.iter().map(|check| (&check.step, &check.name)).collect();
+    for (step, check) in checks {
+        let name = format!("share of failures of the check `{check}` of {step}");
+        let [old, new] = [before, after].map(|run| check_failures(run, step, check));
+        changes.extend(proportion_change(name, old, new));
+    }
+    changes
+}
+
+fn error_rate(totals: &Totals) -> Proportion {
+    Proportion { part: totals.failed, total: totals.ended() }
+}
+
+/// Adds up the failures of a check, which a script's summary lists once for each set of tags.
+fn check_failures(run: &Summary, step: &str, name: &str) -> Proportion {
+    let mut failures = Proportion::default();
+    for check in run.checks.iter().filter(|check| check.step == step && check.name == name) {
+        failures.part = failures.part.saturating_add(check.failed);
+        failures.total = failures.total.saturating_add(check.failed).saturating_add(check.passed);
+    }
+    failures
 }

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use crate::{JobResult, Latency, SeriesPoint};
 use hyperscale_metrics::{Figures, Histogram, SparseHistogram, StepFigures, StepIndex, Strain};
-use hyperscale_model::{Outcome, SplitMix};
+use hyperscale_model::{Outcome, SplitMix, Verdict};
 
 use super::*;
 use crate::sample;
@@ -84,7 +84,9 @@ fn equal_runs_are_called_equal_and_a_tenth_is_found() {
 
 #[test]
 fn real_changes_never_become_usual_and_noise_is_bounded() {
-    let is = |values: &[f64], share: f64| (tolerance::learned(values) - share).abs() < 1e-9;
+    let is = |values: &[f64], share: f64| {
+        (ToleranceRange::from_history(values).min - share).abs() < 1e-9
+    };
 
     assert!(is(&[40.0, 60.0, 40.0], 0.05));
     assert!(is(&[40.0, 46.0, 40.0, 46.0, 40.0, 120.0, 40.0], 0.05));

@@ -22,26 +22,34 @@ impl Tolerance {
     pub(crate) fn share(self) -> f64 {
         self.percent / 100.0
     }
+
+    /// A tolerance that the user has given does not adapt to noise.
+    pub(super) fn range(self) -> ToleranceRange {
+        ToleranceRange { min: self.share(), max: self.share() }
+    }
 }
 
-impl FromStr for Tolerance {
-    type Err = String;
+/// The error for a string that is not a valid [`Tolerance`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected a percentage above 0% and up to {PERCENT_MAX}%, such as 10%")]
+pub struct InvalidTolerance;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        // The sign is required, because `1` could mean 1 % or 100 %.
+impl FromStr for Tolerance {
+    type Err = InvalidTolerance;
+
+    fn from_str(text: &str) -> Result<Self, InvalidTolerance> {
+        // The percent sign is required, because `1` could mean 1 % or 100 %.
         match text.trim().strip_suffix('%').map(|number| number.trim_end().parse::<f64>()) {
             Some(Ok(percent)) if percent > 0.0 && percent <= PERCENT_MAX => Ok(Self { percent }),
-            _ => {
-                Err(format!("expected a percentage above 0% and up to {PERCENT_MAX}%, such as 10%"))
-            }
+            _ => Err(InvalidTolerance),
         }
     }
 }
 
 impl TryFrom<String> for Tolerance {
-    type Error = String;
+    type Error = InvalidTolerance;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidTolerance> {
         text.parse()
     }
 }
@@ -52,16 +60,30 @@ impl std::fmt::Display for Tolerance {
     }
 }
 
-/// The tolerance that follows from a metric's values in earlier runs, oldest first.
-pub(crate) fn learned(values: &[f64]) -> f64 {
-    between_runs(values).exp_m1().clamp(USUAL_MIN, USUAL_MAX)
+/// The fractions between which the tolerance of a metric grows with its noise.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ToleranceRange {
+    pub(super) min: f64,
+    pub(super) max: f64,
+}
+
+impl ToleranceRange {
+    pub(super) const DEFAULT: Self = Self { min: USUAL_MIN, max: USUAL_MAX };
+
+    /// The range that follows from a metric's values in earlier runs, oldest first.
+    pub(super) fn from_history(values: &[f64]) -> Self {
+        Self {
+            min: noise_between_runs(values).exp_m1().clamp(USUAL_MIN, USUAL_MAX),
+            max: USUAL_MAX,
+        }
+    }
 }
 
 /// The normal change of a metric between runs, as a logarithm, so that it is equal in both
 /// directions.
 #[must_use]
 pub fn usual_change(values: &[f64]) -> f64 {
-    between_runs(values).clamp(USUAL_MIN, USUAL_MAX.ln_1p())
+    noise_between_runs(values).clamp(USUAL_MIN, USUAL_MAX.ln_1p())
 }
 
 /// Noise of a metric between runs, as a logarithm; 0 if it is unknown.
@@ -69,16 +91,18 @@ pub fn usual_change(values: &[f64]) -> f64 {
 /// What counts is the typical step from one run to the next. A step beyond the upper bound is a
 /// real change, however often it occurs, and is left out. So is a drift in one direction.
 #[expect(clippy::cast_precision_loss, reason = "there are few runs")]
-fn between_runs(values: &[f64]) -> f64 {
+fn noise_between_runs(values: &[f64]) -> f64 {
     let steps = values.windows(2).map(|pair| (pair[1] / pair[0]).ln());
     let steps: Vec<f64> = steps.filter(|step| step.abs() <= USUAL_MAX.ln_1p()).collect();
     if steps.len() < STEPS_MIN {
         return 0.0;
     }
+
     let drift = steps.iter().sum::<f64>() / steps.len() as f64;
     let mut steps: Vec<f64> =
         steps.iter().map(|step| step.abs().min((step - drift).abs())).collect();
     steps.sort_by(f64::total_cmp);
-    // Three standard deviations are 4.5 typical steps.
+
+    // The median step is about two thirds of a standard deviation, so this is three of those.
     4.5 * steps[(steps.len() - 1) / 2]
 }

@@ -1,0 +1,112 @@
+//! Circumstances in which two runs differ. They help the reader to interpret a comparison, and do
+//! not affect its result.
+
+use std::collections::BTreeSet;
+
+use hyperscale_model::Verdict;
+
+use crate::compare::measured::{RunLatencies, Side};
+use crate::compare::step_names::Renames;
+use crate::{IDLE_SHOWN_MS, Summary, count};
+
+/// Maximum number of renamed steps that are mentioned for each run.
+const RENAMES_SHOWN: usize = 3;
+
+/// One clause for each circumstance that differs, or that is unusual in one of the runs.
+pub(super) fn differing_conditions(
+    [before, after]: [Side<'_>; 2],
+    runs: &[RunLatencies<'_>; 2],
+    renames: &[Renames; 2],
+) -> Vec<String> {
+    let [first, second] = runs.each_ref().map(|run| run.summary);
+    let mut clauses = Vec::new();
+
+    for (old, new) in renames.iter().flat_map(|names| names.iter().take(RENAMES_SHOWN)) {
+        clauses.push(format!("{old} is compared as {new}"));
+    }
+    if !is_same_test(before, after) {
+        clauses.push(if first.name == second.name {
+            "the tests differ".to_owned()
+        } else {
+            format!("the tests differ: {} and {}", first.name, second.name)
+        });
+    }
+    clauses.extend(differing_labels(first, second));
+    clauses.extend(differing_sizes(runs));
+
+    for (run, which) in [(first, "first"), (second, "second")] {
+        let idle_ms = run.waited_ms.saturating_add(run.paused_ms);
+        if idle_ms >= IDLE_SHOWN_MS {
+            clauses.push(format!("the {which} run waited or was paused for {} s", idle_ms / 1_000));
+        }
+        if run.partial {
+            clauses.push(format!("the result of the {which} run is partial"));
+        }
+    }
+    if first.verdict == Verdict::Broken {
+        clauses.push("the first run failed".to_owned());
+    }
+    clauses
+}
+
+/// Whether two runs had the same workflows and settings. Summaries have no plans, so they are
+/// matched by name.
+fn is_same_test(before: Side<'_>, after: Side<'_>) -> bool {
+    let [Side::Result(before), Side::Result(after)] = [before, after] else {
+        return before.summary().name == after.summary().name;
+    };
+
+    // Results of earlier releases still have their credentials.
+    let old = before.plan.without_credentials();
+    let new = after.plan.without_credentials();
+
+    // Another release compiles the same file with other defaults.
+    let is_same_file =
+        before.written_by != after.written_by && old.source.is_some() && old.source == new.source;
+    let has_same_settings = old.net == new.net && old.protocols == new.protocols;
+    old.workflows == new.workflows && (is_same_file || has_same_settings)
+}
+
+fn differing_labels(first: &Summary, second: &Summary) -> Vec<String> {
+    let names: BTreeSet<&String> = first.labels.keys().chain(second.labels.keys()).collect();
+
+    let mut clauses = Vec::new();
+    for name in names {
+        let old = first.labels.get(name).map(String::as_str);
+        let new = second.labels.get(name).map(String::as_str);
+        if old != new {
+            clauses.push(format!(
+                "{name}: {} and {}",
+                old.unwrap_or("none"),
+                new.unwrap_or("none")
+            ));
+        }
+    }
+    clauses
+}
+
+/// Mentions the cores if they differ, and the duration and requests if they do by over about 5 %.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn differing_sizes(runs: &[RunLatencies<'_>; 2]) -> Vec<String> {
+    let differ = |old: f64, new: f64| (old / new).ln().abs() > 0.05;
+    let mut clauses = Vec::new();
+
+    let [old_cores, new_cores] = runs.each_ref().map(|run| -> u64 {
+        run.summary.datacenters.iter().map(|datacenter| u64::from(datacenter.cores)).sum()
+    });
+    // Without datacenters, the number is unknown.
+    if old_cores != new_cores && old_cores > 0 && new_cores > 0 {
+        clauses.push(format!("cores: {old_cores} and {new_cores}"));
+    }
+
+    let [old_seconds, new_seconds] = runs.each_ref().map(RunLatencies::seconds);
+    if differ(old_seconds, new_seconds) {
+        clauses.push(format!("duration: {old_seconds:.0} s and {new_seconds:.0} s"));
+    }
+
+    let [old_requests, new_requests] = runs.each_ref().map(|run| run.summary.totals.requests);
+    if differ(old_requests.max(1) as f64, new_requests.max(1) as f64) {
+        clauses.push(format!("requests: {} and {}", count(old_requests), count(new_requests)));
+    }
+    clauses
+}
