@@ -61,6 +61,8 @@ impl RunOutcome {
 
 /// A user's annotation on a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "Mark")]
+// RENAME: Annotation
 pub struct Mark {
     /// ID of the annotated job.
     pub job: JobId,
@@ -74,7 +76,8 @@ pub struct Mark {
 
 /// The content of an annotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(rename = "Remark", rename_all = "snake_case")]
+// RENAME: AnnotationContent
 pub enum Remark {
     /// Makes the run the baseline for other runs of its test.
     Baseline {
@@ -95,10 +98,12 @@ pub fn notes_as_events<'a>(
     notes: &'a [Mark],
     events: &'a [EventRecord],
 ) -> impl Iterator<Item = EventRecord> + 'a {
-    let last = events.last().map_or(0, |event| event.id);
-    notes.iter().zip(last + 1..).filter_map(|(note, id)| {
+    let last_id = events.last().map_or(0, |event| event.id);
+    notes.iter().zip(last_id + 1..).filter_map(|(note, id)| {
         let Remark::Note { at_ms, text } = &note.what else { return None };
-        let (at_ms, text) = (*at_ms, format!("{text} ({})", note.by));
+        let at_ms = *at_ms;
+        let text = format!("{text} ({})", note.by);
+
         let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);
         (!is_known).then(|| EventRecord { id, at_ms, kind: "note".to_owned(), text })
     })

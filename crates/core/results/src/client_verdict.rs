@@ -6,13 +6,16 @@
 use hyperscale_model::Verdict;
 
 use crate::annotations::{Mark, Remark};
-use crate::live::ThresholdView;
 use crate::result::JobResult;
 use crate::summary::Summary;
+use crate::threshold::ThresholdView;
 
+// The prefixes of reasons, by which a summary recognizes the pseudo-thresholds that were added
+// here.
 const WORSE_THAN: &str = "worse than ";
 const EXIT_CODE: &str = "the locustfile ended with exit code ";
-/// The beginnings of notes.
+
+// The prefixes of notes. Stored notes are parsed by them, so they must not change.
 const WORSE: &str = "failed by its baseline: ";
 const INCONCLUSIVE: &str = "inconclusive by its baseline: ";
 const REJECTED: &str = "failed by its locustfile: ";
@@ -28,6 +31,7 @@ pub enum ClientVerdict {
     /// A locustfile has ended with an exit code other than 0.
     Rejected(String),
     /// The master of a locustfile was lost.
+    // RENAME: MasterLost
     Unattended(String),
 }
 
@@ -46,19 +50,14 @@ impl ClientVerdict {
 
     /// Lowers the verdict of a summary. Returns whether that has changed it.
     pub fn apply(&self, summary: &mut Summary) -> bool {
+        if self.is_redundant_for(summary) {
+            return false;
+        }
+
         match self {
-            Self::Worse(reason) if summary.thresholds.iter().any(|it| it.expression == *reason) => {
-                return false;
-            }
-            Self::Rejected(_) if summary.verdict == Verdict::Broken => return false,
             Self::Worse(reason) | Self::Rejected(reason) => {
                 summary.thresholds.push(ThresholdView::of_load(reason.clone()));
                 summary.verdict = Verdict::Broken;
-            }
-            Self::Inconclusive(_) | Self::Unattended(_)
-                if matches!(summary.verdict, Verdict::Broken | Verdict::Inconclusive) =>
-            {
-                return false;
             }
             Self::Inconclusive(reason) => {
                 summary.verdict = Verdict::Inconclusive;
@@ -71,6 +70,19 @@ impl ClientVerdict {
             }
         }
         true
+    }
+
+    fn is_redundant_for(&self, summary: &Summary) -> bool {
+        match self {
+            // A regression is listed even if the run has already failed, but only once.
+            Self::Worse(reason) => {
+                summary.thresholds.iter().any(|threshold| threshold.expression == *reason)
+            }
+            Self::Rejected(_) => summary.verdict == Verdict::Broken,
+            Self::Inconclusive(_) | Self::Unattended(_) => {
+                matches!(summary.verdict, Verdict::Broken | Verdict::Inconclusive)
+            }
+        }
     }
 
     /// The text of its note.
@@ -94,7 +106,7 @@ impl ClientVerdict {
             .or_else(|| after(UNATTENDED).map(Self::Unattended))
     }
 
-    /// The verdicts that the client of a run has noted. Those of others are only notes.
+    /// The verdicts in the notes of a run. Only the client that submitted the run can give one.
     pub fn noted<'a>(result: &'a JobResult, notes: &'a [Mark]) -> impl Iterator<Item = Self> + 'a {
         let own = notes.iter().filter(|note| result.client.as_ref() == Some(&note.by));
         own.filter_map(|note| match &note.what {
@@ -105,23 +117,30 @@ impl ClientVerdict {
 }
 
 impl Summary {
-    /// Whether it has failed, and only by the exit code of its locustfile.
+    /// Whether the run has failed, and only by the exit code of its locustfile.
     #[must_use]
+    // RENAME: has_failed_only_by_exit_code
     pub fn is_only_rejected(&self) -> bool {
-        let failed: Vec<_> = self.thresholds.iter().filter(|it| it.has_failed()).collect();
-        matches!(failed[..], [it] if it.is_about_load && it.expression.starts_with(EXIT_CODE))
+        let failed: Vec<_> = self.thresholds.iter().filter(|view| view.has_failed()).collect();
+        matches!(failed[..], [view] if view.is_about_load && view.expression.starts_with(EXIT_CODE))
     }
 
     /// Takes back the verdict of an earlier comparison, so that another one can give its own.
     pub fn forget_comparison(&mut self) {
-        let before = self.thresholds.len();
-        self.thresholds.retain(|it| !(it.is_about_load && it.expression.starts_with(WORSE_THAN)));
-        let was_open = self.not_compared.take().is_some_and(|it| self.inconclusive == Some(it));
-        if was_open {
+        let count_before = self.thresholds.len();
+        self.thresholds
+            .retain(|view| !(view.is_about_load && view.expression.starts_with(WORSE_THAN)));
+        let was_worse = self.thresholds.len() < count_before;
+
+        let was_inconclusive =
+            self.not_compared.take().is_some_and(|reason| self.inconclusive == Some(reason));
+        if was_inconclusive {
             self.inconclusive = None;
         }
+
+        // Restore the run's own verdict, if the comparison had lowered it.
         let has_failed = self.thresholds.iter().any(ThresholdView::has_failed);
-        if was_open || (self.thresholds.len() < before && !has_failed) {
+        if was_inconclusive || (was_worse && !has_failed) {
             self.verdict = match self.inconclusive {
                 Some(_) => Verdict::Inconclusive,
                 None if self.thresholds.is_empty() => Verdict::NotJudged,

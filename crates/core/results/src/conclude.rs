@@ -26,35 +26,48 @@ impl JobResult {
 
     /// Adds the latency analysis and the findings about the target's limit. `by_due` is the job's
     /// series with each request counted at the time at which it was due.
+    // RENAME: add_analysis
     pub fn explain(&mut self, by_due: &[SeriesPoint], slowest: &[SlowRequest], scraped: &Scraped) {
+        self.add_slowest_requests(slowest);
+        self.add_target_metrics(scraped);
+        self.summary.after_warmup = AfterWarmup::of(self, by_due);
+
+        // The order matters: findings depend on the ramp, and a trial can replace the findings.
+        let after_warmup = Stretch::between(by_due, self.warmup_end_ms(), u64::MAX);
+        self.summary.ramp = Ramp::of(self, after_warmup);
+        self.summary.findings = crate::findings::findings(self, after_warmup);
+        conclude_trial(self);
+    }
+
+    fn add_slowest_requests(&mut self, slowest: &[SlowRequest]) {
         for slow in slowest {
             let name = self.plan.names().step_or_part(slow.step, slow.part.as_deref());
             if let Some(step) = self.summary.steps.iter_mut().find(|step| step.name == name) {
                 step.slowest.push(SlowView::of(&self.plan, slow));
             }
         }
+    }
+
+    fn add_target_metrics(&mut self, scraped: &Scraped) {
         self.target_metrics = scraped.values();
         self.summary.scrape_problems = scraped.problems().cloned().collect();
+
         let has_nothing = self.target_metrics.is_none() && self.summary.scrape_problems.is_empty();
         if has_nothing && !self.plan.run.observe.scrape.is_empty() {
             let problem =
                 "the scrapes found no metric that changed; name those to keep with `metrics`";
             self.summary.scrape_problems.push(problem.to_owned());
         }
-        self.summary.after_warmup = AfterWarmup::of(self, by_due);
-        let warm = self.summary.after_warmup.as_ref().map_or(0, |it| it.during_ms.1);
-        let judged = Stretch::between(by_due, warm, u64::MAX);
-        self.summary.ramp = Ramp::of(self, judged);
-        self.summary.findings = crate::findings::findings(self, judged);
-        conclude_trial(self);
     }
 
     /// Fills in the summary's `vus` metric, which can only be derived from the time series.
     #[expect(clippy::cast_precision_loss, reason = "milliseconds stay below 2^53")]
     pub fn count_vus(&mut self) {
         let Some(last) = self.series.last() else { return };
+
         let vus = || self.series.iter().map(|point| f64::from(point.vus));
         let lengths = || self.series.iter().map(|point| point.length_ms as f64);
+        // Points differ in length, so the mean is weighted by time.
         let area: f64 = vus().zip(lengths()).map(|(vus, length)| vus * length).sum();
         let values = [
             ("last", f64::from(last.vus)),
@@ -62,6 +75,7 @@ impl JobResult {
             ("avg", nine_digits(area / lengths().sum::<f64>().max(1.0))),
             ("max", vus().fold(0.0, f64::max)),
         ];
+
         let Definition { name, kind, .. } = BuiltIn::Vus.definition();
         let metric = MetricSummary {
             name: name.to_owned(),

@@ -9,18 +9,18 @@ use hyperscale_model::calendar;
 /// A duration in the unit that gives three digits: `812 µs`, `43.1 ms`, `1.24 s`.
 #[must_use]
 pub fn duration(duration: Duration) -> String {
-    let (number, unit) = parts(duration);
+    let (number, unit) = number_and_unit(duration);
     format!("{number} {unit}")
 }
 
 /// Like [`duration`], padded to seven columns so that the units line up.
 #[must_use]
 pub fn aligned_duration(duration: Duration) -> String {
-    let (number, unit) = parts(duration);
+    let (number, unit) = number_and_unit(duration);
     format!("{number:>4} {unit:<2}")
 }
 
-fn parts(duration: Duration) -> (String, &'static str) {
+fn number_and_unit(duration: Duration) -> (String, &'static str) {
     let us = duration.as_secs_f64() * 1e6;
     if us <= 0.0 {
         return ("0".to_owned(), "µs");
@@ -33,10 +33,11 @@ fn parts(duration: Duration) -> (String, &'static str) {
     } else {
         (us / 1e6, "s")
     };
-    (digits(value), unit)
+    (three_digits(value), unit)
 }
 
-fn digits(value: f64) -> String {
+/// Formats a value of at least 1 with three significant digits, or with all its integer digits.
+fn three_digits(value: f64) -> String {
     if value < 9.995 {
         format!("{value:.2}")
     } else if value < 99.95 {
@@ -60,7 +61,8 @@ pub fn bytes(bytes: u64) -> String {
         value /= 1_024.0;
         unit = larger;
     }
-    if unit == "B" { format!("{bytes} B") } else { format!("{} {unit}", digits(value)) }
+
+    if unit == "B" { format!("{bytes} B") } else { format!("{} {unit}", three_digits(value)) }
 }
 
 /// A number with thousands separators.
@@ -77,8 +79,9 @@ pub fn count(count: u64) -> String {
     text
 }
 
-/// `1 gap`, `3 gaps`.
+/// A count with a noun in the singular or plural: `1 gap`, `3 gaps`.
 #[must_use]
+// RENAME: pluralize
 pub fn many(number: u64, thing: &str) -> String {
     format!("{} {thing}{}", count(number), if number == 1 { "" } else { "s" })
 }
@@ -101,6 +104,7 @@ pub fn share(part: u64, all: u64) -> String {
     if part == 0 || all == 0 {
         return "0.0 %".to_owned();
     }
+
     let percent = part as f64 / all as f64 * 100.0;
     if percent < 0.1 {
         "<0.1 %".to_owned()
@@ -129,6 +133,7 @@ pub fn amount(value: f64, unit: &Unit) -> String {
         let is_plain = of == Unit::NONE;
         return if is_plain { rate(value.max(0.0)) } else { format!("{}/s", amount(value, &of)) };
     }
+
     if *unit == Unit::SECONDS {
         us(value * 1e6)
     } else if *unit == Unit::BYTES {
@@ -151,6 +156,8 @@ pub fn decimal(value: f64) -> String {
     let (whole, decimals) = text.split_once('.').unwrap_or((&text, ""));
     let whole = whole.parse().map_or_else(|_| whole.to_owned(), count);
     let decimals = decimals.trim_end_matches('0');
+
+    // A negative value that rounds to zero has no sign.
     let sign =
         if value < 0.0 && text.contains(|digit| ('1'..='9').contains(&digit)) { "-" } else { "" };
     let point = if decimals.is_empty() { "" } else { "." };
@@ -201,6 +208,7 @@ pub fn shortened_name(name: &str, width: usize) -> String {
     if length <= width {
         return name.to_owned();
     }
+
     let start = width.saturating_sub(1) / 3;
     let end = name.chars().skip(length - (width.saturating_sub(1) - start));
     name.chars().take(start).chain(['…']).chain(end).collect()

@@ -10,6 +10,7 @@ use crate::saturation::share_of;
 
 /// The generator was the bottleneck if it failed to send more than this share of a load.
 const MISSED_LIMIT: f64 = 0.1;
+
 /// The health of the load generator during a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
@@ -34,54 +35,84 @@ pub struct GeneratorView {
     pub unmeasured: Option<String>,
 }
 
-/// The largest share of a workflow's load that the account blames on the generator, with its
-/// sentence.
-#[expect(clippy::cast_precision_loss, reason = "a share")]
-fn missed(accounts: &[AccountView]) -> Option<(f64, String)> {
-    let all = accounts.iter().flat_map(|account| {
-        let own = account.causes.iter().filter(|it| it.side == Side::Generator);
-        let missing = own.map(|it| (it.amount / account.planned, "load is missing", &it.text));
-        let limited = account.limits.iter().map(|it| {
-            (
-                it.iterations as f64 / account.iterations as f64,
-                "iterations reached a limit",
-                &it.text,
-            )
-        });
-        missing.chain(limited)
-    });
-    let (share, what, why) = all.max_by(|one, other| one.0.total_cmp(&other.0))?;
-    Some((share, format!("{} of the {what}: {why}", percent(share, 1.0))))
+/// A part of a workflow that did not run as planned because of the generator.
+struct MissedLoad {
+    /// From 0 to 1.
+    fraction: f64,
+    description: String,
+}
+
+/// The largest fraction of any workflow that the accounts blame on the generator.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn largest_missed_load(accounts: &[AccountView]) -> Option<MissedLoad> {
+    let mut candidates = Vec::new();
+    for account in accounts {
+        for missing in account.causes.iter().filter(|missing| missing.side == Side::Generator) {
+            candidates.push((missing.amount / account.planned, "load is missing", &missing.text));
+        }
+        for limit in &account.limits {
+            let fraction = limit.iterations as f64 / account.iterations as f64;
+            candidates.push((fraction, "iterations reached a limit", &limit.text));
+        }
+    }
+
+    let (fraction, what, why) = candidates.into_iter().max_by(|(a, ..), (b, ..)| a.total_cmp(b))?;
+    Some(MissedLoad {
+        fraction,
+        description: format!("{} of the {what}: {why}", percent(fraction, 1.0)),
+    })
 }
 
 /// What the test calls the setup of a workflow's VUs, if they may have one.
 fn setup_name(workflow: &Workflow) -> Option<&'static str> {
-    let own = (!workflow.vu_setup.is_empty()).then_some("each_vu.setup");
-    workflow.locust().map(|_| "on_start").or(own)
+    if workflow.locust().is_some() {
+        return Some("on_start");
+    }
+    (!workflow.vu_setup.is_empty()).then_some("each_vu.setup")
 }
 
-pub(crate) fn generator(input: &SummaryInput<'_>) -> GeneratorView {
-    let SummaryInput { limited, duration, figures, .. } = *input;
-    let reason = limited.is_bottleneck(duration).then(|| limited.reason());
-    let is_only_late = limited.late > limited.busy && limited.lost() < limited.late / 2;
-    let with_rate = input.plan.workflows.iter().filter(|it| it.load.kind() == LoadKind::Arrivals);
-    let setup = with_rate.filter(|_| is_only_late).find_map(setup_name);
-    let reason = reason.map(|reason| match setup {
-        Some(setup) => {
-            format!("{reason}; new VUs first run `{setup}`, so see the latency of its steps")
-        }
-        None => reason,
+/// The reason, if the generator was at its limit for long enough to be the bottleneck.
+fn saturation_reason(input: &SummaryInput<'_>) -> Option<String> {
+    let saturation = input.limited;
+    if !saturation.is_bottleneck(input.duration) {
+        return None;
+    }
+
+    // If no lack of CPU explains the late starts, they may have waited for the setup of new VUs.
+    let is_only_late = saturation.late > saturation.busy && saturation.lost() < saturation.late / 2;
+    let setup = input
+        .plan
+        .workflows
+        .iter()
+        .filter(|workflow| workflow.load.kind() == LoadKind::Arrivals)
+        .find_map(setup_name);
+
+    let mut reason = saturation.reason();
+    if is_only_late && let Some(setup) = setup {
+        reason += &format!("; new VUs first run `{setup}`, so see the latency of its steps");
+    }
+    Some(reason)
+}
+
+/// The health of the generator. It was the bottleneck if it was saturated, or missed much load.
+pub(crate) fn generator_health(input: &SummaryInput<'_>) -> GeneratorView {
+    let SummaryInput { limited, duration, figures: stats, .. } = *input;
+    let missed = largest_missed_load(input.account);
+    let reason = saturation_reason(input).or_else(|| {
+        let missed = missed.as_ref()?;
+        (missed.fraction > MISSED_LIMIT).then(|| missed.description.clone())
     });
-    let missed = missed(input.account);
-    let is_much = |(share, _): &&(f64, String)| *share > MISSED_LIMIT;
-    let reason = reason.or_else(|| missed.as_ref().filter(is_much).map(|(_, text)| text.clone()));
+
     let mut latency = Histogram::new();
-    figures.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
+    for (_, step) in &stats.steps {
+        latency.merge_dense(&step.latency);
+    }
+
     GeneratorView {
-        missed: missed.map(|(_, text)| text),
+        missed: missed.map(|missed| missed.description),
         unmeasured: limited.unmeasured(),
         limited: reason.is_some(),
-        own_delays: reason.clone().or_else(|| limited.own_delays(duration, &latency, &figures.lag)),
+        own_delays: reason.clone().or_else(|| limited.own_delays(duration, &latency, &stats.lag)),
         reason,
         busy_share: f64::from(input.busiest_core) / 1_000.0,
         delayed_share: (share_of(limited.lost(), duration) * 1e3).round() / 1e3,

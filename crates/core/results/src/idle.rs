@@ -28,15 +28,20 @@ impl IdleView {
     /// All idle ranges of a clock.
     #[must_use]
     pub fn all(clock: &TestClock) -> Vec<Self> {
-        let view =
-            |it: &Idle| Self { from_ms: millis(it.from), to_ms: millis(it.to), cause: it.cause };
+        let view = |idle: &Idle| Self {
+            from_ms: millis(idle.from),
+            to_ms: millis(idle.to),
+            cause: idle.cause,
+        };
         clock.idle().iter().map(view).collect()
     }
 
-    pub(crate) fn clock(all: &[Self]) -> TestClock {
+    /// Rebuilds the clock from the result of [`Self::all`].
+    pub(crate) fn clock(views: &[Self]) -> TestClock {
         let time = Duration::from_millis;
-        all.iter()
-            .map(|it| Idle { from: time(it.from_ms), to: time(it.to_ms), cause: it.cause })
+        views
+            .iter()
+            .map(|view| Idle { from: time(view.from_ms), to: time(view.to_ms), cause: view.cause })
             .collect()
     }
 }
@@ -58,7 +63,8 @@ pub struct DatacenterSkew {
 impl fmt::Display for DatacenterSkew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { workflow, datacenter, by, share } = self;
-        let (share, by) = (percent(*share, 1.0), duration(*by));
+        let share = percent(*share, 1.0);
+        let by = duration(*by);
         write!(
             f,
             "{share} of {workflow} did not run in all datacenters at once: {datacenter} was {by} late"
@@ -71,17 +77,18 @@ impl fmt::Display for DatacenterSkew {
 /// requests.
 pub fn workflows_without_requests<H>(
     plan: &Plan,
-    figures: &Figures<H>,
+    stats: &Figures<H>,
 ) -> impl Iterator<Item = WorkflowIndex> {
-    let is_sent = |workflow: WorkflowIndex| {
-        let of_it = |step: &StepIndex| plan.steps.get(step.get()).map(|step| step.workflow);
-        figures.steps.iter().any(|(step, _)| of_it(step) == Some(workflow))
+    let has_sent = |workflow: WorkflowIndex| {
+        let workflow_of = |step: &StepIndex| plan.steps.get(step.get()).map(|step| step.workflow);
+        stats.steps.iter().any(|(step, _)| workflow_of(step) == Some(workflow))
     };
-    let has_idled = figures.iterations_idle > 0;
-    let with_requests = plan.workflows.iter().zip(0..).filter(move |(workflow, _)| {
-        has_idled
+
+    let has_idle_iterations = stats.iterations_idle > 0;
+    let expected_to_send = plan.workflows.iter().zip(0..).filter(move |(workflow, _)| {
+        has_idle_iterations
             && !matches!(workflow.load, Load::Once { .. })
             && Pass::of(&workflow.steps).by_step.values().any(|requests| *requests > 0.0)
     });
-    with_requests.map(|(_, index)| WorkflowIndex(index)).filter(move |&index| !is_sent(index))
+    expected_to_send.map(|(_, index)| WorkflowIndex(index)).filter(move |&index| !has_sent(index))
 }

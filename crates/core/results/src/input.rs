@@ -8,8 +8,8 @@ use hyperscale_plan::{Plan, TimeBase};
 use hyperscale_wire::RowsUsed;
 
 use crate::account::AccountView;
-use crate::live::ThresholdView;
 use crate::saturation::Limited;
+use crate::threshold::ThresholdView;
 use crate::views::{DatacenterFigures, GapView};
 
 /// Input for a [`Summary`](crate::Summary).
@@ -42,6 +42,7 @@ pub struct SummaryInput<'a> {
     /// Start and end of each workflow, if it ran.
     pub running: &'a [Option<(Duration, Duration)>],
     /// Metrics of the whole job.
+    // RENAME: stats
     pub figures: &'a Figures<Histogram>,
     /// Metrics by datacenter.
     pub datacenters: &'a [DatacenterFigures],
@@ -52,13 +53,17 @@ pub struct SummaryInput<'a> {
 }
 
 impl SummaryInput<'_> {
-    /// The running time of a step's workflow.
+    /// The time over which the rates of a step are computed: the running time of its workflow,
+    /// unless that is unknown or zero, or the plan asks for the duration of the whole test.
     pub(crate) fn time_of(&self, step: StepIndex) -> Duration {
+        if self.plan.policies().time_base == TimeBase::WholeTest {
+            return self.duration;
+        }
+
         let workflow = self.plan.steps.get(step.get()).map(|step| usize::from(step.workflow.0));
-        let running = workflow.and_then(|index| *self.running.get(index)?);
-        // Only rates use this time, and they need it to be nonzero.
-        let time = running.map(|(start, end)| end.saturating_sub(start));
-        time.filter(|time| !time.is_zero() && self.plan.policies().time_base != TimeBase::WholeTest)
-            .unwrap_or(self.duration)
+        match workflow.and_then(|index| *self.running.get(index)?) {
+            Some((start, end)) if start < end => end - start,
+            Some(_) | None => self.duration,
+        }
     }
 }

@@ -1,8 +1,37 @@
-//! A job's result, load account, and verdict.
+//! Turns the metrics of a job into its result and its verdict.
 //!
-//! [`Summary`] is what scripts read (schema 1), [`JobResult`] holds everything that a report shows,
-//! and [`LiveView`] is a snapshot of a running job. All of them are plain data, and the rules here
-//! are pure functions. `hyperscale-report` renders them.
+//! - [`LiveView`] is a snapshot of a running job.
+//! - [`Summary`] has the totals of a finished job. It is the JSON output that scripts read.
+//! - [`JobResult`] adds the plan and the metrics over time, and so has all that a report shows.
+//! - [`Comparison`] says whether a run is worse than its baseline.
+//!
+//! # From metrics to a result
+//!
+//! When a job ends, its gate takes these steps:
+//!
+//! 1. [`AccountView`] sets the actual load of each workflow against the planned load.
+//! 2. [`Evidence::assess`] evaluates each threshold. A threshold is inconclusive if too much of its
+//!    load is missing, or if requests of unknown outcome could make it fail.
+//! 3. [`verdict()`] combines the thresholds and the load into the job's verdict.
+//! 4. [`Summary::build`] adds up the metrics.
+//! 5. [`JobResult::add_analysis`] examines the metrics over time: when latency rose (`findings`),
+//!    up to which load a ramp passed (`ramp`), and how a trial of a capacity search went
+//!    (`capacity`).
+//!
+//! Afterwards, a client can lower the verdict with a [`ClientVerdict`], for example because
+//! [`compare::compare`] has found a regression.
+//!
+//! # Two clocks
+//!
+//! *Job time* counts from the start of the job. *Test time* leaves out the ranges in which the job
+//! waited or was paused ([`IdleView`]). Series and events use job time, and a threshold's `during`
+//! uses test time.
+//!
+//! # What this crate does not know
+//!
+//! It does no I/O and reads no clock. The verdict does not ask for the language of a test, but
+//! reads the policies in its plan. Results contain sentences, but their layout is left to
+//! `hyperscale-report`.
 
 // The tests of `hyperscale-report` share the file `sample.rs`.
 #[cfg(test)]
@@ -35,6 +64,7 @@ mod saturation;
 mod statistics;
 mod step_summary;
 mod summary;
+mod threshold;
 mod totals;
 mod verdict;
 mod views;
@@ -49,9 +79,11 @@ pub use crate::annotations::{Mark, Remark, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{Overload, TrialProgress};
 pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
+pub use crate::charts::planned::script_tags;
+pub use crate::charts::schedule::{ScaleChange, Schedule};
 pub use crate::charts::{
     ChartDatacenter, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
-    PlannedStep, ScaleChange, Schedule, Share, metrics_over_time, script_tags,
+    PlannedStep, Share, metrics_over_time,
 };
 pub use crate::client_verdict::ClientVerdict;
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
@@ -62,10 +94,7 @@ pub use crate::format::{
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
 pub use crate::input::SummaryInput;
-pub use crate::live::{
-    ExampleView, LiveStep, LiveView, ScaleView, ThresholdView, in_flight, live_rate,
-    threshold_label, threshold_scope,
-};
+pub use crate::live::{ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate};
 pub use crate::load_limit::{Capacity, Ramp, RampUnit};
 pub use crate::number::{millis, nine_digits};
 pub use crate::period::Stretch;
@@ -74,8 +103,10 @@ pub use crate::saturation::Limited;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
+pub use crate::threshold::{ThresholdView, threshold_label, threshold_scope};
 pub use crate::totals::{Latency, MetricSummary, Totals};
-pub use crate::verdict::evidence::{Assessment, DatacenterLoad, Doubt, Evidence};
+pub use crate::verdict::assessment::{Assessment, Doubt};
+pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};

@@ -1,4 +1,5 @@
-//! What is uncertain about the requests of a locustfile that the engine has not sent.
+//! Requests that a locustfile sends with a custom client. The engine does not send them, so their
+//! latencies and outcomes are less certain.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,28 +16,34 @@ const NAMES_SHOWN: usize = 10;
 
 /// A warning that names the requests that Python has timed, if there are any.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "they are counts")]
-pub(crate) fn timed_in_python(figures: &Figures<Histogram>) -> Option<String> {
+pub(crate) fn timed_in_python(stats: &Figures<Histogram>) -> Option<String> {
     let mut counts = BTreeMap::<&str, u64>::new();
-    for (key, values) in figures.series.iter().filter(|(key, _)| key.metric == TIMED_IN_PYTHON) {
+    for (key, values) in stats.series.iter().filter(|(key, _)| key.metric == TIMED_IN_PYTHON) {
         let count = values.aggregate(Aggregate::Count, Duration::ZERO).unwrap_or_default();
         *counts.entry(key.tags.get("request").unwrap_or("others")).or_default() += count as u64;
     }
-    let total = counts.values().copied().reduce(|a, b| a + b)?;
+    if counts.is_empty() {
+        return None;
+    }
+    let total = counts.values().sum();
+
+    // Name the most frequent requests, and count the others.
     let mut names: Vec<&str> = counts.keys().copied().collect();
     names.sort_by_key(|name| Reverse(counts[name]));
     let more = match names.split_off(names.len().min(NAMES_SHOWN)).len() {
         0 => String::new(),
         more => format!(", and {more} more in the metric `{TIMED_IN_PYTHON}`"),
     };
+
     Some(format!(
         "{} of the requests were timed in Python, so their latencies include its delays: {}{more}",
-        share(total, figures.requests()),
+        share(total, stats.requests()),
         names.join(", ")
     ))
 }
 
-/// The calls of own clients that never returned, in the workflows of a filter. Their names are
-/// unknown, so each could be one that it selects.
+/// The number of calls of custom clients that never returned, in the workflows of a filter. Their
+/// names are unknown, so the rest of the filter is ignored.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
 pub(crate) fn stuck_calls(
     filter: &Filter,

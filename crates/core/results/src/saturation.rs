@@ -28,6 +28,7 @@ pub(crate) const BROWSERS_LIMIT: u16 = 800;
 
 /// Busy share, in thousandths, at which users queue for their Python process.
 const PYTHON_LIMIT: u16 = 900;
+
 /// Delays for this share of the time reach the 99th percentile.
 pub(crate) const DELAYS_SHOWN: f64 = 0.01;
 
@@ -40,14 +41,19 @@ pub(crate) const LAG_SHOWN: Duration = Duration::from_millis(3);
 
 /// Time for which the generator was at its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// RENAME: GeneratorSaturation
 pub struct Limited {
     /// Time in which a core was saturated.
     pub busy: Duration,
     /// Time in which iterations started late.
     pub late: Duration,
+    /// Load threads were stopped by a CPU quota.
     pub(crate) throttled: Delay,
+    /// Load threads were ready to run, and waited for a core.
     pub(crate) waiting: Delay,
+    /// Load threads ran the init code of new VUs.
     pub(crate) init: Delay,
+    /// Browsers used up the free CPU.
     pub(crate) browsers: Delay,
     /// Time in which a Python process was saturated. That limits the load, but adds no latency.
     python: Duration,
@@ -66,6 +72,7 @@ pub(crate) struct Delay {
 }
 
 impl Delay {
+    /// Adds a window of length `over`, of which `share` thousandths were lost.
     fn add(&mut self, share: u16, over: Duration, is_at_limit: bool) {
         self.lost += over * u32::from(share) / 1_000;
         if is_at_limit {
@@ -77,35 +84,41 @@ impl Delay {
 impl Limited {
     /// Sums over windows, each given with its length.
     pub fn of<'a>(points: impl Iterator<Item = (Duration, &'a Point)>) -> Self {
-        let (mut limited, mut worst) = (Self::default(), Strain::default());
+        let mut saturation = Self::default();
+        let mut worst = Strain::default();
+
         for (length, point) in points {
             if point.busiest_core >= BUSY_LIMIT {
-                limited.busy += length;
+                saturation.busy += length;
             }
-            let lag = &point.figures.lag;
-            // The maximum rules out most windows without computing a percentile.
-            let (_, _, max) = lag.extremes();
-            if max.duration() > LAG_LIMIT && lag.to_dense().percentile(LAG_PERCENTILE) > LAG_LIMIT {
-                limited.late += length;
+            if has_many_late_starts(point) {
+                saturation.late += length;
             }
-            let Strain { init, throttled, waiting, runnable, browsers, over_ms, .. } = point.strain;
-            let over = Duration::from_millis(over_ms.into());
-            limited.throttled.add(throttled, over, throttled >= DELAY_LIMIT);
-            limited.init.add(init, over, init >= DELAY_LIMIT);
-            if point.strain.python >= PYTHON_LIMIT {
-                limited.python += over;
-            }
-            if browsers >= BROWSERS_LIMIT {
-                limited.browsers.add(1_000, over, true);
-            }
-            // A thread that still has time to sleep keeps up, however busy the machine is.
-            limited.waiting.add(waiting, over, waiting >= DELAY_LIMIT && runnable >= BUSY_LIMIT);
+            saturation.add_strain(point.strain);
             worst.join(point.strain);
         }
-        Self { quota: worst.quota, unmeasured: worst.unmeasured, ..limited }
+        Self { quota: worst.quota, unmeasured: worst.unmeasured, ..saturation }
     }
 
-    /// The figures that at least one worker could not measure, as a list.
+    fn add_strain(&mut self, strain: Strain) {
+        let Strain { init, throttled, waiting, runnable, browsers, python, over_ms, .. } = strain;
+        // A blocked thread reports late, so its strain can cover more time than its window.
+        let over = Duration::from_millis(over_ms.into());
+
+        self.throttled.add(throttled, over, throttled >= DELAY_LIMIT);
+        self.init.add(init, over, init >= DELAY_LIMIT);
+        // A thread that still has time to sleep keeps up, however busy the machine is.
+        self.waiting.add(waiting, over, waiting >= DELAY_LIMIT && runnable >= BUSY_LIMIT);
+
+        if python >= PYTHON_LIMIT {
+            self.python += over;
+        }
+        if browsers >= BROWSERS_LIMIT {
+            self.browsers.add(1_000, over, true);
+        }
+    }
+
+    /// The metrics that at least one worker could not measure, as a list.
     pub(crate) fn unmeasured(self) -> Option<String> {
         let Unmeasured { quota, waiting, memory, browsers } = self.unmeasured;
         let all = [
@@ -114,14 +127,17 @@ impl Limited {
             (memory, "memory"),
             (browsers, "CPU of browsers"),
         ];
-        let names: Vec<_> = all.iter().filter(|it| it.0).map(|it| it.1).collect();
+        let names: Vec<_> = all
+            .into_iter()
+            .filter_map(|(is_unmeasured, name)| is_unmeasured.then_some(name))
+            .collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 
-    /// Whether the time at the limit is significant for a test of duration `of`.
+    /// Whether the time at the limit is significant for a test of this duration.
     #[must_use]
-    pub fn is_bottleneck(self, of: Duration) -> bool {
-        self.longest() > LIMITED_FOR.max(of / 10)
+    pub fn is_bottleneck(self, test_duration: Duration) -> bool {
+        self.longest() > LIMITED_FOR.max(test_duration / 10)
     }
 
     /// Whether the time at the limit exceeds a quarter of `part`, a possibly short period of a run.
@@ -129,6 +145,7 @@ impl Limited {
         self.longest() > part / 4
     }
 
+    /// The longest time for which any one cause or symptom put the generator at its limit.
     fn longest(self) -> Duration {
         let delay =
             [self.browsers, self.throttled, self.init, self.waiting].map(|delay| delay.at_limit);
@@ -147,7 +164,8 @@ impl Limited {
         ]
     }
 
-    /// Late starts and a saturated core are only symptoms if one cause explains most of their time.
+    /// Says why the generator was at its limit. Late starts and a saturated core are symptoms, and
+    /// are named only if no cause explains at least half of the time.
     pub(crate) fn reason(self) -> String {
         let Self { busy, late, .. } = self;
         match self.causes().into_iter().find(|(delay, _)| delay.at_limit >= self.longest() / 2) {
@@ -156,6 +174,7 @@ impl Limited {
                 format!("Python had no time left for {}", duration(self.python))
             }
             None if late >= busy => format!("iterations started late for {}", duration(late)),
+            // With a quota below one core, the quota is what ran out.
             None if (1..1_000).contains(&self.quota) => {
                 let quota = f64::from(self.quota) / 1e3;
                 format!("its quota of {quota} CPU was used up for {}", duration(busy))
@@ -164,7 +183,8 @@ impl Limited {
         }
     }
 
-    /// Some kernels count throttled time as waiting too.
+    /// The time that load threads lost. Some kernels count throttled time as waiting too, so only
+    /// the larger of the two is included.
     pub(crate) fn lost(self) -> Duration {
         self.throttled.lost.max(self.waiting.lost) + self.init.lost
     }
@@ -173,29 +193,43 @@ impl Limited {
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     pub(crate) fn own_delays(
         self,
-        of: Duration,
+        test_duration: Duration,
         latency: &Histogram,
         lag: &Histogram,
     ) -> Option<String> {
         if latency.is_empty() {
             return None;
         }
-        let share = |delay: Delay| share_of(delay.lost, of);
-        let per_request = self.waiting.lost.div_f64(latency.len() as f64);
+
+        let share = |delay: Delay| share_of(delay.lost, test_duration);
+        let wait_per_request = self.waiting.lost.div_f64(latency.len() as f64);
         let is_waiting_long = share(self.waiting) >= WAITING_SHOWN
-            || per_request >= latency.percentile(50.0).mul_f64(DELAYS_SHOWN);
-        let causes = self.causes().into_iter().zip([true, true, true, is_waiting_long]);
-        let mut causes =
-            causes.filter(|((delay, _), counts)| *counts && share(*delay) >= DELAYS_SHOWN);
-        if let Some(((delay, cause), _)) = causes.next() {
-            return Some(format!("{cause} for {:.0} % of the time", 100.0 * share(delay)));
+            || wait_per_request >= latency.percentile(50.0).mul_f64(DELAYS_SHOWN);
+
+        let [browsers, throttled, init, waiting] = self.causes();
+        let causes =
+            [browsers, throttled, init].into_iter().chain(is_waiting_long.then_some(waiting));
+        for (delay, cause) in causes {
+            if share(delay) >= DELAYS_SHOWN {
+                return Some(format!("{cause} for {:.0} % of the time", 100.0 * share(delay)));
+            }
         }
+
+        // Without a known cause, mention the lag if it is more than a tenth of the tail latency.
         let lag = lag.percentile(99.0);
         let is_late = lag > LAG_SHOWN.max(latency.percentile(99.0) / 10);
         is_late.then(|| "some iterations started late".to_owned())
     }
 }
 
+fn has_many_late_starts(point: &Point) -> bool {
+    let lag = &point.figures.lag;
+    // The maximum rules out most windows without computing a percentile.
+    let (_, _, max) = lag.extremes();
+    max.duration() > LAG_LIMIT && lag.to_dense().percentile(LAG_PERCENTILE) > LAG_LIMIT
+}
+
+/// `time` as a fraction of `all`, at most 1.
 pub(crate) fn share_of(time: Duration, all: Duration) -> f64 {
     (time.as_secs_f64() / all.as_secs_f64().max(1e-3)).min(1.0)
 }

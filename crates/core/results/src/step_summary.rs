@@ -85,12 +85,14 @@ impl From<Stored> for StepSummary {
     }
 }
 
-/// A metric without samples has no aggregates, and a [`Latency`] without samples has zeros.
+/// Rebuilds a [`Latency`] from the aggregates of a metric. A metric without samples has no
+/// aggregates, which gives zeros.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count is whole")]
 fn times_of(metrics: &[MetricSummary], metric: BuiltIn) -> Latency {
     let found = metrics.iter().find(|known| known.name == metric.definition().name);
     let value = |name: &str| found.and_then(|found| found.values.get(name)).copied().unwrap_or(0.0);
     let us = |name| nine_digits(value(name) * 1e6);
+
     Latency {
         count: value("count") as u64,
         min: us("min"),

@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
 use crate::comparison::Comparison;
-use crate::generator::{GeneratorView, generator};
+use crate::generator::{GeneratorView, generator_health};
 use crate::input::SummaryInput;
-use crate::live::ThresholdView;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
 use crate::step_summary::StepSummary;
+use crate::threshold::ThresholdView;
 use crate::totals::{Latency, MetricSummary, Totals};
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
 
@@ -188,109 +188,130 @@ impl Summary {
     /// Computes the summary. Fields that need the time series are left empty.
     #[must_use]
     pub fn build(input: SummaryInput<'_>) -> Self {
-        let SummaryInput { plan, figures, .. } = input;
-        let (mut latency, mut service_time) = (Histogram::new(), Histogram::new());
-        for (_, step) in &figures.steps {
+        let SummaryInput { plan, figures: stats, .. } = input;
+        let mut latency = Histogram::new();
+        let mut service_time = Histogram::new();
+        for (_, step) in &stats.steps {
             latency.merge_dense(&step.latency);
             service_time.merge_dense(&step.service_time);
         }
-        let lag_us = Latency::of(&figures.lag);
+
+        let failure = match input.status {
+            EndStatus::Failed { cause } => Some(cause),
+            EndStatus::Cancelled { .. }
+            | EndStatus::TimedOut
+            | EndStatus::Completed
+            | EndStatus::Skipped { .. } => None,
+        };
+
         Self {
             schema: SUMMARY_SCHEMA,
             job: input.job,
             name: plan.name.clone(),
             labels: plan.labels.clone(),
             status: input.status.as_str().to_owned(),
-            cause: match input.status {
-                EndStatus::Failed { cause } => Some(cause.to_string()),
-                EndStatus::Cancelled { by } => Some(stopped_by(by)),
-                EndStatus::TimedOut => Some("the job exceeded its deadline".to_owned()),
-                EndStatus::Completed | EndStatus::Skipped { .. } => None,
-            },
-            cause_kind: match input.status {
-                EndStatus::Failed { cause } => Some(cause.kind().to_owned()),
-                EndStatus::Cancelled { .. }
-                | EndStatus::TimedOut
-                | EndStatus::Completed
-                | EndStatus::Skipped { .. } => None,
-            },
-            verdict: input.verdict,
-            abort: match input.status {
-                EndStatus::Failed { cause: FailureCause::Test { abort, .. } } => *abort,
+            cause: describe_end(input.status),
+            cause_kind: failure.map(|cause| cause.kind().to_owned()),
+            abort: match failure {
+                Some(FailureCause::Test { abort, .. }) => *abort,
                 _ => None,
             },
-            account: input.account.to_vec(),
+            verdict: input.verdict,
             inconclusive: input.inconclusive.map(str::to_owned),
-            not_compared: None,
-            unjudged_failures: None,
-            never_ran: never_ran(plan, figures),
+            thresholds: input.thresholds.to_vec(),
+            judged_metrics: better_directions(plan),
+
+            // Whether the test ran as planned.
+            account: input.account.to_vec(),
+            never_ran: never_ran(plan, stats),
             partial: input.is_incomplete || !input.gaps.is_empty(),
             gaps: input.gaps.to_vec(),
             rows: rows_views(plan, input.rows),
             late_requests: input.late_requests,
             duration_ms: millis(input.duration),
+            generator: generator_health(&input),
+            script_warnings: script_warnings(plan, stats),
+
+            // What was measured.
+            totals: totals_of(stats),
+            latency_us: Latency::of(&latency),
+            service_time_us: Latency::of(&service_time),
+            lag_us: Latency::of(&stats.lag),
+            datacenters: input.datacenters.to_vec(),
+            steps: steps_of(plan, stats, |step| input.time_of(step)),
+            checks: checks_of(plan, stats),
+            metrics: MetricSummary::all(
+                plan,
+                DatacenterMetrics { datacenter: "", figures: stats, vus: 0 },
+                input.duration,
+            ),
+
+            // The gate, the analysis of the series, or a comparison fills these in later.
+            unjudged_failures: None,
             waited_ms: 0,
             paused_ms: 0,
             apart: None,
-            generator: generator(&input),
-            totals: totals_of(figures),
-            latency_us: Latency::of(&latency),
-            service_time_us: Latency::of(&service_time),
-            lag_us,
-            datacenters: input.datacenters.to_vec(),
-            steps: steps_of(plan, figures, |step| input.time_of(step)),
-            checks: checks_of(plan, figures),
-            metrics: MetricSummary::all(
-                plan,
-                DatacenterMetrics { datacenter: "", figures, vus: 0 },
-                input.duration,
-            ),
-            thresholds: input.thresholds.to_vec(),
             capacity: None,
             ramp: None,
             findings: Vec::new(),
             scrape_problems: Vec::new(),
-            script_warnings: script_warnings(plan, figures),
             after_warmup: None,
-            judged_metrics: judged_metrics(plan),
+            not_compared: None,
             comparison: None,
         }
     }
 }
 
-/// Each distinct warning of the test's scripts.
-fn script_warnings(plan: &Plan, figures: &Figures<Histogram>) -> Vec<String> {
-    let keys = figures.series.iter().map(|(key, _)| key);
-    let texts =
-        keys.filter(|key| key.metric == SCRIPT_WARNINGS).filter_map(|it| it.tags.get("error"));
-    let of_python =
-        crate::python::timed_in_python(figures).filter(|_| plan.policies().has_external_requests);
-    texts.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).chain(of_python).collect()
+/// Says why a job ended early, if it did.
+fn describe_end(status: &EndStatus) -> Option<String> {
+    match status {
+        EndStatus::Failed { cause } => Some(cause.to_string()),
+        EndStatus::Cancelled { by } => Some(stopped_by(by)),
+        EndStatus::TimedOut => Some("the job exceeded its deadline".to_owned()),
+        EndStatus::Completed | EndStatus::Skipped { .. } => None,
+    }
 }
 
-pub(crate) fn totals_of(figures: &Figures<Histogram>) -> Totals {
+/// Each distinct warning of the test's scripts.
+fn script_warnings(plan: &Plan, stats: &Figures<Histogram>) -> Vec<String> {
+    let distinct: BTreeSet<&str> = stats
+        .series
+        .iter()
+        .filter(|(key, _)| key.metric == SCRIPT_WARNINGS)
+        .filter_map(|(key, _)| key.tags.get("error"))
+        .collect();
+
+    let mut warnings: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
+    if plan.policies().has_external_requests {
+        warnings.extend(crate::python::timed_in_python(stats));
+    }
+    warnings
+}
+
+pub(crate) fn totals_of(stats: &Figures<Histogram>) -> Totals {
     let mut totals = Totals {
-        iterations: figures.iterations,
-        iterations_cut: figures.iterations_cut,
-        iterations_idle: figures.iterations_idle,
-        dropped: figures.dropped,
-        dropped_late: figures.dropped_late,
+        iterations: stats.iterations,
+        iterations_cut: stats.iterations_cut,
+        iterations_idle: stats.iterations_idle,
+        dropped: stats.dropped,
+        dropped_late: stats.dropped_late,
         ..Totals::default()
     };
     totals.add(&StepFigures::default()); // Lists every outcome, even with a count of 0.
-    figures.steps.iter().for_each(|(_, step)| totals.add(step));
+    stats.steps.iter().for_each(|(_, step)| totals.add(step));
     totals
 }
 
-/// `time_of` gives the divisor of a step's rates.
+/// Summarizes each step, or each of its named parts. `time_of` gives the divisor of a step's rates.
 pub(crate) fn steps_of(
     plan: &Plan,
-    figures: &Figures<Histogram>,
+    stats: &Figures<Histogram>,
     time_of: impl Fn(StepIndex) -> Duration,
 ) -> Vec<StepSummary> {
-    let steps = figures.steps_and_parts().map(|(index, part, step)| {
+    let steps = stats.steps_and_parts().map(|(index, part, step)| {
         let mut totals = Totals::default();
         totals.add(step);
+
         StepSummary {
             name: plan.names().step_or_part(index, part),
             totals,
@@ -312,8 +333,8 @@ pub(crate) fn steps_of(
     steps.collect()
 }
 
-pub(crate) fn checks_of(plan: &Plan, figures: &Figures<Histogram>) -> Vec<CheckSummary> {
-    let checks = figures.checks.iter().filter_map(|(index, counts)| {
+pub(crate) fn checks_of(plan: &Plan, stats: &Figures<Histogram>) -> Vec<CheckSummary> {
+    let checks = stats.checks.iter().filter_map(|(index, counts)| {
         let check = plan.checks.get(index.get())?;
         Some(CheckSummary {
             step: step_name(plan, check.step),
@@ -322,47 +343,60 @@ pub(crate) fn checks_of(plan: &Plan, figures: &Figures<Histogram>) -> Vec<CheckS
             failed: counts.failed,
         })
     });
-    checks.chain(checks_of_scripts(figures)).collect()
+    checks.chain(checks_of_scripts(stats)).collect()
 }
 
-fn judged_metrics(plan: &Plan) -> BTreeMap<String, Better> {
+/// For each custom metric that has a threshold, the direction in which it gets better. A comparison
+/// with a baseline covers these metrics.
+fn better_directions(plan: &Plan) -> BTreeMap<String, Better> {
     use hyperscale_plan::Comparison::{Equal, Greater, GreaterEqual, Less, LessEqual, NotEqual};
-    // The figures of steps, checks, and iterations have all that these say.
-    let of_scripts = ["http_req", "data_", "vus", "dropped_", "checks{", "iterations"];
-    let is_own = |name: &str| {
-        BuiltIn::named(name).is_none()
-            && !name.starts_with(FlowMetric::IterationDuration.name())
-            && !(plan.policies().records_own_metrics
-                && of_scripts.iter().any(|it| name.starts_with(it)))
-    };
-    let mut judged = BTreeMap::new();
-    for threshold in plan.thresholds.iter().filter(|it| is_own(&it.metric)) {
+
+    let mut directions = BTreeMap::new();
+    for threshold in &plan.thresholds {
+        if is_standard_metric(plan, &threshold.metric) {
+            continue;
+        }
+
         let better = match threshold.op {
             Less | LessEqual => Better::Lower,
             Greater | GreaterEqual => Better::Higher,
             Equal | NotEqual => Better::Same,
         };
-        let known = judged.entry(threshold.metric.clone()).or_insert(better);
-        *known = if *known == better { better } else { Better::Same };
+        let known = directions.entry(threshold.metric.clone()).or_insert(better);
+        if *known != better {
+            *known = Better::Same;
+        }
     }
-    judged
+    directions
+}
+
+/// Whether a metric only repeats what the statistics of steps, checks, and iterations say.
+fn is_standard_metric(plan: &Plan, name: &str) -> bool {
+    const SCRIPT_PREFIXES: [&str; 6] =
+        ["http_req", "data_", "vus", "dropped_", "checks{", "iterations"];
+
+    BuiltIn::named(name).is_some()
+        || name.starts_with(FlowMetric::IterationDuration.name())
+        || (plan.policies().records_own_metrics
+            && SCRIPT_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
 }
 
 /// Request steps that never started a request. Script steps and the steps that clean up after a
 /// failure are exempt, because they may rightly send none.
-fn never_ran(plan: &Plan, figures: &Figures<Histogram>) -> Vec<String> {
+fn never_ran(plan: &Plan, stats: &Figures<Histogram>) -> Vec<String> {
     let mut names = Vec::new();
     for workflow in &plan.workflows {
         let mut requests = Vec::new();
-        let mut note = |step: &Step| {
+        let mut collect_request = |step: &Step| {
             if let Action::Request(request) = &step.action {
                 requests.push(request.step);
             }
         };
         for steps in [&workflow.vu_setup, &workflow.steps, &workflow.vu_teardown] {
-            walk::below(steps, &mut note);
+            walk::below(steps, &mut collect_request);
         }
-        requests.retain(|step| figures.step(*step).is_none());
+
+        requests.retain(|step| stats.step(*step).is_none());
         names.extend(requests.into_iter().map(|step| step_name(plan, step)));
     }
     names.dedup();
@@ -378,9 +412,9 @@ pub fn stopped_by(client: &str) -> String {
 }
 
 /// Checks that scripts defined at run time.
-fn checks_of_scripts(figures: &Figures<Histogram>) -> impl Iterator<Item = CheckSummary> {
+fn checks_of_scripts(stats: &Figures<Histogram>) -> impl Iterator<Item = CheckSummary> {
     let name = BuiltIn::Checks.definition().name;
-    figures.series.iter().filter(move |(key, _)| key.metric == name).filter_map(|(key, values)| {
+    stats.series.iter().filter(move |(key, _)| key.metric == name).filter_map(|(key, values)| {
         let Values::Rate { hits, total } = values else { return None };
         let tag = |name: &str| key.tags.get(name).unwrap_or_default();
         Some(CheckSummary {

@@ -38,8 +38,13 @@ impl MetricSummary {
         let aggregates = kind.aggregates().iter().filter_map(|&(name, aggregate)| {
             Some((name.to_owned(), nine_digits(values.aggregate(aggregate, over)?)))
         });
-        let (values, tags) = (aggregates.collect(), BTreeMap::new());
-        Self { name: name.to_owned(), kind, unit, tags, values }
+        Self {
+            name: name.to_owned(),
+            kind,
+            unit,
+            tags: BTreeMap::new(),
+            values: aggregates.collect(),
+        }
     }
 
     /// All metrics of a job: the built-in ones, then all others, and their series if a metric has
@@ -49,50 +54,55 @@ impl MetricSummary {
         scope: DatacenterMetrics<'_, Histogram>,
         over: Duration,
     ) -> Vec<Self> {
-        let (all, scopes) = (Filter::default(), [scope]);
-        let read = |name: &str| read(name, &all, plan.names(), &scopes);
-        let built_in = BuiltIn::ALL.iter().filter_map(|metric| {
+        let mut metrics = Vec::new();
+        for metric in BuiltIn::ALL.iter() {
             let name = metric.definition().name;
-            Some(Self::new(name, metric.unit(), &read(name)?, over))
-        });
-        let mut metrics: Vec<Self> = built_in.collect();
-        for (series, merged) in Self::of_series(plan, scope, over) {
-            metrics.push(merged);
-            // List even a single series if its tag names a group, a loop, or a failure reason.
-            let is_named = |name| {
-                FlowMetric::named(name).is_some_and(|it| it.tag().is_some() && plan.records(it))
-                    || (plan.policies().names_requests_at_run_time
-                        && [LOCUST_REQUESTS, TIMED_IN_PYTHON].contains(&name))
-            };
-            let several =
-                series.iter().filter(|(key, _)| series.len() > 1 || is_named(&key.metric));
-            metrics.extend(several.map(|(key, values)| Self {
-                tags: key.tags.iter().map(|(n, v)| (n.to_owned(), v.to_owned())).collect(),
-                ..Self::new(&key.metric, key.unit.clone(), values, over)
-            }));
+            if let Some(values) = read(name, &Filter::default(), plan.names(), &[scope]) {
+                metrics.push(Self::new(name, metric.unit(), &values, over));
+            }
         }
-        // A counter that was never incremented is 0.
-        let mut raised = Vec::new();
+
+        for (series, merged) in Self::of_series(plan, scope, over) {
+            let lists_series = series.len() > 1 || has_named_series(plan, &merged.name);
+            metrics.push(merged);
+            if lists_series {
+                metrics.extend(series.iter().map(|series| Self::with_tags(series, over)));
+            }
+        }
+
+        Self::add_unused_counters(plan, over, &mut metrics);
+        metrics
+    }
+
+    /// Summarizes a single series of a metric.
+    fn with_tags((key, values): &Series, over: Duration) -> Self {
+        let tags = key.tags.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        Self { tags: tags.collect(), ..Self::new(&key.metric, key.unit.clone(), values, over) }
+    }
+
+    /// Adds a zero for each counter that a step could have incremented, and never did.
+    fn add_unused_counters(plan: &Plan, over: Duration, metrics: &mut Vec<Self>) {
+        let mut recordable = Vec::new();
         for workflow in &plan.workflows {
             walk::steps(workflow, &mut |step| {
                 if let Action::Record { metric, .. } = &step.action {
-                    raised.extend(plan.metrics.get(metric.get()));
+                    recordable.extend(plan.metrics.get(metric.get()));
                 }
             });
         }
-        for counter in raised.into_iter().filter(|it| it.kind == MetricKind::Counter) {
+
+        for counter in recordable.into_iter().filter(|metric| metric.kind == MetricKind::Counter) {
             if metrics.iter().all(|known| known.name != counter.name) {
                 let zero = Values::new(MetricKind::Counter);
                 metrics.push(Self::new(&counter.name, counter.unit.clone(), &zero, over));
             }
         }
-        metrics
     }
 
     /// The custom metrics, each merged over all its series.
     #[must_use]
-    pub fn recorded(plan: &Plan, figures: &Figures<Histogram>, over: Duration) -> Vec<Self> {
-        let scope = DatacenterMetrics { datacenter: "", figures, vus: 0 };
+    pub fn recorded(plan: &Plan, stats: &Figures<Histogram>, over: Duration) -> Vec<Self> {
+        let scope = DatacenterMetrics { datacenter: "", figures: stats, vus: 0 };
         Self::of_series(plan, scope, over).map(|(_, metric)| metric).collect()
     }
 
@@ -142,14 +152,18 @@ impl MetricSummary {
         let Latency { count, min, mean, p50, p90, p95, p99, p99_9, max } = *times;
         let names = ["min", "avg", "med", "p90", "p95", "p99", "p99.9", "max"];
         let seconds = [min, mean, p50, p90, p95, p99, p99_9, max].map(|us| nine_digits(us / 1e6));
-        let values = names.into_iter().zip(seconds).filter(|_| count > 0);
-        let values = values.chain([("count", count as f64)]);
+
+        let mut values = BTreeMap::from([("count".to_owned(), count as f64)]);
+        if count > 0 {
+            values.extend(names.into_iter().map(str::to_owned).zip(seconds));
+        }
+
         Self {
             name: metric.definition().name.to_owned(),
             kind: MetricKind::Distribution,
             unit: metric.unit(),
             tags: BTreeMap::new(),
-            values: values.map(|(name, value)| (name.to_owned(), value)).collect(),
+            values,
         }
     }
 
@@ -179,6 +193,14 @@ impl MetricSummary {
     pub fn is_built_in(&self) -> bool {
         BuiltIn::named(&self.name).is_some()
     }
+}
+
+/// Whether a tag of this metric names a group, a loop, a failure reason, or a request. Even a
+/// single series then says more than the merged metric.
+fn has_named_series(plan: &Plan, metric: &str) -> bool {
+    FlowMetric::named(metric).is_some_and(|flow| flow.tag().is_some() && plan.records(flow))
+        || (plan.policies().names_requests_at_run_time
+            && [LOCUST_REQUESTS, TIMED_IN_PYTHON].contains(&metric))
 }
 
 /// Request and iteration counts of a job or a step.
@@ -296,12 +318,14 @@ impl Totals {
         self.unanswered += step.unanswered();
         self.redirected += step.redirected;
         self.unsent += step.unsent;
+
         self.requests += outcomes.total();
         self.failed += outcomes.failed();
         for (outcome, count) in outcomes.iter() {
             *self.outcomes.entry(outcome.as_str().to_owned()).or_default() += count;
         }
         self.failed_share = self.failed as f64 / self.ended().max(1) as f64;
+
         for &(status, count) in statuses {
             *self.statuses.entry(status).or_default() += count;
         }

@@ -45,11 +45,12 @@ impl DatacenterFigures {
     pub fn running(
         name: &str,
         (workers, cores): (u32, u32),
-        figures: Option<&Figures<Histogram>>,
+        stats: Option<&Figures<Histogram>>,
     ) -> Self {
         let mut latency = Histogram::new();
-        let steps = || figures.into_iter().flat_map(|figures| &figures.steps);
+        let steps = || stats.into_iter().flat_map(|stats| &stats.steps);
         steps().for_each(|(_, step)| latency.merge_dense(&step.latency));
+
         Self {
             name: name.to_owned(),
             status: "running".to_owned(),
@@ -158,6 +159,7 @@ pub fn gap_view(plan: &Plan, gap: &Gap, worker: String) -> GapView {
 pub fn rows_views(plan: &Plan, used: &[RowsUsed]) -> Vec<RowsView> {
     let sources = (plan.data.iter().enumerate())
         .filter(|(_, source)| source.pick == Pick::Unique && source.on_end == OnEnd::Stop);
+
     let views = sources.filter_map(|(index, source)| {
         let rows = plan.rows_to_draw(DataIndex(u16::try_from(index).ok()?))?;
         let of_source = || used.iter().filter(|used| used.source.get() == index);

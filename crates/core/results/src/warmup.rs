@@ -10,25 +10,42 @@ use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
 use crate::totals::MetricSummary;
 
 impl AfterWarmup {
-    /// `None` if the job has no warm-up, or ended during it.
+    /// Returns `None` if the job has no warm-up, or ended during it. `by_due` is the job's series
+    /// with each request counted at the time at which it was due.
     pub(crate) fn of(result: &JobResult, by_due: &[SeriesPoint]) -> Option<Self> {
-        let (plan, clock) = (&result.plan, IdleView::clock(&result.idle));
-        let started = |index: usize| {
-            Some(clock.at(Duration::from_millis((*result.workflow_starts_ms.get(index)?)?)))
-        };
-        let window = Duration::from_millis(by_due.iter().map(|it| it.length_ms).min()?.max(1));
-        let (from, to) = plan.warmup(started)?;
-        let during_ms: (u64, u64) = [from, to].map(|it| millis(clock.in_job(it, window))).into();
-        let after = Stretch::of(Stretch::between(by_due, during_ms.1, u64::MAX));
-        let (figures, length) = (&after.figures, after.length());
-        let scope = hyperscale_metrics::DatacenterMetrics { datacenter: "", figures, vus: 0 };
-        (figures.requests() + figures.iterations > 0).then(|| Self {
+        let plan = &result.plan;
+        let (start_ms, end_ms) = warmup_in_job_time(result, by_due)?;
+
+        let after = Stretch::in_range(by_due, end_ms, u64::MAX);
+        let stats = &after.figures;
+        if stats.requests() + stats.iterations == 0 {
+            return None;
+        }
+
+        let scope =
+            hyperscale_metrics::DatacenterMetrics { datacenter: "", figures: stats, vus: 0 };
+        Some(Self {
             warmup_ms: millis(plan.run.warmup),
-            during_ms,
-            totals: totals_of(figures),
-            steps: steps_of(plan, figures, |_| length),
-            checks: checks_of(plan, figures),
-            metrics: MetricSummary::all(plan, scope, length),
+            during_ms: (start_ms, end_ms),
+            totals: totals_of(stats),
+            steps: steps_of(plan, stats, |_| after.length()),
+            checks: checks_of(plan, stats),
+            metrics: MetricSummary::all(plan, scope, after.length()),
         })
     }
+}
+
+/// The start and end of the warm-up, in milliseconds of job time. The plan gives them in test time,
+/// which leaves out waits and pauses.
+fn warmup_in_job_time(result: &JobResult, series: &[SeriesPoint]) -> Option<(u64, u64)> {
+    let clock = IdleView::clock(&result.idle);
+    let workflow_start = |index: usize| {
+        let start_ms = result.workflow_starts_ms.get(index).copied().flatten()?;
+        Some(clock.at(Duration::from_millis(start_ms)))
+    };
+    let (from, to) = result.plan.warmup(workflow_start)?;
+
+    let window_ms = series.iter().map(|point| point.length_ms).min()?;
+    let window = Duration::from_millis(window_ms.max(1));
+    Some((millis(clock.in_job(from, window)), millis(clock.in_job(to, window))))
 }
