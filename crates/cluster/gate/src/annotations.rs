@@ -30,8 +30,9 @@ impl Gate {
         let earlier = self.state.marks.iter().filter(|annotation| {
             matches!(what, Remark::Baseline { .. }) && annotation.what == what
         });
-        let at =
-            earlier.map(|annotation| WallTime(annotation.at.0 + 1)).fold(self.wall(now), Ord::max);
+        let at = earlier
+            .map(|annotation| WallTime(annotation.at.0 + 1))
+            .fold(self.wall_time(now), Ord::max);
         let annotation = Mark { job, by, at, what };
         self.waiting.add(now, id, Awaited::Annotation(annotation));
         self.review_waiting(now);
@@ -43,11 +44,11 @@ impl Gate {
         let has_ended = self.state.jobs.get(&annotation.job).is_none_or(|job| job.ended.is_some());
         if let Remark::Note { at_ms, text } = &annotation.what
             && !has_ended
-            && let Some(live) = self.live.get_mut(&annotation.job)
+            && let Some(owned) = self.owned_jobs.get_mut(&annotation.job)
         {
             // A snapshot can repeat notes.
             let text = format!("{text} ({})", annotation.by);
-            live.note_once(Duration::from_millis(*at_ms), "note", text);
+            owned.add_job_event_once(Duration::from_millis(*at_ms), "note", text);
         }
         let is_it = |it: &Awaited| matches!(it, Awaited::Annotation(asked) if asked == annotation);
         for waiting in self.waiting.take(|waiting| is_it(&waiting.awaited)) {

@@ -48,8 +48,8 @@ impl Gate {
         for pending in self.pending.values_mut() {
             pending.replication.on_kept(from, hash);
         }
-        for live in self.live.values_mut() {
-            if let Some(ending) = &mut live.ending {
+        for owned in self.owned_jobs.values_mut() {
+            if let Some(ending) = &mut owned.ending {
                 ending.replication.on_kept(from, hash);
             }
         }

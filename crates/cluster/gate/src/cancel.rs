@@ -42,7 +42,7 @@ impl Gate {
                 Some(workflow)
             }
         };
-        let (by, at) = (by.to_owned(), self.wall(now));
+        let (by, at) = (by.to_owned(), self.wall_time(now));
         self.waiting.add(now, id, Awaited::Stop { job, workflow, by, mode, at });
         self.review_waiting(now);
     }

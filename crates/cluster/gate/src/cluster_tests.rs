@@ -960,7 +960,7 @@ fn reports_of_a_paused_load_do_not_accumulate() {
     }
 
     let owner = cluster.owner(job);
-    let kept = cluster.gates[&owner].live[&job].kept_reports();
+    let kept = cluster.gates[&owner].owned_jobs[&job].kept_reports();
     assert!(kept <= 2, "{kept} reports wait for a checkpoint");
 }
 

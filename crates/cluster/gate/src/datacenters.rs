@@ -147,7 +147,7 @@ impl DatacenterRegistry {
     }
 
     /// Adopts other gates' routes to datacenters that this gate does not reach.
-    fn take_detours<'a>(
+    fn adopt_detours<'a>(
         &mut self,
         now: Time,
         ways: impl Iterator<Item = (NodeId, &'a [ReachedLeader])>,
@@ -372,14 +372,14 @@ impl Gate {
     pub(crate) fn on_status(&mut self, now: Time, from: NodeId, status: DatacenterStatus) {
         let datacenter = status.datacenter.clone();
         let is_new = self.datacenters.register_manager(now, from, &datacenter);
-        let Some(leader) = leader_by(from, &status) else {
+        let Some(leader) = claimed_leader(from, &status) else {
             return self.datacenters.note_follower(now, from, status);
         };
         let before = self.datacenters.known_leader(&datacenter);
         if !self.datacenters.federation.on_leader(&datacenter, leader) {
             return self.refuse_leader(from, &datacenter, leader);
         }
-        self.take_status(now, before, status);
+        self.record_status(now, before, status);
         if is_new || before.is_none() {
             self.datacenters.next_probe = now; // It gets work only after a probe.
         }
@@ -394,7 +394,7 @@ impl Gate {
     ) {
         let datacenter = status.datacenter.clone();
         self.datacenters.register_manager(now, from, &datacenter);
-        let Some(leader) = leader_by(from, &status) else {
+        let Some(leader) = claimed_leader(from, &status) else {
             return self.datacenters.note_follower(now, from, status);
         };
         let before = self.datacenters.known_leader(&datacenter);
@@ -404,7 +404,7 @@ impl Gate {
             self.report_change(now, &datacenter, change);
         }
         match acked {
-            AckValidity::Fresh => self.take_status(now, before, status),
+            AckValidity::Fresh => self.record_status(now, before, status),
             AckValidity::Stale if self.datacenters.known_leader(&datacenter) == Some(leader) => {}
             AckValidity::Stale => self.refuse_leader(from, &datacenter, leader),
         }
@@ -416,7 +416,7 @@ impl Gate {
         }
     }
 
-    fn take_status(&mut self, now: Time, before: Option<Leader>, status: DatacenterStatus) {
+    fn record_status(&mut self, now: Time, before: Option<Leader>, status: DatacenterStatus) {
         let datacenter = status.datacenter.clone();
         let leader = self.datacenters.known_leader(&datacenter);
         let is_same = before == leader;
@@ -446,10 +446,10 @@ impl Gate {
         if std::mem::replace(&mut record.offered_to, leader) == leader {
             return;
         }
-        for (job, live) in &mut self.live {
+        for (job, owned) in &mut self.owned_jobs {
             if let Some(state) = self.state.jobs.get(job) {
                 let parts = state.parts.iter().map(|(target, _)| target.datacenter == *datacenter);
-                live.offer_again(parts);
+                owned.offer_again(parts);
             }
         }
     }
@@ -475,7 +475,7 @@ impl Gate {
         });
         let lost = lost.map(|(datacenter, _)| datacenter.clone()).collect();
         self.peers.set_reach(lost, self.datacenters.leaders_reached(now));
-        self.datacenters.take_detours(now, self.peers.reached_by());
+        self.datacenters.adopt_detours(now, self.peers.reached_by());
         if !self.datacenters.detours.is_empty() {
             let all: Vec<DatacenterId> = self.datacenters.records.keys().cloned().collect();
             all.iter().for_each(|datacenter| self.offer_again(datacenter));
@@ -524,7 +524,7 @@ impl Gate {
             // Each job announces how long it waits.
             Change::Lost | Change::Healed => return,
         };
-        let concerned: Vec<JobId> = (self.live.keys().copied())
+        let concerned: Vec<JobId> = (self.owned_jobs.keys().copied())
             .filter(|job| {
                 let parts = self.state.jobs.get(job).map(|job| job.parts.as_slice());
                 let mut parts = parts.unwrap_or_default().iter();
@@ -532,7 +532,7 @@ impl Gate {
             })
             .collect();
         for job in concerned {
-            self.note(now, job, "datacenter", text.clone());
+            self.add_job_event(now, job, "datacenter", text.clone());
         }
     }
 
@@ -562,6 +562,6 @@ impl Gate {
     }
 }
 
-fn leader_by(from: NodeId, status: &DatacenterStatus) -> Option<Leader> {
+fn claimed_leader(from: NodeId, status: &DatacenterStatus) -> Option<Leader> {
     Some(Leader { node: from, fence: status.leading? })
 }

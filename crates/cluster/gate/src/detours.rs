@@ -21,11 +21,11 @@ impl Gate {
     /// Hands a job to a gate that reaches all of its open parts, if this one does not.
     pub(crate) fn review_reach(&mut self, now: Time, job: JobId) {
         let Some(state) = self.state.jobs.get(&job) else { return };
-        let Some(live) = self.live.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
         let open = state.parts.iter().filter(|(_, end)| end.is_none());
         let open: Vec<&DatacenterId> = open.map(|(target, _)| &target.datacenter).collect();
         let is_silent = |datacenter: &&&DatacenterId| self.datacenters.is_silent(now, datacenter);
-        if now < live.owned_since() + OWNED_FOR || !open.iter().any(|d| is_silent(&d)) {
+        if now < owned.owned_since() + OWNED_FOR || !open.iter().any(|d| is_silent(&d)) {
             return;
         }
         let reaches = |reached: &[ReachedLeader]| {
@@ -35,7 +35,7 @@ impl Gate {
             .filter(|(gate, reached)| self.state.sessions.contains_key(gate) && reaches(reached))
             .map(|(gate, _)| gate);
         let Some(to) = owner(job, able) else { return };
-        let fence = live.fence();
+        let fence = owned.fence();
         let entry = Entry::OwnerMoved { job, fence, to };
         self.propose(now, ProposalSubject::Job(JobChange::HandOver, job, 0), &entry);
     }

@@ -124,7 +124,7 @@ impl Gate {
         let is_mute = |gate| self.peers.told().any(|(of, it)| of == gate && it.progress.is_none());
         let is_asked =
             |gate: NodeId| gate == self.config.node || gap.fetched.contains(&gate) || is_mute(gate);
-        let counted = voters.iter().copied().filter(|gate| self.state.has_taken_part(*gate));
+        let counted = voters.iter().copied().filter(|gate| self.state.has_had_session(*gate));
         let needed = self.peers.majority().min(counted.clone().count());
         self.takes_part()
             && !voters.is_empty()

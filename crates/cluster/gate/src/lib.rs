@@ -24,10 +24,9 @@ mod federation;
 mod history;
 mod io;
 mod owner;
-mod pace;
 mod proposals;
 mod quota;
-mod reap;
+mod rates;
 mod removal;
 mod replicas;
 mod reply;
@@ -38,14 +37,15 @@ mod router;
 mod seal;
 mod serving;
 mod sessions;
-mod settle;
 pub mod state;
 mod statistics;
 mod steering;
 mod submission;
 mod views;
+mod voter_replacement;
 mod waiting;
 mod watching;
+mod workflow_results;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -76,13 +76,13 @@ use crate::owner::OwnedJob;
 use crate::proposals::Proposals;
 pub use crate::quota::Quota;
 use crate::quota::RecentSubmissions;
-use crate::reap::MissingVoters;
 use crate::replicas::ReplicaStore;
 pub use crate::reply::{Reply, RequestId};
 pub use crate::request::Request;
 use crate::sessions::Sessions;
 use crate::state::{Applied, Entry, IdempotencyKey, State};
 use crate::submission::PendingSubmission;
+use crate::voter_replacement::MissingVoters;
 use crate::waiting::WaitingClients;
 
 /// A log entry with its origin, so that the proposer recognizes it even if the leader relayed it.
@@ -111,7 +111,7 @@ enum ProposalSubject {
     /// `None` stands for the gates' own ledger.
     Resize(Option<DatacenterId>),
     HistoryImport,
-    Sought(JobId),
+    ReadBarrier(JobId),
     Job(JobChange, JobId, u64),
 }
 
@@ -126,7 +126,7 @@ enum JobChange {
     CancelWorkflow,
     Steer,
     Annotate,
-    Break,
+    FailThreshold,
     Limit,
     EndPart,
     End,
@@ -147,11 +147,11 @@ pub struct Gate {
     /// The blobs that each plan refers to, cached so that a plan is decoded only once.
     plan_blobs: BTreeMap<BlobHash, BTreeSet<BlobHash>>,
     /// Jobs were forgotten. The next timed review drops the blobs of all of them in one pass.
-    has_forgotten: bool,
+    has_forgotten_jobs: bool,
     replicas: ReplicaStore,
-    live: BTreeMap<JobId, OwnedJob>,
+    owned_jobs: BTreeMap<JobId, OwnedJob>,
     /// Parts of unknown jobs, with the message for their managers if the ledger confirms that.
-    sought: BTreeMap<(PartId, NodeId), GateToManager>,
+    unknown_parts: BTreeMap<(PartId, NodeId), GateToManager>,
     results: BTreeMap<JobId, Arc<JobResult>>,
     /// Ended jobs whose results were handed to the driver's history.
     stored: BTreeSet<JobId>,
@@ -185,10 +185,10 @@ impl Gate {
             datacenters,
             blobs: Blobs::new(),
             plan_blobs: BTreeMap::new(),
-            has_forgotten: false,
+            has_forgotten_jobs: false,
             replicas: ReplicaStore::default(),
-            live: BTreeMap::new(),
-            sought: BTreeMap::new(),
+            owned_jobs: BTreeMap::new(),
+            unknown_parts: BTreeMap::new(),
             results: BTreeMap::new(),
             stored: BTreeSet::new(),
             repair: Repair::default(),
@@ -213,7 +213,7 @@ impl Gate {
         match input {
             Input::ManagerConnected { manager } => {
                 self.datacenters.connect(manager);
-                self.live.values_mut().for_each(OwnedJob::resend_all);
+                self.owned_jobs.values_mut().for_each(OwnedJob::resend_all);
             }
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
             Input::Health(health) => self.peers.set_health(health),
@@ -240,7 +240,7 @@ impl Gate {
             }
             Input::TakeSnapshot { index } => match encode_value(&self.state) {
                 Ok(snapshot) => self.outputs.push(Output::Snapshot { index, snapshot }),
-                Err(error) => self.malformed("snapshot", &error),
+                Err(error) => self.log_malformed("snapshot", &error),
             },
             Input::Restored { snapshot } => match decode_value(&snapshot) {
                 Ok(state) => {
@@ -305,12 +305,12 @@ impl Gate {
     #[must_use]
     pub fn has_left(&self) -> bool {
         let is_alone = self.peers.is_only_voter();
-        self.is_leaving && (is_alone || (!self.takes_part() && self.live.is_empty()))
+        self.is_leaving && (is_alone || (!self.takes_part() && self.owned_jobs.is_empty()))
     }
 
     /// The jobs that this gate owns and has loaded, with their fencing tokens.
     pub fn owned(&self) -> impl Iterator<Item = (JobId, Fence)> + '_ {
-        self.live.iter().map(|(&job, live)| (job, live.fence()))
+        self.owned_jobs.iter().map(|(&job, owned)| (job, owned.fence()))
     }
 
     /// The owned jobs that have not ended.
@@ -335,13 +335,13 @@ impl Gate {
         self.outputs.push(Output::Event(event));
     }
 
-    fn event_ended(&mut self, job: JobId, status: &EndStatus) {
+    fn log_job_ended(&mut self, job: JobId, status: &EndStatus) {
         let Some(known) = self.state.jobs.get(&job) else { return };
         let (test, started) = (known.name.clone(), known.started);
         self.event(Event::JobEnded { job, test, status: status.clone(), started });
     }
 
-    fn malformed(&mut self, what: &'static str, error: &dyn std::error::Error) {
+    fn log_malformed(&mut self, what: &'static str, error: &dyn std::error::Error) {
         self.event(Event::Malformed { what, error: error.to_string() });
     }
 
@@ -350,7 +350,7 @@ impl Gate {
         self.outputs.push(Output::Halt(Unreadable::new(index, error)));
     }
 
-    fn wall(&self, now: Time) -> WallTime {
+    fn wall_time(&self, now: Time) -> WallTime {
         WallTime(self.config.wall_at_zero.0 + now.as_nanos() / 1_000_000)
     }
 
@@ -426,9 +426,11 @@ impl Gate {
             GateToGate::CopyWanted { job } => self.on_replica_request(now, from, job),
             GateToGate::PassDown { to, message } => self.pass_down(to, *message),
             GateToGate::PassUp { from, message } => self.on_passed_up(now, from, *message),
-            GateToGate::Ask { number, question } => self.on_ask(now, from, number, &question),
-            GateToGate::AskDropped { number } => self.on_ask_dropped(from, number),
-            GateToGate::Answer { number, answer } => self.on_answer(from, number, &answer),
+            GateToGate::Ask { number, question } => {
+                self.on_forwarded_watch(now, from, number, &question)
+            }
+            GateToGate::AskDropped { number } => self.on_forwarded_watch_dropped(from, number),
+            GateToGate::Answer { number, answer } => self.on_owner_response(from, number, &answer),
             // The driver keeps the history.
             GateToGate::History(_) => {}
         }
@@ -460,7 +462,7 @@ impl Gate {
                     Ok(Some(bytes)) => self.on_blob(now, from, hash, bytes),
                     Ok(None) => {}
                     // A submission that no majority stores will time out.
-                    Err(error) => self.malformed("blob", &error),
+                    Err(error) => self.log_malformed("blob", &error),
                 }
             }
             BlobTransfer::BlobMissing { hash } => {
@@ -488,7 +490,7 @@ impl Gate {
             self.proposals.note_own_committed(proposal);
             self.on_own_committed(proposal, &entry);
             if let Entry::JobSought { job } = &*entry {
-                self.on_sought(*job);
+                self.on_read_barrier(*job);
             }
         }
         self.after_applied(now, &entry, applied);
@@ -520,7 +522,7 @@ impl Gate {
             }
             Entry::CancelAsked { job, by, .. } => {
                 if applied == Applied::Changed {
-                    self.note(now, *job, "stopping", stopped_by(by));
+                    self.add_job_event(now, *job, "stopping", stopped_by(by));
                 }
                 self.on_cancel_committed(*job, None);
                 self.fail_steers(*job);
@@ -528,7 +530,7 @@ impl Gate {
             Entry::WorkflowCancelAsked { job, workflow, by } => {
                 if applied == Applied::Changed {
                     let text = format!("{by} requested to stop workflow {workflow}");
-                    self.note(now, *job, "workflow_stopping", text);
+                    self.add_job_event(now, *job, "workflow_stopping", text);
                 }
                 self.on_cancel_committed(*job, Some(*workflow));
             }
@@ -536,13 +538,13 @@ impl Gate {
             Entry::Marked(mark) if applied == Applied::Changed => self.on_annotated(mark),
             Entry::ThresholdBroken { job, expression, .. } if applied == Applied::Changed => {
                 let text = format!("threshold `{expression}` failed, stopping the job");
-                self.note(now, *job, "threshold_broken", text);
+                self.add_job_event(now, *job, "threshold_broken", text);
                 self.fail_steers(*job);
             }
             Entry::LimitReached { job, .. } if applied == Applied::Changed => {
                 let text =
                     "the job exceeded its deadline, stopping it in all datacenters".to_owned();
-                self.note(now, *job, "timed_out", text);
+                self.add_job_event(now, *job, "timed_out", text);
                 self.fail_steers(*job);
             }
             Entry::PartMoved { job, part, to, returned, .. } if applied == Applied::Changed => {
@@ -557,19 +559,19 @@ impl Gate {
             }
             Entry::JobEnded { job, status, .. } if applied == Applied::Changed => {
                 if self.is_owner(*job) {
-                    self.event_ended(*job, status);
+                    self.log_job_ended(*job, status);
                 }
                 self.on_job_end_committed(now, *job);
                 self.fail_steers(*job);
             }
             Entry::JobForgotten { job } => {
                 self.results.remove(job);
-                self.live.remove(job);
+                self.owned_jobs.remove(job);
                 self.replicas.forget(*job);
                 if !self.stored.remove(job) && applied == Applied::Changed {
                     self.open_history_gap();
                 }
-                self.has_forgotten = true;
+                self.has_forgotten_jobs = true;
             }
             Entry::NodeRemoved { node, by, .. } => {
                 if applied == Applied::Changed {

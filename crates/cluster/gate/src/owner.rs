@@ -1,8 +1,8 @@
 //! Tasks of a job's owner: parts, metrics, thresholds, completion, and events.
 
 mod account;
-mod changes;
 mod clock;
+mod datacenter_sync;
 mod decide;
 mod ending;
 mod evidence;
@@ -10,11 +10,11 @@ mod export;
 mod live_view;
 mod loss;
 mod parts;
+mod report_events;
 mod result;
 mod shortage;
-mod supply;
 mod thresholds;
-mod together;
+mod work_pools;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,7 +35,7 @@ use self::export::Exporting;
 use crate::Gate;
 use crate::blob_replication::BlobReplication;
 use crate::io::{Event, Output};
-use crate::pace::RateTracker;
+use crate::rates::RateTracker;
 use crate::replicas::{Acknowledgment, Change, Checkpoint, EVENTS_MAX, Replication, keep_event};
 use crate::seal::open;
 use crate::state::{Entry, Job, LeftOut, Loss};
@@ -57,13 +57,13 @@ pub(crate) struct OwnedJob {
     lost: Option<String>,
     secrets: Secrets,
     statistics: Statistics,
-    pace: RateTracker,
+    rates: RateTracker,
     /// Additions to metrics, events, and reports since the last checkpoint.
     changes: Vec<Change>,
     pub(crate) replication: Replication,
-    parts: Vec<LivePart>,
+    parts: Vec<PartProgress>,
     /// Job time since which each threshold has been failing.
-    broken_since: Vec<Option<Duration>>,
+    failing_since: Vec<Option<Duration>>,
     thresholds: Vec<ThresholdView>,
     events: VecDeque<EventRecord>,
     last_event: u64,
@@ -71,7 +71,7 @@ pub(crate) struct OwnedJob {
     steers: usize,
     watchers: Vec<(Watcher, WatchRequest)>,
     next_push: Time,
-    next_judge: Time,
+    next_evaluation: Time,
     next_checkpoint: Time,
     /// The job's clock, as reported by a datacenter.
     job_time: Option<JobClock>,
@@ -91,7 +91,7 @@ pub(crate) struct Ending {
 }
 
 #[derive(Debug, Default)]
-struct LivePart {
+struct PartProgress {
     is_accepted: bool,
     /// Start of the wait for its acceptance.
     asked_since: Option<Time>,
@@ -122,7 +122,7 @@ struct LivePart {
     advanced_at: Option<Time>,
 }
 
-impl LivePart {
+impl PartProgress {
     /// A part that replaces one in another datacenter.
     fn moved() -> Self {
         Self { needs_offer: true, ..Self::default() }
@@ -194,7 +194,7 @@ impl OwnedJob {
 
     /// Queues a part's report for the next checkpoint, replacing earlier ones: a job that is paused
     /// for hours reports every second without triggering a checkpoint.
-    fn change_report(&mut self, report: &PartReport) {
+    fn queue_report(&mut self, report: &PartReport) {
         self.changes.retain(|change| match change {
             Change::Report(known) => known.part != report.part,
             Change::Delta(_)
@@ -248,7 +248,7 @@ impl OwnedJob {
         self.statistics.acknowledge_again();
     }
 
-    pub(crate) fn note(&mut self, at: Duration, kind: &str, text: String) {
+    pub(crate) fn add_job_event(&mut self, at: Duration, kind: &str, text: String) {
         self.statistics.is_dirty = true;
         self.last_event += 1;
         let event =
@@ -258,15 +258,15 @@ impl OwnedJob {
     }
 
     /// Adds an event, unless one with the same time and text exists.
-    pub(crate) fn note_once(&mut self, at: Duration, kind: &str, text: String) {
+    pub(crate) fn add_job_event_once(&mut self, at: Duration, kind: &str, text: String) {
         if !self.events.iter().any(|event| event.at_ms == millis(at) && event.text == text) {
-            self.note(at, kind, text);
+            self.add_job_event(at, kind, text);
         }
     }
 
     fn rows(&self, job: &Job) -> Vec<RowsUsed> {
         (self.parts.iter().zip(&job.parts))
-            .flat_map(|(live, (_, end))| match (end, &live.report) {
+            .flat_map(|(owned, (_, end))| match (end, &owned.report) {
                 (Some(end), _) => end.rows.clone(),
                 (None, Some(report)) => report.rows.clone(),
                 (None, None) => Vec::new(),
@@ -276,7 +276,7 @@ impl OwnedJob {
 
     fn gaps(&self, job: &Job) -> Vec<Gap> {
         (self.parts.iter().zip(&job.parts))
-            .flat_map(|(live, (_, end))| match (end, &live.report) {
+            .flat_map(|(owned, (_, end))| match (end, &owned.report) {
                 (Some(end), _) => end.gaps.clone(),
                 (None, Some(report)) => report.gaps.clone(),
                 (None, None) => Vec::new(),
@@ -303,7 +303,7 @@ fn millis(duration: Duration) -> u64 {
 
 impl Gate {
     /// Takes ownership of a job, resuming from its replica. False if the plan has not arrived yet.
-    pub(crate) fn own(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
+    pub(crate) fn load_job(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
         let Some(state) = self.state.jobs.get(&job) else { return true };
         let Some(bytes) = self.blobs.get(state.plan) else { return false };
         let plan = Plan::from_bytes(bytes).map_err(|error| {
@@ -313,12 +313,12 @@ impl Gate {
                  cannot continue; submit the test again"
             )
         });
-        self.own_with(now, job, fence, plan);
+        self.load_job_with_plan(now, job, fence, plan);
         true
     }
 
     /// Takes ownership of a job. If `plan` is an error, the job fails with that reason.
-    pub(crate) fn own_with(
+    pub(crate) fn load_job_with_plan(
         &mut self,
         now: Time,
         job: JobId,
@@ -353,10 +353,10 @@ impl Gate {
         statistics.acknowledge_again();
         let mut reports = (reports.into_iter().zip(0..))
             .map(|(report, part)| report.filter(|_| !state.is_replaced(PartIndex(part))));
-        let mut live = OwnedJob {
+        let mut owned = OwnedJob {
             fence,
             statistics,
-            pace: RateTracker::default(),
+            rates: RateTracker::default(),
             changes: Vec::new(),
             replication: Replication::new(is_new),
             parts: (state.parts.iter())
@@ -364,26 +364,26 @@ impl Gate {
                 // previous owner.
                 .map(|_| {
                     let report: Option<PartReport> = reports.next().flatten();
-                    LivePart {
+                    PartProgress {
                         needs_offer: !is_new || !secrets.is_empty(),
                         // Reports of a deposed leader stay rejected.
                         last_seq: report
                             .as_ref()
                             .map_or_else(Default::default, |r| (r.fence, r.seq)),
                         report,
-                        ..LivePart::default()
+                        ..PartProgress::default()
                     }
                 })
                 .collect(),
             secrets,
-            broken_since: vec![None; plan.thresholds.len()],
+            failing_since: vec![None; plan.thresholds.len()],
             thresholds: Vec::new(),
             events: events.into_owned(),
             last_event,
             steers,
             watchers: Vec::new(),
             next_push: now,
-            next_judge: now,
+            next_evaluation: now,
             // At once, so that watchers see nothing that a restart would lose.
             next_checkpoint: now,
             job_time: None,
@@ -397,13 +397,17 @@ impl Gate {
         let names: Vec<&str> =
             state.parts.iter().map(|(target, _)| target.datacenter.as_str()).collect();
         if is_new {
-            live.note(Duration::ZERO, "accepted", format!("accepted for {}", names.join(", ")));
+            owned.add_job_event(
+                Duration::ZERO,
+                "accepted",
+                format!("accepted for {}", names.join(", ")),
+            );
             for LeftOut { datacenter, why } in &state.left_out {
                 let text = format!("{datacenter} was left out: {why}");
-                live.note(Duration::ZERO, "datacenter", text);
+                owned.add_job_event(Duration::ZERO, "datacenter", text);
             }
         }
-        self.live.insert(job, live);
+        self.owned_jobs.insert(job, owned);
         if !is_new {
             self.taken_over(job, fence);
         }
@@ -411,8 +415,8 @@ impl Gate {
 
     /// Whether a job waits for cores, according to the reports here or in the replica.
     pub(crate) fn is_queued(&self, job: JobId) -> bool {
-        match (self.live.get(&job), self.replicas.get(job)) {
-            (Some(live), _) => are_queued(live.parts.iter().filter_map(|p| p.report.as_ref())),
+        match (self.owned_jobs.get(&job), self.replicas.get(job)) {
+            (Some(owned), _) => are_queued(owned.parts.iter().filter_map(|p| p.report.as_ref())),
             (None, Some(replica)) => are_queued(replica.reports.iter().flatten()),
             (None, None) => false,
         }
@@ -420,7 +424,7 @@ impl Gate {
 
     fn elapsed(&self, now: Time, job: JobId) -> Duration {
         let started = self.state.jobs.get(&job).and_then(|job| job.started);
-        let told = self.live.get(&job).and_then(|live| live.job_time);
+        let told = self.owned_jobs.get(&job).and_then(|owned| owned.job_time);
         match (started, told) {
             (Some(_), Some(told)) => told.read(now),
             // Falls back to the wall clock, which may differ from the datacenter's.
@@ -429,64 +433,65 @@ impl Gate {
         }
     }
 
-    pub(crate) fn note(&mut self, now: Time, job: JobId, kind: &str, text: String) {
+    pub(crate) fn add_job_event(&mut self, now: Time, job: JobId, kind: &str, text: String) {
         let at = self.elapsed(now, job);
-        if let Some(live) = self.live.get_mut(&job) {
-            live.note(at, kind, text);
+        if let Some(owned) = self.owned_jobs.get_mut(&job) {
+            owned.add_job_event(at, kind, text);
         }
     }
 
     /// Adds an event for each load change that has none, such as one committed during a takeover.
     fn note_steers(&mut self, job: JobId) {
         let Some(state) = self.state.jobs.get(&job) else { return };
-        let Some(live) = self.live.get_mut(&job) else { return };
-        for (_, steer) in state.steers.iter().skip(live.steers) {
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        for (_, steer) in state.steers.iter().skip(owned.steers) {
             let started = state.started.unwrap_or(steer.at);
             let at = Duration::from_millis(steer.at.0.saturating_sub(started.0));
-            let text = steer.in_words(&live.plan);
-            live.note(at, steer.kind(), text);
+            let text = steer.in_words(&owned.plan);
+            owned.add_job_event(at, steer.kind(), text);
         }
-        if live.steers < state.steers.len() {
-            live.steers = state.steers.len();
-            let steers = live.steers;
-            live.changes.push(Change::Steers(steers));
+        if owned.steers < state.steers.len() {
+            owned.steers = state.steers.len();
+            let steers = owned.steers;
+            owned.changes.push(Change::Steers(steers));
         }
     }
 
     /// Sends a load change to the job's datacenters at once.
     pub(crate) fn steer_parts(&mut self, now: Time, job: JobId) {
         self.note_steers(job);
-        if let Some(live) = self.live.get_mut(&job) {
-            live.resend_all();
-            live.next_push = now;
+        if let Some(owned) = self.owned_jobs.get_mut(&job) {
+            owned.resend_all();
+            owned.next_push = now;
         }
     }
 
     /// Tracks newly added parts, and drops the reports of the parts that they replace.
     fn follow_parts(&mut self, job: JobId) {
-        let (Some(state), Some(live)) = (self.state.jobs.get(&job), self.live.get_mut(&job)) else {
+        let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get_mut(&job))
+        else {
             return;
         };
-        live.parts.resize_with(state.parts.len(), LivePart::moved);
-        for (part, known) in (0..).map(PartIndex).zip(&mut live.parts) {
+        owned.parts.resize_with(state.parts.len(), PartProgress::moved);
+        for (part, known) in (0..).map(PartIndex).zip(&mut owned.parts) {
             if state.is_replaced(part) {
                 known.report = None;
             }
         }
         if state.started.is_none() {
-            live.job_time = None;
+            owned.job_time = None;
         }
     }
 
-    fn live_part(&mut self, part: PartId) -> Option<&mut LivePart> {
-        self.live.get_mut(&part.job)?.parts.get_mut(usize::from(part.part.0))
+    fn part_progress_mut(&mut self, part: PartId) -> Option<&mut PartProgress> {
+        self.owned_jobs.get_mut(&part.job)?.parts.get_mut(usize::from(part.part.0))
     }
 
     /// Whether a timed review is needed.
     pub(crate) fn has_work(&self) -> bool {
-        !self.live.is_empty()
+        !self.owned_jobs.is_empty()
             || !self.state.jobs.is_empty()
-            || self.has_forgotten
+            || self.has_forgotten_jobs
             || !self.pending.is_empty()
             || !self.waiting.is_empty()
             || (self.proposals.leader().is_some() && !self.takes_part())
@@ -495,13 +500,13 @@ impl Gate {
 
     /// Sends and proposes whatever is missing.
     pub(crate) fn review(&mut self, now: Time) {
-        self.beat(now);
+        self.send_heartbeats(now);
         self.review_datacenters(now);
         self.review_sessions(now);
         self.review_missing_voters(now);
         self.review_electorate(now);
-        self.recover(now);
-        let jobs: Vec<JobId> = self.live.keys().copied().collect();
+        self.review_takeovers(now);
+        let jobs: Vec<JobId> = self.owned_jobs.keys().copied().collect();
         for job in &jobs {
             self.checkpoint(now, *job);
             self.review_replicas(now, *job);
@@ -514,8 +519,9 @@ impl Gate {
         self.review_history(now);
         self.drop_ended_jobs(now);
         self.forget_old_jobs(now);
-        let has_forgotten = self.next_review <= now && std::mem::take(&mut self.has_forgotten);
-        if has_forgotten || self.peers.has_expired(now) {
+        let has_forgotten_jobs =
+            self.next_review <= now && std::mem::take(&mut self.has_forgotten_jobs);
+        if has_forgotten_jobs || self.peers.has_expired(now) {
             self.drop_blobs(now);
         }
         self.blobs.tick(now);
@@ -535,25 +541,25 @@ impl Gate {
             let parts = u16::try_from(state.parts.len()).unwrap_or(u16::MAX);
             for part in 0..parts {
                 self.review_part(now, PartId { job, part: PartIndex(part) });
-                self.watch_workers(now, PartId { job, part: PartIndex(part) });
+                self.review_workers(now, PartId { job, part: PartIndex(part) });
             }
-            self.align_parts(now, job);
+            self.sync_datacenters(now, job);
             self.review_reach(now, job);
             self.judge(now, job);
-            self.watch_limit(now, job);
-            self.complete(now, job);
+            self.review_deadline(now, job);
+            self.review_completion(now, job);
         }
-        self.push(now, job);
+        self.update_watchers(now, job);
     }
 
     /// Catches up on the effects of the entries that a snapshot has replaced.
     pub(crate) fn reconcile(&mut self, now: Time) {
         self.sync_owned_jobs(now);
-        let live: Vec<JobId> = self.live.keys().copied().collect();
-        for job in live {
+        let owned: Vec<JobId> = self.owned_jobs.keys().copied().collect();
+        for job in owned {
             match self.state.jobs.get(&job) {
                 None => {
-                    self.live.remove(&job);
+                    self.owned_jobs.remove(&job);
                     self.forget_replicas(job);
                 }
                 Some(state) if state.ended.is_some() => self.on_job_end_committed(now, job),
@@ -561,6 +567,6 @@ impl Gate {
             }
         }
         self.drop_replicas();
-        self.settle_requests();
+        self.answer_committed_requests();
     }
 }

@@ -20,7 +20,7 @@ use crate::{Gate, JobChange, ProposalSubject, ProposedEntry};
 /// Maximum number of pending proposals from other gates.
 const RELAYED_MAX: usize = 10_000;
 /// Backoff after a refused proposal.
-const QUIET: Duration = Duration::from_millis(50);
+const BACKOFF: Duration = Duration::from_millis(50);
 
 /// Leader of the gates' ledger, and the pending proposals.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(crate) struct Proposals {
     relayed: BTreeMap<ProposalId, (NodeId, ProposalId)>,
     last: ProposalId,
     /// End of the backoff after a refusal.
-    quiet_until: Time,
+    backoff_until: Time,
 }
 
 impl Proposals {
@@ -100,15 +100,15 @@ impl Gate {
     }
 
     /// Proposes an entry, unless one with the same subject is pending.
-    pub(crate) fn propose(&mut self, now: Time, about: ProposalSubject, entry: &Entry) {
-        let may_propose = self.may_propose() || matches!(about, ProposalSubject::Session(_));
+    pub(crate) fn propose(&mut self, now: Time, subject: ProposalSubject, entry: &Entry) {
+        let may_propose = self.may_propose() || matches!(subject, ProposalSubject::Session(_));
         let leader = self
             .proposals
             .leader
             .filter(|leader| self.proposals.leads || self.peers.is_linked(*leader));
         let Some(leader) = leader.filter(|_| may_propose) else { return };
-        if now < self.proposals.quiet_until
-            || self.proposals.open.values().any(|(known, _)| *known == about)
+        if now < self.proposals.backoff_until
+            || self.proposals.open.values().any(|(known, _)| *known == subject)
         {
             return;
         }
@@ -116,14 +116,14 @@ impl Gate {
         let by = (self.config.node, self.config.incarnation);
         match encode_value(&ProposedEntry { by, proposal, entry: Cow::Borrowed(entry) }) {
             Ok(entry) => {
-                self.proposals.open.insert(proposal, (about, now));
+                self.proposals.open.insert(proposal, (subject, now));
                 if self.leads() {
                     self.outputs.push(Output::Propose { proposal, entry });
                 } else {
                     self.send(leader, GateToGate::Propose { proposal, entry });
                 }
             }
-            Err(error) => self.malformed("proposal", &error),
+            Err(error) => self.log_malformed("proposal", &error),
         }
     }
 
@@ -138,7 +138,7 @@ impl Gate {
                     && (!opens_session || self.may_be_active(from))
             }
             Err(error) => {
-                self.malformed("proposal", error);
+                self.log_malformed("proposal", error);
                 false
             }
         };
@@ -159,7 +159,7 @@ impl Gate {
     }
 
     pub(crate) fn on_proposal_refused(&mut self, now: Time, proposal: ProposalId) {
-        self.proposals.quiet_until = now + QUIET;
+        self.proposals.backoff_until = now + BACKOFF;
         let why = "the gates have no leader at the moment; try again";
         match self.proposals.open.remove(&proposal) {
             Some((ProposalSubject::Submission(key), _)) => {
@@ -181,7 +181,7 @@ impl Gate {
                 | ProposalSubject::Removal(_)
                 | ProposalSubject::Resize(_)
                 | ProposalSubject::HistoryImport
-                | ProposalSubject::Sought(_),
+                | ProposalSubject::ReadBarrier(_),
                 _,
             ))
             | None => {}

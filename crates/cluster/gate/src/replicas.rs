@@ -308,11 +308,11 @@ impl Replication {
 }
 
 /// A takeover that waits longer than this for other gates' replicas is logged.
-const RECOVERY_LONG: Duration = Duration::from_secs(10);
+const SLOW_TAKEOVER: Duration = Duration::from_secs(10);
 
 /// A takeover in progress: the positions of the job's replicas on other gates.
 #[derive(Debug)]
-pub(crate) struct Recovery {
+pub(crate) struct Takeover {
     fence: Fence,
     since: Time,
     /// Whether the delay was logged.
@@ -331,7 +331,7 @@ pub(crate) struct ReplicaStore {
     fences: BTreeMap<JobId, Fence>,
     /// Full replicas that are being fetched.
     whole: BTreeMap<JobId, (NodeId, ReplicaPosition, BlobHash)>,
-    recovering: BTreeMap<JobId, Recovery>,
+    takeovers: BTreeMap<JobId, Takeover>,
     written: BTreeMap<JobId, StoredBytes>,
 }
 
@@ -360,8 +360,8 @@ impl Gate {
             let state = self.state.jobs.get(job).filter(|_| takes_part);
             state.filter(|state| state.gate == self.config.node).map(|state| state.fence)
         };
-        let lost: Vec<JobId> = (self.live.iter())
-            .filter(|(job, live)| fence_of(job) != Some(live.fence()))
+        let lost: Vec<JobId> = (self.owned_jobs.iter())
+            .filter(|(job, owned)| fence_of(job) != Some(owned.fence()))
             .map(|(&job, _)| job)
             .collect();
         for job in lost {
@@ -369,12 +369,12 @@ impl Gate {
         }
         let owned: BTreeMap<JobId, Fence> = (self.state.jobs.iter())
             .filter(|(_, state)| state.ended.is_none() && state.gate == self.config.node)
-            .filter(|(job, _)| takes_part && !self.live.contains_key(*job))
+            .filter(|(job, _)| takes_part && !self.owned_jobs.contains_key(*job))
             .map(|(&job, state)| (job, state.fence))
             .collect();
-        self.replicas.recovering.retain(|job, known| owned.get(job) == Some(&known.fence));
+        self.replicas.takeovers.retain(|job, known| owned.get(job) == Some(&known.fence));
         for (job, fence) in owned {
-            self.replicas.recovering.entry(job).or_insert(Recovery {
+            self.replicas.takeovers.entry(job).or_insert(Takeover {
                 fence,
                 since: now,
                 is_logged: false,
@@ -383,46 +383,46 @@ impl Gate {
                 plan_missing: None,
             });
         }
-        self.recover(now);
+        self.review_takeovers(now);
     }
 
     /// Advances each takeover: asks a majority for their positions, then fetches the newest
     /// replica.
-    pub(crate) fn recover(&mut self, now: Time) {
+    pub(crate) fn review_takeovers(&mut self, now: Time) {
         let peers: BTreeSet<NodeId> = self.peers.linked_voters().collect();
         let (resend, others) = (self.config.resend, self.peers.others_needed());
         let node = self.config.node;
         let mut ready = Vec::new();
         let mut messages = Vec::new();
         let mut stuck = Vec::new();
-        for (&job, recovery) in &mut self.replicas.recovering {
+        for (&job, takeover) in &mut self.replicas.takeovers {
             let own = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
-            recovery.held.retain(|gate, _| peers.contains(gate));
-            let best = recovery.held.iter().max_by_key(|(_, mark)| **mark);
-            let is_due = recovery.asked_at.is_none_or(|asked| now >= asked + resend);
+            takeover.held.retain(|gate, _| peers.contains(gate));
+            let best = takeover.held.iter().max_by_key(|(_, mark)| **mark);
+            let is_due = takeover.asked_at.is_none_or(|asked| now >= asked + resend);
             let counts = |gate: NodeId| {
-                let held = if gate == node { Some(&own) } else { recovery.held.get(&gate) };
+                let held = if gate == node { Some(&own) } else { takeover.held.get(&gate) };
                 let is_empty = held.is_none_or(|mark| *mark == ReplicaPosition::default());
-                !is_empty || self.state.is_older(gate, job)
+                !is_empty || self.state.predates_job(gate, job)
             };
             let voters = &self.peers.electorate().voters;
             let younger = voters.iter().filter(|gate| !counts(**gate)).count();
             let needed = self.peers.majority().min(self.peers.voters() - younger);
-            let told = std::iter::once(&node).chain(recovery.held.keys());
-            if recovery.held.len() < others || told.filter(|gate| counts(**gate)).count() < needed {
+            let told = std::iter::once(&node).chain(takeover.held.keys());
+            if takeover.held.len() < others || told.filter(|gate| counts(**gate)).count() < needed {
                 if is_due {
-                    recovery.asked_at = Some(now);
-                    let fence = recovery.fence;
+                    takeover.asked_at = Some(now);
+                    let fence = takeover.fence;
                     let silent = peers
                         .iter()
-                        .filter(|gate| !counts(**gate) || !recovery.held.contains_key(gate));
+                        .filter(|gate| !counts(**gate) || !takeover.held.contains_key(gate));
                     messages.extend(silent.map(|&gate| {
                         (gate, Message::GateToGate(GateToGate::CopyAsked { job, fence }))
                     }));
                 }
-                if !recovery.is_logged && now >= recovery.since + RECOVERY_LONG {
-                    recovery.is_logged = true;
-                    let told = |gate: &NodeId| *gate == node || recovery.held.contains_key(gate);
+                if !takeover.is_logged && now >= takeover.since + SLOW_TAKEOVER {
+                    takeover.is_logged = true;
+                    let told = |gate: &NodeId| *gate == node || takeover.held.contains_key(gate);
                     let gates = voters.iter().copied().filter(|gate| !told(gate)).collect();
                     stuck.push(Event::JobUnrecovered { job, gates });
                 }
@@ -431,18 +431,18 @@ impl Gate {
             match best {
                 Some((&gate, mark)) if *mark > own && others > 0 => {
                     if is_due {
-                        recovery.asked_at = Some(now);
+                        takeover.asked_at = Some(now);
                         messages.push((gate, Message::GateToGate(GateToGate::CopyWanted { job })));
                     }
                 }
-                Some(_) | None => ready.push((job, recovery.fence)),
+                Some(_) | None => ready.push((job, takeover.fence)),
             }
         }
         stuck.into_iter().for_each(|event| self.event(event));
         messages.into_iter().for_each(|(gate, message)| self.send(gate, message));
         for (job, fence) in ready {
-            if self.own(now, job, fence) || self.has_lost_plan(now, job, fence) {
-                self.replicas.recovering.remove(&job);
+            if self.load_job(now, job, fence) || self.has_lost_plan(now, job, fence) {
+                self.replicas.takeovers.remove(&job);
             }
         }
     }
@@ -451,12 +451,12 @@ impl Gate {
     /// without a plan, in order to end it.
     fn has_lost_plan(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
         let (resend, wait) = (self.config.resend, self.config.stop_wait);
-        let Some(recovery) = self.replicas.recovering.get_mut(&job) else { return false };
-        let (since, asked_at) = recovery.plan_missing.get_or_insert((now, now));
+        let Some(takeover) = self.replicas.takeovers.get_mut(&job) else { return false };
+        let (since, asked_at) = takeover.plan_missing.get_or_insert((now, now));
         let (since, is_due) = (*since, now >= *asked_at + resend);
         if now >= since + wait {
             let why = "its plan was lost: no reachable gate or manager has it".to_owned();
-            self.own_with(now, job, fence, Err(why));
+            self.load_job_with_plan(now, job, fence, Err(why));
             return true;
         }
         if is_due {
@@ -472,9 +472,9 @@ impl Gate {
 
     /// Releases a job to another owner; the metrics counted here become a replica.
     fn release_job(&mut self, job: JobId) {
-        let Some(live) = self.live.remove(&job) else { return };
+        let Some(owned) = self.owned_jobs.remove(&job) else { return };
         let is_over = self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some());
-        let (checkpoint, watchers) = live.into_replica();
+        let (checkpoint, watchers) = owned.into_replica();
         if !is_over {
             self.replicas.fences.insert(job, checkpoint.mark.fence);
             self.replicas.held.insert(job, checkpoint);
@@ -491,7 +491,7 @@ impl Gate {
     /// redirected even if the other gates are unreachable.
     pub(crate) fn on_deposed(&mut self, subject: Subject, held: Fence) {
         if let Subject::Job(job) = subject
-            && self.live.get(&job).is_some_and(|live| live.fence() < held)
+            && self.owned_jobs.get(&job).is_some_and(|owned| owned.fence() < held)
         {
             self.release_job(job);
         }
@@ -502,16 +502,16 @@ impl Gate {
         let others = self.peers.others_needed();
         let (resend, linked): (_, Vec<NodeId>) =
             (self.config.resend, self.peers.linked_voters().collect());
-        let Some(live) = self.live.get_mut(&job) else { return };
-        live.replication.forget_others(|gate| self.peers.votes(gate));
-        let pressure = live.replication.pressure(now);
-        let acknowledgments = live.replication.take_acknowledgments(others);
-        let fence = live.fence();
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        owned.replication.forget_others(|gate| self.peers.votes(gate));
+        let pressure = owned.replication.pressure(now);
+        let acknowledgments = owned.replication.take_acknowledgments(others);
+        let fence = owned.fence();
         let mut messages = Vec::new();
         let mut behind = Vec::new();
         for gate in linked {
-            let is_younger = !self.state.is_older(gate, job);
-            match live.replication.due(now, gate, is_younger, resend) {
+            let is_younger = !self.state.predates_job(gate, job);
+            match owned.replication.due(now, gate, is_younger, resend) {
                 ReplicaUpdate::Nothing => {}
                 ReplicaUpdate::All => behind.push(gate),
                 ReplicaUpdate::Changes(changes) => {
@@ -544,8 +544,8 @@ impl Gate {
 
     /// A job's full checkpoint, encoded for transfer and storage.
     fn encoded(&self, job: JobId) -> Option<(ReplicaPosition, Result<Vec<u8>, EncodeError>)> {
-        if let Some(live) = self.live.get(&job) {
-            let checkpoint = live.checkpoint();
+        if let Some(owned) = self.owned_jobs.get(&job) {
+            let checkpoint = owned.checkpoint();
             return Some((checkpoint.mark, encode_value(&checkpoint)));
         }
         self.replicas.held.get(&job).map(|replica| (replica.mark, encode_value(replica)))
@@ -561,7 +561,7 @@ impl Gate {
                 Some(Message::GateToGate(GateToGate::WholeCopy { job, mark, hash }))
             }
             Err(error) => {
-                self.malformed("checkpoint", &error);
+                self.log_malformed("checkpoint", &error);
                 None
             }
         }
@@ -583,7 +583,7 @@ impl Gate {
         }
         self.replicas.fences.insert(job, fence);
         // The sender knows a later entry than this gate, which has therefore lost the job.
-        if self.live.get(&job).is_some_and(|live| live.fence() < fence) {
+        if self.owned_jobs.get(&job).is_some_and(|owned| owned.fence() < fence) {
             self.release_job(job);
             self.replicas.fences.insert(job, fence);
         }
@@ -607,7 +607,7 @@ impl Gate {
         if is_next || is_first {
             let changes: Vec<Change> = match decode_value(packed) {
                 Ok(changes) => changes,
-                Err(error) => return self.malformed("copy", &error),
+                Err(error) => return self.log_malformed("copy", &error),
             };
             let replica =
                 self.replicas.held.entry(job).or_insert_with(|| Checkpoint::empty(window));
@@ -644,7 +644,7 @@ impl Gate {
                     .insert(job, StoredBytes { whole: checkpoint.len(), changes: 0 });
                 self.outputs.push(Output::StoreCheckpoint { job, checkpoint });
             }
-            Some((_, Err(error))) => self.malformed("checkpoint", &error),
+            Some((_, Err(error))) => self.log_malformed("checkpoint", &error),
         }
     }
 
@@ -652,7 +652,7 @@ impl Gate {
     pub(crate) fn read_checkpoint(&mut self, job: JobId, (whole, changes): &StoredMetrics) {
         let mut replica: Checkpoint<'static> = match decode_value(whole) {
             Ok(replica) => replica,
-            Err(error) => return self.malformed("checkpoint", &error),
+            Err(error) => return self.log_malformed("checkpoint", &error),
         };
         for (mark, packed) in changes {
             let next = ReplicaPosition { position: replica.mark.position + 1, ..replica.mark };
@@ -662,7 +662,7 @@ impl Gate {
             let changes: Vec<Change> = match decode_value(packed) {
                 Ok(changes) => changes,
                 Err(error) => {
-                    self.malformed("checkpoint", &error);
+                    self.log_malformed("checkpoint", &error);
                     break;
                 }
             };
@@ -691,16 +691,16 @@ impl Gate {
         fence: Fence,
         mark: ReplicaPosition,
     ) {
-        if let Some(recovery) =
-            self.replicas.recovering.get_mut(&job).filter(|known| known.fence == fence)
+        if let Some(takeover) =
+            self.replicas.takeovers.get_mut(&job).filter(|known| known.fence == fence)
         {
-            if recovery.held.insert(from, mark).is_none() {
-                recovery.asked_at = None;
+            if takeover.held.insert(from, mark).is_none() {
+                takeover.asked_at = None;
             }
-            self.recover(now);
+            self.review_takeovers(now);
         }
-        if let Some(live) = self.live.get_mut(&job).filter(|live| live.fence() == fence) {
-            live.replication.on_held(from, fence, mark);
+        if let Some(owned) = self.owned_jobs.get_mut(&job).filter(|owned| owned.fence() == fence) {
+            owned.replication.on_held(from, fence, mark);
         }
     }
 
@@ -720,8 +720,7 @@ impl Gate {
     ) {
         let held = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
         // During a takeover, any gate's replica is accepted; otherwise only the owner's.
-        if !self.replicas.recovering.contains_key(&job) && !self.check_fence(from, job, mark.fence)
-        {
+        if !self.replicas.takeovers.contains_key(&job) && !self.check_fence(from, job, mark.fence) {
             return;
         }
         if mark <= held {
@@ -744,7 +743,7 @@ impl Gate {
             .collect();
         for &(job, from, mark) in &jobs {
             self.replicas.whole.remove(&job);
-            let is_recovering = self.replicas.recovering.contains_key(&job);
+            let is_recovering = self.replicas.takeovers.contains_key(&job);
             let is_from_owner = self.highest_fence(job).is_some_and(|held| mark.fence >= held);
             let held = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
             if mark <= held || !(is_recovering || is_from_owner) {
@@ -757,7 +756,7 @@ impl Gate {
                     self.send_position(from, job, mark.fence);
                 }
                 Ok(_) => {}
-                Err(error) => self.malformed("copy", &error),
+                Err(error) => self.log_malformed("copy", &error),
             }
         }
         !jobs.is_empty()
@@ -769,18 +768,18 @@ impl Gate {
             return; // Its result holds everything.
         }
         let every = self.config.checkpoint;
-        let Some(live) = self.live.get_mut(&job) else { return };
-        let Some(changes) = live.take_changes(now, every) else { return };
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        let Some(changes) = owned.take_changes(now, every) else { return };
         let changes = match pack(changes) {
             Ok(changes) => changes,
-            Err(error) => return self.malformed("copy", &error),
+            Err(error) => return self.log_malformed("copy", &error),
         };
-        let acknowledgments = live.take_counted();
-        let (fence, before) = (live.fence(), live.replication.position());
+        let acknowledgments = owned.take_counted();
+        let (fence, before) = (owned.fence(), owned.replication.position());
         let marks = (before + 1..).map(|position| ReplicaPosition { fence, position });
         let stored = marks.zip(changes.iter().cloned()).collect();
-        live.replication.add(changes, acknowledgments);
-        live.on_changes_added();
+        owned.replication.add(changes, acknowledgments);
+        owned.on_changes_added();
         self.store_changes(job, stored);
     }
 
@@ -788,7 +787,7 @@ impl Gate {
         self.replicas.held.remove(&job);
         self.replicas.written.remove(&job);
         self.replicas.whole.remove(&job);
-        self.replicas.recovering.remove(&job);
+        self.replicas.takeovers.remove(&job);
         self.outputs.push(Output::DropCheckpoint { job });
     }
 

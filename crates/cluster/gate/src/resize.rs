@@ -166,14 +166,14 @@ impl Gate {
 
     /// Whether this gate is ready for a change of voters: it has all that a voter should, and a
     /// majority of the current voters has all that it has acknowledged.
-    pub(crate) fn is_settled(&mut self) -> bool {
+    pub(crate) fn is_ready_for_voter_change(&mut self) -> bool {
         let others = self.peers.others_needed();
         let votes = |gate| self.peers.votes(gate);
         let mut running = self.state.jobs.iter().filter(|(_, job)| job.ended.is_none());
         let are_replicated = running.all(|(id, job)| {
-            let live = self.live.get(id);
+            let owned = self.owned_jobs.get(id);
             job.gate != self.config.node
-                || live.is_some_and(|live| live.replication.is_with_majority(others, votes))
+                || owned.is_some_and(|owned| owned.replication.is_with_majority(others, votes))
         });
         are_replicated && self.has_whole_history() && self.holds_all_blobs()
     }

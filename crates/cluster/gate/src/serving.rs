@@ -171,7 +171,7 @@ impl Gate {
     }
 
     /// Responds to clients whose request was committed in entries that a snapshot has replaced.
-    pub(crate) fn settle_requests(&mut self) {
+    pub(crate) fn answer_committed_requests(&mut self) {
         let keys: Vec<IdempotencyKey> = self.pending.keys().cloned().collect();
         keys.iter().for_each(|key| self.on_accepted(key));
         let stops: Vec<(JobId, Option<WorkflowIndex>)> = (self.waiting.iter())
@@ -194,7 +194,7 @@ impl Gate {
     }
 
     pub(crate) fn on_abandoned(&mut self, id: RequestId) {
-        self.live.values_mut().for_each(|live| live.forget_watcher(&Watcher::Client(id)));
+        self.owned_jobs.values_mut().for_each(|owned| owned.forget_watcher(&Watcher::Client(id)));
         for waiting in self.waiting.take(|waiting| waiting.id == id) {
             if let Awaited::OwnerResponse { owner, number, .. } = waiting.awaited {
                 self.send(owner, GateToGate::AskDropped { number });

@@ -58,7 +58,7 @@ impl Gate {
         self.send(gate, status);
         self.note_contact(now, gate);
         self.repair.connect(gate);
-        self.live.values_mut().for_each(|live| live.replication.connect(gate));
+        self.owned_jobs.values_mut().for_each(|owned| owned.replication.connect(gate));
     }
 
     pub(crate) fn on_disconnected(&mut self, now: Time, node: NodeId) {
@@ -183,7 +183,7 @@ impl Gate {
         self.leads() && others.into_iter().any(|gate| !self.peers.is_linked(*gate))
     }
 
-    pub(crate) fn beat(&mut self, now: Time) {
+    pub(crate) fn send_heartbeats(&mut self, now: Time) {
         if let Some(voters) = self.peers.found() {
             self.outputs.push(Output::Found { voters });
         }
@@ -191,7 +191,7 @@ impl Gate {
             return;
         }
         self.sessions.next_beat = now + self.config.beat;
-        let is_settled = self.is_settled();
+        let is_settled = self.is_ready_for_voter_change();
         self.peers.set_holdings(is_settled, self.history_whole_until());
         if !self.takes_part() {
             self.drop_replicas(); // Voters do this when their session opens.

@@ -197,7 +197,7 @@ pub struct Target {
     pub slice: Slice,
     /// Available share of all unique rows: all of them, unless each datacenter runs the whole load.
     pub rows: Slice,
-    /// Its first share of each stock; empty if counted work has fixed shares.
+    /// Its first share of each work pool; empty if counted work has fixed shares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stocks: Vec<StockShare>,
     /// The part whose load it continues, with the progress of each workflow there.
@@ -465,13 +465,13 @@ impl State {
     }
 
     /// Whether a gate has ever been active.
-    pub(crate) fn has_taken_part(&self, gate: NodeId) -> bool {
+    pub(crate) fn has_had_session(&self, gate: NodeId) -> bool {
         self.first_sessions.contains_key(&gate)
     }
 
     /// Whether a gate was active before a job was accepted, so that it may have been part of every
     /// majority that stored the job's metrics.
-    pub(crate) fn is_older(&self, gate: NodeId, job: JobId) -> bool {
+    pub(crate) fn predates_job(&self, gate: NodeId, job: JobId) -> bool {
         match (self.first_sessions.get(&gate), self.jobs.get(&job)) {
             (Some(first), Some(job)) => *first < job.accepted_in,
             _ => false,

@@ -14,7 +14,7 @@ use hyperscale_results::{ExampleView, Latency, LiveStep, ThresholdView, threshol
 use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 
-use crate::pace::CurrentRates;
+use crate::rates::CurrentRates;
 
 /// Exchanges kept for each step and outcome: the first ones, and the last.
 const EXCHANGES_KEPT: usize = 4;
@@ -36,7 +36,7 @@ struct Stall {
 
 /// Progress and totals of one attempt.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Source {
+pub(crate) struct AttemptProgress {
     watermark: Watermark,
     iterations: u64,
     until: Duration,
@@ -88,7 +88,7 @@ impl NewestWindow {
     }
 }
 
-impl Source {
+impl AttemptProgress {
     /// Adds a delta that lasts until `end` to the account of load.
     fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
@@ -120,7 +120,7 @@ impl Source {
 /// All counted metrics of one job.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Statistics {
-    sources: BTreeMap<AttemptId, Source>,
+    sources: BTreeMap<AttemptId, AttemptProgress>,
     totals: BTreeMap<PartIndex, Figures<Histogram>>,
     series: Timeline,
     /// The same for each datacenter, if thresholds need that.
@@ -180,7 +180,8 @@ impl Statistics {
                 id.shard.part == *part && source.watermark.contiguous() > DeltaSeq::NONE
             });
             let Some((first, source)) = own.next() else { continue };
-            let has_no_account = |source: &Source| source.reported == AttemptTotals::default();
+            let has_no_account =
+                |source: &AttemptProgress| source.reported == AttemptTotals::default();
             if has_no_account(source)
                 && own
                     .all(|(id, it)| id.shard.workflow == first.shard.workflow && has_no_account(it))
@@ -642,7 +643,7 @@ impl Statistics {
     pub(crate) fn live_steps(
         plan: &Plan,
         merged: &Figures<Histogram>,
-        present: &CurrentRates,
+        current: &CurrentRates,
     ) -> Vec<LiveStep> {
         merged
             .steps_and_parts()
@@ -650,7 +651,7 @@ impl Statistics {
                 name: plan.names().step_or_part(index, part),
                 requests: step.outcomes.total(),
                 failed: step.outcomes.failed(),
-                rate: present.requests.get(&(index, part.map(Into::into))).copied().unwrap_or(0.0),
+                rate: current.requests.get(&(index, part.map(Into::into))).copied().unwrap_or(0.0),
                 latency_us: Latency::of(&step.latency),
                 failures: (step.outcomes.iter())
                     .filter(|(outcome, count)| *count > 0 && *outcome != Outcome::Ok)
@@ -677,9 +678,9 @@ pub(crate) struct Times {
 pub(crate) fn threshold_view(
     threshold: &Threshold,
     judged: &hyperscale_metrics::ThresholdResult,
-    broken_since: Option<Duration>,
+    failing_since: Option<Duration>,
 ) -> ThresholdView {
-    let since = broken_since.filter(|_| !judged.holds).map(|since| since.as_millis());
+    let since = failing_since.filter(|_| !judged.holds).map(|since| since.as_millis());
     ThresholdView {
         expression: threshold.expression.clone(),
         is_about_load: false,

@@ -56,7 +56,7 @@ impl Gate {
         if let Err(message) = self.config.quota.check(&plan, share) {
             return self.reply_error(id, RequestErrorKind::OverQuota, &message);
         }
-        let steer = Steer { by: by.to_owned(), at: self.wall(now), pause, amounts };
+        let steer = Steer { by: by.to_owned(), at: self.wall_time(now), pause, amounts };
         self.waiting.add(now, id, Awaited::Steer { job, steer, base: None });
         self.review_waiting(now);
     }

@@ -108,8 +108,9 @@ impl Gate {
         if let Err(message) = allowed.and_then(|()| self.config.quota.check(&read, |_| 1.0)) {
             return refuse(RequestErrorKind::OverQuota, message);
         }
-        let (parts, left_out) =
-            self.choose(now, &read).map_err(|error| self.retryable_after_start(now, error))?;
+        let (parts, left_out) = self
+            .choose_datacenters(now, &read)
+            .map_err(|error| self.retryable_after_start(now, error))?;
         if let Err(error) = read.check_vu_rows(parts.len() as u64) {
             return refuse(RequestErrorKind::BadPlan, error.to_string());
         }
@@ -146,7 +147,7 @@ impl Gate {
             key: key.clone(),
             plan: hash,
             name: read.name,
-            at: self.wall(now),
+            at: self.wall_time(now),
             sealed,
             parts,
             left_out,
@@ -197,7 +198,7 @@ impl Gate {
     /// IDs increase even within a millisecond, and if the wall clock steps back.
     fn next_job(&mut self, now: Time) -> JobId {
         let random = u128::from(self.random.next_u64()) << 10 ^ u128::from(self.random.next_u64());
-        let fresh = JobId::from_parts(self.wall(now).0, random);
+        let fresh = JobId::from_parts(self.wall_time(now).0, random);
         self.last_job = if fresh > self.last_job {
             fresh
         } else {

@@ -1103,7 +1103,7 @@ fn chs_06_an_ended_job_keeps_its_results_and_not_its_metrics() {
     rig.wait(Duration::from_secs(6));
 
     assert!(had_view, "the final view is available right after the end");
-    assert_eq!(rig.gate.live.len(), 0);
+    assert_eq!(rig.gate.owned_jobs.len(), 0);
     assert_eq!(
         view(rig.ask(Request::Watch { job: part.job, after: 0, charts: None })),
         (false, events)

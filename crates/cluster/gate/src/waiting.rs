@@ -59,10 +59,10 @@ impl Awaited {
                 Some((ProposalSubject::Job(JobChange::Cancel, *job, *mode as u64), entry))
             }
             Self::Stop { job, workflow: Some(workflow), by, .. } => {
-                let about =
+                let subject =
                     ProposalSubject::Job(JobChange::CancelWorkflow, *job, u64::from(workflow.0));
                 let (job, workflow, by) = (*job, *workflow, by.clone());
-                Some((about, Entry::WorkflowCancelAsked { job, workflow, by }))
+                Some((subject, Entry::WorkflowCancelAsked { job, workflow, by }))
             }
             Self::Steer { job, steer, base } => {
                 let version = state.jobs.get(job)?.steering_version();
@@ -71,9 +71,9 @@ impl Awaited {
                 Some((ProposalSubject::Job(JobChange::Steer, *job, version), entry))
             }
             Self::Annotation(mark) => {
-                let about =
+                let subject =
                     ProposalSubject::Job(JobChange::Annotate, mark.job, mark.at.as_millis());
-                Some((about, Entry::Marked(mark.clone())))
+                Some((subject, Entry::Marked(mark.clone())))
             }
             Self::Removal { node, entry } => Some((ProposalSubject::Removal(*node), entry.clone())),
             Self::Resize(entry) => {
@@ -82,9 +82,8 @@ impl Awaited {
                 (version == *base)
                     .then(|| (ProposalSubject::Resize(datacenter.clone()), entry.clone()))
             }
-            Self::History { after } => {
-                after.map(|_| (ProposalSubject::Sought(NO_JOB), Entry::JobSought { job: NO_JOB }))
-            }
+            Self::History { after } => after
+                .map(|_| (ProposalSubject::ReadBarrier(NO_JOB), Entry::JobSought { job: NO_JOB })),
             Self::Import { entry, .. } => Some((ProposalSubject::HistoryImport, entry.clone())),
             // Submissions are proposed after their blobs are replicated; the others need no entry.
             Self::Submission(_) | Self::Job { .. } | Self::OwnerResponse { .. } => None,
@@ -158,7 +157,7 @@ impl Gate {
         let waiting = self.waiting.waiting.iter_mut();
         let proposals: Vec<(ProposalSubject, Entry)> =
             waiting.filter_map(|waiting| waiting.awaited.proposal(&self.state)).collect();
-        proposals.into_iter().for_each(|(about, entry)| self.propose(now, about, &entry));
+        proposals.into_iter().for_each(|(subject, entry)| self.propose(now, subject, &entry));
         let late = |waiting: &WaitingClient| {
             let (wait, why) = waiting.awaited.timeout(&self.config)?;
             (now >= waiting.since + wait).then_some(why)

@@ -86,11 +86,17 @@ impl Gate {
                 let number = self.waiting.ask(now, id, job, owner);
                 self.send(owner, GateToGate::Ask { number, question });
             }
-            Err(error) => self.malformed("question", &error),
+            Err(error) => self.log_malformed("question", &error),
         }
     }
 
-    pub(crate) fn on_ask(&mut self, now: Time, from: NodeId, number: u64, question: &[u8]) {
+    pub(crate) fn on_forwarded_watch(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        number: u64,
+        question: &[u8],
+    ) {
         let watcher = Watcher::Gate(from, number);
         match decode_value::<WatchRequest>(question) {
             Ok(question) => {
@@ -98,16 +104,16 @@ impl Gate {
                     self.respond_not_owned(watcher);
                 }
             }
-            Err(error) => self.malformed("question", &error),
+            Err(error) => self.log_malformed("question", &error),
         }
     }
 
-    pub(crate) fn on_ask_dropped(&mut self, from: NodeId, number: u64) {
+    pub(crate) fn on_forwarded_watch_dropped(&mut self, from: NodeId, number: u64) {
         let watcher = Watcher::Gate(from, number);
-        self.live.values_mut().for_each(|live| live.forget_watcher(&watcher));
+        self.owned_jobs.values_mut().for_each(|owned| owned.forget_watcher(&watcher));
     }
 
-    pub(crate) fn on_answer(&mut self, from: NodeId, number: u64, answer: &[u8]) {
+    pub(crate) fn on_owner_response(&mut self, from: NodeId, number: u64, answer: &[u8]) {
         let is_it = |waiting: &WaitingClient| {
             matches!(waiting.awaited, Awaited::OwnerResponse { owner, number: asked, .. }
                 if (owner, asked) == (from, number))
@@ -130,7 +136,7 @@ impl Gate {
             }
             Ok(answer) => self.respond(Watcher::Client(id), answer),
             Err(error) => {
-                self.malformed("answer", &error);
+                self.log_malformed("answer", &error);
                 let message = "cannot read the response of the gate that owns the job";
                 self.reply_error(id, RequestErrorKind::NotReady, message);
             }
@@ -159,7 +165,7 @@ impl Gate {
                 let bytes = whole.map_or_else(|| encode_value(&answer.map(JobUpdate::smaller)), Ok);
                 match bytes {
                     Ok(answer) => self.send(gate, GateToGate::Answer { number, answer }),
-                    Err(error) => self.malformed("answer", &error),
+                    Err(error) => self.log_malformed("answer", &error),
                 }
             }
         }
@@ -179,7 +185,7 @@ impl Gate {
 
     /// Drops the watch requests from and to a disconnected gate.
     pub(crate) fn drop_watch_requests(&mut self, gate: NodeId) {
-        self.live.values_mut().for_each(|live| live.forget_watchers_of(gate));
+        self.owned_jobs.values_mut().for_each(|owned| owned.forget_watchers_of(gate));
         let why = "the gate that owns the job is unreachable; try again";
         self.fail_waiting(
             RequestErrorKind::NotReady,

@@ -19,7 +19,7 @@ const SPILL_PAUSE: Duration = Duration::from_secs(10);
 
 impl Gate {
     /// Chooses the datacenters of a job and their shares. Also returns those that were left out.
-    pub(crate) fn choose(
+    pub(crate) fn choose_datacenters(
         &mut self,
         now: Time,
         plan: &Plan,
@@ -80,7 +80,7 @@ impl Gate {
             Split::Each => (all, parts),
             Split::Weighted | Split::Even | Split::Shares(_) => (parts, all),
         };
-        if let Some(message) = chosen.iter().find_map(|name| self.too_old(plan, name)) {
+        if let Some(message) = chosen.iter().find_map(|name| self.why_too_old(plan, name)) {
             return refuse(message);
         }
         let stocks = self.stocks(plan, &chosen);
@@ -96,7 +96,7 @@ impl Gate {
         Ok((targets.map(target).collect(), left_out))
     }
 
-    /// The stocks of a job; none if its counted work must have fixed shares, or might as well.
+    /// The work pools of a job; none if its counted work must have fixed shares, or might as well.
     fn stocks(&self, plan: &Plan, datacenters: &[&DatacenterId]) -> Vec<Stock> {
         let mut stocks = Stock::of(plan);
         let revisions = datacenters.iter().map(|name| self.datacenters.revision(name));
@@ -107,7 +107,7 @@ impl Gate {
     }
 
     /// Why a datacenter cannot run a plan, if its workers would ignore or misread a part of it.
-    fn too_old(&self, plan: &Plan, datacenter: &DatacenterId) -> Option<String> {
+    fn why_too_old(&self, plan: &Plan, datacenter: &DatacenterId) -> Option<String> {
         let nodes = &self.datacenters.status_of(datacenter)?.nodes;
         let revision = self.datacenters.revision(datacenter);
         if let Some(addition) = hyperscale_migrate::unknown_at_revision(plan, revision) {
@@ -130,19 +130,19 @@ impl Gate {
 
     /// The best datacenter for the share of a part that leaves its own. `needs` is the lowest
     /// revision that can take it.
-    pub(crate) fn substitute(
+    pub(crate) fn substitute_datacenter(
         &self,
         now: Time,
         job: JobId,
         needs: Revision,
     ) -> Option<DatacenterId> {
-        let (state, plan) = (self.state.jobs.get(&job)?, self.live.get(&job)?.plan());
+        let (state, plan) = (self.state.jobs.get(&job)?, self.owned_jobs.get(&job)?.plan());
         let ranking = rank(now, &self.datacenters.candidates(now), &requirements_of(&plan.run));
         let mut names = ranking.order.into_iter().map(|ranked| ranked.datacenter);
         names.find(|name| {
             !state.has_tried(name)
                 && self.datacenters.revision(name) >= needs
-                && self.too_old(plan, name).is_none()
+                && self.why_too_old(plan, name).is_none()
         })
     }
 
@@ -152,7 +152,7 @@ impl Gate {
         let Some((target, _)) = state.parts.get(usize::from(part.0)) else { return };
         let failed = target.datacenter.clone();
         let fence = state.fence;
-        // Fixed shares in one datacenter would overlap the stocks of another.
+        // Fixed shares in one datacenter would overlap the work pools of another.
         let is_shared = target.stocks.iter().any(|share| share.is_shared);
         let needs = if is_shared { Revision::RECOVERY } else { Revision::default() };
         if let Some(record) = self.datacenters.records.get_mut(&failed) {
@@ -161,7 +161,7 @@ impl Gate {
         if let Some(leader) = self.datacenters.leader_of(&failed) {
             self.datacenters.breakers.observe(now, &leader, false);
         }
-        let Some(to) = self.substitute(now, job, needs) else { return };
+        let Some(to) = self.substitute_datacenter(now, job, needs) else { return };
         let entry = Entry::PartMoved { job, fence, part, to, returned: None };
         self.propose(now, ProposalSubject::Job(JobChange::Move, job, u64::from(part.0)), &entry);
     }
@@ -170,9 +170,9 @@ impl Gate {
     /// several parts stays, because the others would be ahead; so does one with named datacenters.
     pub(crate) fn spillover_target(&self, now: Time, part: PartId) -> Option<DatacenterId> {
         let state = self.state.jobs.get(&part.job)?;
-        let live = self.live.get(&part.job)?;
-        let wait = live.report(usize::from(part.part.0))?.wait?;
-        let run = &live.plan().run;
+        let owned = self.owned_jobs.get(&part.job)?;
+        let wait = owned.report(usize::from(part.part.0))?.wait?;
+        let run = &owned.plan().run;
         let is_free = matches!(run.datacenters, Datacenters::Choose(_));
         if !is_free || state.current_parts().count() > 1 || !is_too_long(wait) {
             return None;
@@ -186,11 +186,11 @@ impl Gate {
             .collect();
         let (from, _) = state.parts.get(usize::from(part.part.0))?;
         let waiting =
-            QueuedPart { datacenter: &from.datacenter, wait, cores: cores_at_start(live.plan()) };
+            QueuedPart { datacenter: &from.datacenter, wait, cores: cores_at_start(owned.plan()) };
         let been_at = |name: &DatacenterId| state.parts.iter().any(|(t, _)| t.datacenter == *name);
         let ranking = rank(now, &candidates, &requirements_of(run));
         spill(&waiting, &candidates, &ranking)
-            .find(|name| !been_at(name) && self.too_old(live.plan(), name).is_none())
+            .find(|name| !been_at(name) && self.why_too_old(owned.plan(), name).is_none())
             .cloned()
     }
 
@@ -198,14 +198,14 @@ impl Gate {
     pub(crate) fn place_returned(&mut self, now: Time, job: JobId, part: PartIndex) {
         let Some(state) = self.state.jobs.get(&job) else { return };
         let Some((from, _)) = state.parts.get(usize::from(part.0)) else { return };
-        let Some(live) = self.live.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
         let ranking =
-            rank(now, &self.datacenters.candidates(now), &requirements_of(&live.plan().run));
+            rank(now, &self.datacenters.candidates(now), &requirements_of(&owned.plan().run));
         let is_other = |ranked: &&RankedDatacenter| ranked.datacenter != from.datacenter;
         let best = ranking.order.iter().find(is_other).or(ranking.order.first());
         let Some(to) = best.map(|ranked| ranked.datacenter.clone()) else { return };
         let fence = state.fence;
-        let returned = Some(self.wall(now));
+        let returned = Some(self.wall_time(now));
         let entry = Entry::PartMoved { job, fence, part, to, returned };
         self.propose(now, ProposalSubject::Job(JobChange::Move, job, u64::from(part.0)), &entry);
     }

@@ -16,7 +16,7 @@ use crate::state::{Job, PartEnd, Target};
 
 /// A move that costs each VU less than this, such as one during a pause, is counted in the account
 /// but not shown as a gap.
-const BLUR_SECONDS: f64 = 0.01;
+const NEGLIGIBLE_MOVE_SECONDS: f64 = 0.01;
 
 /// The account of one workflow in one datacenter.
 pub(super) struct LoadAccount {
@@ -67,7 +67,8 @@ pub(super) fn left_out(plan: &Plan, job: &Job) -> (u64, LoadCause) {
     (copies as u64, cause)
 }
 
-/// Makes the accounts of a replay add up to its rows. The rows in a gap are only estimated, from the
+/// Makes the accounts of a replay add up to its rows. The rows in a gap are only estimated, from
+/// the
 /// rate and an even share of the sessions, but all rows that nothing else explains must be theirs.
 fn settle(mut parts: Vec<&mut LoadAccount>, rows: u64) {
     let planned: u64 = parts.iter().map(|it| it.account.planned).sum();
@@ -136,7 +137,7 @@ impl OwnedJob {
                 settle(own.collect(), evidence.iter().map(|it| it.planned).sum());
             }
             let own = parts.iter().filter_map(|(_, all)| all.last()).flat_map(|it| &it.gaps);
-            gaps.extend(own.filter_map(|(gap, _)| self.shown(gap, name_of)));
+            gaps.extend(own.filter_map(|(gap, _)| self.visible_gap(gap, name_of)));
             let own = parts.iter_mut().filter_map(|(part, all)| Some((*part, all.last_mut()?)));
             self.explain_shortage(job, index, own.collect());
         }
@@ -198,7 +199,7 @@ impl OwnedJob {
         let stocks = Stock::of(&self.plan);
         let Some(stock) = stocks.iter().position(is_own) else { return dropped };
         let report = |at: usize| self.report(usize::from(parts[at].index.0));
-        // A leader of an earlier release ignores the stocks of a part that has moved to it.
+        // A leader of an earlier release ignores the work pools of a part that has moved to it.
         let share = parts.first().and_then(|part| part.target.stocks.get(stock));
         let Some(share) = share.filter(|_| report(0).is_none_or(|it| !it.stocks.is_empty())) else {
             return dropped;
@@ -252,14 +253,16 @@ impl OwnedJob {
 
     /// The gaps of a running job, with the leaders' estimates.
     pub(super) fn live_gaps(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Vec<GapView> {
-        self.with_stalls(self.gaps(job).iter().filter_map(|gap| self.shown(gap, name_of)).collect())
+        self.with_stalls(
+            self.gaps(job).iter().filter_map(|gap| self.visible_gap(gap, name_of)).collect(),
+        )
     }
 
     /// `None` for a handover that lost nothing, and for a loss after the end of the load.
-    fn shown(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
+    fn visible_gap(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
         let vus = self.plan.workflow(gap.shard.workflow).map_or(0, |it| it.load.vus_max());
-        let is_blur =
-            gap.cause == LoadCause::Moved && gap.vu_seconds < f64::from(vus) * BLUR_SECONDS;
+        let is_blur = gap.cause == LoadCause::Moved
+            && gap.vu_seconds < f64::from(vus) * NEGLIGIBLE_MOVE_SECONDS;
         let has_load = gap.starts > 0 || (gap.vu_seconds > 0.0 && !is_blur);
         let stood_still =
             gap.from < gap.to && !matches!(gap.cause, LoadCause::WorkerDrained | LoadCause::Moved);

@@ -16,7 +16,7 @@ use crate::state::{Entry, Job, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Maximum number of threshold-step pairs evaluated in one interval: about a fifth of a core.
-const JUDGED_MAX: usize = 250_000;
+const EVALUATED_MAX: usize = 250_000;
 
 impl Gate {
     /// On the leader, proposes to forget the jobs whose retention time has ended.
@@ -47,8 +47,8 @@ impl Gate {
             let is_old = end.is_some_and(|end| self.since(now, end.at) >= self.config.stale_after);
             is_old && self.results.contains_key(job)
         };
-        let over: Vec<JobId> = self.live.keys().copied().filter(is_over).collect();
-        over.iter().for_each(|job| drop(self.live.remove(job)));
+        let over: Vec<JobId> = self.owned_jobs.keys().copied().filter(is_over).collect();
+        over.iter().for_each(|job| drop(self.owned_jobs.remove(job)));
     }
 
     /// Hands the results of ended jobs to the driver's history.
@@ -68,15 +68,16 @@ impl Gate {
                     self.results.insert(job, Arc::clone(&result));
                     self.outputs.push(Output::StoreResult { result });
                 }
-                Err(error) => self.malformed("result", &error),
+                Err(error) => self.log_malformed("result", &error),
             }
         }
     }
 
     pub(super) fn judge(&mut self, now: Time, job: JobId) {
         // This runs for each input and job, so the cheap check comes first.
-        let is_due = |live: &OwnedJob| now >= live.next_judge && !live.plan.thresholds.is_empty();
-        if !self.live.get(&job).is_some_and(is_due) {
+        let is_due =
+            |owned: &OwnedJob| now >= owned.next_evaluation && !owned.plan.thresholds.is_empty();
+        if !self.owned_jobs.get(&job).is_some_and(is_due) {
             return;
         }
         let elapsed = self.elapsed(now, job);
@@ -86,33 +87,33 @@ impl Gate {
         let names: Vec<String> =
             state.parts.iter().map(|(target, _)| target.datacenter.to_string()).collect();
         let is_stopping = state.is_stopping();
-        let every = self.config.judge * self.judging_turns();
-        let Some(live) = self.live.get_mut(&job) else { return };
-        live.next_judge = now + every;
-        live.keep_periods(elapsed, self.peers.are_current());
-        let broken = live.judge(state, &names, elapsed, None);
+        let every = self.config.judge * self.evaluation_slowdown();
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        owned.next_evaluation = now + every;
+        owned.keep_periods(elapsed, self.peers.are_current());
+        let broken = owned.judge(state, &names, elapsed, None);
         if let Some(expression) = broken.filter(|_| !is_stopping) {
-            let (fence, at) = (live.fence, self.wall(now));
+            let (fence, at) = (owned.fence, self.wall_time(now));
             let entry = Entry::ThresholdBroken { job, fence, expression, at };
-            self.propose(now, ProposalSubject::Job(JobChange::Break, job, 0), &entry);
+            self.propose(now, ProposalSubject::Job(JobChange::FailThreshold, job, 0), &entry);
         }
     }
 
     /// Factor by which the evaluation interval is stretched to bound the CPU time: each threshold
     /// may read the metrics of every step.
-    fn judging_turns(&self) -> u32 {
-        let cost = |live: &OwnedJob| live.plan.thresholds.len() * live.plan.steps.len().max(1);
-        let all: usize = self.live.values().map(cost).sum();
-        u32::try_from(all / JUDGED_MAX).unwrap_or(u32::MAX).saturating_add(1)
+    fn evaluation_slowdown(&self) -> u32 {
+        let cost = |owned: &OwnedJob| owned.plan.thresholds.len() * owned.plan.steps.len().max(1);
+        let all: usize = self.owned_jobs.values().map(cost).sum();
+        u32::try_from(all / EVALUATED_MAX).unwrap_or(u32::MAX).saturating_add(1)
     }
 
     /// Stops all parts once the job has timed out in one datacenter. Each leader enforces the
     /// deadline of its own part, which suffices for one part; of several, one may be late or stuck.
-    pub(super) fn watch_limit(&mut self, now: Time, job: JobId) {
+    pub(super) fn review_deadline(&mut self, now: Time, job: JobId) {
         let Some(state) = self.state.jobs.get(&job).filter(|job| job.started.is_some()) else {
             return;
         };
-        let Some(live) = self.live.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
         let is_open = |end: &&Option<PartEnd>| end.is_none();
         let ends = || state.parts.iter().map(|(_, end)| end);
         if state.is_stopping()
@@ -121,38 +122,38 @@ impl Gate {
         {
             return;
         }
-        let told = live.parts.iter().filter_map(|part| part.reported_end.as_ref());
+        let told = owned.parts.iter().filter_map(|part| part.reported_end.as_ref());
         let has_timed_out = told.into_iter().any(|(end, _)| end.status == EndStatus::TimedOut)
             || ends().flatten().any(|end| !end.is_missing && end.status == EndStatus::TimedOut);
-        let limit = live.deadline() + self.config.limit_grace;
+        let limit = owned.deadline() + self.config.limit_grace;
         if has_timed_out || self.elapsed(now, job) >= limit {
-            let fence = live.fence;
+            let fence = owned.fence;
             let entry = Entry::LimitReached { job, fence };
             self.propose(now, ProposalSubject::Job(JobChange::Limit, job, 0), &entry);
         }
     }
 
     /// Ends the job once every part has ended and all metrics have arrived or timed out.
-    pub(super) fn complete(&mut self, now: Time, job: JobId) {
+    pub(super) fn review_completion(&mut self, now: Time, job: JobId) {
         let Some(state) = self.state.jobs.get(&job) else { return };
         if state.parts.iter().any(|(_, end)| end.is_none()) {
             return;
         }
-        if self.live.get(&job).is_some_and(|live| live.ending.is_some()) {
+        if self.owned_jobs.get(&job).is_some_and(|owned| owned.ending.is_some()) {
             return self.propose_end(now, job);
         }
         let elapsed = self.elapsed(now, job);
         let stopped_for = state.stopped_at.map(|at| self.since(now, at));
         let is_overdue = stopped_for.is_some_and(|since| since >= self.config.stop_wait);
-        let Some(live) = self.live.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
         let mut is_incomplete = false;
-        for (known, (_, end)) in live.parts.iter().zip(&state.parts) {
+        for (known, (_, end)) in owned.parts.iter().zip(&state.parts) {
             let Some(end) = end else { return };
-            if live.statistics.is_complete(&end.attempts) {
+            if owned.statistics.is_complete(&end.attempts) {
                 continue;
             }
             // After a restart the end is known from the ledger, and the wait starts anew.
-            let waited = now - known.advanced_at.unwrap_or(live.owned_since);
+            let waited = now - known.advanced_at.unwrap_or(owned.owned_since);
             if waited < self.config.statistics_wait && !is_overdue {
                 return;
             }
@@ -161,7 +162,7 @@ impl Gate {
         let ends = || state.parts.iter().filter_map(|(_, end)| end.as_ref());
         // With best effort, missing datacenters do not affect the status if enough have reported.
         let reported = ends().filter(|end| end.has_reported()).count();
-        let is_enough = (live.plan.run.best_effort)
+        let is_enough = (owned.plan.run.best_effort)
             .is_some_and(|effort| reported >= usize::from(effort.min_datacenters.max(1)));
         // A part whose load has continued elsewhere only leaves a gap.
         let is_continued = |part: usize| {
@@ -170,17 +171,17 @@ impl Gate {
         let deciding = ends().enumerate().filter(|(part, _)| !is_continued(*part));
         let deciding = deciding.map(|(_, end)| end).filter(|end| !(is_enough && end.is_missing));
         let status = EndStatus::combine(deciding.map(|end| &end.status));
-        let (at, gates_are_current) = (self.wall(now), self.peers.are_current());
-        let Some(live) = self.live.get_mut(&job) else { return };
-        let length = live.load_time().unwrap_or(elapsed);
-        live.keep_periods(length, gates_are_current);
-        live.note(elapsed, "ended", format!("the job ended: {}", status.as_str()));
+        let (at, gates_are_current) = (self.wall_time(now), self.peers.are_current());
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        let length = owned.load_time().unwrap_or(elapsed);
+        owned.keep_periods(length, gates_are_current);
+        owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let closing = Closing { job, status: &status, length, is_incomplete };
-        let (result, partial) = live.result(state, closing, &|it| self.datacenters.name_of(it));
-        let (verdict, fence) = (result.summary.verdict, live.fence);
+        let (result, partial) = owned.result(state, closing, &|it| self.datacenters.name_of(it));
+        let (verdict, fence) = (result.summary.verdict, owned.fence);
         let (hash, bytes) = match as_blob(&result) {
             Ok(blob) => blob,
-            Err(error) => return self.malformed("result", &error),
+            Err(error) => return self.log_malformed("result", &error),
         };
         let is_inconclusive = verdict == Verdict::Inconclusive;
         let verdict = if is_inconclusive { Verdict::NotJudged } else { verdict };
@@ -194,7 +195,7 @@ impl Gate {
             partial,
             at,
         };
-        live.ending =
+        owned.ending =
             Some(Ending { entry, replication: BlobReplication::new(BTreeSet::from([hash])) });
         self.blobs.insert(bytes.clone());
         self.outputs.push(Output::StoreBlob { hash, bytes });
@@ -203,21 +204,21 @@ impl Gate {
 
     /// Ends a job once a majority of gates holds its result.
     fn propose_end(&mut self, now: Time, job: JobId) {
-        let ending = self.live.get_mut(&job).and_then(|live| live.ending.take());
+        let ending = self.owned_jobs.get_mut(&job).and_then(|owned| owned.ending.take());
         let Some(mut ending) = ending else { return };
         if self.replicate_blobs(now, &mut ending.replication) {
             self.propose(now, ProposalSubject::Job(JobChange::End, job, 0), &ending.entry);
         }
-        if let Some(live) = self.live.get_mut(&job) {
-            live.ending = Some(ending);
+        if let Some(owned) = self.owned_jobs.get_mut(&job) {
+            owned.ending = Some(ending);
         }
     }
 
     pub(crate) fn on_job_end_committed(&mut self, now: Time, job: JobId) {
         let mut told = Vec::new();
-        if let Some(live) = self.live.get_mut(&job) {
-            live.next_push = now;
-            for (known, index) in live.parts.iter().zip(0..) {
+        if let Some(owned) = self.owned_jobs.get_mut(&job) {
+            owned.next_push = now;
+            for (known, index) in owned.parts.iter().zip(0..) {
                 if let Some((_, manager)) = &known.reported_end {
                     told.push((*manager, PartId { job, part: PartIndex(index) }));
                 }

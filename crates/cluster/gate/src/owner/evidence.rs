@@ -30,7 +30,7 @@ pub(super) struct FinalMetrics {
 
 impl FinalMetrics {
     /// Adds the ages of overdue requests to the timings in `figures`.
-    pub(super) fn settled(
+    pub(super) fn missing_workflow_results(
         &self,
         mut figures: Figures<SparseHistogram>,
     ) -> Figures<SparseHistogram> {
@@ -51,8 +51,9 @@ impl OwnedJob {
             dropped: Figures::default(),
         };
         for part in (0..).map(PartIndex).take(job.parts.len()) {
-            let mut figures = all
-                .settled(self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default());
+            let mut figures = all.missing_workflow_results(
+                self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default(),
+            );
             let own = accounts.parts.iter().filter(|(of, _)| *of == part).flat_map(|(_, all)| all);
             for (count, counters) in own.filter_map(|it| it.dropped.as_ref()).filter(|it| it.0 > 0)
             {

@@ -70,36 +70,36 @@ impl OwnedJob {
 
 impl Gate {
     pub(crate) fn list_owned(&mut self, id: RequestId) {
-        let owned = self.live.iter().map(|(job, live)| (*job, live.fence)).collect();
+        let owned = self.owned_jobs.iter().map(|(job, owned)| (*job, owned.fence)).collect();
         self.reply(id, Reply::Owned(owned));
     }
 
     pub(crate) fn export(&mut self, id: RequestId, job: JobId, fence: Fence, after: ChartCursor) {
         let is_known_to_all = self.peers.revision() >= Revision::RECOVERY;
-        let live = self.live.get_mut(&job).filter(|live| live.fence == fence);
-        let Some((live, state)) = live.zip(self.state.jobs.get(&job)) else {
+        let owned = self.owned_jobs.get_mut(&job).filter(|owned| owned.fence == fence);
+        let Some((owned, state)) = owned.zip(self.state.jobs.get(&job)) else {
             return self.reply_error(id, RequestErrorKind::NotFound, "another gate owns the job");
         };
         let is_over = state.ended.is_some();
-        let update = match live.exporting.pending.take().filter(|claim| claim.after == after) {
+        let update = match owned.exporting.pending.take().filter(|claim| claim.after == after) {
             // No other owner can follow.
-            _ if is_over => Some(live.new_charts(job, state, after)),
-            Some(claim) if claim.position.is_some_and(|it| it <= live.replication.promised()) => {
+            _ if is_over => Some(owned.new_charts(job, state, after)),
+            Some(claim) if claim.position.is_some_and(|it| it <= owned.replication.promised()) => {
                 Some(claim.update)
             }
             Some(claim) => {
-                live.exporting.pending = Some(claim);
+                owned.exporting.pending = Some(claim);
                 None
             }
             None => {
-                let update = live.new_charts(job, state, after);
+                let update = owned.new_charts(job, state, after);
                 if !update.windows.is_empty() {
-                    live.claim(after, update, is_known_to_all);
+                    owned.claim(after, update, is_known_to_all);
                 }
                 None
             }
         };
-        let inherited = live.exporting.inherited;
+        let inherited = owned.exporting.inherited;
         self.reply(id, Reply::Export(Box::new(Export { update, inherited, is_over })));
     }
 }

@@ -33,38 +33,38 @@ impl Gate {
     pub(crate) fn watch(&mut self, now: Time, watcher: Watcher, request: WatchRequest) -> bool {
         let WatchRequest { job, after, charts } = request;
         let is_over = self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some());
-        let Some(live) = self.live.get_mut(&job) else { return false };
-        live.watchers.push((watcher, request));
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return false };
+        owned.watchers.push((watcher, request));
         // New and lagging watchers get the next page at once.
-        let complete = live.statistics.complete_until();
+        let complete = owned.statistics.complete_until();
         let is_behind = charts.is_some_and(|seen| seen.until + BEHIND < complete);
-        if live.last_event > after || is_over || is_behind {
-            live.next_push = now;
-            self.push(now, job);
+        if owned.last_event > after || is_over || is_behind {
+            owned.next_push = now;
+            self.update_watchers(now, job);
         }
         true
     }
 
     /// Sends an update to all watchers, if one is due.
-    pub(super) fn push(&mut self, now: Time, job: JobId) {
-        let Some(live) = self.live.get_mut(&job) else { return };
-        if now < live.next_push || live.watchers.is_empty() {
+    pub(super) fn update_watchers(&mut self, now: Time, job: JobId) {
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        if now < owned.next_push || owned.watchers.is_empty() {
             return;
         }
-        live.next_push = now + self.config.push;
-        let watchers = std::mem::take(&mut live.watchers);
+        owned.next_push = now + self.config.push;
+        let watchers = std::mem::take(&mut owned.watchers);
         if self.is_cut_off(now, job) {
             return watchers.into_iter().for_each(|(watcher, _)| self.respond_cut_off(watcher));
         }
         let view = self.live_view(now, job);
         let state = self.state.jobs.get(&job);
         let is_over = state.is_none_or(|job| job.ended.is_some());
-        let Some(live) = self.live.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
         let updates: Vec<(Watcher, JobUpdate)> = (watchers.into_iter())
             .map(|(watcher, WatchRequest { after, charts, .. })| {
-                let events = live.events.iter().filter(|event| event.id > after).cloned();
+                let events = owned.events.iter().filter(|event| event.id > after).cloned();
                 let view = view.clone().map(Box::new);
-                let new = charts.zip(state).map(|(seen, state)| live.new_charts(job, state, seen));
+                let new = charts.zip(state).map(|(seen, state)| owned.new_charts(job, state, seen));
                 (
                     watcher,
                     JobUpdate {
@@ -81,15 +81,15 @@ impl Gate {
 
     fn live_view(&self, now: Time, job: JobId) -> Option<LiveView> {
         let state = self.state.jobs.get(&job)?;
-        let live = self.live.get(&job)?;
+        let owned = self.owned_jobs.get(&job)?;
         let elapsed = self.elapsed(now, job);
-        let (statistics, plan) = (&live.statistics, &live.plan);
+        let (statistics, plan) = (&owned.statistics, &owned.plan);
         let merged = statistics.merged();
         let mut latency = Histogram::new();
         merged.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
         let second = Duration::from_secs(1);
         let newest = statistics.complete_until();
-        let present = live.pace.present(now, live.running_attempts(state).into_iter());
+        let current = owned.rates.current_rates(now, owned.running_attempts(state).into_iter());
         let from = newest.saturating_sub(self.config.window * 60);
         let recent = statistics.series().recent(from, newest).map(|(_, point)| {
             let mut latency = Histogram::new();
@@ -107,7 +107,7 @@ impl Gate {
             .unwrap_or(0);
         let lately = statistics.series().recent(newest.saturating_sub(SATURATION_PERIOD), newest);
         let limited = Limited::of(lately.map(|(_, point)| (self.config.window, point)));
-        let reports = || live.parts.iter().map(|part| part.report.as_ref());
+        let reports = || owned.parts.iter().map(|part| part.report.as_ref());
         let steering = state.steering();
         let pauses = pauses(&reports().flatten().collect::<Vec<_>>());
         let workflows = plan.workflows.iter().enumerate().map(|(index, workflow)| {
@@ -122,7 +122,7 @@ impl Gate {
             let share = if steering.is_paused { 0.0 } else { share };
             Some(workflow.load.arrivals()?.rate_at(pauses.load_time(started, elapsed)) * share)
         });
-        let clock = live.clock(elapsed);
+        let clock = owned.clock(elapsed);
         // Where a workflow runs in several datacenters, the last decides.
         let expected_end = plan.expected_end(|index| {
             let all = || reports().flatten().filter_map(|report| report.workflows.get(index));
@@ -138,7 +138,7 @@ impl Gate {
             name: state.name.clone(),
             state: self.job_state(job, state),
             elapsed_ms: millis(elapsed),
-            planned_ms: expected_end.map(|end| millis(end.min(live.deadline()))),
+            planned_ms: expected_end.map(|end| millis(end.min(owned.deadline()))),
             planned_iterations: (plan.workflows.iter())
                 .map(|workflow| workflow.load.iterations())
                 .try_fold(0u64, |sum, iterations| sum.checked_add(iterations?)),
@@ -146,23 +146,23 @@ impl Gate {
             vus: statistics.vus(elapsed),
             vus_max: plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum(),
             planned_rate: planned_rate.fold(0.0, |sum, rate| sum + rate), // `sum` of none is -0.
-            request_rate: present.requests.values().fold(0.0, |sum, rate| sum + rate),
-            iteration_rate: present.iterations,
-            no_data: present.lacks_data,
-            in_flight: present.in_flight,
-            oldest_request_ms: millis(present.oldest),
+            request_rate: current.requests.values().fold(0.0, |sum, rate| sum + rate),
+            iteration_rate: current.iterations,
+            no_data: current.lacks_data,
+            in_flight: current.in_flight,
+            oldest_request_ms: millis(current.oldest),
             requests: outcomes.total(),
             failed: outcomes.failed(),
             iterations: merged.iterations,
             dropped: merged.dropped,
             latency_us: Latency::of(&latency),
             recent,
-            steps: Statistics::live_steps(plan, &merged, &present),
+            steps: Statistics::live_steps(plan, &merged, &current),
             metrics: MetricSummary::recorded(plan, &merged, clock.now),
-            thresholds: live.thresholds.clone(),
-            gaps: live.live_gaps(state, &|worker| self.datacenters.name_of(worker)),
-            rows: hyperscale_results::rows_views(plan, &live.rows(state)),
-            datacenters: (live.datacenters(state, |part| statistics.of_part(part)).into_iter())
+            thresholds: owned.thresholds.clone(),
+            gaps: owned.live_gaps(state, &|worker| self.datacenters.name_of(worker)),
+            rows: hyperscale_results::rows_views(plan, &owned.rows(state)),
+            datacenters: (owned.datacenters(state, |part| statistics.of_part(part)).into_iter())
                 .map(|figures| {
                     let datacenter = DatacenterId::from(figures.name.as_str());
                     let silent = self.datacenters.silence(now, &datacenter);

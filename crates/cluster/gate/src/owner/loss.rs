@@ -76,14 +76,14 @@ fn progress(plan: &Plan, report: &PartReport, now: Duration) -> Option<Vec<Inher
 impl Gate {
     /// The loss of a part's datacenter that is nearest to its limit, with the time until then.
     /// Announces it once.
-    pub(super) fn loss_of(&mut self, now: Time, part: PartId) -> Option<(Loss, Duration)> {
+    pub(super) fn track_loss(&mut self, now: Time, part: PartId) -> Option<(Loss, Duration)> {
         let (target, end) = self.state.jobs.get(&part.job)?.parts.get(usize::from(part.part.0))?;
         let (name, is_open) = (target.datacenter.clone(), end.is_none());
         let (is_lost, wait) = (self.is_lost(now, &name), self.config.part_wait);
         let without_majority = self.datacenters.without_majority(now, &name);
         let no_majority =
             without_majority.map(|time| self.config.majority_wait.saturating_sub(time));
-        let known = self.live_part(part).filter(|_| is_open)?;
+        let known = self.part_progress_mut(part).filter(|_| is_open)?;
         known.lost_since = known.lost_since.filter(|_| is_lost).or(is_lost.then_some(now));
         // Workers that the new managers do not reach send load until their lease ends.
         let lease = known.report.as_ref().and_then(|report| report.lease).unwrap_or_default();
@@ -100,13 +100,13 @@ impl Gate {
                 show_duration(Duration::from_secs((left + Duration::from_millis(500)).as_secs()));
             let unless = if loss == Loss::NewLedger { "" } else { " unless it recovers" };
             let text = format!("{name} {}; it is given up in {left}{unless}", loss.words());
-            self.note(now, part.job, "datacenter", text);
+            self.add_job_event(now, part.job, "datacenter", text);
         }
         nearest
     }
 
     /// Announces once that a part waits for workers, which may take until its load or the job ends.
-    pub(super) fn watch_workers(&mut self, now: Time, part: PartId) {
+    pub(super) fn review_workers(&mut self, now: Time, part: PartId) {
         let parts = self.state.jobs.get(&part.job).map(|job| &job.parts);
         let Some((target, None)) = parts.and_then(|all| all.get(usize::from(part.part.0))) else {
             return;
@@ -115,7 +115,7 @@ impl Gate {
         let status =
             self.datacenters.status_of(&name).filter(|_| !self.datacenters.is_silent(now, &name));
         let has_none = status.is_some_and(|status| status.workers == 0);
-        let Some(known) = self.live_part(part) else { return };
+        let Some(known) = self.part_progress_mut(part) else { return };
         known.without_workers = has_none.then(|| known.without_workers.unwrap_or((now, false)));
         if let Some((since, is_announced @ false)) = &mut known.without_workers
             && now >= *since + WORKERS_EXPECTED_WITHIN
@@ -123,7 +123,7 @@ impl Gate {
             *is_announced = true;
             let text =
                 format!("{name} has no workers; the job waits for one, at most until its deadline");
-            self.note(now, part.job, "datacenter", text);
+            self.add_job_event(now, part.job, "datacenter", text);
         }
     }
 
@@ -136,16 +136,17 @@ impl Gate {
         loss: Option<Loss>,
     ) {
         let (job, index) = (part.job, usize::from(part.part.0));
-        let (Some(state), Some(live)) = (self.state.jobs.get(&job), self.live.get(&job)) else {
+        let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get(&job))
+        else {
             return;
         };
         let Some((target, _)) = state.parts.get(index) else { return };
-        let report = live.report(index);
+        let report = owned.report(index);
         let reported = report.map(|report| report.rows.as_slice()).unwrap_or_default();
         let rows = match state.is_starting {
             false => Vec::new(), // No part has received a start command.
-            true if !target.stocks.is_empty() => live.rows_of_lost(state, part.part),
-            true => rows_of_missing(&live.plan, &target.slice.within(&target.rows), reported),
+            true if !target.stocks.is_empty() => owned.rows_of_lost(state, part.part),
+            true => rows_of_missing(&owned.plan, &target.slice.within(&target.rows), reported),
         };
         let end = PartEnd {
             status,
@@ -168,21 +169,22 @@ impl Gate {
             && !state.is_stopping()
             && self.peers.revision() >= Revision::RECOVERY;
         let report = report.filter(|report| may_move && report.may_move);
-        let workflows = report.and_then(|it| progress(&live.plan, it, self.elapsed(now, job)));
-        let Some((workflows, to)) = workflows.zip(self.substitute(now, job, Revision::RECOVERY))
+        let workflows = report.and_then(|it| progress(&owned.plan, it, self.elapsed(now, job)));
+        let Some((workflows, to)) =
+            workflows.zip(self.substitute_datacenter(now, job, Revision::RECOVERY))
         else {
             return self.end_part(now, part, end);
         };
         let entry =
-            Entry::PartContinued { job, fence: live.fence, part: part.part, end, to, workflows };
+            Entry::PartContinued { job, fence: owned.fence, part: part.part, end, to, workflows };
         self.propose(now, ProposalSubject::Job(JobChange::EndPart, job, index as u64), &entry);
     }
 
     pub(crate) fn on_part_continued(&mut self, now: Time, job: JobId, to: &DatacenterId) {
         self.follow_parts(job);
-        if self.live.contains_key(&job) {
+        if self.owned_jobs.contains_key(&job) {
             self.event(Event::PartMoved { job, to: to.clone() });
         }
-        self.note(now, job, "datacenter", format!("its load continues in {to}"));
+        self.add_job_event(now, job, "datacenter", format!("its load continues in {to}"));
     }
 }

@@ -16,13 +16,13 @@ use hyperscale_wire::{
 };
 
 use crate::io::Event;
-use crate::owner::changes::changes;
 use crate::owner::decide::{Command, PartAction, PartFacts, decide};
 use crate::owner::loss::is_movable;
-use crate::owner::{LivePart, OwnedJob, WORKFLOW_ENDED};
+use crate::owner::report_events::changes;
+use crate::owner::{OwnedJob, PartProgress, WORKFLOW_ENDED};
 use crate::replicas::Change;
-use crate::settle::WorkflowResult;
 use crate::state::{Entry, Job, PartEnd, Target};
+use crate::workflow_results::WorkflowResult;
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Corrects the report of a leader that has yet to receive a pause. The pause counts from the time
@@ -45,17 +45,17 @@ impl Gate {
             return; // The response to a previous owner's offer.
         }
         let name = state.parts.get(usize::from(part.part.0)).map(|(t, _)| t.datacenter.clone());
-        let Some(live) = self.live_part(part) else { return };
-        if live.needs_offer {
-            (live.needs_offer, live.commanded_at) = (false, None);
+        let Some(owned) = self.part_progress_mut(part) else { return };
+        if owned.needs_offer {
+            (owned.needs_offer, owned.commanded_at) = (false, None);
         }
-        if !live.is_accepted {
-            (live.is_accepted, live.commanded_at) = (true, None);
-            let took = live.asked_since.map(|since| now.since(since));
+        if !owned.is_accepted {
+            (owned.is_accepted, owned.commanded_at) = (true, None);
+            let took = owned.asked_since.map(|since| now.since(since));
             if let Some((name, took)) = name.zip(took) {
                 self.on_dispatched(now, &name, took);
                 let text = format!("{name} accepted its part");
-                self.note(now, part.job, "part_accepted", text);
+                self.add_job_event(now, part.job, "part_accepted", text);
             }
         }
     }
@@ -76,7 +76,7 @@ impl Gate {
             // The part is offered again later, to the leader at that time.
             RefusePart::NotLeader { .. } | RefusePart::NotReady { .. } => return,
             RefusePart::Unknown => {
-                let known = self.live_part(part);
+                let known = self.part_progress_mut(part);
                 return known
                     .into_iter()
                     .for_each(|it| it.unknown_since = it.unknown_since.or(Some(now)));
@@ -100,15 +100,15 @@ impl Gate {
 
     /// Counts a blob request as progress of the parts offered to that datacenter.
     pub(crate) fn note_fetch(&mut self, now: Time, from: NodeId, hash: BlobHash, offset: u64) {
-        for (job, live) in &mut self.live {
+        for (job, owned) in &mut self.owned_jobs {
             let Some(state) = self.state.jobs.get(job) else { continue };
             let waiting =
-                live.parts.iter_mut().zip(&state.parts).filter(|(known, (target, end))| {
+                owned.parts.iter_mut().zip(&state.parts).filter(|(known, (target, end))| {
                     let leader = self.datacenters.known_leader(&target.datacenter);
                     !known.is_accepted && end.is_none() && leader.is_some_and(|l| l.node == from)
                 });
             for (known, _) in waiting {
-                if hash != state.plan && !live.plan.blobs().contains(&hash) {
+                if hash != state.plan && !owned.plan.blobs().contains(&hash) {
                     continue;
                 }
                 // A repeated offset is not progress: the responses are being lost.
@@ -123,17 +123,17 @@ impl Gate {
 
     pub(super) fn end_part(&mut self, now: Time, part: PartId, end: PartEnd) {
         let (job, index) = (part.job, part.part);
-        let Some(fence) = self.live.get(&job).map(OwnedJob::fence) else { return };
-        let about = ProposalSubject::Job(JobChange::EndPart, job, u64::from(index.0));
-        self.propose(now, about, &Entry::PartEnded { job, fence, part: index, end });
+        let Some(fence) = self.owned_jobs.get(&job).map(OwnedJob::fence) else { return };
+        let subject = ProposalSubject::Job(JobChange::EndPart, job, u64::from(index.0));
+        self.propose(now, subject, &Entry::PartEnded { job, fence, part: index, end });
     }
 
     pub(crate) fn on_report(&mut self, now: Time, from: NodeId, mut report: PartReport) {
         let (part, fence) = (report.part, report.fence);
         self.stop_abandoned_part(now, from, part);
-        let Some(live) = self.live.get_mut(&part.job) else { return };
+        let Some(owned) = self.owned_jobs.get_mut(&part.job) else { return };
         let uncounted: Vec<AttemptId> = (report.inquire.iter().copied())
-            .filter(|&attempt| live.statistics.inquire(attempt))
+            .filter(|&attempt| owned.statistics.inquire(attempt))
             .collect();
         for attempt in uncounted {
             let (through, iterations, until) = (DeltaSeq::NONE, 0, Duration::ZERO);
@@ -150,8 +150,8 @@ impl Gate {
         let is_one_of_several = state.current_parts().count() > 1;
         let datacenter =
             target.filter(|_| is_one_of_several).map(|target| target.datacenter.clone());
-        let Some(live) = self.live.get_mut(&part.job) else { return };
-        let Some(known) = live.parts.get_mut(usize::from(part.part.0)) else { return };
+        let Some(owned) = self.owned_jobs.get_mut(&part.job) else { return };
+        let Some(known) = owned.parts.get_mut(usize::from(part.part.0)) else { return };
         if (fence, report.seq) <= known.last_seq {
             if fence < known.last_seq.0 {
                 let held = known.last_seq.0;
@@ -171,25 +171,25 @@ impl Gate {
             known.commanded_at = None; // A newer load change may be waiting.
         }
         if let Some(job) = report.job_time {
-            live.job_time.get_or_insert(JobClock::new(now, job)).hear(now, job);
+            owned.job_time.get_or_insert(JobClock::new(now, job)).hear(now, job);
         }
-        live.change_report(&report);
+        owned.queue_report(&report);
         let name_of = |node| self.datacenters.name_of(node);
-        let events = changes(&live.plan, before.as_ref(), &report, name_of);
+        let events = changes(&owned.plan, before.as_ref(), &report, name_of);
         if events.iter().any(|(kind, _)| *kind == WORKFLOW_ENDED) {
-            live.resend_all(); // Other datacenters may depend on it.
+            owned.resend_all(); // Other datacenters may depend on it.
         }
         for (kind, text) in events {
             let text = match &datacenter {
                 Some(datacenter) => format!("{datacenter}: {text}"),
                 None => text,
             };
-            live.note(elapsed, kind, text);
+            owned.add_job_event(elapsed, kind, text);
         }
         if let Some(at) = report.started
             && self.state.jobs.get(&part.job).is_some_and(|job| job.started.is_none())
         {
-            let (job, fence) = (part.job, live.fence);
+            let (job, fence) = (part.job, owned.fence);
             self.propose(
                 now,
                 ProposalSubject::Job(JobChange::Start, job, 0),
@@ -204,7 +204,12 @@ impl Gate {
             return;
         }
         let Some(state) = self.state.jobs.get(&part.job) else {
-            return self.seek(now, part, leader, GateToManager::OrphanPart { part });
+            return self.answer_after_read_barrier(
+                now,
+                part,
+                leader,
+                GateToManager::OrphanPart { part },
+            );
         };
         if state.ended.is_some() {
             return self.send(leader, GateToManager::OrphanPart { part });
@@ -221,19 +226,25 @@ impl Gate {
     /// Handles a message about an unknown job. It may be long forgotten, or this gate may be
     /// behind; then `answer`, which makes the manager forget the part, would lose a result. So the
     /// response waits for a read barrier in the ledger.
-    fn seek(&mut self, now: Time, part: PartId, manager: NodeId, answer: GateToManager) {
+    fn answer_after_read_barrier(
+        &mut self,
+        now: Time,
+        part: PartId,
+        manager: NodeId,
+        answer: GateToManager,
+    ) {
         if self.takes_part() {
-            self.sought.insert((part, manager), answer);
-            let about = ProposalSubject::Sought(part.job);
-            self.propose(now, about, &Entry::JobSought { job: part.job });
+            self.unknown_parts.insert((part, manager), answer);
+            let subject = ProposalSubject::ReadBarrier(part.job);
+            self.propose(now, subject, &Entry::JobSought { job: part.job });
         }
     }
 
     /// The read barrier for a job is committed: responds to its managers if it is still unknown.
-    pub(crate) fn on_sought(&mut self, job: JobId) {
+    pub(crate) fn on_read_barrier(&mut self, job: JobId) {
         let is_known = self.state.jobs.contains_key(&job);
         let answers: Vec<((PartId, NodeId), GateToManager)> =
-            self.sought.extract_if(.., |(part, _), _| part.job == job).collect();
+            self.unknown_parts.extract_if(.., |(part, _), _| part.job == job).collect();
         for ((_, manager), answer) in answers {
             if !is_known {
                 self.send(manager, answer);
@@ -244,15 +255,20 @@ impl Gate {
     pub(crate) fn on_part_ended(&mut self, now: Time, from: NodeId, result: PartResult) {
         let part = result.report.part;
         let Some(state) = self.state.jobs.get(&part.job) else {
-            return self.seek(now, part, from, GateToManager::PartEndedAck { part });
+            return self.answer_after_read_barrier(
+                now,
+                part,
+                from,
+                GateToManager::PartEndedAck { part },
+            );
         };
         if state.ended.is_some() {
             self.send(from, GateToManager::PartEndedAck { part });
             return;
         }
         self.on_report(now, from, result.report.clone());
-        let Some(live) = self.live_part(part) else { return };
-        live.reported_end = Some((result, from));
+        let Some(owned) = self.part_progress_mut(part) else { return };
+        owned.reported_end = Some((result, from));
     }
 
     pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, delta: Box<Delta>) {
@@ -267,13 +283,13 @@ impl Gate {
             last.is_none_or(|(_, last)| delta.seq > *last)
         });
         // What a finished result lacks must not be acknowledged.
-        if let Some(live) = self.live.get_mut(&id.job).filter(|live| live.ending.is_none())
+        if let Some(owned) = self.owned_jobs.get_mut(&id.job).filter(|owned| owned.ending.is_none())
             && !is_beyond_end
-            && live.statistics.add(&delta)
+            && owned.statistics.add(&delta)
         {
-            live.pace.add(now, &delta, live.statistics.series().window());
-            live.changes.push(Change::Delta(delta));
-            live.note_advance(now, id.part);
+            owned.rates.add(now, &delta, owned.statistics.series().window());
+            owned.changes.push(Change::Delta(delta));
+            owned.note_advance(now, id.part);
         }
     }
 
@@ -284,15 +300,15 @@ impl Gate {
         let target = self.state.jobs.get(&part.job).and_then(|job| job.parts.get(index));
         let leader =
             target.and_then(|(target, _)| self.datacenters.known_leader(&target.datacenter));
-        let live = self.live.get(&part.job).and_then(|live| live.parts.get(index));
-        match (leader, live) {
-            (Some(leader), Some(live)) => leader.node == from && leader.fence >= live.last_seq.0,
+        let owned = self.owned_jobs.get(&part.job).and_then(|owned| owned.parts.get(index));
+        match (leader, owned) {
+            (Some(leader), Some(owned)) => leader.node == from && leader.fence >= owned.last_seq.0,
             (Some(_) | None, _) => false,
         }
     }
 
     pub(super) fn review_part(&mut self, now: Time, part: PartId) {
-        if let Some(message) = self.live.get(&part.job).and_then(|live| live.lost.clone()) {
+        if let Some(message) = self.owned_jobs.get(&part.job).and_then(|owned| owned.lost.clone()) {
             let parts = self.state.jobs.get(&part.job).map(|job| &job.parts);
             let is_open = |parts: &Vec<(_, Option<PartEnd>)>| {
                 parts.get(usize::from(part.part.0)).is_some_and(|(_, end)| end.is_none())
@@ -304,13 +320,13 @@ impl Gate {
             return;
         }
         if let Some(facts) = self.part_facts(now, part) {
-            self.act(now, part, decide(&facts));
+            self.carry_out(now, part, decide(&facts));
         }
     }
 
     /// Collects the input of [`decide`], and starts the timers for acceptance and loss.
     fn part_facts(&mut self, now: Time, part: PartId) -> Option<PartFacts> {
-        let (index, loss) = (usize::from(part.part.0), self.loss_of(now, part));
+        let (index, loss) = (usize::from(part.part.0), self.track_loss(now, part));
         let state = self.state.jobs.get(&part.job)?;
         let (target, end) = state.parts.get(index)?;
         let datacenter = &target.datacenter;
@@ -326,29 +342,30 @@ impl Gate {
         let waited = self.since(now, state.waits_from);
         let stopped_for = state.stopped_at.map(|at| self.since(now, at));
         let elapsed = state.started.map(|_| self.elapsed(now, part.job));
-        let (wall, has_settled) = (self.wall(now), !self.settled(part).is_empty());
+        let (wall, has_settled) =
+            (self.wall_time(now), !self.missing_workflow_results(part).is_empty());
         let sooner = self.spillover_target(now, part);
         let stop = state.stop().or_else(|| self.abort_of_script(part.job));
 
-        let live = self.live.get_mut(&part.job)?;
-        let run = &live.plan.run;
+        let owned = self.owned_jobs.get_mut(&part.job)?;
+        let run = &owned.plan.run;
         // A scheduled start shifts all time limits.
         let start_at = run.start_at.unwrap_or(0);
         let ahead = Duration::from_millis(start_at.saturating_sub(state.waits_from.0));
         let is_dispensable = run.best_effort.is_some_and(|effort| {
             // Ends that were reported to a previous owner are only in the ledger.
-            let has_reported = |(known, (_, end)): &(&LivePart, &(_, Option<PartEnd>))| {
+            let has_reported = |(known, (_, end)): &(&PartProgress, &(_, Option<PartEnd>))| {
                 let is_move = end.as_ref().is_some_and(PartEnd::is_move);
                 let is_recorded = end.as_ref().is_some_and(PartEnd::has_reported);
                 is_recorded || (known.reported_end.is_some() && !is_move)
             };
-            let reported = live.parts.iter().zip(&state.parts).filter(has_reported).count();
+            let reported = owned.parts.iter().zip(&state.parts).filter(has_reported).count();
             let waited = elapsed.unwrap_or(waited.saturating_sub(ahead));
             waited >= effort.deadline && reported >= usize::from(effort.min_datacenters)
         });
-        let are_all_accepted = (live.parts.iter().zip(&state.parts))
+        let are_all_accepted = (owned.parts.iter().zip(&state.parts))
             .all(|(known, (_, end))| known.is_accepted || end.is_some());
-        let known = live.parts.get_mut(index)?;
+        let known = owned.parts.get_mut(index)?;
         let asked_since = *known.asked_since.get_or_insert(now);
         // A datacenter that is fetching the plan's blobs is not late, however far away it is.
         let heard_at = known.fetched_at.map_or(asked_since, |at| at.max(asked_since));
@@ -360,7 +377,7 @@ impl Gate {
         Some(PartFacts {
             is_ended: end.is_some(),
             needs_statistics: known.needs_offer
-                && end.as_ref().is_some_and(|end| !live.statistics.is_complete(&end.attempts)),
+                && end.as_ref().is_some_and(|end| !owned.statistics.is_complete(&end.attempts)),
             reported: known.reported_end.as_ref().map(|(result, _)| result.status.clone()),
             stopped_for,
             stop_wait: self.config.stop_wait,
@@ -386,20 +403,22 @@ impl Gate {
         })
     }
 
-    fn act(&mut self, now: Time, part: PartId, action: PartAction) {
+    fn carry_out(&mut self, now: Time, part: PartId, action: PartAction) {
         match action {
             PartAction::Wait => {}
             PartAction::End(status) => self.end_as_reported(now, part, status),
             PartAction::GiveUp(status, loss) => self.give_up(now, part, status, loss),
             PartAction::Move => {
-                if let Some(known) = self.live_part(part) {
+                if let Some(known) = self.part_progress_mut(part) {
                     known.asked_since = Some(now); // Retried here if no other is left.
                 }
                 self.move_part(now, part.job, part.part);
             }
             PartAction::PlaceAgain => self.place_returned(now, part.job, part.part),
             PartAction::AskStart => {
-                let Some(fence) = self.live.get(&part.job).map(OwnedJob::fence) else { return };
+                let Some(fence) = self.owned_jobs.get(&part.job).map(OwnedJob::fence) else {
+                    return;
+                };
                 let entry = Entry::StartAsked { job: part.job, fence };
                 self.propose(now, ProposalSubject::Job(JobChange::AskStart, part.job, 0), &entry);
             }
@@ -408,7 +427,7 @@ impl Gate {
     }
 
     fn end_as_reported(&mut self, now: Time, part: PartId, status: EndStatus) {
-        let known = self.live_part(part).and_then(|known| known.reported_end.as_ref());
+        let known = self.part_progress_mut(part).and_then(|known| known.reported_end.as_ref());
         let Some((result, _)) = known else { return };
         let end = PartEnd {
             status,
@@ -427,8 +446,8 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&part.job) else { return };
         let Some((target, _)) = state.parts.get(usize::from(part.part.0)) else { return };
         let Some(leader) = self.datacenters.leader_of(&target.datacenter) else { return };
-        let Some(live) = self.live.get(&part.job) else { return };
-        let Some(known) = live.parts.get(usize::from(part.part.0)) else { return };
+        let Some(owned) = self.owned_jobs.get(&part.job) else { return };
+        let Some(known) = owned.parts.get(usize::from(part.part.0)) else { return };
         let fence = state.fence;
         let mut messages = Vec::new();
         let mut spilled_to = None;
@@ -440,10 +459,18 @@ impl Gate {
                     if known.is_accepted && !state.is_stopping() && !is_steered {
                         messages.push(GateToManager::SteerPart { part, fence, steering });
                     }
-                    messages.extend(self.settled(part).into_iter().map(|settled| {
-                        let WorkflowResult { workflow, status, published } = settled;
-                        GateToManager::SettleWorkflow { part, fence, workflow, status, published }
-                    }));
+                    messages.extend(self.missing_workflow_results(part).into_iter().map(
+                        |settled| {
+                            let WorkflowResult { workflow, status, published } = settled;
+                            GateToManager::SettleWorkflow {
+                                part,
+                                fence,
+                                workflow,
+                                status,
+                                published,
+                            }
+                        },
+                    ));
                 }
                 Command::Offer => messages.push(GateToManager::OfferPart(Box::new(PartOffer {
                     part,
@@ -454,13 +481,13 @@ impl Gate {
                     rows: target.rows.clone(),
                     is_shared: self.is_shared(part.job),
                     window: self.config.window,
-                    secrets: live.secrets.clone(),
+                    secrets: owned.secrets.clone(),
                     tenant: Tenant {
                         client: Some(state.key.client.clone()),
                         cores_max: self.config.allowances.cores.of(&state.key.client),
                         gates_are_current: self.peers.are_current(),
                     },
-                    terms: self.terms(state, target, &live.plan),
+                    terms: self.terms(state, target, &owned.plan),
                     // Without a move, a start is only decided once all parts are accepted.
                     is_known: state.is_starting
                         && (known.is_accepted
@@ -490,7 +517,7 @@ impl Gate {
                 }
             }
         }
-        if let Some(known) = self.live_part(part) {
+        if let Some(known) = self.part_progress_mut(part) {
             known.commanded_at = Some(now);
         }
         if let Some(to) = spilled_to {
@@ -531,10 +558,10 @@ impl Gate {
             true => format!("{from} has no free cores yet, trying {to} instead"),
             false => format!("{from} did not accept its part in time, trying {to} instead"),
         };
-        if self.live.contains_key(&job) {
+        if self.owned_jobs.contains_key(&job) {
             self.event(Event::PartMoved { job, to: to.clone() });
         }
-        self.note(now, job, "part_moved", text);
+        self.add_job_event(now, job, "part_moved", text);
     }
 
     pub(crate) fn on_part_end_committed(
@@ -544,19 +571,19 @@ impl Gate {
         part: PartIndex,
         end: &PartEnd,
     ) {
-        if let Some(live) = self.live.get_mut(&job) {
-            live.statistics.close(&end.attempts);
-            live.note_advance(now, part);
+        if let Some(owned) = self.owned_jobs.get_mut(&job) {
+            owned.statistics.close(&end.attempts);
+            owned.note_advance(now, part);
         }
         let name = (self.state.jobs.get(&job))
             .and_then(|job| job.parts.get(usize::from(part.0)))
             .map_or_else(String::new, |(target, _)| target.datacenter.to_string());
         if let Some(loss) = end.loss {
             let text = format!("{name} was given up: it {}", loss.words());
-            return self.note(now, job, "datacenter", text);
+            return self.add_job_event(now, job, "datacenter", text);
         }
         let text = format!("{name} finished its part: {}", end.status.as_str());
-        self.note(now, job, "part_ended", text);
+        self.add_job_event(now, job, "part_ended", text);
     }
 }
 

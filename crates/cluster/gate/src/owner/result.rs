@@ -15,8 +15,8 @@ use hyperscale_wire::RowsUsed;
 
 use crate::Gate;
 use crate::owner::clock::length_of;
-use crate::owner::thresholds::is_cut;
-use crate::owner::{LivePart, OwnedJob, millis};
+use crate::owner::thresholds::is_interrupted;
+use crate::owner::{OwnedJob, PartProgress, millis};
 use crate::replicas::Replication;
 use crate::reply::{Reply, RequestId};
 use crate::state::{Job, LeftOut, PartEnd};
@@ -35,13 +35,13 @@ pub(super) struct Closing<'a> {
 impl Gate {
     /// Responds with the result that a running job would have if this gate were lost now.
     pub(crate) fn interim_result(&mut self, id: RequestId, job: JobId) {
-        let Some((live, state)) = self.live.get(&job).zip(self.state.jobs.get(&job)) else {
+        let Some((owned, state)) = self.owned_jobs.get(&job).zip(self.state.jobs.get(&job)) else {
             let message = "the job has not finished yet, and another gate has its metrics";
             return self.reply_error(id, RequestErrorKind::NotEnded, message);
         };
         let (mut state, status) = (state.clone(), EndStatus::Completed);
         for (index, (_, end)) in state.parts.iter_mut().enumerate() {
-            let report = live.report(index);
+            let report = owned.report(index);
             end.get_or_insert_with(|| PartEnd {
                 status: status.clone(),
                 is_missing: false,
@@ -53,11 +53,11 @@ impl Gate {
                 attempts: Vec::new(),
             });
         }
-        let length = live.statistics.series().newest();
+        let length = owned.statistics.series().newest();
         let reason =
             format!("the gate was lost, and the figures end at {}", job_time(millis(length)));
-        let mut copy = live.interim(reason.clone());
-        copy.note(length, "ended", reason);
+        let mut copy = owned.interim(reason.clone());
+        copy.add_job_event(length, "ended", reason);
         let closing = Closing { job, status: &status, length, is_incomplete: true };
         let (result, _) = copy.result(&state, closing, &|worker| self.datacenters.name_of(worker));
         self.reply(id, Reply::Results(Arc::new(result)));
@@ -67,21 +67,21 @@ impl Gate {
 impl OwnedJob {
     /// A copy of all that a result needs, for a job that is cut short for this reason.
     fn interim(&self, reason: String) -> Self {
-        let part = |it: &LivePart| LivePart {
+        let part = |it: &PartProgress| PartProgress {
             report: it.report.clone(),
             most: it.most,
-            ..LivePart::default()
+            ..PartProgress::default()
         };
         Self {
             plan: Arc::clone(&self.plan),
             lost: None,
             secrets: Secrets::default(),
             statistics: self.statistics.clone(),
-            pace: Default::default(),
+            rates: Default::default(),
             changes: Vec::new(),
             replication: Replication::new(true),
             parts: self.parts.iter().map(part).collect(),
-            broken_since: self.broken_since.clone(),
+            failing_since: self.failing_since.clone(),
             thresholds: self.thresholds.clone(),
             events: self.events.clone(),
             watchers: Vec::new(),
@@ -127,15 +127,15 @@ impl OwnedJob {
                     (false, Some("the gate was lost".to_owned()));
             }
         } else if *status == EndStatus::Completed {
-            self.judge_load(&evidence.totals, &unjudged);
+            self.add_load_failures(&evidence.totals, &unjudged);
         }
         let doubt = apart.as_ref().filter(|_| self.plan.run.best_effort.is_none());
-        let (verdict, inconclusive) = match started.filter(|_| clock.has_begun() || !is_cut(status))
-        {
-            _ if self.cut_short.is_some() => (Verdict::Inconclusive, self.cut_short.clone()),
-            Some(_) => verdict(&self.thresholds, account, doubt, max_missing(&self.plan)),
-            None => (Verdict::NotJudged, None),
-        };
+        let (verdict, inconclusive) =
+            match started.filter(|_| clock.has_begun() || !is_interrupted(status)) {
+                _ if self.cut_short.is_some() => (Verdict::Inconclusive, self.cut_short.clone()),
+                Some(_) => verdict(&self.thresholds, account, doubt, max_missing(&self.plan)),
+                None => (Verdict::NotJudged, None),
+            };
         let dense = |figures| {
             let mut dense = Figures::<Histogram>::default();
             dense.merge(figures);
@@ -189,7 +189,7 @@ impl OwnedJob {
             plan: self.plan.without_credentials(),
             started,
             series: SeriesPoint::all(self.statistics.series(), |it| {
-                evidence.settled(it.figures.clone())
+                evidence.missing_workflow_results(it.figures.clone())
             }),
             exchanges: self.statistics.exchanges().to_vec(),
             events: self.events.iter().cloned().collect(),
@@ -213,7 +213,9 @@ impl OwnedJob {
         if !result.plan.policies().records_own_metrics {
             result.count_vus();
         }
-        let by_due = SeriesPoint::all(self.statistics.series(), |it| evidence.settled(it.due()));
+        let by_due = SeriesPoint::all(self.statistics.series(), |it| {
+            evidence.missing_workflow_results(it.due())
+        });
         result.explain(&by_due, &self.statistics.slowest, &self.statistics.scraped);
         (result, is_partial)
     }

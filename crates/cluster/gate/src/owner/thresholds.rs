@@ -24,7 +24,7 @@ const VUS_KNOWN_AFTER: Duration = Duration::from_secs(3);
 const NEVER_BEGAN: &str = "the job ended before its load began";
 
 /// Whether a job was cancelled or timed out. Load that never ran says nothing about the target.
-pub(super) const fn is_cut(status: &EndStatus) -> bool {
+pub(super) const fn is_interrupted(status: &EndStatus) -> bool {
     matches!(status, EndStatus::Cancelled { .. } | EndStatus::TimedOut)
 }
 
@@ -68,7 +68,7 @@ impl OwnedJob {
             let has_begun =
                 clock.has_begun() && threshold.during.is_none_or(|(from, _)| from < clock.now);
             let counts = match end {
-                Some((status, _)) if is_cut(status) => {
+                Some((status, _)) if is_interrupted(status) => {
                     has_begun && !self.lacks_load(threshold, judged.value)
                 }
                 Some(_) => true,
@@ -91,7 +91,7 @@ impl OwnedJob {
                 views.push(ThresholdView { passed: false, ..last });
                 continue;
             }
-            let since = &mut self.broken_since[index];
+            let since = &mut self.failing_since[index];
             if is_broken && since.is_none() {
                 events.push(format!("threshold `{}` failed", threshold_label(written)));
             }
@@ -109,7 +109,7 @@ impl OwnedJob {
         }
         self.thresholds = views;
         for text in events {
-            self.note(elapsed, "threshold", text);
+            self.add_job_event(elapsed, "threshold", text);
         }
         stops
     }
@@ -149,7 +149,8 @@ impl OwnedJob {
             return judge(&self.statistics.scopes(threshold, figures, times, true));
         };
         let due = self.statistics.due_in(period, names).into_iter();
-        let due: Vec<_> = due.map(|(name, figures)| (name, all.settled(figures))).collect();
+        let due: Vec<_> =
+            due.map(|(name, figures)| (name, all.missing_workflow_results(figures))).collect();
         let figures = due.iter().map(|(name, figures)| (*name, figures));
         judge(&self.statistics.scopes(threshold, figures, times, true))
     }
@@ -238,7 +239,7 @@ impl OwnedJob {
     /// Adds a failure if a test with requests has sent none, if all of them have failed and no
     /// threshold selects some of these, or if a workflow has sent none although its load ran to its
     /// end.
-    pub(super) fn judge_load(
+    pub(super) fn add_load_failures(
         &mut self,
         figures: &Figures<SparseHistogram>,
         unjudged: &UnjudgedFailures,

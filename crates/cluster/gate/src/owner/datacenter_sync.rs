@@ -1,4 +1,4 @@
-//! Keeps the datacenters of a job in step: their starts, their deadlines, and their stocks.
+//! Keeps the datacenters of a job in step: their starts, their deadlines, and their work pools.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::owner::OwnedJob;
 use crate::state::Job;
 
 impl OwnedJob {
-    /// The prepared workflows of a part that need not wait any longer. They wait for cores, workers,
+    /// The prepared workflows of a part that need not wait any longer. They wait for cores,
+    /// workers,
     /// and `setup()` elsewhere, but not for a datacenter that is silent.
     fn may_start(
         &self,
@@ -39,8 +40,9 @@ impl OwnedJob {
 impl Gate {
     /// Sends each part what it must know of the others: at once if that has changed, and again
     /// after each `resend`.
-    pub(super) fn align_parts(&mut self, now: Time, job: JobId) {
-        let (Some(state), Some(live)) = (self.state.jobs.get(&job), self.live.get(&job)) else {
+    pub(super) fn sync_datacenters(&mut self, now: Time, job: JobId) {
+        let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get(&job))
+        else {
             return;
         };
         if state.parts.len() < 2 || state.parts.iter().all(|(_, end)| end.is_some()) {
@@ -50,18 +52,18 @@ impl Gate {
         let is_silent = |part| self.datacenters.silence(now, name(part)).is_some();
         let way = |part| self.datacenters.one_way_latency(name(part));
         let farthest = state.latest_parts().map(way).max().unwrap_or_default();
-        let (fence, extended_by) = (state.fence, live.deadline() - live.plan.run.deadline);
+        let (fence, extended_by) = (state.fence, owned.deadline() - owned.plan.run.deadline);
         let mut due = Vec::new();
         for index in state.latest_parts() {
             let (part, end) = (PartId { job, part: index }, &state.parts[usize::from(index.0)].1);
-            let Some(report) = live.report(usize::from(index.0)) else { continue };
+            let Some(report) = owned.report(usize::from(index.0)) else { continue };
             let Some(leader) = self.datacenters.leader_of(name(index)) else { continue };
             let mut messages = Vec::new();
-            let orders = live.stock_orders(state, index, is_silent);
+            let orders = owned.pool_orders(state, index, is_silent);
             if !orders.is_empty() && end.as_ref().is_none_or(|end| !end.is_missing) {
                 messages.push(GateToManager::SupplyPart { part, fence, orders });
             }
-            let start = live.may_start(state, index, is_silent);
+            let start = owned.may_start(state, index, is_silent);
             let own: Duration = report.share.deadline_extensions.iter().map(|it| it.by).sum();
             let lacks_time = own.max(report.extended_by) < extended_by
                 && self.datacenters.revision(name(index)) >= hyperscale_wire::Revision::RECOVERY;
@@ -79,7 +81,7 @@ impl Gate {
         }
         for (part, leader, messages) in due {
             let resend = self.config.resend;
-            let Some(known) = self.live_part(part) else { continue };
+            let Some(known) = self.part_progress_mut(part) else { continue };
             if known.aligned.1 != messages || now >= known.aligned.0 + resend {
                 known.aligned = (now, messages.clone());
                 messages.into_iter().for_each(|message| self.send(leader, message));

@@ -12,7 +12,7 @@ use hyperscale_wire::{Cession, RowsUsed, StockOrder, StockReport, Transfer, Want
 use crate::owner::OwnedJob;
 use crate::state::Job;
 
-/// A stock in one part that has not been given up.
+/// A work pool in one part that has not been given up.
 #[derive(Debug, Clone, Copy)]
 struct Holder<'a> {
     part: PartIndex,
@@ -21,12 +21,12 @@ struct Holder<'a> {
 }
 
 impl OwnedJob {
-    fn stock_report(&self, part: PartIndex, stock: usize) -> Option<&StockReport> {
+    fn pool_report(&self, part: PartIndex, stock: usize) -> Option<&StockReport> {
         self.report(usize::from(part.0))?.stocks.get(stock)
     }
 
-    /// The orders for a part, one for each stock; none unless it shares some.
-    pub(super) fn stock_orders(
+    /// The orders for a part, one for each work pool; none unless it shares some.
+    pub(super) fn pool_orders(
         &self,
         job: &Job,
         part: PartIndex,
@@ -42,7 +42,7 @@ impl OwnedJob {
         let orders = target.stocks.iter().enumerate().map(|(stock, share)| {
             let holders = job.current_parts().filter(is_there).map(|part| Holder {
                 part,
-                report: self.stock_report(part, stock),
+                report: self.pool_report(part, stock),
                 is_silent: is_silent(part),
             });
             let order = || order_for(part, &holders.collect::<Vec<_>>());
@@ -58,7 +58,7 @@ impl OwnedJob {
         let sent = |source: DataIndex| reported.iter().find(|it| it.source == source);
         let stocks = Stock::of(&self.plan).into_iter().zip(&target.stocks).enumerate();
         let all = stocks.flat_map(|(index, (stock, share))| {
-            let reports = job.current_parts().filter_map(|part| self.stock_report(part, index));
+            let reports = job.current_parts().filter_map(|part| self.pool_report(part, index));
             let transfers = reports.flat_map(|report| &report.transfers);
             let transfers: BTreeMap<_, _> =
                 transfers.map(|it| ((it.from, it.number), it)).collect();
@@ -104,7 +104,7 @@ fn order_for(part: PartIndex, holders: &[Holder<'_>]) -> StockOrder {
     });
     let cessions = wanting.filter_map(|(to, &StockReport { want, .. })| {
         let able = reports().filter(|(it, report)| {
-            // Two parts that each lack one stock of a workflow must not keep swapping them.
+            // Two parts that each lack one work pool of a workflow must not keep swapping them.
             let may_give = report.want == Want::Nothing || (report.free > 0 && to.part < it.part);
             let has_some = report.free > 0 || (report.is_held && want == Want::Now);
             it.part != to.part && !it.is_silent && (may_give || want > report.want) && has_some

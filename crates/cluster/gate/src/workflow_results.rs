@@ -35,21 +35,22 @@ struct End<'a> {
 impl Gate {
     /// Whether the parts of a job have shares of the same load.
     pub(crate) fn is_shared(&self, job: JobId) -> bool {
-        let (Some(state), Some(live)) = (self.state.jobs.get(&job), self.live.get(&job)) else {
+        let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get(&job))
+        else {
             return false;
         };
-        live.plan().run.split != Split::Each && state.latest_parts().count() > 1
+        owned.plan().run.split != Split::Each && state.latest_parts().count() > 1
     }
 
     /// The stop for all datacenters, if a script has called `exec.test.abort()` in one of them.
     pub(super) fn abort_of_script(&self, job: JobId) -> Option<(StopReason, StopMode)> {
-        let (state, live) = (self.state.jobs.get(&job)?, self.live.get(&job)?);
-        if live.plan().scripts.is_empty() || !self.is_shared(job) {
+        let (state, owned) = (self.state.jobs.get(&job)?, self.owned_jobs.get(&job)?);
+        if owned.plan().scripts.is_empty() || !self.is_shared(job) {
             return None;
         }
         let mut ends = state.parts.iter().enumerate().flat_map(|(index, (_, end))| {
-            let workflows = (0..).map(WorkflowIndex).take(live.plan().workflows.len());
-            workflows.filter_map(move |it| end_in(it, live.report(index), end.as_ref()))
+            let workflows = (0..).map(WorkflowIndex).take(owned.plan().workflows.len());
+            workflows.filter_map(move |it| end_in(it, owned.report(index), end.as_ref()))
         });
         ends.find_map(|end| {
             let EndStatus::Failed { cause: FailureCause::Test { message, abort } } = end.status
@@ -62,23 +63,24 @@ impl Gate {
     }
 
     /// The workflows that have ended in all datacenters, and whose result this part still lacks.
-    pub(crate) fn settled(&self, part: PartId) -> Vec<WorkflowResult> {
+    pub(crate) fn missing_workflow_results(&self, part: PartId) -> Vec<WorkflowResult> {
         let job = part.job;
-        let (Some(state), Some(live)) = (self.state.jobs.get(&job), self.live.get(&job)) else {
+        let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get(&job))
+        else {
             return Vec::new();
         };
-        let Some(report) = live.report(usize::from(part.part.0)) else { return Vec::new() };
+        let Some(report) = owned.report(usize::from(part.part.0)) else { return Vec::new() };
         if !self.is_shared(job) {
             return Vec::new();
         }
         let parts: Vec<(Option<&PartReport>, Option<&PartEnd>)> =
             (state.latest_parts().map(|part| usize::from(part.0)))
-                .map(|index| (live.report(index), state.parts[index].1.as_ref()))
+                .map(|index| (owned.report(index), state.parts[index].1.as_ref()))
                 .collect();
         let is_unheard = |workflow: &WorkflowIndex| !report.settled.contains(workflow);
-        let waited_for = waited_for(live.plan());
+        let waited_for = waited_for(owned.plan());
         let unheard = waited_for.into_iter().filter(is_unheard);
-        unheard.filter_map(|workflow| settle(live.plan(), workflow, &parts)).collect()
+        unheard.filter_map(|workflow| settle(owned.plan(), workflow, &parts)).collect()
     }
 }
 

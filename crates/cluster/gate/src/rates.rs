@@ -76,31 +76,31 @@ impl RateTracker {
 
     /// Sums the newest second of the `running` attempts.
     #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
-    pub(crate) fn present(
+    pub(crate) fn current_rates(
         &self,
         now: Time,
         running: impl Iterator<Item = AttemptId>,
     ) -> CurrentRates {
-        let mut present = CurrentRates::default();
+        let mut current = CurrentRates::default();
         for attempt in running {
             let newest = self.0.get(&attempt).and_then(|it| Some((it, it.windows.back()?)));
             let is_fresh =
                 |(it, last): &(&RecentWindows, &Window)| now < it.heard + last.length * 2 + SECOND;
             let Some((recent, last)) = newest.filter(is_fresh) else {
-                present.lacks_data = true;
+                current.lacks_data = true;
                 continue;
             };
             let seconds = recent.windows.iter().map(|it| it.length).sum::<Duration>().as_secs_f64();
             for window in &recent.windows {
-                present.iterations += window.iterations as f64 / seconds;
+                current.iterations += window.iterations as f64 / seconds;
                 for (step, started) in &window.requests {
-                    *present.requests.entry(step.clone()).or_default() += *started as f64 / seconds;
+                    *current.requests.entry(step.clone()).or_default() += *started as f64 / seconds;
                 }
             }
-            present.in_flight += u64::from(last.in_flight);
-            present.oldest = present.oldest.max(last.oldest);
+            current.in_flight += u64::from(last.in_flight);
+            current.oldest = current.oldest.max(last.oldest);
         }
-        present
+        current
     }
 }
 
@@ -135,22 +135,22 @@ mod tests {
     fn attempts_that_are_seconds_apart_add_up_and_a_silent_one_leaves_no_data() {
         let at = |seconds| Time::ZERO + SECOND * seconds;
         let both = || [attempt(0), attempt(1)].into_iter();
-        let mut pace = RateTracker::default();
+        let mut rates = RateTracker::default();
         for second in 0..5 {
-            pace.add(at(second), &delta(0, u64::from(second) + 20), SECOND);
-            pace.add(at(second), &delta(1, u64::from(second)), SECOND);
+            rates.add(at(second), &delta(0, u64::from(second) + 20), SECOND);
+            rates.add(at(second), &delta(1, u64::from(second)), SECOND);
         }
 
-        let present = pace.present(at(5), both());
-        assert_eq!(present.requests.values().collect::<Vec<_>>(), [&50.0]);
+        let current = rates.current_rates(at(5), both());
+        assert_eq!(current.requests.values().collect::<Vec<_>>(), [&50.0]);
         assert_eq!(
-            (present.lacks_data, present.in_flight, present.oldest),
+            (current.lacks_data, current.in_flight, current.oldest),
             (false, 50, SECOND * 2)
         );
 
-        pace.add(at(8), &delta(0, 28), SECOND);
-        assert!(pace.present(at(8), both()).lacks_data);
-        let present = pace.present(at(8), both().take(1));
-        assert_eq!((present.lacks_data, present.requests.values().sum()), (false, 25.0));
+        rates.add(at(8), &delta(0, 28), SECOND);
+        assert!(rates.current_rates(at(8), both()).lacks_data);
+        let current = rates.current_rates(at(8), both().take(1));
+        assert_eq!((current.lacks_data, current.requests.values().sum()), (false, 25.0));
     }
 }
