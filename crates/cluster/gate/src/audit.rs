@@ -7,87 +7,95 @@ use crate::state::Entry;
 
 /// Describes an entry that took effect.
 pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
-    let new = |what: &str| Decision::new(index, what);
-    let of = |what: &str, job: &JobId| Decision { job: Some(*job), ..new(what) };
+    let about_cluster = |what: &str| Decision::new(index, what);
+    let about_job = |what: &str, job: &JobId| Decision { job: Some(*job), ..about_cluster(what) };
+
     match entry {
         Entry::SessionOpened { gate, .. } => {
-            Decision { node: Some(*gate), ..new("gate_takes_part") }
+            Decision { node: Some(*gate), ..about_cluster("gate_takes_part") }
         }
         Entry::SessionEnded { gate, has_left, .. } => {
             let what = if *has_left { "gate_left" } else { "gate_gone" };
-            Decision { node: Some(*gate), ..new(what) }
+            Decision { node: Some(*gate), ..about_cluster(what) }
         }
+
         Entry::JobAccepted { job, key, name, parts, .. } => {
             let datacenters: Vec<&str> =
                 parts.iter().map(|part| part.datacenter.as_str()).collect();
             let detail = format!("{name} for {}", datacenters.join(", "));
-            Decision { by: Some(key.client.to_string()), detail, ..of("job_accepted", job) }
+            Decision { by: Some(key.client.to_string()), detail, ..about_job("job_accepted", job) }
         }
         Entry::OwnerMoved { job, to, .. } => {
-            Decision { node: Some(*to), ..of("job_handed_over", job) }
+            Decision { node: Some(*to), ..about_job("job_handed_over", job) }
         }
-        Entry::StartAsked { job, .. } => of("job_start_asked", job),
+        Entry::StartAsked { job, .. } => about_job("job_start_asked", job),
         Entry::PartMoved { job, part, to, returned, .. } => {
             let why = if returned.is_some() { ", returned" } else { "" };
             let detail = format!("part {} to {to}{why}", part.0);
-            Decision { detail, ..of("part_moved", job) }
+            Decision { detail, ..about_job("part_moved", job) }
         }
         Entry::PartContinued { job, part, to, .. } => Decision {
             detail: format!("part {} to {to}, given up", part.0),
-            ..of("part_moved", job)
+            ..about_job("part_moved", job)
         },
-        Entry::JobStarted { job, .. } => of("job_started", job),
+        Entry::JobStarted { job, .. } => about_job("job_started", job),
+
         Entry::CancelAsked { job, by, mode, .. } => {
             let detail = format!("{mode:?}").to_lowercase();
-            Decision { by: Some(by.clone()), detail, ..of("cancel_asked", job) }
+            Decision { by: Some(by.clone()), detail, ..about_job("cancel_asked", job) }
         }
         Entry::WorkflowCancelAsked { job, workflow, by } => {
             let detail = format!("workflow {}", workflow.0);
-            Decision { by: Some(by.clone()), detail, ..of("workflow_cancel_asked", job) }
+            Decision { by: Some(by.clone()), detail, ..about_job("workflow_cancel_asked", job) }
         }
         Entry::Steered { job, steer, .. } => {
             let pause = steer.pause.map(|pause| if pause { "pause" } else { "resume" }.to_owned());
             let amounts = steer.amounts.iter();
             let amounts =
                 amounts.map(|(index, amount)| format!("workflow {} to {amount}", index.0));
-            let all: Vec<String> = pause.into_iter().chain(amounts).collect();
+            let changes: Vec<String> = pause.into_iter().chain(amounts).collect();
             let by = Some(steer.by.clone());
-            Decision { by, detail: all.join(", "), ..of("job_steered", job) }
+            Decision { by, detail: changes.join(", "), ..about_job("job_steered", job) }
         }
-        Entry::ThresholdBroken { job, expression, .. } => {
-            Decision { detail: expression.clone(), ..of("threshold_broken", job) }
+
+        Entry::ThresholdFailed { job, expression, .. } => {
+            Decision { detail: expression.clone(), ..about_job("threshold_broken", job) }
         }
-        Entry::LimitReached { job, .. } => of("limit_reached", job),
+        Entry::LimitReached { job, .. } => about_job("limit_reached", job),
         Entry::PartEnded { job, part, end, .. } => {
             let missing = if end.is_missing { ", never reported" } else { "" };
             let detail = format!("part {}: {}{missing}", part.0, end.status.as_str());
-            Decision { detail, ..of("part_ended", job) }
+            Decision { detail, ..about_job("part_ended", job) }
         }
         Entry::JobEnded { job, status, .. } => {
-            Decision { detail: status.as_str().to_owned(), ..of("job_ended", job) }
+            Decision { detail: status.as_str().to_owned(), ..about_job("job_ended", job) }
         }
+
         Entry::Marked(Mark { job, by, what, .. }) => {
             let (what, detail) = match what {
                 Remark::Baseline { name } => ("baseline_set", name.clone()),
                 Remark::Note { text, .. } => ("run_noted", text.clone()),
             };
-            Decision { by: Some(by.to_string()), detail, ..of(what, job) }
+            Decision { by: Some(by.to_string()), detail, ..about_job(what, job) }
         }
-        Entry::JobForgotten { job } => of("job_forgotten", job),
+        Entry::JobForgotten { job } => about_job("job_forgotten", job),
         // Never audited, because it has no effect.
-        Entry::JobSought { job } => of("job_sought", job),
+        Entry::ReadBarrier { job } => about_job("job_sought", job),
+
         Entry::NodeRemoved { node, by, .. } => {
-            Decision { node: Some(*node), by: Some(by.clone()), ..new("node_removed") }
+            Decision { node: Some(*node), by: Some(by.clone()), ..about_cluster("node_removed") }
         }
         Entry::Resized { datacenter, count, by, .. } => {
             let detail = match datacenter {
                 Some(datacenter) => format!("{count} of the managers of {datacenter}"),
                 None => format!("{count} of the gates"),
             };
-            Decision { by: Some(by.clone()), detail, ..new("voters_set") }
+            Decision { by: Some(by.clone()), detail, ..about_cluster("voters_set") }
         }
-        Entry::HistoryImported { gate, by } => {
-            Decision { node: Some(*gate), by: Some(by.clone()), ..new("history_restored") }
-        }
+        Entry::HistoryImported { gate, by } => Decision {
+            node: Some(*gate),
+            by: Some(by.clone()),
+            ..about_cluster("history_restored")
+        },
     }
 }

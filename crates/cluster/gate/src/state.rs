@@ -1,7 +1,21 @@
-//! The replicated state of the gates' ledger.
+//! The replicated state of the gates' ledger, and the entries that change it.
 //!
-//! `apply` is total and deterministic, and contains all rules for conflicting entries.
+//! A [`Job`] goes through these phases:
+//!
+//! | Phase | Entered by | Recorded in |
+//! |---|---|---|
+//! | Its parts are offered | [`Entry::JobAccepted`] | `parts` |
+//! | Starting | [`Entry::StartAsked`] | `is_starting` |
+//! | Running | [`Entry::JobStarted`] | `started` |
+//! | Stopping early | a cancel, a failed threshold, or the deadline | [`Job::stop`] |
+//! | Waiting for the last metrics | the last [`Entry::PartEnded`] | `parts` |
+//! | Ended | [`Entry::JobEnded`] | `ended` |
+//! | Removed from the state | [`Entry::JobForgotten`] | |
+//!
+//! A job can skip phases, for example if it is cancelled before its start. It goes back to the
+//! first phase only if its single datacenter returns the part.
 
+mod apply;
 mod steer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +30,6 @@ use hyperscale_wire::{Gap, Inherited, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
 pub use self::steer::Steer;
-use crate::ring::owner;
 
 /// An entry of the gates' ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -107,7 +120,8 @@ pub enum Entry {
         steer: Steer,
     },
     /// A threshold with `abort` failed.
-    ThresholdBroken {
+    #[serde(rename = "ThresholdBroken")]
+    ThresholdFailed {
         job: JobId,
         fence: Fence,
         /// Expression as written in the test.
@@ -142,7 +156,8 @@ pub enum Entry {
     JobForgotten { job: JobId },
     /// Has no effect. A gate proposes this when it receives a message about an unknown job: after
     /// the commit, it has seen all earlier entries, so it knows whether the job exists.
-    JobSought { job: JobId },
+    #[serde(rename = "JobSought")]
+    ReadBarrier { job: JobId },
     /// A node was permanently removed from the cluster.
     NodeRemoved {
         /// A gate, or a manager of a datacenter.
@@ -198,7 +213,8 @@ pub struct Target {
     /// Available share of all unique rows: all of them, unless each datacenter runs the whole load.
     pub rows: Slice,
     /// Its first share of each work pool; empty if counted work has fixed shares.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "stocks", default, skip_serializing_if = "Vec::is_empty")]
+    // RENAME: work_pools
     pub stocks: Vec<StockShare>,
     /// The part whose load it continues, with the progress of each workflow there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -260,6 +276,20 @@ pub struct PartEnd {
 }
 
 impl PartEnd {
+    /// An end with only a status: no gaps, used rows, or metrics to wait for.
+    pub(crate) const fn new(status: EndStatus) -> Self {
+        Self {
+            status,
+            is_missing: false,
+            loss: None,
+            was_returned: false,
+            gaps: Vec::new(),
+            rows: Vec::new(),
+            late_requests: 0,
+            attempts: Vec::new(),
+        }
+    }
+
     /// Whether the part was replaced by one in another datacenter.
     #[must_use]
     pub const fn is_move(&self) -> bool {
@@ -336,7 +366,8 @@ pub struct Job {
     /// Load changes in order, each with its version, which is the index of its entry.
     pub steers: Vec<(u64, Steer)>,
     /// Expression of the threshold that aborted the job.
-    pub broken: Option<String>,
+    #[serde(rename = "broken")]
+    pub failed_threshold: Option<String>,
     /// The job exceeded its deadline.
     pub is_over_limit: bool,
     /// Final status.
@@ -357,18 +388,53 @@ pub struct JobEnd {
 }
 
 impl Job {
+    /// The datacenter of a part, with its share of the load.
+    pub(crate) fn target(&self, part: PartIndex) -> Option<&Target> {
+        self.parts.get(usize::from(part.0)).map(|(target, _)| target)
+    }
+
+    /// The committed end of a part, if it has ended.
+    pub(crate) fn part_end(&self, part: PartIndex) -> Option<&PartEnd> {
+        self.parts.get(usize::from(part.0)).and_then(|(_, end)| end.as_ref())
+    }
+
+    /// The ends of all parts that have ended.
+    pub(crate) fn part_ends(&self) -> impl Iterator<Item = &PartEnd> {
+        self.parts.iter().filter_map(|(_, end)| end.as_ref())
+    }
+
+    /// Whether a part exists and has not ended.
+    pub(crate) fn is_open(&self, part: PartIndex) -> bool {
+        self.parts.get(usize::from(part.0)).is_some_and(|(_, end)| end.is_none())
+    }
+
+    pub(crate) fn has_open_parts(&self) -> bool {
+        self.parts.iter().any(|(_, end)| end.is_none())
+    }
+
+    /// Whether a part was ended without a report from its datacenter.
+    pub(crate) fn is_given_up(&self, part: PartIndex) -> bool {
+        self.part_end(part).is_some_and(|end| end.is_missing)
+    }
+
+    /// The name of each part's datacenter, by the index of the part.
+    pub(crate) fn datacenter_names(&self) -> Vec<&str> {
+        self.parts.iter().map(|(target, _)| target.datacenter.as_str()).collect()
+    }
+
     /// Whether a part was replaced by one in another datacenter.
     #[must_use]
     pub fn is_moved(&self, part: PartIndex) -> bool {
-        let end = self.parts.get(usize::from(part.0)).and_then(|(_, end)| end.as_ref());
-        end.is_some_and(PartEnd::is_move)
+        self.part_end(part).is_some_and(PartEnd::is_move)
     }
 
     /// Whether a datacenter was offered a part of this job and did not return it.
     #[must_use]
     pub fn has_tried(&self, datacenter: &DatacenterId) -> bool {
-        let was_returned = |end: &Option<PartEnd>| end.as_ref().is_some_and(|e| e.was_returned);
-        self.parts.iter().any(|(t, end)| t.datacenter == *datacenter && !was_returned(end))
+        let was_returned = |end: &Option<PartEnd>| end.as_ref().is_some_and(|end| end.was_returned);
+        self.parts
+            .iter()
+            .any(|(target, end)| target.datacenter == *datacenter && !was_returned(end))
     }
 
     /// The parts that were not moved elsewhere, by their index.
@@ -381,8 +447,8 @@ impl Job {
     #[must_use]
     pub fn successor(&self, part: PartIndex) -> Option<(PartIndex, &[Inherited])> {
         (0..).map(PartIndex).zip(&self.parts).find_map(|(index, (target, _))| {
-            let (of, workflows) = target.continues.as_ref()?;
-            (*of == part).then_some((index, workflows.as_slice()))
+            let (predecessor, workflows) = target.continues.as_ref()?;
+            (*predecessor == part).then_some((index, workflows.as_slice()))
         })
     }
 
@@ -400,7 +466,7 @@ impl Job {
     /// Whether the whole job must stop, for any reason.
     #[must_use]
     pub const fn is_stopping(&self) -> bool {
-        self.cancel.is_some() || self.broken.is_some() || self.is_over_limit
+        self.cancel.is_some() || self.failed_threshold.is_some() || self.is_over_limit
     }
 
     /// Reason and mode of the job's stop. A client's request takes precedence over a threshold.
@@ -409,7 +475,7 @@ impl Job {
         if let Some((by, mode)) = &self.cancel {
             return Some((StopReason::Cancelled { by: by.clone() }, *mode));
         }
-        if let Some(expression) = &self.broken {
+        if let Some(expression) = &self.failed_threshold {
             let expression = expression.clone();
             return Some((StopReason::Threshold { expression }, StopMode::Graceful));
         }
@@ -451,6 +517,11 @@ impl State {
         self.keys.binary_search_by(|(known, _)| known.cmp(key)).ok().map(|at| self.keys[at].1)
     }
 
+    /// Whether a job has ended or is unknown, as it is once it has been forgotten.
+    pub(crate) fn is_over(&self, job: JobId) -> bool {
+        self.jobs.get(&job).is_none_or(|job| job.ended.is_some())
+    }
+
     /// Whether a node was removed.
     #[must_use]
     pub fn is_removed(&self, node: NodeId) -> bool {
@@ -475,241 +546,6 @@ impl State {
         match (self.first_sessions.get(&gate), self.jobs.get(&job)) {
             (Some(first), Some(job)) => *first < job.accepted_in,
             _ => false,
-        }
-    }
-
-    /// Applies a committed entry.
-    pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
-        self.applied = index;
-        match self.try_apply(Fence(index), entry) {
-            Some(()) => Applied::Changed,
-            None => Applied::Ignored,
-        }
-    }
-
-    /// `None` if the entry no longer fits.
-    fn try_apply(&mut self, fence: Fence, entry: &Entry) -> Option<()> {
-        match entry {
-            Entry::SessionOpened { gate, incarnation } => {
-                let is_newer = self.sessions.get(gate).is_none_or(|known| known < incarnation);
-                (is_newer && !self.is_removed(*gate)).then_some(())?;
-                self.sessions.insert(*gate, *incarnation);
-                self.first_sessions.entry(*gate).or_insert(fence.0);
-                self.assign(fence, |owner, sessions| {
-                    owner == *gate || !sessions.contains_key(&owner)
-                });
-            }
-            Entry::SessionEnded { gate, incarnation, .. } => {
-                (self.sessions.get(gate)? == incarnation).then_some(())?;
-                self.sessions.remove(gate);
-                self.assign(fence, |owner, _| owner == *gate);
-            }
-            Entry::JobAccepted { job, key, plan, name, at, sealed, parts, left_out } => {
-                let position = self.keys.binary_search_by(|(known, _)| known.cmp(key)).err()?;
-                let gate = owner(*job, self.sessions.keys().copied())?;
-                self.keys.insert(position, (key.clone(), *job));
-                self.jobs.insert(
-                    *job,
-                    Job {
-                        key: key.clone(),
-                        plan: *plan,
-                        name: name.clone(),
-                        accepted: *at,
-                        accepted_in: fence.0,
-                        gate,
-                        fence,
-                        sealed: sealed.clone(),
-                        is_starting: false,
-                        waits_from: *at,
-                        started: None,
-                        parts: parts.iter().map(|target| (target.clone(), None)).collect(),
-                        left_out: left_out.clone(),
-                        cancel: None,
-                        stopped_at: None,
-                        stopped_workflows: Vec::new(),
-                        steers: Vec::new(),
-                        broken: None,
-                        is_over_limit: false,
-                        ended: None,
-                    },
-                );
-            }
-            Entry::OwnerMoved { job, fence: held, to } => {
-                self.sessions.contains_key(to).then_some(())?;
-                let job = self.owned(*job, *held)?;
-                (job.gate != *to).then_some(())?;
-                (job.gate, job.fence) = (*to, fence);
-            }
-            Entry::StartAsked { job, fence } => {
-                let job = self.owned(*job, *fence)?;
-                (!job.is_starting).then_some(())?;
-                job.is_starting = true;
-            }
-            Entry::PartMoved { job, fence, part, to, returned } => {
-                let job = self.owned(*job, *fence)?;
-                let may_move = match returned {
-                    // If there is no other by now, it goes back to where it was.
-                    Some(_) => job.current_parts().count() == 1,
-                    None => !job.is_starting && !job.has_tried(to),
-                };
-                let (target, end) = job.parts.get_mut(usize::from(part.0))?;
-                (may_move && end.is_none()).then_some(())?;
-                let status = EndStatus::Skipped { because: format!("its part moved to {to}") };
-                *end = Some(PartEnd {
-                    status,
-                    is_missing: false,
-                    loss: None,
-                    was_returned: returned.is_some(),
-                    gaps: Vec::new(),
-                    rows: Vec::new(),
-                    late_requests: 0,
-                    attempts: Vec::new(),
-                });
-                let target = Target { datacenter: to.clone(), ..target.clone() };
-                job.parts.push((target, None));
-                if let Some(at) = returned {
-                    (job.is_starting, job.started, job.waits_from) = (false, None, *at);
-                }
-            }
-            Entry::PartContinued { job, fence, part, end, to, workflows } => {
-                let job = self.owned(*job, *fence)?;
-                let (target, known) = job.parts.get_mut(usize::from(part.0))?;
-                known.is_none().then(|| *known = Some(end.clone()))?;
-                let continues = Some((*part, workflows.clone()));
-                let target = Target { datacenter: to.clone(), continues, ..target.clone() };
-                job.parts.push((target, None));
-            }
-            Entry::JobStarted { job, fence, part, at } => {
-                let job = self.owned(*job, *fence)?;
-                (job.started.is_none() && !job.is_moved(*part)).then_some(())?;
-                job.started = Some(*at);
-            }
-            Entry::CancelAsked { job, by, mode, at } => {
-                let job = self.live(*job)?;
-                job.stopped_at.get_or_insert(*at);
-                match &mut job.cancel {
-                    Some((_, known)) if *known >= *mode => return None,
-                    Some((_, known)) => *known = *mode,
-                    None => job.cancel = Some((by.clone(), *mode)),
-                }
-            }
-            Entry::WorkflowCancelAsked { job, workflow, by } => {
-                let job = self.live(*job)?;
-                let is_new = !job.stopped_workflows.iter().any(|(known, _)| known == workflow);
-                is_new.then_some(())?;
-                job.stopped_workflows.push((*workflow, by.clone()));
-            }
-            Entry::Steered { job, base, steer } => {
-                let job = self.live(*job)?;
-                let fits = job.steering_version() == *base && job.steers.len() < STEERS_MAX;
-                fits.then(|| job.steers.push((fence.0, steer.clone())))?;
-            }
-            Entry::ThresholdBroken { job, fence, expression, at } => {
-                let job = self.owned(*job, *fence)?;
-                (!job.is_stopping()).then_some(())?;
-                (job.broken, job.stopped_at) = (Some(expression.clone()), Some(*at));
-            }
-            Entry::LimitReached { job, fence } => {
-                let job = self.owned(*job, *fence)?;
-                (!job.is_stopping()).then_some(())?;
-                job.is_over_limit = true;
-            }
-            Entry::PartEnded { job, fence, part, end } => {
-                let job = self.owned(*job, *fence)?;
-                let (_, known) = job.parts.get_mut(usize::from(part.0))?;
-                known.is_none().then_some(())?;
-                *known = Some(end.clone());
-            }
-            Entry::JobEnded {
-                job,
-                fence,
-                result,
-                status,
-                verdict,
-                is_inconclusive,
-                partial,
-                at,
-            } => {
-                let job = self.owned(*job, *fence)?;
-                job.parts.iter().all(|(_, end)| end.is_some()).then_some(())?;
-                job.ended = Some(JobEnd {
-                    status: status.clone(),
-                    verdict: if *is_inconclusive { Verdict::Inconclusive } else { *verdict },
-                    partial: *partial,
-                    at: *at,
-                    result: *result,
-                });
-            }
-            Entry::JobForgotten { job } => {
-                let known = self.jobs.get(job).filter(|job| job.ended.is_some())?;
-                if let Ok(position) = self.keys.binary_search_by(|(key, _)| key.cmp(&known.key)) {
-                    self.keys.remove(position);
-                }
-                self.jobs.remove(job);
-            }
-            Entry::Marked(mark) => {
-                (!self.marks.contains(mark)).then_some(())?;
-                if self.marks.len() >= ANNOTATIONS_MAX {
-                    self.marks.remove(0);
-                }
-                self.marks.push(mark.clone());
-            }
-            Entry::JobSought { .. } => return None,
-            Entry::HistoryImported { .. } => {}
-            Entry::Resized { datacenter, base, count, nodes, .. } => {
-                let version = self.wanted(datacenter.as_ref()).map_or(0, |known| known.version);
-                (version == *base).then_some(())?;
-                let wanted = WantedVoters { version: fence.0, count: *count, nodes: nodes.clone() };
-                self.wanted.retain(|(of, _)| of != datacenter);
-                self.wanted.push((datacenter.clone(), wanted));
-            }
-            Entry::NodeRemoved { node, datacenter, voters, .. } => {
-                (!self.is_removed(*node)).then_some(())?;
-                if let (Some(count), None) = (*voters, self.wanted(datacenter.as_ref())) {
-                    let wanted = WantedVoters { version: fence.0, count, nodes: BTreeSet::new() };
-                    self.wanted.push((datacenter.clone(), wanted));
-                }
-                if self.removed.len() >= REMOVED_MAX {
-                    self.removed.remove(0);
-                }
-                self.removed.push((*node, datacenter.clone()));
-                self.first_sessions.remove(node);
-                if self.sessions.remove(node).is_some() {
-                    self.assign(fence, |owner, _| owner == *node);
-                }
-            }
-        }
-        Some(())
-    }
-
-    fn live(&mut self, job: JobId) -> Option<&mut Job> {
-        self.jobs.get_mut(&job).filter(|job| job.ended.is_none())
-    }
-
-    /// A running job, if `fence` is its current fencing token.
-    fn owned(&mut self, job: JobId, fence: Fence) -> Option<&mut Job> {
-        self.live(job).filter(|job| job.fence == fence)
-    }
-
-    /// Reassigns each running job for whose owner `concerns` is true.
-    fn assign(
-        &mut self,
-        fence: Fence,
-        concerns: impl Fn(NodeId, &BTreeMap<NodeId, Incarnation>) -> bool,
-    ) {
-        let live = self.jobs.iter_mut().filter(|(_, job)| job.ended.is_none());
-        for (&id, job) in live {
-            if !concerns(job.gate, &self.sessions) {
-                continue;
-            }
-            // A restarted gate keeps its jobs, since it has their metrics.
-            let next = match self.sessions.contains_key(&job.gate) {
-                true => Some(job.gate),
-                false => owner(id, self.sessions.keys().copied()),
-            };
-            if let Some(next) = next {
-                (job.gate, job.fence) = (next, fence);
-            }
         }
     }
 }
