@@ -19,38 +19,47 @@ impl Gate {
             gate: self.config.node,
             gates: self.gate_views(now),
             quorum: self.quorum_view(),
-            datacenters: (self.datacenters.datacenter_views(now).into_iter())
-                .map(|view| {
-                    let (leader, heard) = self.datacenters.leader_and_last_status(&view.datacenter);
-                    let ago = now.since(heard).as_millis();
-                    let status = self.datacenters.status_of(&view.datacenter);
-                    let voters = status.map(|status| status.voters.clone()).unwrap_or_default();
-                    let members = self.members_of(now, Some(&view.datacenter)).unwrap_or_default();
-                    LedDatacenterView {
-                        wanted: self.wanted_count(Some(&view.datacenter)),
-                        reached: members.into_keys().collect(),
-                        standing: self.datacenters.standing(now, &view.datacenter),
-                        view,
-                        voters,
-                        leader: leader.map(|(node, _)| node),
-                        fence: leader.map(|(_, fence)| fence),
-                        heard_ms_ago: u64::try_from(ago).unwrap_or(u64::MAX),
-                    }
-                })
+            datacenters: self
+                .datacenters
+                .datacenter_views(now)
+                .into_iter()
+                .map(|view| self.led_datacenter_view(now, view))
                 .collect(),
             owners: self.owner_views(),
             removed: self.state.removed.iter().map(|(node, _)| *node).collect(),
-            names: (self.node_views(now).into_iter())
+            names: self
+                .node_views(now)
+                .into_iter()
                 .filter(|view| !view.name.is_empty())
                 .map(|view| (view.node, view.name))
                 .collect(),
         }
     }
 
+    /// Adds the leader and the voters to the view of a datacenter.
+    fn led_datacenter_view(&self, now: Time, view: DatacenterView) -> LedDatacenterView {
+        let datacenter = &view.datacenter;
+        let leader = self.datacenters.known_leader(datacenter);
+        let silence = now.since(self.datacenters.last_status_at(datacenter));
+        let status = self.datacenters.status_of(datacenter);
+        let members = self.members_of(now, Some(datacenter)).unwrap_or_default();
+
+        LedDatacenterView {
+            wanted: self.wanted_count(Some(datacenter)),
+            reached: members.into_keys().collect(),
+            standing: self.datacenters.standing(now, datacenter),
+            voters: status.map(|status| status.voters.clone()).unwrap_or_default(),
+            leader: leader.map(|leader| leader.node),
+            fence: leader.map(|leader| leader.fence),
+            heard_ms_ago: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
+            view,
+        }
+    }
+
     /// This gate, then all gates with a session, a link, or a recent message.
     fn gate_views(&self, now: Time) -> Vec<GateView> {
         let own = self.config.node;
-        let told: BTreeMap<NodeId, &PeerStatus> = self.peers.told().collect();
+        let statuses: BTreeMap<NodeId, &PeerStatus> = self.peers.told().collect();
         let mut others: BTreeSet<NodeId> = self.state.sessions.keys().copied().collect();
         others.extend(self.peers.linked());
         others.extend(
@@ -61,29 +70,44 @@ impl Gate {
         );
         others.extend(&self.peers.electorate().voters);
         others.remove(&own);
-        let view = |node: NodeId| GateView {
+
+        let others =
+            others.into_iter().map(|node| self.peer_view(now, node, statuses.get(&node).copied()));
+        std::iter::once(self.own_view()).chain(others).collect()
+    }
+
+    fn own_view(&self) -> GateView {
+        let node = self.config.node;
+        GateView {
             node,
             has_session: self.state.sessions.contains_key(&node),
             votes: self.peers.votes(node),
-            leads: if node == own { self.leads() } else { self.proposals.leader() == Some(node) },
-            is_reached: node == own || self.peers.is_linked(node),
-            software: match node == own {
-                true => SOFTWARE.to_owned(),
-                false => told.get(&node).map_or_else(String::new, |told| told.software.clone()),
-            },
-            name: match node == own {
-                true => self.config.name.clone(),
-                false => told.get(&node).map_or_else(String::new, |told| told.name.clone()),
-            },
-            heard_ms_ago: (if node == own { Some(now) } else { self.sessions.last_message(node) })
-                .map(|at| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX)),
-            certificate_ends: match node == own {
-                true => self.peers.certificate_ends(),
-                false => told.get(&node).and_then(|told| told.certificate_ends),
-            },
+            leads: self.leads(),
+            is_reached: true,
+            software: SOFTWARE.to_owned(),
+            name: self.config.name.clone(),
+            heard_ms_ago: Some(0),
+            certificate_ends: self.peers.certificate_ends(),
             has_history: self.has_history(node),
-        };
-        std::iter::once(own).chain(others).map(view).collect()
+        }
+    }
+
+    /// The view of another gate. `status` is its last heartbeat, if there is one.
+    fn peer_view(&self, now: Time, node: NodeId, status: Option<&PeerStatus>) -> GateView {
+        let silence = self.sessions.last_message(node).map(|at| now.since(at));
+        GateView {
+            node,
+            has_session: self.state.sessions.contains_key(&node),
+            votes: self.peers.votes(node),
+            leads: self.proposals.leader() == Some(node),
+            is_reached: self.peers.is_linked(node),
+            software: status.map_or_else(String::new, |status| status.software.clone()),
+            name: status.map_or_else(String::new, |status| status.name.clone()),
+            heard_ms_ago: silence
+                .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
+            certificate_ends: status.and_then(|status| status.certificate_ends),
+            has_history: self.has_history(node),
+        }
     }
 
     /// Whether this gate recently received messages from enough others for a majority that includes
@@ -104,17 +128,19 @@ impl Gate {
         let Some(job) = self.state.jobs.get(&job).filter(|job| job.ended.is_none()) else {
             return false;
         };
-        let is_in = |view: &DatacenterView| {
+        let has_part = |view: &DatacenterView| {
             job.parts.iter().any(|(target, _)| target.datacenter == view.datacenter)
         };
         let views = self.datacenters.datacenter_views(now);
-        let hears_of_it = views.iter().any(|view| view.is_fresh && is_in(view));
-        !self.peers.is_only_voter() && !hears_of_it && !self.has_quorum(now)
+        let reaches_a_part = views.iter().any(|view| view.is_fresh && has_part(view));
+        !self.peers.is_only_voter() && !reaches_a_part && !self.has_quorum(now)
     }
 
     fn quorum_view(&self) -> QuorumView {
-        let (voters, needed) = (self.peers.voters(), self.peers.majority());
+        let voters = self.peers.voters();
+        let needed = self.peers.majority();
         let reached = self.peers.reached();
+
         let why = match needed.checked_sub(reached).filter(|missing| (1..=voters).contains(missing))
         {
             Some(missing) => Some(format!(
@@ -126,6 +152,7 @@ impl Gate {
             )),
             None => self.why_not_ready(),
         };
+
         let wanted = self.wanted_count(None);
         QuorumView { voters, wanted, needed, reached, can_decide: why.is_none(), why }
     }

@@ -1,30 +1,34 @@
 //! Datacenters as seen by this gate: their leaders, their links, and how well they respond.
+//!
+//! The [`DatacenterRegistry`] holds this knowledge, `probing` keeps it current, and `choice` uses
+//! it to place jobs. If only another gate reaches a datacenter's leader, the route through that
+//! gate is called a *detour*.
 
 mod choice;
 mod health;
 mod outage;
+mod probing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_api::{DatacenterView, Standing};
-use hyperscale_model::{DatacenterId, Fence, JobId, NodeId, Time};
+use hyperscale_model::{DatacenterId, NodeId, Time};
 use hyperscale_resilience::{BreakerConfig, Breakers};
-use hyperscale_wire::{DatacenterStatus, GateToManager, ReachedLeader, Revision};
+use hyperscale_wire::{DatacenterStatus, ReachedLeader, Revision};
 
 use self::health::{health_of, is_idle, placement_health};
 use self::outage::Outage;
 use crate::Gate;
-use crate::federation::{
-    AckValidity, Change, Federation, FederationConfig, Leader, ProbeSeq, Reachability,
-};
-use crate::io::Event;
+use crate::federation::{Federation, FederationConfig, Leader};
 use crate::router::{Candidate, DispatchLatency, Distance, Router};
 
 /// Maximum number of cached node names.
 const NAMES_MAX: usize = 10_000;
 /// Cap on the one-way latency; beyond it, a datacenter is slow rather than distant.
 const ONE_WAY_MAX: Duration = Duration::from_millis(500);
+/// Fraction of `stale_after` for which this gate offers other gates a detour to a silent leader.
+const DETOUR_VALIDITY: f64 = 0.6;
 /// The newest dispatch latency has a weight of 1 / `SMOOTHING` in the moving average.
 const SMOOTHING: u32 = 4;
 
@@ -45,8 +49,15 @@ pub(crate) struct DatacenterRecord {
     failed_at: Option<Time>,
     /// When it was last chosen for a part that waits in another datacenter.
     spilled_at: Option<Time>,
-    /// Smoothed time from offer to acceptance, number of samples, and time of the last one.
-    observed: Option<(Duration, u32, Time)>,
+    observed: Option<ObservedLatency>,
+}
+
+/// The moving average of the time from an offer to its acceptance.
+#[derive(Debug, Clone, Copy)]
+struct ObservedLatency {
+    latency: Duration,
+    samples: u32,
+    measured_at: Time,
 }
 
 /// The known datacenters, the links to their managers, and their responsiveness.
@@ -104,7 +115,7 @@ impl DatacenterRegistry {
     /// The duration of a datacenter's silence, if it is stale and there is no detour.
     pub(crate) fn silence(&self, now: Time, datacenter: &DatacenterId) -> Option<Duration> {
         let has_detour =
-            self.known_leader(datacenter).is_some_and(|l| self.detour(l.node).is_some());
+            self.known_leader(datacenter).is_some_and(|leader| self.detour(leader.node).is_some());
         let heard = self.records.get(datacenter)?.last_status_at;
         (!has_detour && self.is_silent(now, datacenter)).then(|| now.since(heard))
     }
@@ -134,8 +145,8 @@ impl DatacenterRegistry {
     /// datacenter counts as silent: otherwise two gates that lose it together would each rely on
     /// the other.
     fn leaders_reached(&self, now: Time) -> Vec<ReachedLeader> {
-        let recent = self.stale_after.mul_f64(0.6);
-        let fresh = (self.records.iter()).filter(|(name, record)| {
+        let recent = self.stale_after.mul_f64(DETOUR_VALIDITY);
+        let fresh = self.records.iter().filter(|(name, record)| {
             now < record.last_status_at + recent && self.is_fresh(now, name, record)
         });
         let leaders = fresh.filter_map(|(name, record)| {
@@ -150,12 +161,14 @@ impl DatacenterRegistry {
     fn adopt_detours<'a>(
         &mut self,
         now: Time,
-        ways: impl Iterator<Item = (NodeId, &'a [ReachedLeader])>,
+        routes: impl Iterator<Item = (NodeId, &'a [ReachedLeader])>,
     ) {
-        let ways: Vec<(NodeId, &ReachedLeader)> =
-            ways.flat_map(|(gate, reached)| reached.iter().map(move |way| (gate, way))).collect();
+        let routes: Vec<(NodeId, &ReachedLeader)> = routes
+            .flat_map(|(gate, reached)| reached.iter().map(move |leader| (gate, leader)))
+            .collect();
+
         self.detours.clear();
-        for (gate, ReachedLeader { node, fence, status }) in ways {
+        for (gate, ReachedLeader { node, fence, status }) in routes {
             let datacenter = &status.datacenter;
             let record = self.records.entry(datacenter.clone()).or_default();
             record.managers.insert(*node, now);
@@ -163,11 +176,15 @@ impl DatacenterRegistry {
             if record.is_some_and(|record| self.is_fresh(now, datacenter, record)) {
                 continue;
             }
+
+            // A route to a deposed leader is useless.
             let leader = Leader { node: *node, fence: *fence };
             if !self.federation.on_leader(datacenter, leader) {
                 continue;
             }
             self.detours.insert(*node, gate);
+
+            // A relayed status has no list of nodes, so the last known list is kept.
             if let Some(record) = self.records.get_mut(datacenter) {
                 let nodes = record.status.take().map(|status| status.nodes).unwrap_or_default();
                 record.status = Some(DatacenterStatus { nodes, ..status.clone() });
@@ -215,10 +232,12 @@ impl DatacenterRegistry {
         is_needed: impl Fn(&DatacenterId) -> bool,
     ) {
         let linked = &self.managers;
-        let is_here = |manager: &NodeId, met: Time| linked.contains(manager) || now < met + after;
+        let is_present =
+            |manager: &NodeId, last_seen: Time| linked.contains(manager) || now < last_seen + after;
         for record in self.records.values_mut() {
-            record.managers.retain(|manager, met| is_here(manager, *met));
+            record.managers.retain(|manager, last_seen| is_present(manager, *last_seen));
         }
+
         let gone = self.records.iter().filter(|(name, record)| {
             record.managers.is_empty() && now >= record.last_status_at + after && !is_needed(name)
         });
@@ -246,45 +265,50 @@ impl DatacenterRegistry {
         rtt.map_or(Duration::ZERO, |rtt| rtt.mean() / 2).min(ONE_WAY_MAX)
     }
 
+    /// The inputs of the router: all datacenters that have sent a status.
     pub(crate) fn candidates(&self, now: Time) -> Vec<Candidate> {
-        (self.records.iter())
-            .filter_map(|(datacenter, record)| {
-                let status = record.status.as_ref()?;
-                let detector = self.federation.get(datacenter)?;
-                let linked = record.managers.keys().filter(|m| self.managers.contains(m));
-                let resting = linked.clone().filter(|m| self.breakers.rests(now, m)).count();
-                let linked = linked.count();
-                // A detour reaches the leader even if all direct links are down or hang.
-                let has_detour = detector.leader().is_some_and(|l| self.detour(l.node).is_some());
-                let managers = linked + usize::from(has_detour);
-                let distance = detector.rtt().map(|rtt| Distance {
-                    upper_bound: rtt.upper_bound(),
-                    quality: rtt.quality(now),
-                });
-                Some(Candidate {
-                    datacenter: datacenter.clone(),
-                    standing: if has_detour {
-                        Standing::Recovering
-                    } else {
-                        detector.standing(now)
-                    },
-                    health: placement_health(status),
-                    is_stale: now >= record.last_status_at + self.stale_after,
-                    managers: u32::try_from(managers).unwrap_or(u32::MAX),
-                    breakers_open: u32::try_from(resting).unwrap_or(u32::MAX),
-                    distance,
-                    observed: record.observed.map(|(latency, samples, at)| DispatchLatency {
-                        latency,
-                        samples,
-                        age: now.since(at),
-                    }),
-                    cores: status.cores,
-                    free_cores: status.free_cores,
-                    queue: status.queue,
-                    failed_at: record.failed_at,
-                })
-            })
+        self.records
+            .iter()
+            .filter_map(|(datacenter, record)| self.candidate(now, datacenter, record))
             .collect()
+    }
+
+    fn candidate(
+        &self,
+        now: Time,
+        datacenter: &DatacenterId,
+        record: &DatacenterRecord,
+    ) -> Option<Candidate> {
+        let status = record.status.as_ref()?;
+        let detector = self.federation.get(datacenter)?;
+
+        let linked = record.managers.keys().filter(|manager| self.managers.contains(manager));
+        let breakers_open =
+            linked.clone().filter(|manager| self.breakers.rests(now, manager)).count();
+        // A detour reaches the leader even if all direct links are down or hang.
+        let has_detour = detector.leader().is_some_and(|leader| self.detour(leader.node).is_some());
+        let managers = linked.count() + usize::from(has_detour);
+
+        Some(Candidate {
+            datacenter: datacenter.clone(),
+            standing: if has_detour { Standing::Recovering } else { detector.standing(now) },
+            health: placement_health(status),
+            is_stale: now >= record.last_status_at + self.stale_after,
+            managers: u32::try_from(managers).unwrap_or(u32::MAX),
+            breakers_open: u32::try_from(breakers_open).unwrap_or(u32::MAX),
+            distance: detector
+                .rtt()
+                .map(|rtt| Distance { upper_bound: rtt.upper_bound(), quality: rtt.quality(now) }),
+            observed: record.observed.map(|observed| DispatchLatency {
+                latency: observed.latency,
+                samples: observed.samples,
+                age: now.since(observed.measured_at),
+            }),
+            cores: status.cores,
+            free_cores: status.free_cores,
+            queue: status.queue,
+            failed_at: record.failed_at,
+        })
     }
 
     /// Notes that a part is being recalled for this datacenter.
@@ -309,7 +333,8 @@ impl DatacenterRegistry {
     }
 
     pub(crate) fn datacenter_views(&self, now: Time) -> Vec<DatacenterView> {
-        (self.records.iter())
+        self.records
+            .iter()
             .filter_map(|(datacenter, record)| {
                 let status = record.status.as_ref()?;
                 let (health, reason) = health_of(status);
@@ -322,7 +347,10 @@ impl DatacenterRegistry {
                     health,
                     reason,
                     is_idle: is_idle(status),
-                    rtt_ms: (self.federation.get(datacenter).and_then(|detector| detector.rtt()))
+                    rtt_ms: self
+                        .federation
+                        .get(datacenter)
+                        .and_then(|detector| detector.rtt())
                         .and_then(|rtt| u64::try_from(rtt.mean().as_millis()).ok()),
                     demand: status.demand.clone(),
                 })
@@ -330,14 +358,9 @@ impl DatacenterRegistry {
             .collect()
     }
 
-    /// The leader of a datacenter, and the time of its last status.
-    pub(crate) fn leader_and_last_status(
-        &self,
-        datacenter: &DatacenterId,
-    ) -> (Option<(NodeId, Fence)>, Time) {
-        let leader = self.known_leader(datacenter).map(|leader| (leader.node, leader.fence));
-        let record = self.records.get(datacenter);
-        (leader, record.map_or(Time::ZERO, |record| record.last_status_at))
+    /// When a datacenter's leader last sent a status; zero if it never has.
+    pub(crate) fn last_status_at(&self, datacenter: &DatacenterId) -> Time {
+        self.records.get(datacenter).map_or(Time::ZERO, |record| record.last_status_at)
     }
 
     /// The last status from a datacenter's leader, however old.
@@ -368,174 +391,6 @@ impl Gate {
         self.datacenters.records.values().flat_map(|record| record.managers.keys().copied())
     }
 
-    /// Handles a status that a manager sent without a probe.
-    pub(crate) fn on_status(&mut self, now: Time, from: NodeId, status: DatacenterStatus) {
-        let datacenter = status.datacenter.clone();
-        let is_new = self.datacenters.register_manager(now, from, &datacenter);
-        let Some(leader) = claimed_leader(from, &status) else {
-            return self.datacenters.note_follower(now, from, status);
-        };
-        let before = self.datacenters.known_leader(&datacenter);
-        if !self.datacenters.federation.on_leader(&datacenter, leader) {
-            return self.refuse_leader(from, &datacenter, leader);
-        }
-        self.record_status(now, before, status);
-        if is_new || before.is_none() {
-            self.datacenters.next_probe = now; // It gets work only after a probe.
-        }
-    }
-
-    pub(crate) fn on_probe_ack(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        number: u64,
-        status: DatacenterStatus,
-    ) {
-        let datacenter = status.datacenter.clone();
-        self.datacenters.register_manager(now, from, &datacenter);
-        let Some(leader) = claimed_leader(from, &status) else {
-            return self.datacenters.note_follower(now, from, status);
-        };
-        let before = self.datacenters.known_leader(&datacenter);
-        let (acked, change) =
-            self.datacenters.federation.on_ack(now, &datacenter, ProbeSeq(number), leader);
-        if let Some(change) = change {
-            self.report_change(now, &datacenter, change);
-        }
-        match acked {
-            AckValidity::Fresh => self.record_status(now, before, status),
-            AckValidity::Stale if self.datacenters.known_leader(&datacenter) == Some(leader) => {}
-            AckValidity::Stale => self.refuse_leader(from, &datacenter, leader),
-        }
-    }
-
-    fn refuse_leader(&mut self, from: NodeId, datacenter: &DatacenterId, leader: Leader) {
-        if let Some(held) = self.datacenters.known_leader(datacenter) {
-            self.event(Event::StaleFence { from, fence: leader.fence, held: held.fence });
-        }
-    }
-
-    fn record_status(&mut self, now: Time, before: Option<Leader>, status: DatacenterStatus) {
-        let datacenter = status.datacenter.clone();
-        let leader = self.datacenters.known_leader(&datacenter);
-        let is_same = before == leader;
-        let Some(record) = self.datacenters.records.get_mut(&datacenter) else { return };
-        (record.last_status_at, record.outage) = (now, None);
-        let is_older = record.status.as_ref().is_some_and(|last| last.version >= status.version);
-        if is_same && is_older {
-            return;
-        }
-        self.datacenters.learn_names(&status);
-        let Some(record) = self.datacenters.records.get_mut(&datacenter) else { return };
-        let before = record.status.as_ref().map(|status| health_of(status).0);
-        let (health, reason) = health_of(&status);
-        record.status = Some(status);
-        if before != Some(health) {
-            let datacenter = datacenter.clone();
-            self.event(Event::DatacenterHealth { datacenter, health, reason });
-        }
-        self.offer_again(&datacenter);
-    }
-
-    /// Offers the parts again to a new leader, even one known only through another gate. It lacks
-    /// their secrets, which its ledger does not store, and may not know all counted metrics.
-    fn offer_again(&mut self, datacenter: &DatacenterId) {
-        let leader = self.datacenters.known_leader(datacenter);
-        let Some(record) = self.datacenters.records.get_mut(datacenter) else { return };
-        if std::mem::replace(&mut record.offered_to, leader) == leader {
-            return;
-        }
-        for (job, owned) in &mut self.owned_jobs {
-            if let Some(state) = self.state.jobs.get(job) {
-                let parts = state.parts.iter().map(|(target, _)| target.datacenter == *datacenter);
-                owned.offer_again(parts);
-            }
-        }
-    }
-
-    /// Probes the datacenters, and notices those that are silent.
-    pub(crate) fn review_datacenters(&mut self, now: Time) {
-        if now >= self.datacenters.next_probe && !self.datacenters.records.is_empty() {
-            self.datacenters.next_probe = now + self.config.federation.probe_period;
-            let names: Vec<DatacenterId> = self.datacenters.records.keys().cloned().collect();
-            names.iter().for_each(|datacenter| self.probe(now, datacenter));
-            let open = self.state.jobs.values().filter(|job| job.ended.is_none());
-            let needed: BTreeSet<&DatacenterId> =
-                open.flat_map(|job| &job.parts).map(|(target, _)| &target.datacenter).collect();
-            let after = self.config.forget_after;
-            self.datacenters.forget_gone(now, after, |datacenter| needed.contains(datacenter));
-        }
-        for (datacenter, change) in self.datacenters.federation.tick(now) {
-            self.report_change(now, &datacenter, change);
-        }
-        let lost = self.datacenters.federation.iter().filter(|(datacenter, detector)| {
-            detector.reachability() == Reachability::Unreachable
-                && self.datacenters.federation.may_evict(now, datacenter)
-        });
-        let lost = lost.map(|(datacenter, _)| datacenter.clone()).collect();
-        self.peers.set_reach(lost, self.datacenters.leaders_reached(now));
-        self.datacenters.adopt_detours(now, self.peers.reached_by());
-        if !self.datacenters.detours.is_empty() {
-            let all: Vec<DatacenterId> = self.datacenters.records.keys().cloned().collect();
-            all.iter().for_each(|datacenter| self.offer_again(datacenter));
-        }
-    }
-
-    /// Probes the leader or, while that is silent, every manager, since another may lead by now.
-    fn probe(&mut self, now: Time, datacenter: &DatacenterId) {
-        let Some(record) = self.datacenters.records.get(datacenter) else { return };
-        let linked = record.managers.keys().filter(|m| self.datacenters.managers.contains(m));
-        let leader = self.datacenters.leader_of(datacenter);
-        let asked: Vec<NodeId> = match leader {
-            Some(leader) if !self.datacenters.federation.is_leader_silent(now, datacenter) => {
-                vec![leader]
-            }
-            Some(_) | None => linked.copied().collect(),
-        };
-        if asked.is_empty() {
-            self.datacenters.federation.probe(now, datacenter); // Starts the timeout.
-        }
-        let is_silent = self.datacenters.is_silent(now, datacenter);
-        let known = self.datacenters.known_leader(datacenter);
-        let silent_leader =
-            known.filter(|it| is_silent && self.datacenters.detour(it.node).is_none());
-        let silent_leader = silent_leader.map(|leader| (leader.node, leader.fence));
-        for manager in asked {
-            let ProbeSeq(number) = self.datacenters.federation.probe(now, datacenter);
-            let removed = self.removed_of(datacenter);
-            // A gate that is still replaying its log may have an outdated number of voters.
-            let wanted = self.state.wanted(Some(datacenter)).filter(|_| self.takes_part()).cloned();
-            self.send(manager, GateToManager::Probe { number, removed, wanted, silent_leader });
-        }
-    }
-
-    fn report_change(&mut self, now: Time, datacenter: &DatacenterId, change: Change) {
-        self.event(Event::Datacenter { datacenter: datacenter.clone(), change });
-        let Some(record) = self.datacenters.records.get_mut(datacenter) else { return };
-        let was_silent = std::mem::replace(
-            &mut record.is_silent,
-            matches!(change, Change::Suspected | Change::Lost),
-        );
-        let text = match change {
-            Change::Reached if was_silent => format!("{datacenter} responds again"),
-            Change::Reached => return,
-            Change::Suspected => format!("{datacenter} does not respond"),
-            // Each job announces how long it waits.
-            Change::Lost | Change::Healed => return,
-        };
-        let concerned: Vec<JobId> = (self.owned_jobs.keys().copied())
-            .filter(|job| {
-                let parts = self.state.jobs.get(job).map(|job| job.parts.as_slice());
-                let mut parts = parts.unwrap_or_default().iter();
-                parts.any(|(target, end)| target.datacenter == *datacenter && end.is_none())
-            })
-            .collect();
-        for job in concerned {
-            self.add_job_event(now, job, "datacenter", text.clone());
-        }
-    }
-
     /// Whether a majority of gates, including this one, has lost a datacenter, with no detour left.
     pub(crate) fn is_lost(&self, now: Time, datacenter: &DatacenterId) -> bool {
         let is_lost_here = self.datacenters.federation.may_evict(now, datacenter);
@@ -552,16 +407,13 @@ impl Gate {
         }
         if let Some(record) = self.datacenters.records.get_mut(datacenter) {
             record.observed = Some(match record.observed {
-                None => (took, 1, now),
-                Some((known, samples, _)) => {
-                    let smoothed = (known * (SMOOTHING - 1) + took) / SMOOTHING;
-                    (smoothed, samples.saturating_add(1), now)
-                }
+                None => ObservedLatency { latency: took, samples: 1, measured_at: now },
+                Some(previous) => ObservedLatency {
+                    latency: (previous.latency * (SMOOTHING - 1) + took) / SMOOTHING,
+                    samples: previous.samples.saturating_add(1),
+                    measured_at: now,
+                },
             });
         }
     }
-}
-
-fn claimed_leader(from: NodeId, status: &DatacenterStatus) -> Option<Leader> {
-    Some(Leader { node: from, fence: status.leading? })
 }

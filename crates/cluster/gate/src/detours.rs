@@ -24,17 +24,24 @@ impl Gate {
         let Some(owned) = self.owned_jobs.get(&job) else { return };
         let open = state.parts.iter().filter(|(_, end)| end.is_none());
         let open: Vec<&DatacenterId> = open.map(|(target, _)| &target.datacenter).collect();
-        let is_silent = |datacenter: &&&DatacenterId| self.datacenters.is_silent(now, datacenter);
-        if now < owned.owned_since() + OWNED_FOR || !open.iter().any(|d| is_silent(&d)) {
+        let is_any_silent =
+            open.iter().any(|datacenter| self.datacenters.is_silent(now, datacenter));
+        if now < owned.owned_since() + OWNED_FOR || !is_any_silent {
             return;
         }
-        let reaches = |reached: &[ReachedLeader]| {
-            open.iter().all(|name| reached.iter().any(|way| way.status.datacenter == **name))
+
+        let reaches_all = |reached: &[ReachedLeader]| {
+            open.iter().all(|name| reached.iter().any(|leader| leader.status.datacenter == **name))
         };
-        let able = (self.peers.reached_by())
-            .filter(|(gate, reached)| self.state.sessions.contains_key(gate) && reaches(reached))
+        let candidates = self
+            .peers
+            .reached_by()
+            .filter(|(gate, reached)| {
+                self.state.sessions.contains_key(gate) && reaches_all(reached)
+            })
             .map(|(gate, _)| gate);
-        let Some(to) = owner(job, able) else { return };
+        let Some(to) = owner(job, candidates) else { return };
+
         let fence = owned.fence();
         let entry = Entry::OwnerMoved { job, fence, to };
         self.propose(now, ProposalSubject::Job(JobChange::HandOver, job, 0), &entry);
@@ -43,16 +50,16 @@ impl Gate {
     /// Relays a manager's message to the gate that owns its job. Returns it if it is to be handled
     /// here.
     pub(crate) fn pass_up(&mut self, from: NodeId, message: Message) -> Option<Message> {
-        let is_from_manager = message.may_pass(Role::Manager, Role::Gate);
-        let job = message.job().filter(|_| is_from_manager);
-        let state = job.and_then(|job| self.state.jobs.get(&job));
-        let owner = state.filter(|state| state.ended.is_none()).map(|state| state.gate);
-        let other = owner.filter(|owner| *owner != self.config.node);
-        let Some(owner) = other.filter(|owner| self.peers.is_linked(*owner)) else {
-            return Some(message);
-        };
-        self.send(owner, GateToGate::PassUp { from, message: Box::new(message) });
-        None
+        if message.may_pass(Role::Manager, Role::Gate)
+            && let Some(state) = message.job().and_then(|job| self.state.jobs.get(&job))
+            && state.ended.is_none()
+            && state.gate != self.config.node
+            && self.peers.is_linked(state.gate)
+        {
+            self.send(state.gate, GateToGate::PassUp { from, message: Box::new(message) });
+            return None;
+        }
+        Some(message)
     }
 
     /// Relays another gate's command to a manager that it cannot reach.

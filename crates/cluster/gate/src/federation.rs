@@ -3,11 +3,12 @@
 //! A probe that was sent proves nothing, so the timeout starts at the last acknowledgment or, if
 //! there is none, at the first probe.
 //!
-//! ```text
-//! Unknown ──ack──► Reachable ⇄ Suspected ── 30 s ──► Unreachable
-//!    └── 15 s silent ────────────▲   ▲  ack: Reachable    │
-//!                                    └────────────────────┘
-//! ```
+//! | State | After an acknowledgment | After silence (default) |
+//! |---|---|---|
+//! | `Unknown` | `Reachable` | `Suspected` (15 s) |
+//! | `Reachable` | `Reachable` | `Suspected` (15 s) |
+//! | `Suspected` | `Reachable`, but recovering | `Unreachable` (30 s more) |
+//! | `Unreachable` | `Reachable`, but recovering | `Unreachable` |
 //!
 //! The health of a datacenter is a separate value, which acknowledgments contain. Network failures
 //! that affect several datacenters at once are evaluated together ([`Federation::may_evict`]).
@@ -176,10 +177,10 @@ pub(crate) struct FailureDetector {
     open: VecDeque<(ProbeSeq, Time)>,
     /// Times of recent losses and returns, oldest first; at most `flapping_changes`.
     changes: VecDeque<Time>,
-    held_until: Time,
+    flapping_until: Time,
     failed_at: Option<Time>,
     /// Size of the largest group of failures that included its last one.
-    together: Correlation,
+    correlation: Correlation,
 }
 
 impl FailureDetector {
@@ -191,9 +192,9 @@ impl FailureDetector {
             last_probe: ProbeSeq(0),
             open: VecDeque::new(),
             changes: VecDeque::new(),
-            held_until: Time::ZERO,
+            flapping_until: Time::ZERO,
             failed_at: None,
-            together: Correlation::None,
+            correlation: Correlation::None,
         }
     }
 
@@ -214,7 +215,7 @@ impl FailureDetector {
             State::Unknown { .. } => Standing::Unknown,
             State::Suspected { .. } => Standing::Suspected,
             State::Unreachable { .. } => Standing::Unreachable,
-            State::Reachable { .. } if now < self.held_until => Standing::Flapping,
+            State::Reachable { .. } if now < self.flapping_until => Standing::Flapping,
             State::Reachable { outage: Some(outage), .. } if now < outage.over_at => {
                 Standing::Recovering
             }
@@ -234,7 +235,7 @@ impl FailureDetector {
 
     #[cfg(test)]
     pub(crate) const fn correlation(&self) -> Correlation {
-        self.together
+        self.correlation
     }
 
     /// Whether the leader has missed two probes. Another manager may lead then, so all should be
@@ -268,6 +269,8 @@ impl FailureDetector {
         is_current
     }
 
+    /// Handles the response to a probe: measures the round trip, and makes the datacenter
+    /// reachable.
     fn on_ack(
         &mut self,
         now: Time,
@@ -282,6 +285,7 @@ impl FailureDetector {
         let Some(position) = self.open.iter().position(|&(open, _)| open == probe) else {
             return (AckValidity::Stale, None);
         };
+
         if let Some((_, sent_at)) = self.open.remove(position) {
             let rtt = now.since(sent_at);
             match &mut self.rtt {
@@ -289,6 +293,7 @@ impl FailureDetector {
                 None => self.rtt = Some(Rtt::first(now, rtt)),
             }
         }
+
         let change = match self.state {
             State::Reachable { outage, .. } => {
                 self.state = State::Reachable { last_ack: now, outage };
@@ -300,7 +305,7 @@ impl FailureDetector {
             }
             State::Suspected { .. } | State::Unreachable { .. } => {
                 self.count_change(now, config);
-                let over_at = self.held_until.max(now + config.stable_after);
+                let over_at = self.flapping_until.max(now + config.stable_after);
                 let outage = Some(Recovery { over_at });
                 self.state = State::Reachable { last_ack: now, outage };
                 Some(Change::Reached)
@@ -309,10 +314,12 @@ impl FailureDetector {
         (AckValidity::Fresh, change)
     }
 
+    /// Makes the transition that is due by now, if there is one.
     fn tick(&mut self, now: Time, config: &FederationConfig) -> Option<Change> {
         if now < self.next_deadline(config)? {
             return None;
         }
+
         match self.state {
             State::Reachable { last_ack, outage: Some(_) }
                 if now < last_ack + config.silence_max() =>
@@ -336,7 +343,7 @@ impl FailureDetector {
     fn suspect(&mut self, now: Time) -> Option<Change> {
         self.state = State::Suspected { since: now };
         self.failed_at = Some(now);
-        self.together = Correlation::None;
+        self.correlation = Correlation::None;
         Some(Change::Suspected)
     }
 
@@ -360,7 +367,7 @@ impl FailureDetector {
             self.changes.pop_front();
         }
         if self.changes.len() >= config.flapping_changes {
-            self.held_until = now + config.flapping_hold;
+            self.flapping_until = now + config.flapping_hold;
         }
     }
 }
@@ -410,7 +417,9 @@ impl Federation {
 
     /// Applies timeouts, and returns the resulting changes.
     pub(crate) fn tick(&mut self, now: Time) -> Vec<(DatacenterId, Change)> {
-        let changes: Vec<(DatacenterId, Change)> = (self.detectors.iter_mut())
+        let changes: Vec<(DatacenterId, Change)> = self
+            .detectors
+            .iter_mut()
             .filter_map(|(datacenter, detector)| {
                 Some((datacenter.clone(), detector.tick(now, &self.config)?))
             })
@@ -447,7 +456,7 @@ impl Federation {
     #[must_use]
     pub(crate) fn may_evict(&self, now: Time, datacenter: &DatacenterId) -> bool {
         self.get(datacenter).is_some_and(|detector| match detector.state {
-            State::Unreachable { since } if detector.together >= Correlation::Medium => {
+            State::Unreachable { since } if detector.correlation >= Correlation::Medium => {
                 now >= since + self.config.eviction_delay
             }
             State::Unreachable { .. } => true,
@@ -459,13 +468,14 @@ impl Federation {
     /// datacenter can be evicted, since suspicion lasts at least as long.
     fn correlate(&mut self, now: Time) {
         let earliest = now.saturating_sub(self.config.correlated_within);
-        let is_in = |detector: &FailureDetector| {
+        let failed_recently = |detector: &FailureDetector| {
             detector.failed_at.is_some_and(|failed| failed >= earliest)
         };
-        let together =
-            Correlation::of(self.detectors.values().filter(|detector| is_in(detector)).count());
-        for detector in self.detectors.values_mut().filter(|detector| is_in(detector)) {
-            detector.together = detector.together.max(together);
+        let correlation = Correlation::of(
+            self.detectors.values().filter(|detector| failed_recently(detector)).count(),
+        );
+        for detector in self.detectors.values_mut().filter(|detector| failed_recently(detector)) {
+            detector.correlation = detector.correlation.max(correlation);
         }
     }
 }

@@ -179,7 +179,10 @@ impl Ranking {
         requirements: &'a Requirements,
     ) -> impl Iterator<Item = (&'a DatacenterId, Option<Exclusion>)> {
         let is_there = |name: &DatacenterId| self.order.iter().any(|r| r.datacenter == *name);
-        (requirements.named.iter().flatten())
+        requirements
+            .named
+            .iter()
+            .flatten()
             .filter(move |name| !is_there(name))
             .map(|name| (name, self.exclusion(name)))
     }
@@ -261,10 +264,12 @@ pub(crate) fn spill<'a>(
     candidates: &[Candidate],
     ranking: &'a Ranking,
 ) -> impl Iterator<Item = &'a DatacenterId> {
-    let find = |name: &DatacenterId| candidates.iter().find(|c| c.datacenter == *name);
+    let find =
+        |name: &DatacenterId| candidates.iter().find(|candidate| candidate.datacenter == *name);
     let here = find(waiting.datacenter).and_then(|here| here.distance);
+
     let is_worth_it = move |there: &Candidate| {
-        let extra = there.distance.zip(here).map(|(there, here)| {
+        let is_near_enough = there.distance.zip(here).map(|(there, here)| {
             there.upper_bound.saturating_sub(here.upper_bound) <= SPILL_EXTRA_LATENCY
         });
         let wait_there =
@@ -274,10 +279,12 @@ pub(crate) fn spill<'a>(
             && bucket(there) == DatacenterHealth::Healthy
             && there.queue == 0
             && there.free_cores >= waiting.cores.max(1)
-            && extra == Some(true)
+            && is_near_enough == Some(true)
             && wait_there <= waiting.wait / 2
     };
-    let worthy: BTreeSet<DatacenterId> = (candidates.iter())
+
+    let worthy: BTreeSet<DatacenterId> = candidates
+        .iter()
         .filter(|there| is_worth_it(there))
         .map(|there| there.datacenter.clone())
         .collect();
@@ -355,6 +362,7 @@ fn fallback(candidates: &[Candidate], requirements: &Requirements) -> Fallback {
     }
 }
 
+/// The first reason for which a datacenter cannot take the job, if there is one.
 fn exclusion(
     candidate: &Candidate,
     requirements: &Requirements,
@@ -363,6 +371,7 @@ fn exclusion(
     if requirements.named.as_ref().is_some_and(|named| !named.contains(&candidate.datacenter)) {
         return Some(Exclusion::NotNamed);
     }
+
     match candidate.standing {
         Standing::Unknown => return Some(Exclusion::Unknown),
         Standing::Unreachable => return Some(Exclusion::Unreachable),
@@ -374,6 +383,7 @@ fn exclusion(
         }
         Standing::Flapping | Standing::Suspected | Standing::Reachable | Standing::Recovering => {}
     }
+
     if candidate.health == DatacenterHealth::Unhealthy {
         return Some(Exclusion::Unhealthy);
     }
@@ -383,6 +393,7 @@ fn exclusion(
     if candidate.breakers_open >= candidate.managers {
         return Some(Exclusion::BreakersOpen);
     }
+
     let distance = candidate.distance.map(|distance| distance.upper_bound);
     let is_too_far = |max: Duration| distance.is_none_or(|distance| distance > max);
     requirements.distance_max.is_some_and(is_too_far).then_some(Exclusion::TooFar { distance })
@@ -434,6 +445,8 @@ fn weight(observed: &DispatchLatency) -> f64 {
     by_samples * (1.0 - observed.age.div_duration_f64(OBSERVED_AGE_MAX)).max(0.0)
 }
 
+/// The score's factor for load: 1 for an idle datacenter, and more for busy cores, a queue, and
+/// open breakers, in that order of weight. A queue of 10 has half of its full effect.
 fn load(candidate: &Candidate) -> f64 {
     let queue = f64::from(candidate.queue);
     let open = f64::from(candidate.breakers_open) / f64::from(candidate.managers.max(1));
@@ -447,6 +460,7 @@ fn utilization(candidate: &Candidate) -> f64 {
     if candidate.cores == 0 { 1.0 } else { 1.0 - free / f64::from(candidate.cores) }
 }
 
+/// The score's factor for uncertainty: from 1 for a reliable latency to 1.5 for an unmeasured one.
 fn doubt(candidate: &Candidate) -> f64 {
     let quality = candidate.distance.map_or(0.0, |distance| distance.quality);
     (1.0 + 0.5 * (1.0 - quality)).min(2.0)

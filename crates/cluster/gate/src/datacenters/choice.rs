@@ -9,7 +9,8 @@ use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, Stock};
 use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
-    Candidate, Exclusion, QueuedPart, RankedDatacenter, Requirements, is_too_long, rank, spill,
+    Candidate, Exclusion, QueuedPart, RankedDatacenter, Ranking, Requirements, is_too_long, rank,
+    spill,
 };
 use crate::state::{Entry, LeftOut, Target};
 use crate::{Gate, JobChange, ProposalSubject};
@@ -28,82 +29,82 @@ impl Gate {
         let mut candidates = self.datacenters.candidates(now);
         await_workers(&mut candidates, &requirements);
         let ranking = self.datacenters.router.route(now, &candidates, &requirements);
-        let refuse =
-            |message: String| Err(RequestError { kind: RequestErrorKind::NoDatacenter, message });
+
         // A named datacenter is never silently replaced by another.
-        if let Some((name, why)) = ranking.missing(&requirements).next() {
-            return refuse(match why {
-                Some(why) => format!("datacenter `{name}` cannot run the job: {why}"),
-                None => {
-                    let known: Vec<&str> =
-                        candidates.iter().map(|c| c.datacenter.as_str()).collect();
-                    format!(
-                        "unknown datacenter `{name}`; known datacenters: {}",
-                        if known.is_empty() { "none".to_owned() } else { known.join(", ") }
-                    )
-                }
-            });
+        if let Some((name, exclusion)) = ranking.missing(&requirements).next() {
+            return Err(no_datacenter(describe_unavailable(name, exclusion, &candidates)));
         }
+
         let order = ranking.order.iter().map(|ranked| &ranked.datacenter);
         let chosen: Vec<&DatacenterId> = match &plan.run.datacenters {
             Datacenters::All | Datacenters::Named(_) => order.collect(),
             Datacenters::Choose(count) => order.take(usize::from(*count)).collect(),
         };
         if chosen.is_empty() {
-            return refuse(match ranking.reasons() {
+            return Err(no_datacenter(match ranking.reasons() {
                 reasons if reasons.is_empty() => "no datacenter is reachable".to_owned(),
                 reasons => format!("no datacenter can run the job: {reasons}"),
-            });
+            }));
         }
-        let asks_for_more = match &plan.run.datacenters {
-            Datacenters::All => true,
-            Datacenters::Choose(count) => chosen.len() < usize::from(*count),
-            Datacenters::Named(_) => false,
-        };
-        let left_out = (ranking.excluded.iter().filter(|_| asks_for_more))
-            // The test itself excludes these.
-            .filter(|(_, why)| !matches!(why, Exclusion::TooFar { distance: Some(_) }))
-            .map(|(name, why)| LeftOut { datacenter: name.clone(), why: why.to_string() })
-            .collect();
+        if let Some(message) = chosen.iter().find_map(|name| self.why_too_old(plan, name)) {
+            return Err(no_datacenter(message));
+        }
+
+        let targets = self.divide_load(plan, &chosen, &candidates);
+        Ok((targets, left_out_of(&ranking, &plan.run.datacenters, chosen.len())))
+    }
+
+    /// Gives each chosen datacenter its share of the load, of the unique rows, and of the work
+    /// pools.
+    fn divide_load(
+        &self,
+        plan: &Plan,
+        chosen: &[&DatacenterId],
+        candidates: &[Candidate],
+    ) -> Vec<Target> {
         let cores: BTreeMap<&DatacenterId, u32> =
-            candidates.iter().map(|c| (&c.datacenter, c.cores)).collect();
-        let weights: Vec<u32> = (chosen.iter())
+            candidates.iter().map(|candidate| (&candidate.datacenter, candidate.cores)).collect();
+        let weights: Vec<u32> = chosen
+            .iter()
             .map(|name| match &plan.run.split {
                 Split::Weighted => cores.get(name).copied().unwrap_or(0).max(1),
                 Split::Even | Split::Each => 1,
                 Split::Shares(shares) => shares.get(name.as_str()).copied().unwrap_or(0),
             })
             .collect();
-        let (all, parts) = (vec![Slice::whole(); chosen.len()], Slice::whole().split(&weights));
-        // Unique rows are divided also where the load is not.
+
+        // A share of the load implies the same share of the unique rows. If each datacenter runs
+        // the whole load, the rows must be divided instead.
+        let whole = vec![Slice::whole(); chosen.len()];
+        let divided = Slice::whole().split(&weights);
         let (slices, rows) = match plan.run.split {
-            Split::Each => (all, parts),
-            Split::Weighted | Split::Even | Split::Shares(_) => (parts, all),
+            Split::Each => (whole, divided),
+            Split::Weighted | Split::Even | Split::Shares(_) => (divided, whole),
         };
-        if let Some(message) = chosen.iter().find_map(|name| self.why_too_old(plan, name)) {
-            return refuse(message);
+        let pool_shares: Vec<_> =
+            self.work_pools(plan, chosen).iter().map(|pool| pool.shares(plan, &slices)).collect();
+
+        let mut targets = Vec::new();
+        for (index, (slice, rows)) in slices.into_iter().zip(rows).enumerate() {
+            targets.push(Target {
+                datacenter: chosen[index].clone(),
+                slice,
+                rows,
+                stocks: pool_shares.iter().map(|shares| shares[index].clone()).collect(),
+                continues: None,
+            });
         }
-        let stocks = self.stocks(plan, &chosen);
-        let shares: Vec<_> = stocks.iter().map(|stock| stock.shares(plan, &slices)).collect();
-        let targets = chosen.into_iter().zip(slices).zip(rows).enumerate();
-        let target = |(index, ((name, slice), rows)): (usize, ((&DatacenterId, _), _))| Target {
-            datacenter: name.clone(),
-            slice,
-            rows,
-            stocks: shares.iter().map(|shares| shares[index].clone()).collect(),
-            continues: None,
-        };
-        Ok((targets.map(target).collect(), left_out))
+        targets
     }
 
-    /// The work pools of a job; none if its counted work must have fixed shares, or might as well.
-    fn stocks(&self, plan: &Plan, datacenters: &[&DatacenterId]) -> Vec<Stock> {
-        let mut stocks = Stock::of(plan);
+    /// The work pools of a job. There are none, and counted work has fixed shares, if some node
+    /// does not support pools, or if a local run has no workflows that compete for the same work.
+    fn work_pools(&self, plan: &Plan, datacenters: &[&DatacenterId]) -> Vec<Stock> {
+        let pools = Stock::of(plan);
         let revisions = datacenters.iter().map(|name| self.datacenters.revision(name));
-        let is_known = revisions.fold(self.peers.revision(), Ord::min) >= Revision::RECOVERY;
-        let has_rivals = !self.config.is_local || stocks.iter().any(|it| it.readers.len() > 1);
-        stocks.retain(|_| is_known && has_rivals);
-        stocks
+        let is_supported = revisions.fold(self.peers.revision(), Ord::min) >= Revision::RECOVERY;
+        let is_contended = !self.config.is_local || pools.iter().any(|pool| pool.readers.len() > 1);
+        if is_supported && is_contended { pools } else { Vec::new() }
     }
 
     /// Why a datacenter cannot run a plan, if its workers would ignore or misread a part of it.
@@ -116,12 +117,17 @@ impl Gate {
                  release of some of its workers or managers does not know; upgrade them"
             ));
         }
-        let workers = || nodes.iter().filter(|it| it.role == Role::Worker && !it.load.lost);
+
+        let workers = || nodes.iter().filter(|node| node.role == Role::Worker && !node.load.lost);
         let is_old = |node: &NodeStatus| !is_current(&node.software);
-        // Only a leader of this revision keeps the load away from such workers.
+        // Not every leader can keep the load away from old workers.
         let may_choose = self.datacenters.status_of(datacenter)?.chooses_workers;
         let is_unavoidable = workers().any(is_old) && (!may_choose || workers().all(is_old));
-        let addition = is_unavoidable.then(|| hyperscale_migrate::addition_in(plan))??;
+        if !is_unavoidable {
+            return None;
+        }
+
+        let addition = hyperscale_migrate::addition_in(plan)?;
         Some(format!(
             "datacenter `{datacenter}` cannot run the job: the test uses {addition}, which its \
              workers of release 0.1.0 do not know; upgrade them"
@@ -136,7 +142,8 @@ impl Gate {
         job: JobId,
         needs: Revision,
     ) -> Option<DatacenterId> {
-        let (state, plan) = (self.state.jobs.get(&job)?, self.owned_jobs.get(&job)?.plan());
+        let state = self.state.jobs.get(&job)?;
+        let plan = self.owned_jobs.get(&job)?.plan();
         let ranking = rank(now, &self.datacenters.candidates(now), &requirements_of(&plan.run));
         let mut names = ranking.order.into_iter().map(|ranked| ranked.datacenter);
         names.find(|name| {
@@ -155,12 +162,15 @@ impl Gate {
         // Fixed shares in one datacenter would overlap the work pools of another.
         let is_shared = target.stocks.iter().any(|share| share.is_shared);
         let needs = if is_shared { Revision::RECOVERY } else { Revision::default() };
+
+        // The failure lowers the datacenter's rank for later jobs too.
         if let Some(record) = self.datacenters.records.get_mut(&failed) {
             record.failed_at = Some(now);
         }
         if let Some(leader) = self.datacenters.leader_of(&failed) {
             self.datacenters.breakers.observe(now, &leader, false);
         }
+
         let Some(to) = self.substitute_datacenter(now, job, needs) else { return };
         let entry = Entry::PartMoved { job, fence, part, to, returned: None };
         self.propose(now, ProposalSubject::Job(JobChange::Move, job, u64::from(part.0)), &entry);
@@ -173,24 +183,30 @@ impl Gate {
         let owned = self.owned_jobs.get(&part.job)?;
         let wait = owned.report(usize::from(part.part.0))?.wait?;
         let run = &owned.plan().run;
-        let is_free = matches!(run.datacenters, Datacenters::Choose(_));
-        if !is_free || state.current_parts().count() > 1 || !is_too_long(wait) {
+        let may_choose = matches!(run.datacenters, Datacenters::Choose(_));
+        if !may_choose || state.current_parts().count() > 1 || !is_too_long(wait) {
             return None;
         }
-        let candidates: Vec<Candidate> = (self.datacenters.candidates(now).into_iter())
+
+        let candidates: Vec<Candidate> = self
+            .datacenters
+            .candidates(now)
+            .into_iter()
             .filter(|candidate| {
                 let record = self.datacenters.records.get(&candidate.datacenter);
                 let spilled_at = record.and_then(|record| record.spilled_at);
                 spilled_at.is_none_or(|at| now >= at + SPILL_PAUSE)
             })
             .collect();
+
         let (from, _) = state.parts.get(usize::from(part.part.0))?;
         let waiting =
             QueuedPart { datacenter: &from.datacenter, wait, cores: cores_at_start(owned.plan()) };
-        let been_at = |name: &DatacenterId| state.parts.iter().any(|(t, _)| t.datacenter == *name);
+        let has_had_part =
+            |name: &DatacenterId| state.parts.iter().any(|(target, _)| target.datacenter == *name);
         let ranking = rank(now, &candidates, &requirements_of(run));
         spill(&waiting, &candidates, &ranking)
-            .find(|name| !been_at(name) && self.why_too_old(owned.plan(), name).is_none())
+            .find(|name| !has_had_part(name) && self.why_too_old(owned.plan(), name).is_none())
             .cloned()
     }
 
@@ -199,11 +215,13 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job) else { return };
         let Some((from, _)) = state.parts.get(usize::from(part.0)) else { return };
         let Some(owned) = self.owned_jobs.get(&job) else { return };
+
         let ranking =
             rank(now, &self.datacenters.candidates(now), &requirements_of(&owned.plan().run));
         let is_other = |ranked: &&RankedDatacenter| ranked.datacenter != from.datacenter;
         let best = ranking.order.iter().find(is_other).or(ranking.order.first());
         let Some(to) = best.map(|ranked| ranked.datacenter.clone()) else { return };
+
         let fence = state.fence;
         let returned = Some(self.wall_time(now));
         let entry = Entry::PartMoved { job, fence, part, to, returned };
@@ -214,11 +232,11 @@ impl Gate {
 /// Lets a job wait for workers if no datacenter has any, or if it names the datacenter: a test may
 /// be submitted before its workers are started.
 fn await_workers(candidates: &mut [Candidate], requirements: &Requirements) {
-    let are_none = candidates.iter().all(|candidate| candidate.cores == 0);
+    let are_all_empty = candidates.iter().all(|candidate| candidate.cores == 0);
     for candidate in candidates.iter_mut().filter(|candidate| candidate.cores == 0) {
         let is_named =
-            requirements.named.as_ref().is_some_and(|n| n.contains(&candidate.datacenter));
-        if (are_none || is_named) && candidate.health == DatacenterHealth::Unhealthy {
+            requirements.named.as_ref().is_some_and(|names| names.contains(&candidate.datacenter));
+        if (are_all_empty || is_named) && candidate.health == DatacenterHealth::Unhealthy {
             candidate.health = DatacenterHealth::Busy;
         }
     }
@@ -239,4 +257,43 @@ fn requirements_of(run: &RunSettings) -> Requirements {
         Datacenters::All | Datacenters::Choose(_) => None,
     };
     Requirements { named, distance_max: run.max_latency }
+}
+
+const fn no_datacenter(message: String) -> RequestError {
+    RequestError { kind: RequestErrorKind::NoDatacenter, message }
+}
+
+/// Says why a datacenter that the test names cannot be used. Without an exclusion, it is unknown.
+fn describe_unavailable(
+    name: &DatacenterId,
+    exclusion: Option<Exclusion>,
+    candidates: &[Candidate],
+) -> String {
+    if let Some(why) = exclusion {
+        return format!("datacenter `{name}` cannot run the job: {why}");
+    }
+    let known: Vec<&str> =
+        candidates.iter().map(|candidate| candidate.datacenter.as_str()).collect();
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    format!("unknown datacenter `{name}`; known datacenters: {known}")
+}
+
+/// The excluded datacenters, if the test wanted more datacenters than were chosen.
+fn left_out_of(ranking: &Ranking, wanted: &Datacenters, chosen: usize) -> Vec<LeftOut> {
+    let wants_more = match wanted {
+        Datacenters::All => true,
+        Datacenters::Choose(count) => chosen < usize::from(*count),
+        Datacenters::Named(_) => false,
+    };
+    if !wants_more {
+        return Vec::new();
+    }
+
+    // The test itself excludes the datacenters that are known to be too far away.
+    ranking
+        .excluded
+        .iter()
+        .filter(|(_, why)| !matches!(why, Exclusion::TooFar { distance: Some(_) }))
+        .map(|(name, why)| LeftOut { datacenter: name.clone(), why: why.to_string() })
+        .collect()
 }

@@ -5,14 +5,14 @@ use hyperscale_wire::{DatacenterStatus, NodeState, NodeStatus};
 
 /// The health of a datacenter according to its leader, which has a quorum.
 pub(super) fn health_of(status: &DatacenterStatus) -> (DatacenterHealth, Option<String>) {
-    match is_idle(status) {
-        // Clients of earlier releases know no other value for a datacenter that is well.
-        true => (DatacenterHealth::Busy, Some("it has no workers".to_owned())),
-        false => DatacenterHealth::of(&counts_of(status)),
+    if is_idle(status) {
+        // Clients of earlier releases know no other value for an intact datacenter without workers.
+        return (DatacenterHealth::Busy, Some("it has no workers".to_owned()));
     }
+    DatacenterHealth::of(&counts_of(status))
 }
 
-/// Whether a datacenter is well, except that it has been scaled to zero.
+/// Whether a datacenter is healthy, except that it has been scaled to zero workers.
 pub(super) fn is_idle(status: &DatacenterStatus) -> bool {
     let counts = counts_of(status);
     let with_one = DatacenterCounts { workers: 1, workers_healthy: 1, free_cores: 1, ..counts };
@@ -27,12 +27,13 @@ pub(super) fn placement_health(status: &DatacenterStatus) -> DatacenterHealth {
 }
 
 fn counts_of(status: &DatacenterStatus) -> DatacenterCounts {
-    let count = |role: Role, is_well: &dyn Fn(&NodeStatus) -> bool| {
-        let nodes = status.nodes.iter().filter(|node| node.role == role && is_well(node));
+    let count = |role: Role, is_counted: &dyn Fn(&NodeStatus) -> bool| {
+        let nodes = status.nodes.iter().filter(|node| node.role == role && is_counted(node));
         u32::try_from(nodes.count()).unwrap_or(u32::MAX)
     };
     let managers_alive = count(Role::Manager, &|node| status.voters.contains(&node.node));
     let silent = count(Role::Worker, &|node| node.state == NodeState::Silent && !node.load.lost);
+
     DatacenterCounts {
         managers: status.managers.max(managers_alive),
         managers_alive: managers_alive.max(1),

@@ -8,11 +8,11 @@ use hyperscale_wire::{DatacenterStatus, NodeStatus};
 
 use super::DatacenterRegistry;
 
-/// A time without a leader, as told by managers that reach no majority.
+/// A time without a leader, as reported by managers that reach no majority.
 #[derive(Debug)]
 pub(super) struct Outage {
     since: Time,
-    told_at: Time,
+    reported_at: Time,
     /// The workers that they have last reported as having neither a lease nor any load.
     stranded: BTreeMap<NodeId, BTreeSet<NodeId>>,
 }
@@ -20,8 +20,8 @@ pub(super) struct Outage {
 impl DatacenterRegistry {
     fn outage(&self, now: Time, datacenter: &DatacenterId) -> Option<&Outage> {
         let outage = self.records.get(datacenter)?.outage.as_ref()?;
-        let is_told = now < outage.told_at + self.stale_after;
-        (is_told && self.silence(now, datacenter).is_some()).then_some(outage)
+        let is_recent = now < outage.reported_at + self.stale_after;
+        (is_recent && self.silence(now, datacenter).is_some()).then_some(outage)
     }
 
     /// The time for which a datacenter has had managers that respond, but no majority.
@@ -36,9 +36,12 @@ impl DatacenterRegistry {
         else {
             return false;
         };
-        let workers = status.nodes.iter().filter(|it| it.role == Role::Worker && !it.load.lost);
-        let is_stranded =
-            |it: &&NodeStatus| outage.stranded.values().any(|all| all.contains(&it.node));
+
+        let workers =
+            status.nodes.iter().filter(|worker| worker.role == Role::Worker && !worker.load.lost);
+        let is_stranded = |worker: &&NodeStatus| {
+            outage.stranded.values().any(|stranded| stranded.contains(&worker.node))
+        };
         status.workers > 0
             && u32::try_from(workers.filter(is_stranded).count()) == Ok(status.workers)
     }
@@ -48,10 +51,12 @@ impl DatacenterRegistry {
         let stale_after = self.stale_after;
         let Some(record) = self.records.get_mut(&status.datacenter) else { return };
         let Some(stranded) = status.stranded else { return };
-        record.outage.take_if(|outage| now >= outage.told_at + stale_after);
-        let new = || Outage { since: now, told_at: now, stranded: BTreeMap::new() };
+
+        // After a break in the reports, the outage counts as a new one.
+        record.outage.take_if(|outage| now >= outage.reported_at + stale_after);
+        let new = || Outage { since: now, reported_at: now, stranded: BTreeMap::new() };
         let outage = record.outage.get_or_insert_with(new);
-        outage.told_at = now;
+        outage.reported_at = now;
         outage.stranded.insert(from, stranded);
     }
 }
