@@ -15,16 +15,19 @@ impl Gate {
     pub(crate) fn fetch_missing_blobs(&mut self, now: Time) {
         let mut missing = self.referenced_blobs();
         missing.retain(|(hash, _)| self.blobs.get(*hash).is_none());
+
         for (hash, job) in missing {
             let Some(state) = self.state.jobs.get(&job) else { continue };
             let owner = Some(state.gate).filter(|owner| self.peers.is_linked(*owner));
+            let mut sources: Vec<NodeId> = owner.into_iter().chain(self.peers.linked()).collect();
             // Managers have the plans and data of their parts, even if all gates have lost them.
-            let running = state.parts.iter().filter(|_| state.ended.is_none());
-            let managers = running
-                .filter_map(|(target, _)| self.datacenters.leader_of(&target.datacenter))
-                .filter(|manager| self.datacenters.is_linked(*manager));
-            let sources: Vec<NodeId> =
-                owner.into_iter().chain(self.peers.linked()).chain(managers).collect();
+            if state.ended.is_none() {
+                let leaders = state
+                    .parts
+                    .iter()
+                    .filter_map(|(target, _)| self.datacenters.leader_of(&target.datacenter));
+                sources.extend(leaders.filter(|manager| self.datacenters.is_linked(*manager)));
+            }
             self.peers.fetch(now, hash, &sources, &mut self.blobs);
         }
     }
@@ -33,6 +36,7 @@ impl Gate {
         self.referenced_blobs().into_iter().all(|(hash, _)| self.blobs.get(hash).is_some())
     }
 
+    /// Handles a blob that has arrived completely.
     pub(crate) fn on_blob(&mut self, now: Time, from: NodeId, hash: BlobHash, bytes: Bytes) {
         if self.install_full_replica(hash, &bytes) {
             return;
@@ -44,6 +48,7 @@ impl Gate {
         self.fetch_missing_blobs(now); // A plan refers to further blobs.
     }
 
+    /// Handles another gate's confirmation that it has stored a blob.
     pub(crate) fn on_blob_kept(&mut self, now: Time, from: NodeId, hash: BlobHash) {
         for pending in self.pending.values_mut() {
             pending.replication.on_kept(from, hash);
@@ -58,7 +63,10 @@ impl Gate {
 
     /// Asks other gates to store blobs that an entry will refer to. True once a majority has them.
     pub(crate) fn replicate_blobs(&mut self, now: Time, replication: &mut BlobReplication) -> bool {
-        replication.hashes.iter().for_each(|&hash| self.peers.keep(now, hash));
+        for &hash in &replication.hashes {
+            self.peers.keep(now, hash);
+        }
+
         let wanted = self.peers.others_needed();
         let has_enough = |hash: &BlobHash| {
             let holders = replication.holders.iter().filter(|(_, known)| known == hash);
@@ -67,20 +75,22 @@ impl Gate {
         if replication.hashes.iter().all(has_enough) {
             return true;
         }
+
         if replication.asked_at.is_none_or(|asked| now >= asked + self.config.resend) {
             replication.asked_at = Some(now);
             let peers: Vec<NodeId> = self.peers.linked_voters().collect();
-            for (&hash, &peer) in
-                replication.hashes.iter().flat_map(|h| peers.iter().map(move |p| (h, p)))
-            {
-                if !replication.holders.contains(&(peer, hash)) {
-                    self.send(peer, BetweenPeers::KeepBlob { hash });
+            for &hash in &replication.hashes {
+                for &peer in &peers {
+                    if !replication.holders.contains(&(peer, hash)) {
+                        self.send(peer, BetweenPeers::KeepBlob { hash });
+                    }
                 }
             }
         }
         false
     }
 
+    /// Deletes the blobs that no job refers to, except those that are kept for a pending entry.
     pub(crate) fn drop_blobs(&mut self, now: Time) {
         if !self.is_current() {
             return; // Later entries may refer to any of them.
@@ -95,25 +105,27 @@ impl Gate {
 
     /// The plan and data of each running job, and the result of each ended one.
     fn referenced_blobs(&mut self) -> Vec<(BlobHash, JobId)> {
-        let mut all = Vec::new();
+        let mut referenced = Vec::new();
         for (&id, job) in &self.state.jobs {
             if let Some(end) = &job.ended {
                 // The result answers all later requests.
-                all.push((end.result, id));
+                referenced.push((end.result, id));
                 continue;
             }
+
             if !self.plan_blobs.contains_key(&job.plan)
                 && let Some(bytes) = self.blobs.get(job.plan)
             {
                 // An unreadable plan refers to nothing; the job's owner reports the error.
-                let named = Plan::from_bytes(bytes).map(|plan| plan.blobs()).unwrap_or_default();
-                self.plan_blobs.insert(job.plan, named);
+                let data_files =
+                    Plan::from_bytes(bytes).map(|plan| plan.blobs()).unwrap_or_default();
+                self.plan_blobs.insert(job.plan, data_files);
             }
-            let named = self.plan_blobs.get(&job.plan).into_iter().flatten().copied();
-            let hashes = std::iter::once(job.plan).chain(named);
-            all.extend(hashes.map(|hash| (hash, id)));
+            let data_files = self.plan_blobs.get(&job.plan).into_iter().flatten().copied();
+            let hashes = std::iter::once(job.plan).chain(data_files);
+            referenced.extend(hashes.map(|hash| (hash, id)));
         }
-        all
+        referenced
     }
 }
 

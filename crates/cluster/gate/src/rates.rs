@@ -26,6 +26,13 @@ struct RecentWindows {
     windows: VecDeque<Window>,
 }
 
+impl RecentWindows {
+    /// The newest window, unless the attempt has been silent for two windows and a second.
+    fn fresh_window(&self, now: Time) -> Option<&Window> {
+        self.windows.back().filter(|last| now < self.heard + last.length * 2 + SECOND)
+    }
+}
+
 #[derive(Debug, Default)]
 struct Window {
     number: u64,
@@ -56,20 +63,26 @@ impl RateTracker {
         recent.heard = now;
         // Large windows come as several deltas.
         if recent.windows.back().is_none_or(|last| last.number != delta.window) {
-            let (number, length) = (delta.window, window.saturating_mul(delta.span));
+            let number = delta.window;
+            let length = window.saturating_mul(delta.span);
             recent.windows.push_back(Window { number, length, ..Window::default() });
         }
-        while recent.windows.iter().skip(1).map(|it| it.length).sum::<Duration>() >= SECOND {
+
+        // Keep just enough windows to cover one second.
+        while recent.windows.iter().skip(1).map(|window| window.length).sum::<Duration>() >= SECOND
+        {
             recent.windows.pop_front();
         }
+
         let Some(last) = recent.windows.back_mut() else { return };
-        let told = &delta.figures;
-        last.iterations += told.figures.iterations;
-        last.in_flight += told.in_flight;
-        last.oldest = last.oldest.max(told.oldest);
-        last.requests.extend(told.figures.steps_and_parts().map(|(index, part, step)| {
+        let reported = &delta.figures;
+        last.iterations += reported.figures.iterations;
+        last.in_flight += reported.in_flight;
+        last.oldest = last.oldest.max(reported.oldest);
+        last.requests.extend(reported.figures.steps_and_parts().map(|(index, part, step)| {
             // Nodes before 0.2.0 count a request only at its end.
-            let started = if told.load.is_some() { step.started } else { step.outcomes.total() };
+            let started =
+                if reported.load.is_some() { step.started } else { step.outcomes.total() };
             ((index, part.map(Arc::from)), started)
         }));
     }
@@ -83,14 +96,15 @@ impl RateTracker {
     ) -> CurrentRates {
         let mut current = CurrentRates::default();
         for attempt in running {
-            let newest = self.0.get(&attempt).and_then(|it| Some((it, it.windows.back()?)));
-            let is_fresh =
-                |(it, last): &(&RecentWindows, &Window)| now < it.heard + last.length * 2 + SECOND;
-            let Some((recent, last)) = newest.filter(is_fresh) else {
+            let Some((recent, last)) =
+                self.0.get(&attempt).and_then(|recent| Some((recent, recent.fresh_window(now)?)))
+            else {
                 current.lacks_data = true;
                 continue;
             };
-            let seconds = recent.windows.iter().map(|it| it.length).sum::<Duration>().as_secs_f64();
+
+            let seconds =
+                recent.windows.iter().map(|window| window.length).sum::<Duration>().as_secs_f64();
             for window in &recent.windows {
                 current.iterations += window.iterations as f64 / seconds;
                 for (step, started) in &window.requests {

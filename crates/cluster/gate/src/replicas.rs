@@ -15,98 +15,28 @@
 //! part of the majority. Until it has received the whole state of a job that is older than itself,
 //! the next owner does not count its response.
 
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod checkpoint;
+mod takeover;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_metrics::{Delta, Period};
 use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, JobId, NodeId, Pressure, Time};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
-use hyperscale_results::EventRecord;
 use hyperscale_wire::{
-    EncodeError, GateToGate, Message, PartReport, ReplicaPosition, Subject, decode_value,
-    encode_value,
+    EncodeError, GateToGate, Message, ReplicaPosition, Subject, decode_value, encode_value,
 };
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::Serialize;
 
+use self::checkpoint::pack;
+pub(crate) use self::checkpoint::{Change, Checkpoint, EVENTS_MAX, keep_event};
+use self::takeover::Takeover;
 use crate::Gate;
-use crate::export_progress::Exported;
 use crate::io::{Event, Output, StoredMetrics};
-use crate::statistics::Statistics;
 
-/// Maximum bytes of changes in one message.
-const CHANGES_BYTES: usize = 512 << 10;
 /// Number of change batches kept for lagging gates; a gate further behind gets the whole state.
 const BATCHES_KEPT: usize = 64;
-
-/// The state of a job that must survive a restart: metrics, events, and the latest reports.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Checkpoint<'a> {
-    pub(crate) mark: ReplicaPosition,
-    #[serde(deserialize_with = "of_any_release")]
-    pub(crate) statistics: Cow<'a, Statistics>,
-    pub(crate) events: Cow<'a, VecDeque<EventRecord>>,
-    pub(crate) last_event: u64,
-    /// Number of load changes that already have an event.
-    pub(crate) steers: usize,
-    pub(crate) reports: Vec<Option<PartReport>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) exported: Option<Exported>,
-}
-
-fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
-    let mut statistics = Statistics::deserialize(from)?;
-    statistics.account_for_totals();
-    Ok(Cow::Owned(statistics))
-}
-
-impl Checkpoint<'static> {
-    pub(crate) fn empty(window: Duration) -> Self {
-        Self {
-            mark: ReplicaPosition::default(),
-            statistics: Cow::Owned(Statistics::new(window)),
-            events: Cow::Owned(VecDeque::new()),
-            last_event: 0,
-            steers: 0,
-            reports: Vec::new(),
-            exported: None,
-        }
-    }
-
-    fn take(&mut self, change: Change) {
-        match change {
-            Change::Delta(delta) => {
-                self.statistics.to_mut().add(&delta);
-            }
-            Change::Event(event) => {
-                if event.id > self.last_event {
-                    self.last_event = event.id;
-                    keep_event(self.events.to_mut(), event);
-                }
-            }
-            Change::Periods { periods, is_by_part } => {
-                self.statistics.to_mut().keep_periods(&periods, is_by_part);
-            }
-            Change::Exported(exported) => self.exported = Some(exported),
-            Change::Steers(steers) => self.steers = steers,
-            Change::Report(report) => {
-                let index = usize::from(report.part.part.0);
-                if self.reports.len() <= index {
-                    self.reports.resize(index + 1, None);
-                }
-                self.reports[index] = Some(*report);
-            }
-        }
-    }
-}
-
-pub(crate) fn keep_event(events: &mut VecDeque<EventRecord>, event: EventRecord) {
-    if events.len() >= EVENTS_MAX {
-        events.pop_front();
-    }
-    events.push_back(event);
-}
 
 /// Stored changes up to this many bytes never trigger a full checkpoint.
 const CHANGES_SMALL: usize = 256 << 10;
@@ -121,26 +51,9 @@ pub(crate) struct StoredBytes {
 impl StoredBytes {
     /// Whether more changes can be appended. Otherwise a full checkpoint is written, which keeps
     /// the total written at most twice the size of the changes.
-    fn takes(&self, bytes: usize) -> bool {
+    fn can_append(&self, bytes: usize) -> bool {
         self.changes + bytes <= self.whole.max(CHANGES_SMALL)
     }
-}
-
-/// An incremental update of a [`Checkpoint`].
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Change {
-    Delta(Box<Delta>),
-    Event(EventRecord),
-    /// New value of [`Checkpoint::steers`].
-    Steers(usize),
-    Report(Box<PartReport>),
-    /// The periods that thresholds evaluate. Gates before 0.2.0 cannot read it.
-    Periods {
-        periods: Vec<Period>,
-        is_by_part: bool,
-    },
-    /// Only sent if all gates have [`Revision::RECOVERY`](hyperscale_wire::Revision).
-    Exported(Exported),
 }
 
 /// Durably counted progress, for the manager: attempt, last delta, iterations, job time reached.
@@ -231,6 +144,7 @@ impl Replication {
         self.acknowledgments.push_back((self.position, acknowledgments));
     }
 
+    /// Records the position that a gate has confirmed. `fence` is this owner's fencing token.
     fn on_held(&mut self, gate: NodeId, fence: Fence, mark: ReplicaPosition) {
         let replica = self.gates.entry(gate).or_default();
         replica.is_foreign = mark.fence != fence && mark != ReplicaPosition::default();
@@ -262,7 +176,9 @@ impl Replication {
     /// Discards pending acknowledgments. A new leader treats the first one of an attempt as all
     /// that was counted, and may close the attempt there, so it must get a single cumulative one.
     pub(crate) fn withdraw_acknowledgments(&mut self) {
-        self.acknowledgments.iter_mut().for_each(|(_, waiting)| waiting.clear());
+        for (_, waiting) in &mut self.acknowledgments {
+            waiting.clear();
+        }
     }
 
     /// Takes the acknowledgments whose changes this gate and `others` more have stored.
@@ -270,8 +186,10 @@ impl Replication {
         let safe = self.held_by(others, |_| true);
         self.promised = self.promised.max(safe);
         let mut taken = Vec::new();
-        while self.acknowledgments.front().is_some_and(|(position, _)| *position <= safe) {
-            taken.extend(self.acknowledgments.pop_front().map(|(_, a)| a).unwrap_or_default());
+        while let Some((_, batch)) =
+            self.acknowledgments.pop_front_if(|(position, _)| *position <= safe)
+        {
+            taken.extend(batch);
         }
         taken
     }
@@ -285,11 +203,14 @@ impl Replication {
         is_younger: bool,
         resend: Duration,
     ) -> ReplicaUpdate {
-        let (position, kept) = (self.position, &self.kept);
+        let position = self.position;
+        let kept = &self.kept;
         let replica = self.gates.entry(gate).or_default();
         if replica.held >= position {
             return ReplicaUpdate::Nothing;
         }
+
+        // Changes that were sent recently may still arrive. After `resend`, they count as lost.
         let from = match replica.sent {
             Some((sent, at)) if now < at + resend => sent,
             Some(_) | None => replica.held,
@@ -297,6 +218,7 @@ impl Replication {
         if from >= position {
             return ReplicaUpdate::Nothing;
         }
+
         replica.sent = Some((position, now));
         let is_kept = kept.front().is_some_and(|(first, _)| *first <= from + 1);
         let is_first = is_younger && replica.held == 0;
@@ -307,22 +229,6 @@ impl Replication {
     }
 }
 
-/// A takeover that waits longer than this for other gates' replicas is logged.
-const SLOW_TAKEOVER: Duration = Duration::from_secs(10);
-
-/// A takeover in progress: the positions of the job's replicas on other gates.
-#[derive(Debug)]
-pub(crate) struct Takeover {
-    fence: Fence,
-    since: Time,
-    /// Whether the delay was logged.
-    is_logged: bool,
-    asked_at: Option<Time>,
-    held: BTreeMap<NodeId, ReplicaPosition>,
-    /// Since when only the plan is missing, and when others were last asked for it.
-    plan_missing: Option<(Time, Time)>,
-}
-
 /// This gate's replicas of jobs that other gates own, or that it is taking over.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaStore {
@@ -330,14 +236,27 @@ pub(crate) struct ReplicaStore {
     /// Highest fencing token seen for each job.
     fences: BTreeMap<JobId, Fence>,
     /// Full replicas that are being fetched.
-    whole: BTreeMap<JobId, (NodeId, ReplicaPosition, BlobHash)>,
+    fetching: BTreeMap<JobId, OfferedReplica>,
     takeovers: BTreeMap<JobId, Takeover>,
     written: BTreeMap<JobId, StoredBytes>,
+}
+
+/// A full replica that another gate has offered as a blob.
+#[derive(Debug, Clone, Copy)]
+struct OfferedReplica {
+    from: NodeId,
+    mark: ReplicaPosition,
+    hash: BlobHash,
 }
 
 impl ReplicaStore {
     pub(crate) fn get(&self, job: JobId) -> Option<&Checkpoint<'static>> {
         self.held.get(&job)
+    }
+
+    /// The version of this gate's replica of a job; the default if it has none.
+    fn position_of(&self, job: JobId) -> ReplicaPosition {
+        self.held.get(&job).map(|replica| replica.mark).unwrap_or_default()
     }
 
     /// Removes a job's replica for its new owner, whose next checkpoint is then a full one.
@@ -353,167 +272,24 @@ impl ReplicaStore {
 }
 
 impl Gate {
-    /// Starts taking over the jobs assigned to this gate, and releases those that it has lost.
-    pub(crate) fn sync_owned_jobs(&mut self, now: Time) {
-        let takes_part = self.takes_part();
-        let fence_of = |job: &JobId| {
-            let state = self.state.jobs.get(job).filter(|_| takes_part);
-            state.filter(|state| state.gate == self.config.node).map(|state| state.fence)
-        };
-        let lost: Vec<JobId> = (self.owned_jobs.iter())
-            .filter(|(job, owned)| fence_of(job) != Some(owned.fence()))
-            .map(|(&job, _)| job)
-            .collect();
-        for job in lost {
-            self.release_job(job);
-        }
-        let owned: BTreeMap<JobId, Fence> = (self.state.jobs.iter())
-            .filter(|(_, state)| state.ended.is_none() && state.gate == self.config.node)
-            .filter(|(job, _)| takes_part && !self.owned_jobs.contains_key(*job))
-            .map(|(&job, state)| (job, state.fence))
-            .collect();
-        self.replicas.takeovers.retain(|job, known| owned.get(job) == Some(&known.fence));
-        for (job, fence) in owned {
-            self.replicas.takeovers.entry(job).or_insert(Takeover {
-                fence,
-                since: now,
-                is_logged: false,
-                asked_at: None,
-                held: BTreeMap::new(),
-                plan_missing: None,
-            });
-        }
-        self.review_takeovers(now);
-    }
-
-    /// Advances each takeover: asks a majority for their positions, then fetches the newest
-    /// replica.
-    pub(crate) fn review_takeovers(&mut self, now: Time) {
-        let peers: BTreeSet<NodeId> = self.peers.linked_voters().collect();
-        let (resend, others) = (self.config.resend, self.peers.others_needed());
-        let node = self.config.node;
-        let mut ready = Vec::new();
-        let mut messages = Vec::new();
-        let mut stuck = Vec::new();
-        for (&job, takeover) in &mut self.replicas.takeovers {
-            let own = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
-            takeover.held.retain(|gate, _| peers.contains(gate));
-            let best = takeover.held.iter().max_by_key(|(_, mark)| **mark);
-            let is_due = takeover.asked_at.is_none_or(|asked| now >= asked + resend);
-            let counts = |gate: NodeId| {
-                let held = if gate == node { Some(&own) } else { takeover.held.get(&gate) };
-                let is_empty = held.is_none_or(|mark| *mark == ReplicaPosition::default());
-                !is_empty || self.state.predates_job(gate, job)
-            };
-            let voters = &self.peers.electorate().voters;
-            let younger = voters.iter().filter(|gate| !counts(**gate)).count();
-            let needed = self.peers.majority().min(self.peers.voters() - younger);
-            let told = std::iter::once(&node).chain(takeover.held.keys());
-            if takeover.held.len() < others || told.filter(|gate| counts(**gate)).count() < needed {
-                if is_due {
-                    takeover.asked_at = Some(now);
-                    let fence = takeover.fence;
-                    let silent = peers
-                        .iter()
-                        .filter(|gate| !counts(**gate) || !takeover.held.contains_key(gate));
-                    messages.extend(silent.map(|&gate| {
-                        (gate, Message::GateToGate(GateToGate::CopyAsked { job, fence }))
-                    }));
-                }
-                if !takeover.is_logged && now >= takeover.since + SLOW_TAKEOVER {
-                    takeover.is_logged = true;
-                    let told = |gate: &NodeId| *gate == node || takeover.held.contains_key(gate);
-                    let gates = voters.iter().copied().filter(|gate| !told(gate)).collect();
-                    stuck.push(Event::JobUnrecovered { job, gates });
-                }
-                continue;
-            }
-            match best {
-                Some((&gate, mark)) if *mark > own && others > 0 => {
-                    if is_due {
-                        takeover.asked_at = Some(now);
-                        messages.push((gate, Message::GateToGate(GateToGate::CopyWanted { job })));
-                    }
-                }
-                Some(_) | None => ready.push((job, takeover.fence)),
-            }
-        }
-        stuck.into_iter().for_each(|event| self.event(event));
-        messages.into_iter().for_each(|(gate, message)| self.send(gate, message));
-        for (job, fence) in ready {
-            if self.load_job(now, job, fence) || self.has_lost_plan(now, job, fence) {
-                self.replicas.takeovers.remove(&job);
-            }
-        }
-    }
-
-    /// Fetches the missing plan of a job in takeover. After `stop_wait`, the gate owns the job
-    /// without a plan, in order to end it.
-    fn has_lost_plan(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
-        let (resend, wait) = (self.config.resend, self.config.stop_wait);
-        let Some(takeover) = self.replicas.takeovers.get_mut(&job) else { return false };
-        let (since, asked_at) = takeover.plan_missing.get_or_insert((now, now));
-        let (since, is_due) = (*since, now >= *asked_at + resend);
-        if now >= since + wait {
-            let why = "its plan was lost: no reachable gate or manager has it".to_owned();
-            self.load_job_with_plan(now, job, fence, Err(why));
-            return true;
-        }
-        if is_due {
-            let is_first = *asked_at == since;
-            *asked_at = now;
-            if is_first {
-                self.event(Event::PlanMissing { job });
-            }
-            self.fetch_missing_blobs(now);
-        }
-        false
-    }
-
-    /// Releases a job to another owner; the metrics counted here become a replica.
-    fn release_job(&mut self, job: JobId) {
-        let Some(owned) = self.owned_jobs.remove(&job) else { return };
-        let is_over = self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some());
-        let (checkpoint, watchers) = owned.into_replica();
-        if !is_over {
-            self.replicas.fences.insert(job, checkpoint.mark.fence);
-            self.replicas.held.insert(job, checkpoint);
-        } else {
-            // The end came in a snapshot, so no entry will clean up.
-            self.forget_replicas(job);
-        }
-        for watcher in watchers {
-            self.respond_not_owned(watcher);
-        }
-    }
-
-    /// Releases a job for which another node has seen a higher fencing token. Its watchers are
-    /// redirected even if the other gates are unreachable.
-    pub(crate) fn on_deposed(&mut self, subject: Subject, held: Fence) {
-        if let Subject::Job(job) = subject
-            && self.owned_jobs.get(&job).is_some_and(|owned| owned.fence() < held)
-        {
-            self.release_job(job);
-        }
-    }
-
     /// Acknowledges to managers what a majority has stored, and updates lagging replicas.
     pub(crate) fn review_replicas(&mut self, now: Time, job: JobId) {
         let others = self.peers.others_needed();
-        let (resend, linked): (_, Vec<NodeId>) =
-            (self.config.resend, self.peers.linked_voters().collect());
+        let resend = self.config.resend;
+        let linked: Vec<NodeId> = self.peers.linked_voters().collect();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.replication.forget_others(|gate| self.peers.votes(gate));
         let pressure = owned.replication.pressure(now);
         let acknowledgments = owned.replication.take_acknowledgments(others);
+
         let fence = owned.fence();
         let mut messages = Vec::new();
-        let mut behind = Vec::new();
+        let mut need_full_replica = Vec::new();
         for gate in linked {
             let is_younger = !self.state.predates_job(gate, job);
             match owned.replication.due(now, gate, is_younger, resend) {
                 ReplicaUpdate::Nothing => {}
-                ReplicaUpdate::All => behind.push(gate),
+                ReplicaUpdate::All => need_full_replica.push(gate),
                 ReplicaUpdate::Changes(changes) => {
                     messages.extend(changes.into_iter().map(|(position, changes)| {
                         let mark = ReplicaPosition { fence, position };
@@ -522,19 +298,30 @@ impl Gate {
                 }
             }
         }
-        if !behind.is_empty() {
-            match self.offer_full_replica(now, job) {
-                Some(whole) => behind.into_iter().for_each(|gate| self.send(gate, whole.clone())),
-                None => return,
+
+        if !need_full_replica.is_empty() {
+            let Some(offer) = self.offer_full_replica(now, job) else { return };
+            for gate in need_full_replica {
+                self.send(gate, offer.clone());
             }
         }
-        messages.into_iter().for_each(|(gate, message)| self.send(gate, message));
+        for (gate, message) in messages {
+            self.send(gate, message);
+        }
+        self.send_acknowledgments(job, acknowledgments, pressure);
+    }
+
+    /// Tells the leader of each attempt's datacenter which of its metrics a majority has stored.
+    fn send_acknowledgments(
+        &mut self,
+        job: JobId,
+        acknowledgments: Vec<Acknowledgment>,
+        pressure: Pressure,
+    ) {
         for (attempt, through, iterations, until) in acknowledgments {
-            let datacenter = (self.state.jobs.get(&job))
-                .and_then(|job| job.parts.get(usize::from(attempt.shard.part.0)))
-                .map(|(target, _)| target.datacenter.clone());
-            if let Some(leader) =
-                datacenter.and_then(|datacenter| self.datacenters.leader_of(&datacenter))
+            if let Some(target) =
+                self.state.jobs.get(&job).and_then(|job| job.target(attempt.shard.part))
+                && let Some(leader) = self.datacenters.leader_of(&target.datacenter)
             {
                 let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
                 self.send(leader, ack);
@@ -570,8 +357,8 @@ impl Gate {
     /// The highest known fencing token of a job that has not ended.
     fn highest_fence(&self, job: JobId) -> Option<Fence> {
         let state = self.state.jobs.get(&job).filter(|job| job.ended.is_none())?;
-        let told = self.replicas.fences.get(&job).copied().unwrap_or_default();
-        Some(state.fence.max(told))
+        let seen = self.replicas.fences.get(&job).copied().unwrap_or_default();
+        Some(state.fence.max(seen))
     }
 
     /// Checks an owner's fencing token, and rejects a stale one.
@@ -581,6 +368,7 @@ impl Gate {
             self.refuse_stale(from, job, fence, held);
             return false;
         }
+
         self.replicas.fences.insert(job, fence);
         // The sender knows a later entry than this gate, which has therefore lost the job.
         if self.owned_jobs.get(&job).is_some_and(|owned| owned.fence() < fence) {
@@ -590,6 +378,8 @@ impl Gate {
         true
     }
 
+    /// Applies and stores a batch of the owner's changes, if it is the next one for this gate's
+    /// replica.
     pub(crate) fn on_replica_changes(
         &mut self,
         from: NodeId,
@@ -600,8 +390,9 @@ impl Gate {
         if !self.check_fence(from, job, mark.fence) {
             return;
         }
+
         let window = self.config.window;
-        let held = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
+        let held = self.replicas.position_of(job);
         let is_next = held.fence == mark.fence && mark.position == held.position + 1;
         let is_first = held == ReplicaPosition::default() && mark.position == 1;
         if is_next || is_first {
@@ -611,17 +402,21 @@ impl Gate {
             };
             let replica =
                 self.replicas.held.entry(job).or_insert_with(|| Checkpoint::empty(window));
-            changes.into_iter().for_each(|change| replica.take(change));
+            for change in changes {
+                replica.apply(change);
+            }
             replica.mark = mark;
             self.store_changes(job, vec![(mark, packed.to_vec())]);
         }
+
+        // The position confirms the batch, or else tells the owner what this gate needs.
         self.send_position(from, job, mark.fence);
     }
 
     /// Appends changes to a job's stored checkpoint, or rewrites it once they grow too large.
     fn store_changes(&mut self, job: JobId, changes: Vec<(ReplicaPosition, Vec<u8>)>) {
         let bytes = changes.iter().map(|(_, change)| change.len()).sum();
-        match self.replicas.written.get_mut(&job).filter(|written| written.takes(bytes)) {
+        match self.replicas.written.get_mut(&job).filter(|written| written.can_append(bytes)) {
             Some(written) => {
                 written.changes += bytes;
                 let stored = changes.into_iter();
@@ -654,6 +449,7 @@ impl Gate {
             Ok(replica) => replica,
             Err(error) => return self.log_malformed("checkpoint", &error),
         };
+
         for (mark, packed) in changes {
             let next = ReplicaPosition { position: replica.mark.position + 1, ..replica.mark };
             if *mark != next {
@@ -666,14 +462,16 @@ impl Gate {
                     break;
                 }
             };
-            changes.into_iter().for_each(|change| replica.take(change));
+            for change in changes {
+                replica.apply(change);
+            }
             replica.mark = *mark;
         }
         self.replicas.held.insert(job, replica);
     }
 
     fn send_position(&mut self, to: NodeId, job: JobId, fence: Fence) {
-        let mark = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
+        let mark = self.replicas.position_of(job);
         self.send(to, GateToGate::CopyHeld { job, fence, mark });
     }
 
@@ -683,33 +481,13 @@ impl Gate {
         }
     }
 
-    pub(crate) fn on_replica_position(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        job: JobId,
-        fence: Fence,
-        mark: ReplicaPosition,
-    ) {
-        if let Some(takeover) =
-            self.replicas.takeovers.get_mut(&job).filter(|known| known.fence == fence)
-        {
-            if takeover.held.insert(from, mark).is_none() {
-                takeover.asked_at = None;
-            }
-            self.review_takeovers(now);
-        }
-        if let Some(owned) = self.owned_jobs.get_mut(&job).filter(|owned| owned.fence() == fence) {
-            owned.replication.on_held(from, fence, mark);
-        }
-    }
-
     pub(crate) fn on_replica_request(&mut self, now: Time, from: NodeId, job: JobId) {
         if let Some(whole) = self.offer_full_replica(now, job) {
             self.send(from, whole);
         }
     }
 
+    /// Fetches a full replica that another gate offers, if it is newer than the local one.
     pub(crate) fn on_full_replica(
         &mut self,
         now: Time,
@@ -718,7 +496,7 @@ impl Gate {
         mark: ReplicaPosition,
         hash: BlobHash,
     ) {
-        let held = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
+        let held = self.replicas.position_of(job);
         // During a takeover, any gate's replica is accepted; otherwise only the owner's.
         if !self.replicas.takeovers.contains_key(&job) && !self.check_fence(from, job, mark.fence) {
             return;
@@ -726,7 +504,8 @@ impl Gate {
         if mark <= held {
             return self.send_position(from, job, mark.fence);
         }
-        self.replicas.whole.insert(job, (from, mark, hash));
+
+        self.replicas.fetching.insert(job, OfferedReplica { from, mark, hash });
         match self.blobs.get(hash).cloned() {
             Some(bytes) => {
                 self.install_full_replica(hash, &bytes);
@@ -737,18 +516,18 @@ impl Gate {
 
     /// Installs a blob as the replica that it was announced as. False if it is not a replica.
     pub(crate) fn install_full_replica(&mut self, hash: BlobHash, bytes: &[u8]) -> bool {
-        let jobs: Vec<(JobId, NodeId, ReplicaPosition)> = (self.replicas.whole.iter())
-            .filter(|(_, (.., known))| *known == hash)
-            .map(|(&job, &(from, mark, _))| (job, from, mark))
-            .collect();
-        for &(job, from, mark) in &jobs {
-            self.replicas.whole.remove(&job);
+        let offers: Vec<_> =
+            self.replicas.fetching.extract_if(.., |_, offer| offer.hash == hash).collect();
+
+        for &(job, OfferedReplica { from, mark, .. }) in &offers {
+            // The owner or this gate's replica may have changed during the transfer.
             let is_recovering = self.replicas.takeovers.contains_key(&job);
             let is_from_owner = self.highest_fence(job).is_some_and(|held| mark.fence >= held);
-            let held = self.replicas.held.get(&job).map(|replica| replica.mark).unwrap_or_default();
+            let held = self.replicas.position_of(job);
             if mark <= held || !(is_recovering || is_from_owner) {
                 continue;
             }
+
             match decode_value::<Checkpoint<'static>>(bytes) {
                 Ok(replica) if replica.mark == mark => {
                     self.replicas.held.insert(job, replica);
@@ -759,14 +538,15 @@ impl Gate {
                 Err(error) => self.log_malformed("copy", &error),
             }
         }
-        !jobs.is_empty()
+        !offers.is_empty()
     }
 
     /// Stores the changes since the last checkpoint, and queues them for replication.
     pub(crate) fn checkpoint(&mut self, now: Time, job: JobId) {
-        if self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some()) {
+        if self.state.is_over(job) {
             return; // Its result holds everything.
         }
+
         let every = self.config.checkpoint;
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         let Some(changes) = owned.take_changes(now, every) else { return };
@@ -774,8 +554,10 @@ impl Gate {
             Ok(changes) => changes,
             Err(error) => return self.log_malformed("copy", &error),
         };
+
         let acknowledgments = owned.take_counted();
-        let (fence, before) = (owned.fence(), owned.replication.position());
+        let fence = owned.fence();
+        let before = owned.replication.position();
         let marks = (before + 1..).map(|position| ReplicaPosition { fence, position });
         let stored = marks.zip(changes.iter().cloned()).collect();
         owned.replication.add(changes, acknowledgments);
@@ -786,7 +568,7 @@ impl Gate {
     pub(crate) fn forget_replicas(&mut self, job: JobId) {
         self.replicas.held.remove(&job);
         self.replicas.written.remove(&job);
-        self.replicas.whole.remove(&job);
+        self.replicas.fetching.remove(&job);
         self.replicas.takeovers.remove(&job);
         self.outputs.push(Output::DropCheckpoint { job });
     }
@@ -798,11 +580,9 @@ impl Gate {
         }
         let is_over = |job: &JobId| self.state.jobs.get(job).is_none_or(|job| job.ended.is_some());
         let over: Vec<JobId> = self.replicas.held.keys().copied().filter(is_over).collect();
-        over.into_iter().for_each(|job| self.forget_replicas(job));
-    }
-
-    pub(crate) fn taken_over(&mut self, job: JobId, fence: Fence) {
-        self.event(Event::JobTakenOver { job, fence });
+        for job in over {
+            self.forget_replicas(job);
+        }
     }
 
     pub(crate) fn refuse_stale(&mut self, from: NodeId, job: JobId, fence: Fence, held: Fence) {
@@ -811,35 +591,16 @@ impl Gate {
     }
 }
 
-/// Encodes changes in order, in batches that fit a message. Returns at least one batch.
-fn pack(changes: Vec<Change>) -> Result<Vec<Vec<u8>>, EncodeError> {
-    let mut packed = Vec::new();
-    let mut together: Vec<Change> = Vec::new();
-    let mut bytes = 0;
-    for change in changes {
-        let size = encode_value(&change)?.len();
-        if bytes + size > CHANGES_BYTES && !together.is_empty() {
-            packed.push(encode_value(&std::mem::take(&mut together))?);
-            bytes = 0;
-        }
-        bytes += size;
-        together.push(change);
-    }
-    packed.push(encode_value(&together)?);
-    Ok(packed)
-}
-
 /// Encodes a value, and returns the hash and bytes of the blob.
 pub(crate) fn as_blob<T: Serialize>(value: &T) -> Result<(BlobHash, Bytes), EncodeError> {
     let bytes: Bytes = Bytes::from(encode_value(value)?);
     Ok((BlobHash::of(&bytes), bytes))
 }
 
-/// Maximum number of events kept per job, for clients that reconnect.
-pub(crate) const EVENTS_MAX: usize = 1_000;
-
 #[cfg(test)]
 mod tests {
+    use hyperscale_results::EventRecord;
+
     use super::*;
 
     const PEERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
@@ -955,7 +716,7 @@ mod tests {
         let mut replica = Checkpoint::empty(Duration::from_secs(1));
         for bytes in &packed {
             let changes: Vec<Change> = decode_value(bytes).unwrap();
-            changes.into_iter().for_each(|change| replica.take(change));
+            changes.into_iter().for_each(|change| replica.apply(change));
         }
         assert_eq!(replica.events.len(), 20);
         assert_eq!(pack(Vec::new()).unwrap().len(), 1, "an empty one still confirms");

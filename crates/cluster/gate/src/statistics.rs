@@ -1,27 +1,34 @@
-//! Merged metrics of a job.
+//! The merged metrics of a job.
+//!
+//! Each attempt sends its metrics as numbered *deltas*. [`Statistics`] counts each delta exactly
+//! once and in order, into totals per datacenter and into timelines. It is stored in checkpoints,
+//! so its fields are part of the data format.
+
+mod thresholds;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, AttemptTotals, ChartPoint, DatacenterMetrics, Delta, Exchange, Figures, Histogram,
-    LoadCause, PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest,
-    SparseHistogram, Timeline, Watermark, WindowFigures, judge,
+    Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, LoadCounts,
+    PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, Timeline,
+    Watermark, WindowFigures,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
-use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, StepIndex, Threshold};
-use hyperscale_results::{ExampleView, Latency, LiveStep, ThresholdView, threshold_scope};
+use hyperscale_plan::{Plan, StepIndex};
+use hyperscale_results::{ExampleView, Latency, LiveStep};
 use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::thresholds::{Times, threshold_view};
 use crate::rates::CurrentRates;
 
 /// Exchanges kept for each step and outcome: the first ones, and the last.
 const EXCHANGES_KEPT: usize = 4;
 /// Number of windows for which live metrics wait for a lagging attempt.
 const WINDOWS_LATE: u32 = 2;
-/// Maximum delay from the end of a load on its workers to the end time that its manager reports.
-const END_REPORTED_WITHIN: Duration = Duration::from_millis(250);
+/// The VUs of an attempt no longer count as active if its newest window is older than this.
+const VUS_VALID_FOR: Duration = Duration::from_secs(5);
 /// Maximum separate stalls per attempt; later ones extend the last.
 const STALLS_MAX: usize = 100;
 
@@ -93,26 +100,44 @@ impl AttemptProgress {
     fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
         self.reported.add(&delta.figures, delta.seq == DeltaSeq::NONE.next(), micros);
-        let figures = &delta.figures.figures;
-        if figures.iterations + figures.iterations_cut > 0 {
+        let stats = &delta.figures.figures;
+        if stats.iterations + stats.iterations_cut > 0 {
             self.active_until = self.active_until.max(end);
         }
         self.has_ended |= delta.figures.is_last;
+
         // A large window comes as several deltas, of which only the first has these requests.
         if end != self.newest.until || delta.figures.is_last {
             self.pending.clone_from(&delta.figures.pending);
         }
         self.newest.add(&delta.figures, end, length);
-        let Some(counts) = &delta.figures.load else { return };
-        let (lasted, missing) = (counts.without_lease, counts.missing_for(LoadCause::NoLeader));
-        let is_full = self.stalls.len() == STALLS_MAX;
-        match self.stalls.last_mut() {
-            Some(last) if lasted.is_zero() => last.missing += missing,
-            Some(last) if is_full || last.to + length * 3 / 2 >= end => {
-                (last.to, last.missing) = (last.to + lasted, last.missing + missing);
+        if let Some(counts) = &delta.figures.load {
+            self.record_stall(counts, end, length);
+        }
+    }
+
+    /// Records the time without a lease in a window, and the load that was missed because of it.
+    fn record_stall(&mut self, counts: &LoadCounts, end: Duration, length: Duration) {
+        let lasted = counts.without_lease;
+        let missing = counts.missing_for(LoadCause::NoLeader);
+        if lasted.is_zero() {
+            // Load that is reported only after a stall still belongs to that stall.
+            if let Some(last) = self.stalls.last_mut() {
+                last.missing += missing;
             }
-            _ if lasted.is_zero() => {}
-            _ => self.stalls.push(Stall { from: end.saturating_sub(lasted), to: end, missing }),
+            return;
+        }
+
+        // The last stall continues if it lasted until this window began, give or take half a
+        // window.
+        let is_full = self.stalls.len() == STALLS_MAX;
+        if let Some(last) = self.stalls.last_mut()
+            && (is_full || last.to + length * 3 / 2 >= end)
+        {
+            last.to += lasted;
+            last.missing += missing;
+        } else {
+            self.stalls.push(Stall { from: end.saturating_sub(lasted), to: end, missing });
         }
     }
 }
@@ -176,15 +201,17 @@ impl Statistics {
     /// attributed.
     pub(crate) fn account_for_totals(&mut self) {
         for (part, &Figures { iterations_cut, dropped, dropped_late, .. }) in &self.totals {
-            let mut own = self.sources.iter_mut().filter(|(id, source)| {
+            let mut attempts = self.sources.iter_mut().filter(|(id, source)| {
                 id.shard.part == *part && source.watermark.contiguous() > DeltaSeq::NONE
             });
-            let Some((first, source)) = own.next() else { continue };
+            let Some((first, source)) = attempts.next() else { continue };
+
             let has_no_account =
                 |source: &AttemptProgress| source.reported == AttemptTotals::default();
             if has_no_account(source)
-                && own
-                    .all(|(id, it)| id.shard.workflow == first.shard.workflow && has_no_account(it))
+                && attempts.all(|(id, other)| {
+                    id.shard.workflow == first.shard.workflow && has_no_account(other)
+                })
             {
                 let figures =
                     Figures { iterations_cut, dropped, dropped_late, ..Figures::default() };
@@ -217,10 +244,13 @@ impl Statistics {
             Arrival::TooFar => return false,
         }
         self.is_dirty = true;
+
+        // A piece of a screenshot comes in a delta of its own, without metrics.
         if let [piece] = &delta.figures.screenshots[..] {
             self.screenshots.add(delta.attempt, piece);
             return true;
         }
+
         source.iterations += delta.figures.figures.iterations;
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
@@ -229,8 +259,15 @@ impl Statistics {
             source.until = end;
             source.vus = delta.figures.vus;
         }
+
         self.totals.entry(delta.attempt.shard.part).or_default().merge(&delta.figures.figures);
         self.add_shortfalls(delta, end);
+        self.add_to_timelines(delta);
+        self.add_diagnostics(delta);
+        true
+    }
+
+    fn add_to_timelines(&mut self, delta: &Delta) {
         self.series.add_by_due(delta);
         if let Some(by_part) = &mut self.series_by_part {
             let series = by_part.entry(delta.attempt.shard.part).or_insert_with(|| {
@@ -241,28 +278,37 @@ impl Statistics {
             series.add_by_due(delta);
         }
         self.charts.add(delta);
+    }
+
+    /// Keeps what helps to explain a result: the generator's load, examples, slow requests, and the
+    /// target's own metrics.
+    fn add_diagnostics(&mut self, delta: &Delta) {
         self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
         for exchange in &delta.figures.exchanges {
-            self.keep(exchange);
+            self.keep_exchange(exchange);
         }
         if !delta.figures.slowest.is_empty() {
             self.slowest.extend_from_slice(&delta.figures.slowest);
             SlowRequest::trim_to_limits(&mut self.slowest, SlowRequest::PER_JOB_MAX);
         }
-        delta.figures.readings.iter().for_each(|reading| self.scraped.add(reading));
-        true
+        for reading in &delta.figures.readings {
+            self.scraped.add(reading);
+        }
     }
 
+    /// Records the period of the missing load that a delta reports. The delta's window ends at
+    /// `to`.
     fn add_shortfalls(&mut self, delta: &Delta, to: Duration) {
         let Some(counts) = &delta.figures.load else { return };
         let begin = to.saturating_sub(self.series.window().saturating_mul(delta.span));
         let from = counts.missing_since.map_or(begin, |since| since.min(begin));
+
         let key = (delta.attempt.shard.part, delta.attempt.shard.workflow);
-        for (amounts, all) in
+        for (amounts, periods) in
             [(&counts.missing, &mut self.shortfalls), (&counts.stood_still, &mut self.standstills)]
         {
             for &(cause, amount) in amounts {
-                all.entry(key).or_default().add(Shortfall { from, to, cause, amount });
+                periods.entry(key).or_default().add(Shortfall { from, to, cause, amount });
             }
         }
     }
@@ -304,12 +350,15 @@ impl Statistics {
         if self.series.periods() == periods {
             return false;
         }
+
+        // Timelines per datacenter are only complete if they begin with the first delta.
         if is_by_part && self.totals.is_empty() {
             self.series_by_part = Some(BTreeMap::new());
         }
         let by_part = self.series_by_part.iter_mut().flat_map(BTreeMap::values_mut);
         by_part.chain([&mut self.series]).for_each(|series| series.keep(periods));
-        // For the number of VUs at their ends.
+
+        // A threshold on VUs reads the last window of its period from the charts.
         let ends: Vec<Period> = periods.iter().map(|(_, to)| self.window_before(*to)).collect();
         self.charts.keep(&ends);
         true
@@ -319,11 +368,14 @@ impl Statistics {
         (end.saturating_sub(self.series.window()), end)
     }
 
-    fn keep(&mut self, exchange: &Exchange) {
+    /// Keeps an example of a request and its response. Once there are enough of its kind, it
+    /// replaces the newest one that has no screenshot.
+    fn keep_exchange(&mut self, exchange: &Exchange) {
         let mut exchange = exchange.clone();
         if !exchange.adds_screenshot(&self.exchanges) {
             exchange.screenshot = String::new();
         }
+
         let is_replaceable =
             |known: &Exchange| known.is_like(&exchange) && known.screenshot.is_empty();
         if self.exchanges.iter().filter(|known| known.is_like(&exchange)).count() >= EXCHANGES_KEPT
@@ -337,7 +389,8 @@ impl Statistics {
 
     /// What was counted and not yet acknowledged: attempt, last delta, iterations, time reached.
     pub(crate) fn take_acknowledgments(&mut self) -> Vec<(AttemptId, DeltaSeq, u64, Duration)> {
-        (self.sources.iter_mut())
+        self.sources
+            .iter_mut()
             .filter(|(_, source)| source.acknowledged < source.watermark.contiguous())
             .map(|(&attempt, source)| {
                 source.acknowledged = source.watermark.contiguous();
@@ -386,16 +439,18 @@ impl Statistics {
         }
     }
 
-    /// Active VUs in the newest window of each attempt that has reported within 5 s.
+    /// Active VUs in the newest window of each attempt that has reported recently.
     pub(crate) fn vus(&self, elapsed: Duration) -> u32 {
         self.vus_of(elapsed, |_| true).unwrap_or(0)
     }
 
     fn vus_of(&self, elapsed: Duration, is_chosen: impl Fn(PartIndex) -> bool) -> Option<u32> {
-        let oldest = elapsed.saturating_sub(Duration::from_secs(5));
-        let own =
-            self.sources.iter().filter(|(id, it)| is_chosen(id.shard.part) && it.until >= oldest);
-        own.map(|(_, source)| source.vus).reduce(u32::saturating_add)
+        let oldest = elapsed.saturating_sub(VUS_VALID_FOR);
+        let recent = self
+            .sources
+            .iter()
+            .filter(|(id, source)| is_chosen(id.shard.part) && source.until >= oldest);
+        recent.map(|(_, source)| source.vus).reduce(u32::saturating_add)
     }
 
     /// Whether an attempt had its last window after a time of the job.
@@ -489,10 +544,14 @@ impl Statistics {
         }
         let mut latest: Vec<&Exchange> = latest.into_values().collect();
         latest.sort_by_key(|exchange| exchange.at);
+
         let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
-        (latest.into_iter())
+        latest
+            .into_iter()
             .map(|exchange| ExampleView {
-                step: (plan.steps.get(exchange.step.get()))
+                step: plan
+                    .steps
+                    .get(exchange.step.get())
                     .map_or_else(String::new, |step| step.name.clone()),
                 outcome: exchange.outcome.as_str().to_owned(),
                 at_ms: u64::try_from(exchange.at.as_millis()).unwrap_or(u64::MAX),
@@ -508,138 +567,6 @@ impl Statistics {
         self.busiest_core
     }
 
-    /// Evaluates a threshold of a running job.
-    pub(crate) fn judge(
-        &self,
-        threshold: &Threshold,
-        plan: &Plan,
-        names: &[&str],
-        times: Times,
-    ) -> hyperscale_metrics::ThresholdResult {
-        if let Some(period) = times.during {
-            let figures = self.due_in(period, names);
-            let figures = figures.iter().map(|(name, figures)| (*name, figures));
-            return judge(
-                threshold,
-                plan.names(),
-                &self.scopes(threshold, figures, times, false),
-                times.run,
-                false,
-            );
-        }
-        let empty = Figures::default();
-        let figures = names
-            .iter()
-            .zip(0..)
-            .map(|(name, part)| (*name, self.of_part(PartIndex(part)).unwrap_or(&empty)));
-        judge(
-            threshold,
-            plan.names(),
-            &self.scopes(threshold, figures, times, false),
-            times.run,
-            false,
-        )
-    }
-
-    /// Evaluates a threshold as if the requests in flight ended now, and returns the result if it
-    /// fails even so. Those requests can only get slower.
-    pub(crate) fn failure_with_pending(
-        &self,
-        threshold: &Threshold,
-        plan: &Plan,
-        names: &[&str],
-        times: Times,
-    ) -> Option<hyperscale_metrics::ThresholdResult> {
-        if !threshold.aborts_on_pending_requests() {
-            return None;
-        }
-        let totals_of =
-            |part| self.of_part(PartIndex(part)).map(Figures::to_sparse).unwrap_or_default();
-        let mut by_datacenter = match times.during {
-            Some(period) => self.due_in(period, names),
-            None => names.iter().copied().zip((0..).map(totals_of)).collect(),
-        };
-
-        let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
-        for (attempt, source) in &self.sources {
-            // A period may have a single entry for all datacenters.
-            let index =
-                if by_datacenter.len() == 1 { 0 } else { usize::from(attempt.shard.part.0) };
-            if let Some((_, figures)) = by_datacenter.get_mut(index) {
-                let is_in_period = |age| (from..to).contains(&source.until.saturating_sub(age));
-                source.pending.add_to_latencies(figures, is_in_period);
-            }
-        }
-
-        let figures = by_datacenter.iter().map(|(name, figures)| (*name, figures));
-        let scopes = self.scopes(threshold, figures, times, false);
-        let mut result = judge(threshold, plan.names(), &scopes, times.run, false);
-        // A few VUs that hang never collect many samples, and a maximum cannot recover anyway.
-        result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;
-        (!result.holds).then_some(result)
-    }
-
-    /// Metrics of the requests due in a period: by datacenter if available, otherwise merged.
-    pub(crate) fn due_in<'n>(
-        &self,
-        (from, to): Period,
-        names: &[&'n str],
-    ) -> Vec<(&'n str, Figures<SparseHistogram>)> {
-        let Some(by_part) = &self.series_by_part else {
-            return vec![("", self.series.between(from, to))];
-        };
-        let of = |part| by_part.get(&PartIndex(part)).map(|it| it.between(from, to));
-        names.iter().copied().zip((0..).map(|it| of(it).unwrap_or_default())).collect()
-    }
-
-    /// The metrics of each datacenter, in the job's order, with the VUs that a threshold evaluates.
-    pub(crate) fn scopes<'a, H>(
-        &self,
-        threshold: &Threshold,
-        figures: impl Iterator<Item = (&'a str, &'a Figures<H>)>,
-        Times { elapsed, during, load_end, .. }: Times,
-        is_final: bool,
-    ) -> Vec<DatacenterMetrics<'a, H>> {
-        let (from, to) = during.unwrap_or((Duration::ZERO, Duration::MAX));
-        let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
-        let vus = |part: Option<PartIndex>| {
-            let is_chosen = |other| part.is_none_or(|part| part == other);
-            let of = |point: &ChartPoint| -> u32 {
-                point.sources.iter().filter(|it| is_chosen(it.datacenter)).map(|it| it.vus).sum()
-            };
-            let last_before = |to: Duration| {
-                let kept = self.charts.kept(self.window_before(to));
-                self.charts.within(from, to).chain(kept).map(of).filter(|vus| *vus > 0).last()
-            };
-            let vus = match is_final || elapsed >= to {
-                _ if !is_of_vus => None,
-                // Later windows have the VUs of only some datacenters, or of a cleanup workflow.
-                true => (load_end
-                    .map(|end| end.saturating_sub(self.series.window() + END_REPORTED_WITHIN)))
-                .and_then(|end| last_before(end.min(to)))
-                .or_else(|| last_before(to)),
-                // At a low arrival rate, no VU is active between iterations.
-                false => (self.vus_of(elapsed, is_chosen))
-                    .and_then(|vus| if vus > 0 { Some(vus) } else { last_before(to) }),
-            };
-            vus.unwrap_or(0)
-        };
-        // Datacenters need not have had their last VUs at the same time.
-        let vus = |part: u16| match threshold.filter.datacenter {
-            DatacenterFilter::All if part > 0 => 0,
-            DatacenterFilter::All => vus(None),
-            DatacenterFilter::Each | DatacenterFilter::Named(_) => vus(Some(PartIndex(part))),
-        };
-        let scopes = figures.zip(0..);
-        scopes
-            .map(|((datacenter, figures), part)| DatacenterMetrics {
-                datacenter,
-                figures,
-                vus: vus(part),
-            })
-            .collect()
-    }
-
     pub(crate) fn live_steps(
         plan: &Plan,
         merged: &Figures<Histogram>,
@@ -653,44 +580,14 @@ impl Statistics {
                 failed: step.outcomes.failed(),
                 rate: current.requests.get(&(index, part.map(Into::into))).copied().unwrap_or(0.0),
                 latency_us: Latency::of(&step.latency),
-                failures: (step.outcomes.iter())
+                failures: step
+                    .outcomes
+                    .iter()
                     .filter(|(outcome, count)| *count > 0 && *outcome != Outcome::Ok)
                     .map(|(outcome, count)| (outcome.as_str().to_owned(), count))
                     .collect(),
             })
             .collect()
-    }
-}
-
-/// Times that a threshold evaluation depends on.
-#[derive(Clone, Copy)]
-pub(crate) struct Times {
-    /// The job's time.
-    pub(crate) elapsed: Duration,
-    /// The end of the load, if the job is over.
-    pub(crate) load_end: Option<Duration>,
-    /// Divisor of rates.
-    pub(crate) run: Duration,
-    /// The threshold's `during`, in the job's time.
-    pub(crate) during: Option<Period>,
-}
-
-pub(crate) fn threshold_view(
-    threshold: &Threshold,
-    judged: &hyperscale_metrics::ThresholdResult,
-    failing_since: Option<Duration>,
-) -> ThresholdView {
-    let since = failing_since.filter(|_| !judged.holds).map(|since| since.as_millis());
-    ThresholdView {
-        expression: threshold.expression.clone(),
-        is_about_load: false,
-        scope: threshold_scope(threshold),
-        passed: judged.holds,
-        not_judged: None,
-        warning: None,
-        value: judged.value,
-        unit: threshold.unit.clone(),
-        broken_since_ms: since.and_then(|since| u64::try_from(since).ok()),
     }
 }
 

@@ -1,0 +1,124 @@
+//! The stored form of a job's metrics: a full checkpoint, and the changes that update it.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use hyperscale_metrics::{Delta, Period};
+use hyperscale_results::EventRecord;
+use hyperscale_wire::{EncodeError, PartReport, ReplicaPosition, encode_value};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::export_progress::Exported;
+use crate::statistics::Statistics;
+
+/// Maximum bytes of changes in one message.
+const CHANGES_BYTES: usize = 512 << 10;
+
+/// Maximum number of events kept per job, for clients that reconnect.
+pub(crate) const EVENTS_MAX: usize = 1_000;
+
+/// The state of a job that must survive a restart: metrics, events, and the latest reports.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Checkpoint<'a> {
+    pub(crate) mark: ReplicaPosition,
+    #[serde(deserialize_with = "of_any_release")]
+    pub(crate) statistics: Cow<'a, Statistics>,
+    pub(crate) events: Cow<'a, VecDeque<EventRecord>>,
+    pub(crate) last_event: u64,
+    /// Number of load changes that already have an event.
+    pub(crate) steers: usize,
+    pub(crate) reports: Vec<Option<PartReport>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) exported: Option<Exported>,
+}
+
+impl Checkpoint<'static> {
+    pub(crate) fn empty(window: Duration) -> Self {
+        Self {
+            mark: ReplicaPosition::default(),
+            statistics: Cow::Owned(Statistics::new(window)),
+            events: Cow::Owned(VecDeque::new()),
+            last_event: 0,
+            steers: 0,
+            reports: Vec::new(),
+            exported: None,
+        }
+    }
+
+    pub(super) fn apply(&mut self, change: Change) {
+        match change {
+            Change::Delta(delta) => {
+                self.statistics.to_mut().add(&delta);
+            }
+            Change::Event(event) => {
+                if event.id > self.last_event {
+                    self.last_event = event.id;
+                    keep_event(self.events.to_mut(), event);
+                }
+            }
+            Change::Periods { periods, is_by_part } => {
+                self.statistics.to_mut().keep_periods(&periods, is_by_part);
+            }
+            Change::Exported(exported) => self.exported = Some(exported),
+            Change::Steers(steers) => self.steers = steers,
+            Change::Report(report) => {
+                let index = usize::from(report.part.part.0);
+                if self.reports.len() <= index {
+                    self.reports.resize(index + 1, None);
+                }
+                self.reports[index] = Some(*report);
+            }
+        }
+    }
+}
+
+/// An incremental update of a [`Checkpoint`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Change {
+    Delta(Box<Delta>),
+    Event(EventRecord),
+    /// New value of [`Checkpoint::steers`].
+    Steers(usize),
+    Report(Box<PartReport>),
+    /// The periods that thresholds evaluate. Gates before 0.2.0 cannot read it.
+    Periods {
+        periods: Vec<Period>,
+        is_by_part: bool,
+    },
+    /// Only sent if all gates have [`Revision::RECOVERY`](hyperscale_wire::Revision).
+    Exported(Exported),
+}
+
+/// Reads stored metrics, and upgrades those that an earlier release has written.
+fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
+    let mut statistics = Statistics::deserialize(from)?;
+    statistics.account_for_totals();
+    Ok(Cow::Owned(statistics))
+}
+
+/// Appends an event, and drops the oldest one if the list is full.
+pub(crate) fn keep_event(events: &mut VecDeque<EventRecord>, event: EventRecord) {
+    if events.len() >= EVENTS_MAX {
+        events.pop_front();
+    }
+    events.push_back(event);
+}
+
+/// Encodes changes in order, in batches that fit a message. Returns at least one batch.
+pub(super) fn pack(changes: Vec<Change>) -> Result<Vec<Vec<u8>>, EncodeError> {
+    let mut packed = Vec::new();
+    let mut batch: Vec<Change> = Vec::new();
+    let mut bytes = 0;
+    for change in changes {
+        let size = encode_value(&change)?.len();
+        if bytes + size > CHANGES_BYTES && !batch.is_empty() {
+            packed.push(encode_value(&std::mem::take(&mut batch))?);
+            bytes = 0;
+        }
+        bytes += size;
+        batch.push(change);
+    }
+    packed.push(encode_value(&batch)?);
+    Ok(packed)
+}

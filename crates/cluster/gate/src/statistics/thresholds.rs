@@ -1,0 +1,188 @@
+//! Selects the metrics that a threshold reads, and computes its value while the job runs.
+//!
+//! `names` always lists the datacenter of each part, by the index of the part.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    ChartPoint, DatacenterMetrics, Figures, Period, SparseHistogram, ThresholdResult, judge,
+};
+use hyperscale_model::PartIndex;
+use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, Threshold};
+use hyperscale_results::{ThresholdView, threshold_scope};
+
+use crate::statistics::Statistics;
+
+/// Maximum delay from the end of a load on its workers to the end time that its manager reports.
+const END_REPORTED_WITHIN: Duration = Duration::from_millis(250);
+
+/// Times that a threshold evaluation depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct Times {
+    /// The job's time.
+    pub(crate) elapsed: Duration,
+    /// The end of the load, if the job is over.
+    pub(crate) load_end: Option<Duration>,
+    /// Divisor of rates.
+    pub(crate) run: Duration,
+    /// The threshold's `during`, in the job's time.
+    pub(crate) during: Option<Period>,
+}
+
+impl Statistics {
+    /// Evaluates a threshold of a running job.
+    pub(crate) fn evaluate_threshold(
+        &self,
+        threshold: &Threshold,
+        plan: &Plan,
+        names: &[&str],
+        times: Times,
+    ) -> ThresholdResult {
+        if let Some(period) = times.during {
+            let stats = self.due_in(period, names);
+            let stats = stats.iter().map(|(name, stats)| (*name, stats));
+            let scopes = self.scopes(threshold, stats, times, false);
+            return judge(threshold, plan.names(), &scopes, times.run, false);
+        }
+
+        let empty = Figures::default();
+        let stats = names
+            .iter()
+            .zip(0..)
+            .map(|(name, part)| (*name, self.of_part(PartIndex(part)).unwrap_or(&empty)));
+        let scopes = self.scopes(threshold, stats, times, false);
+        judge(threshold, plan.names(), &scopes, times.run, false)
+    }
+
+    /// Evaluates a threshold as if the requests in flight ended now, and returns the result if it
+    /// fails even so. Those requests can only get slower.
+    pub(crate) fn failure_with_pending(
+        &self,
+        threshold: &Threshold,
+        plan: &Plan,
+        names: &[&str],
+        times: Times,
+    ) -> Option<ThresholdResult> {
+        if !threshold.aborts_on_pending_requests() {
+            return None;
+        }
+        let totals_of =
+            |part| self.of_part(PartIndex(part)).map(Figures::to_sparse).unwrap_or_default();
+        let mut by_datacenter = match times.during {
+            Some(period) => self.due_in(period, names),
+            None => names.iter().copied().zip((0..).map(totals_of)).collect(),
+        };
+
+        let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
+        for (attempt, source) in &self.sources {
+            // A period may have a single entry for all datacenters.
+            let index =
+                if by_datacenter.len() == 1 { 0 } else { usize::from(attempt.shard.part.0) };
+            if let Some((_, stats)) = by_datacenter.get_mut(index) {
+                let is_in_period = |age| (from..to).contains(&source.until.saturating_sub(age));
+                source.pending.add_to_latencies(stats, is_in_period);
+            }
+        }
+
+        let stats = by_datacenter.iter().map(|(name, stats)| (*name, stats));
+        let scopes = self.scopes(threshold, stats, times, false);
+        let mut result = judge(threshold, plan.names(), &scopes, times.run, false);
+        // A few VUs that hang never collect many samples, and a maximum cannot recover anyway.
+        result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;
+        (!result.holds).then_some(result)
+    }
+
+    /// Metrics of the requests due in a period: by datacenter if available, otherwise merged.
+    pub(crate) fn due_in<'n>(
+        &self,
+        (from, to): Period,
+        names: &[&'n str],
+    ) -> Vec<(&'n str, Figures<SparseHistogram>)> {
+        let Some(by_part) = &self.series_by_part else {
+            return vec![("", self.series.between(from, to))];
+        };
+        let due_in_part =
+            |part| by_part.get(&PartIndex(part)).map(|series| series.between(from, to));
+        names.iter().copied().zip((0..).map(|part| due_in_part(part).unwrap_or_default())).collect()
+    }
+
+    /// The metrics of each datacenter, in the job's order, with the VUs that a threshold evaluates.
+    pub(crate) fn scopes<'a, H>(
+        &self,
+        threshold: &Threshold,
+        by_datacenter: impl Iterator<Item = (&'a str, &'a Figures<H>)>,
+        times: Times,
+        is_final: bool,
+    ) -> Vec<DatacenterMetrics<'a, H>> {
+        let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
+
+        let mut scopes = Vec::new();
+        for ((datacenter, stats), part) in by_datacenter.zip(0..) {
+            let vus = match threshold.filter.datacenter {
+                _ if !is_of_vus => None,
+                // Datacenters need not have had their last VUs at the same time. Their total is
+                // therefore read at one time, and booked under the first datacenter.
+                DatacenterFilter::All if part > 0 => None,
+                DatacenterFilter::All => self.threshold_vus(None, times, is_final),
+                DatacenterFilter::Each | DatacenterFilter::Named(_) => {
+                    self.threshold_vus(Some(PartIndex(part)), times, is_final)
+                }
+            };
+            scopes.push(DatacenterMetrics { datacenter, figures: stats, vus: vus.unwrap_or(0) });
+        }
+        scopes
+    }
+
+    /// The VUs of one part, or of all parts: the current number while the threshold's period lasts,
+    /// and afterward the last number above zero in that period.
+    fn threshold_vus(&self, part: Option<PartIndex>, times: Times, is_final: bool) -> Option<u32> {
+        let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
+        if !is_final && times.elapsed < to {
+            let current =
+                self.vus_of(times.elapsed, |other| part.is_none_or(|part| part == other))?;
+            // At a low arrival rate, no VU is active between iterations.
+            return if current > 0 { Some(current) } else { self.last_vus(part, from, to) };
+        }
+
+        // Windows after the load's end have the VUs of only some datacenters, or of a cleanup
+        // workflow.
+        let under_load = times.load_end.and_then(|end| {
+            let last_full_window = end.saturating_sub(self.series.window() + END_REPORTED_WITHIN);
+            self.last_vus(part, from, last_full_window.min(to))
+        });
+        under_load.or_else(|| self.last_vus(part, from, to))
+    }
+
+    /// The VUs in the last window of a period that has any, in one part or in all parts.
+    fn last_vus(&self, part: Option<PartIndex>, from: Duration, to: Duration) -> Option<u32> {
+        let vus_at = |point: &ChartPoint| -> u32 {
+            point
+                .sources
+                .iter()
+                .filter(|source| part.is_none_or(|part| part == source.datacenter))
+                .map(|source| source.vus)
+                .sum()
+        };
+        let last_window = self.charts.kept(self.window_before(to));
+        self.charts.within(from, to).chain(last_window).map(vus_at).filter(|vus| *vus > 0).last()
+    }
+}
+
+pub(crate) fn threshold_view(
+    threshold: &Threshold,
+    result: &ThresholdResult,
+    failing_since: Option<Duration>,
+) -> ThresholdView {
+    let since = if result.holds { None } else { failing_since.map(|since| since.as_millis()) };
+    ThresholdView {
+        expression: threshold.expression.clone(),
+        is_about_load: false,
+        scope: threshold_scope(threshold),
+        passed: result.holds,
+        not_judged: None,
+        warning: None,
+        value: result.value,
+        unit: threshold.unit.clone(),
+        broken_since_ms: since.and_then(|since| u64::try_from(since).ok()),
+    }
+}
