@@ -1,12 +1,18 @@
-//! Gathers the evidence for a job's account of load, and shows its gaps.
+//! The account of load, which explains all planned load of a job as done, interrupted, or missing.
+//!
+//! Attempts report what they have done, and leaders report *gaps*, in which a shard had no running
+//! attempt. This module adds the planned amounts, and a cause for the *rest* that neither explains.
+//! Amounts are iterations, or VU-microseconds for looping VUs.
+
+mod shared_iterations;
 
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::{
-    Account, AttemptTotals, Evidence, Interruption, Leftover, LoadCause, LoadMeasure, SeriesKey,
+    Account, AttemptTotals, Evidence, Interruption, LoadCause, LoadMeasure, SeriesKey,
 };
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
-use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Stock, Workflow};
+use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
 use hyperscale_results::{AccountView, GapView, gap_view};
 use hyperscale_wire::{Gap, Inherited, WorkflowState};
 
@@ -21,13 +27,29 @@ const NEGLIGIBLE_MOVE_SECONDS: f64 = 0.01;
 /// The account of one workflow in one datacenter.
 pub(super) struct LoadAccount {
     pub(super) account: Account,
-    /// Each with its exact amount.
+    /// The gaps, each with the exact amount of load that is missing in it.
     pub(super) gaps: Vec<(Gap, u64)>,
     /// Cause of the missing load that no attempt or gap explains.
     pub(super) rest: LoadCause,
-    /// Shared iterations that no attempt has drawn, with the counters that they raise.
-    pub(super) dropped: Option<(u64, Vec<SeriesKey>)>,
+    pub(super) dropped: Option<DroppedIterations>,
     pub(super) correction: Option<Correction>,
+}
+
+/// Shared iterations that no attempt has drawn.
+#[derive(Clone)]
+pub(super) struct DroppedIterations {
+    pub(super) count: u64,
+    /// The counters that these iterations raise.
+    pub(super) counters: Vec<SeriesKey>,
+}
+
+/// An amount of missing load in a replay that may be corrected.
+struct Estimate {
+    amount: u64,
+    cause: LoadCause,
+    part: usize,
+    /// The index of the gap in its part; `None` for the rest of the part's missing load.
+    gap: Option<usize>,
 }
 
 struct EndedPart<'a> {
@@ -68,34 +90,43 @@ pub(super) fn left_out(plan: &Plan, job: &Job) -> (u64, LoadCause) {
 }
 
 /// Makes the accounts of a replay add up to its rows. The rows in a gap are only estimated, from
-/// the
-/// rate and an even share of the sessions, but all rows that nothing else explains must be theirs.
-fn settle(mut parts: Vec<&mut LoadAccount>, rows: u64) {
-    let planned: u64 = parts.iter().map(|it| it.account.planned).sum();
-    // Each with its part, and its gap unless it is the rest of the part.
-    let mut estimates: Vec<(u64, LoadCause, usize, Option<usize>)> = Vec::new();
-    for (part, LoadAccount { account, gaps, rest, .. }) in parts.iter().enumerate() {
-        let of_rest = account.missing.iter().find(|(cause, _)| cause == rest);
-        estimates.extend(
-            gaps.iter().zip(0..).map(|((gap, amount), at)| (*amount, gap.cause, part, Some(at))),
-        );
-        estimates.push((of_rest.map_or(0, |(_, amount)| *amount), *rest, part, None));
-    }
-    estimates.sort_by_key(|(amount, cause, ..)| {
-        (std::cmp::Reverse(*amount), *cause == LoadCause::Unexplained)
-    });
-    let (mut lacking, mut excess) = (rows.saturating_sub(planned), planned.saturating_sub(rows));
-    for (amount, cause, part, gap) in estimates {
-        let LoadAccount { account, gaps, .. } = &mut *parts[part];
-        let (added, removed) =
-            (std::mem::take(&mut lacking), account.unplan(cause, amount.min(excess)));
+/// the rate and an even share of the sessions, so any difference is an error of these estimates.
+fn balance_replay(parts: &mut [LoadAccount], rows: u64) {
+    let planned: u64 = parts.iter().map(|part| part.account.planned).sum();
+    let mut lacking = rows.saturating_sub(planned);
+    let mut excess = planned.saturating_sub(rows);
+
+    // The largest estimate gets all lacking rows. An excess may have to come out of several.
+    for Estimate { amount, cause, part, gap } in estimates_by_size(parts) {
+        let LoadAccount { account, gaps, .. } = &mut parts[part];
+        let added = std::mem::take(&mut lacking);
+        let removed = account.unplan(cause, amount.min(excess));
         account.add(&Account::unsent(added, cause));
         excess -= removed;
-        if let Some((gap, amount)) = gap.and_then(|at| gaps.get_mut(at)) {
+
+        if let Some((gap, amount)) = gap.and_then(|index| gaps.get_mut(index)) {
             *amount = *amount + added - removed;
             *gap = gap.clone().with_amount(LoadKind::Arrivals, *amount);
         }
     }
+}
+
+/// The estimates of all parts, largest first. Among equal amounts, known causes come first.
+fn estimates_by_size(parts: &[LoadAccount]) -> Vec<Estimate> {
+    let mut estimates = Vec::new();
+    for (part, LoadAccount { account, gaps, rest, .. }) in parts.iter().enumerate() {
+        for (index, (gap, amount)) in gaps.iter().enumerate() {
+            estimates.push(Estimate { amount: *amount, cause: gap.cause, part, gap: Some(index) });
+        }
+        let missing_rest = account.missing.iter().find(|(cause, _)| cause == rest);
+        let amount = missing_rest.map_or(0, |(_, amount)| *amount);
+        estimates.push(Estimate { amount, cause: *rest, part, gap: None });
+    }
+
+    estimates.sort_by_key(|estimate| {
+        (std::cmp::Reverse(estimate.amount), estimate.cause == LoadCause::Unexplained)
+    });
+    estimates
 }
 
 impl OwnedJob {
@@ -106,149 +137,115 @@ impl OwnedJob {
             Some(EndedPart { index: part, target, end: end.as_ref()? })
         });
         let ended: Vec<EndedPart<'_>> = ended.collect();
-        let mut parts: Vec<(_, Vec<LoadAccount>)> =
-            ended.iter().map(|part| (part.index, Vec::new())).collect();
+        let (left_out_copies, left_out_cause) = left_out(&self.plan, job);
+
+        let mut parts: Vec<_> = ended.iter().map(|part| (part.index, Vec::new())).collect();
         let mut gaps = Vec::new();
+        let mut views = Vec::new();
         for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
-            let reported: Vec<Vec<_>> = ended
-                .iter()
-                .map(|it| self.statistics.reported(it.index, index).collect())
-                .collect();
-            let mut evidence: Vec<Evidence<'_>> = (ended.iter().zip(&reported))
-                .map(|(part, attempts)| self.evidence(job, part, (workflow, index), attempts))
-                .collect();
-            let dropped = self.share_out(&ended, index, &mut evidence);
-            for (at, (evidence, dropped)) in evidence.iter().zip(dropped).enumerate() {
-                let (account, exact) = Account::of(evidence);
-                let exact = ended[at].gaps(index).zip(exact).map(|(gap, (cause, amount))| {
-                    (Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount), amount)
-                });
-                let exact: Vec<(Gap, u64)> = exact.collect();
-                parts[at].1.push(LoadAccount {
-                    account,
-                    gaps: exact,
-                    rest: evidence.rest,
-                    dropped,
-                    correction: None,
-                });
+            let mut accounts = self.workflow_accounts(job, &ended, workflow, index);
+            for (gap, _) in accounts.iter().flat_map(|account| &account.gaps) {
+                gaps.extend(self.visible_gap(gap, name_of));
             }
-            if workflow.load.recording().is_some() {
-                let own = parts.iter_mut().filter_map(|(_, all)| all.last_mut());
-                settle(own.collect(), evidence.iter().map(|it| it.planned).sum());
+            let by_part = ended.iter().map(|part| part.index).zip(&mut accounts);
+            self.explain_shortage(job, index, by_part.collect());
+
+            let left_out_load = workflow.load.due_in_all(&Slice::whole()) * left_out_copies;
+            let mut total = Account::unsent(left_out_load, left_out_cause);
+            for ((_, part_accounts), load) in parts.iter_mut().zip(accounts) {
+                total.add(&load.account);
+                part_accounts.push(load);
             }
-            let own = parts.iter().filter_map(|(_, all)| all.last()).flat_map(|it| &it.gaps);
-            gaps.extend(own.filter_map(|(gap, _)| self.visible_gap(gap, name_of)));
-            let own = parts.iter_mut().filter_map(|(part, all)| Some((*part, all.last_mut()?)));
-            self.explain_shortage(job, index, own.collect());
+            views.push(AccountView::new(&self.plan, workflow, &total));
         }
-        let (copies, cause) = left_out(&self.plan, job);
-        let views = self.plan.workflows.iter().enumerate().map(|(index, workflow)| {
-            let mut whole =
-                Account::unsent(workflow.load.due_in_all(&Slice::whole()) * copies, cause);
-            parts.iter().for_each(|(_, accounts): &(_, Vec<LoadAccount>)| {
-                whole.add(&accounts[index].account)
-            });
-            AccountView::new(&self.plan, workflow, &whole)
-        });
-        Accounts { views: views.collect(), gaps: self.with_stalls(gaps), parts }
+
+        Accounts { views, gaps: self.with_stalls(gaps), parts }
     }
 
+    /// The accounts of one workflow, in the order of `parts`.
+    fn workflow_accounts(
+        &self,
+        job: &Job,
+        parts: &[EndedPart<'_>],
+        workflow: &Workflow,
+        index: WorkflowIndex,
+    ) -> Vec<LoadAccount> {
+        let reported: Vec<Vec<_>> = parts
+            .iter()
+            .map(|part| self.statistics.reported(part.index, index).collect())
+            .collect();
+        let mut evidence: Vec<Evidence<'_>> = parts
+            .iter()
+            .zip(&reported)
+            .map(|(part, attempts)| self.evidence(job, part, workflow, index, attempts))
+            .collect();
+        let dropped = self.assign_shared_iterations(parts, index, &mut evidence);
+
+        let mut accounts = Vec::new();
+        for ((part, evidence), dropped) in parts.iter().zip(&evidence).zip(dropped) {
+            // The exact amounts replace the leader's estimates of the gaps.
+            let (account, exact_amounts) = Account::of(evidence);
+            let gaps = part.gaps(index).zip(exact_amounts).map(|(gap, (cause, amount))| {
+                (Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount), amount)
+            });
+            accounts.push(LoadAccount {
+                account,
+                gaps: gaps.collect(),
+                rest: evidence.rest,
+                dropped,
+                correction: None,
+            });
+        }
+
+        if workflow.load.recording().is_some() {
+            balance_replay(&mut accounts, evidence.iter().map(|part| part.planned).sum());
+        }
+        accounts
+    }
+
+    /// Collects what was planned and what was reported for one workflow in one part.
     fn evidence<'a>(
         &self,
         job: &Job,
         part: &EndedPart<'_>,
-        (workflow, index): (&Workflow, WorkflowIndex),
+        workflow: &Workflow,
+        index: WorkflowIndex,
         attempts: &'a [(AttemptId, AttemptTotals)],
     ) -> Evidence<'a> {
-        let (load, slice) = (&workflow.load, &part.target.slice);
-        let inherited = part.target.continues.as_ref().map(|(_, all)| all.as_slice());
+        let load = &workflow.load;
+        let slice = &part.target.slice;
+        let inherited = part.target.continues.as_ref().map(|(_, workflows)| workflows.as_slice());
+
         let mut rest = self.cause_of_rest(part.index, index, part.end);
         if rest == LoadCause::Unexplained && load.cores_max(slice) == 0 {
             rest = LoadCause::TooFewVus;
         } else if rest == LoadCause::Unexplained && inherited.is_some() && attempts.is_empty() {
             rest = LoadCause::DatacenterLost; // Its time was over before it had cores.
         }
-        // The load that was due before a part took over.
-        let before = |all: &[Inherited]| match all.get(usize::from(index.0)) {
-            None | Some(Inherited::Waiting) => 0,
-            Some(Inherited::Running { at, .. }) => load.due_before(slice, *at),
-            Some(Inherited::Ended { .. }) => load.due_in_all(slice),
-        };
-        let until =
-            job.successor(part.index).map_or(load.due_in_all(slice), |(_, all)| before(all));
+
+        // If the load moved between datacenters, each part only answers for the load that was due
+        // between its own takeover and that of its successor.
+        let due_before_takeover =
+            |workflows: &[Inherited]| match workflows.get(usize::from(index.0)) {
+                None | Some(Inherited::Waiting) => 0,
+                Some(Inherited::Running { at, .. }) => load.due_before(slice, *at),
+                Some(Inherited::Ended { .. }) => load.due_in_all(slice),
+            };
+        let until = job
+            .successor(part.index)
+            .map_or(load.due_in_all(slice), |(_, workflows)| due_before_takeover(workflows));
+
         let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
         Evidence {
             counting: counting(workflow),
-            planned: until.saturating_sub(inherited.map_or(0, before)),
-            attempts: attempts.iter().map(|(id, it)| (key(*id), it)).collect::<BTreeMap<_, _>>(),
+            planned: until.saturating_sub(inherited.map_or(0, due_before_takeover)),
+            attempts: attempts
+                .iter()
+                .map(|(id, totals)| (key(*id), totals))
+                .collect::<BTreeMap<_, _>>(),
             interruptions: part.gaps(index).map(interruption).collect(),
             rest,
         }
-    }
-
-    /// If a workflow's iterations were drawn, sets the planned load of each part to what it has
-    /// drawn or left over. Returns the iterations that count as dropped in each.
-    fn share_out(
-        &self,
-        parts: &[EndedPart<'_>],
-        workflow: WorkflowIndex,
-        evidence: &mut [Evidence<'_>],
-    ) -> Vec<Option<(u64, Vec<SeriesKey>)>> {
-        let mut dropped = vec![None; parts.len()];
-        let is_own = |it: &Stock| it.is_of_iterations() && it.readers == [workflow];
-        let stocks = Stock::of(&self.plan);
-        let Some(stock) = stocks.iter().position(is_own) else { return dropped };
-        let report = |at: usize| self.report(usize::from(parts[at].index.0));
-        // A leader of an earlier release ignores the work pools of a part that has moved to it.
-        let share = parts.first().and_then(|part| part.target.stocks.get(stock));
-        let Some(share) = share.filter(|_| report(0).is_none_or(|it| !it.stocks.is_empty())) else {
-            return dropped;
-        };
-        let together = if share.is_shared { parts.len() } else { 1 };
-        for first in (0..parts.len()).step_by(together) {
-            let group = first..first + together;
-            let all = &mut evidence[group.clone()];
-            let mut rest: u64 = all.iter().map(|it| it.planned).sum();
-            for one in all.iter_mut() {
-                one.planned = Account::explained(one);
-                rest = rest.saturating_sub(one.planned);
-            }
-            let free = |at: usize| Some(report(at)?.stocks.get(stock)?.free);
-            let is_known = |at: &usize| {
-                !parts[*at].end.is_missing && evidence[*at].rest != LoadCause::MetricsLost
-            };
-            let keeper = group.clone().find(|at| !is_known(at)).unwrap_or(first);
-            let known: Vec<_> = group.clone().filter(is_known).collect();
-            let leftover = leftover(&evidence[group.clone()]).or_else(|| {
-                // No attempt has started, so none could say that another workflow took the rows.
-                let is_empty = |(stock, _): (usize, &Stock)| {
-                    group.clone().all(|at| {
-                        report(at)
-                            .and_then(|it| it.stocks.get(stock))
-                            .is_some_and(|it| it.free == 0)
-                    })
-                };
-                let mut rows = stocks
-                    .iter()
-                    .enumerate()
-                    .filter(|(_, it)| !it.is_of_iterations() && it.readers.contains(&workflow));
-                rows.any(is_empty)
-                    .then(|| Leftover { cause: LoadCause::RowsUsedUp, counters: Vec::new() })
-            });
-            let shares = known.into_iter().map(|at| (at, free(at).unwrap_or(0)));
-            for (at, most) in shares.chain([(keeper, u64::MAX)]) {
-                let (own, one) = (most.min(rest), &mut evidence[at]);
-                (one.planned, rest) = (one.planned + own, rest - own);
-                let is_completed =
-                    matches!(one.rest, LoadCause::Unexplained | LoadCause::TooFewVus);
-                if is_completed || dropped[at].is_some() {
-                    let Some(Leftover { cause, counters }) = &leftover else { continue };
-                    one.rest = *cause;
-                    dropped[at].get_or_insert_with(|| (0, counters.clone())).0 += own;
-                }
-            }
-        }
-        dropped
     }
 
     /// The gaps of a running job, with the leaders' estimates.
@@ -258,12 +255,14 @@ impl OwnedJob {
         )
     }
 
-    /// `None` for a handover that lost nothing, and for a loss after the end of the load.
+    /// The view of a gap; `None` for a handover that lost nothing, and for a loss after the end of
+    /// the load.
     fn visible_gap(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
-        let vus = self.plan.workflow(gap.shard.workflow).map_or(0, |it| it.load.vus_max());
-        let is_blur = gap.cause == LoadCause::Moved
+        let vus =
+            self.plan.workflow(gap.shard.workflow).map_or(0, |workflow| workflow.load.vus_max());
+        let is_negligible = gap.cause == LoadCause::Moved
             && gap.vu_seconds < f64::from(vus) * NEGLIGIBLE_MOVE_SECONDS;
-        let has_load = gap.starts > 0 || (gap.vu_seconds > 0.0 && !is_blur);
+        let has_load = gap.starts > 0 || (gap.vu_seconds > 0.0 && !is_negligible);
         let stood_still =
             gap.from < gap.to && !matches!(gap.cause, LoadCause::WorkerDrained | LoadCause::Moved);
         (has_load || stood_still).then(|| gap_view(&self.plan, gap, worker_of(gap, name_of)))
@@ -285,7 +284,8 @@ impl OwnedJob {
         gaps.retain(|gap| matches!(gap.cause, WorkerLost | CoreLost | NoProgress));
         self.statistics.unfinished().any(|id| {
             gaps.iter().any(|gap| {
-                gap.shard == id.shard && gap.stretch.is_some_and(|it| it.attempt == id.number)
+                gap.shard == id.shard
+                    && gap.stretch.is_some_and(|stretch| stretch.attempt == id.number)
             })
         })
     }
@@ -296,10 +296,11 @@ impl OwnedJob {
         let is_running = |id: &AttemptId| {
             let part = usize::from(id.shard.part.0);
             let closes = |gap: &Gap| {
-                gap.shard == id.shard && gap.stretch.is_none_or(|it| it.attempt == id.number)
+                gap.shard == id.shard
+                    && gap.stretch.is_none_or(|stretch| stretch.attempt == id.number)
             };
             job.parts.get(part).is_some_and(|(_, end)| end.is_none())
-                && self.parts.get(part).is_some_and(|known| known.runs(id.shard.workflow))
+                && self.parts.get(part).is_some_and(|progress| progress.runs(id.shard.workflow))
                 && !gaps.iter().any(|gap| closes(gap) && self.statistics.precedes(*id, gap))
         };
         self.statistics.unfinished().filter(is_running).collect()
@@ -316,9 +317,11 @@ impl OwnedJob {
         if self.cut_short.is_some() || !self.statistics.is_complete(&end.attempts) {
             return LoadCause::MetricsLost;
         }
+
+        // The workflow's own status is more specific than that of its part.
         let report = self.report(usize::from(part.0));
-        let status = match report.and_then(|it| it.workflows.get(usize::from(workflow.0))) {
-            Some(known) if let WorkflowState::Ended(status) = &known.state => status,
+        let status = match report.and_then(|report| report.workflows.get(usize::from(workflow.0))) {
+            Some(workflow) if let WorkflowState::Ended(status) = &workflow.state => status,
             Some(_) | None => &end.status,
         };
         match status {
@@ -338,28 +341,6 @@ impl OwnedJob {
     }
 }
 
-/// Why shared iterations are left although their workflow has completed everywhere. If time ran out
-/// after a loss, the loss is the cause.
-fn leftover(parts: &[Evidence<'_>]) -> Option<Leftover> {
-    let told = parts.iter().flat_map(|it| it.attempts.values()).filter_map(|it| it.leftover());
-    let weak = [LoadCause::VuStopped, LoadCause::VuFailed, LoadCause::MaxDuration];
-    let told = told.max_by_key(|it| {
-        let rank = weak.iter().position(|cause| *cause == it.cause).unwrap_or(weak.len());
-        (it.cause == LoadCause::RowsUsedUp, rank)
-    });
-    let causes = || parts.iter().flat_map(|it| &it.interruptions).map(|gap| gap.cause);
-    let is_handover =
-        |cause: &LoadCause| matches!(cause, LoadCause::Moved | LoadCause::WorkerDrained);
-    let lost = parts.iter().map(|it| it.rest).find(|cause| cause.hides_requests());
-    let loss = causes().find(|cause| !is_handover(cause)).or(lost);
-    let cause = match told.map(|it| it.cause) {
-        Some(LoadCause::MaxDuration) => loss.unwrap_or(LoadCause::MaxDuration),
-        Some(cause) => cause,
-        None => loss.or_else(|| causes().next())?,
-    };
-    Some(Leftover { cause, counters: told.map(|it| it.counters.clone()).unwrap_or_default() })
-}
-
 /// The name of the worker that a gap is due to.
 pub(super) fn worker_of(gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> String {
     if gap.worker_name.is_empty() { name_of(gap.worker) } else { gap.worker_name.clone() }
@@ -373,12 +354,15 @@ const fn counting(workflow: &Workflow) -> LoadMeasure {
     }
 }
 
+/// A gap as an input of the account, which measures VU time in microseconds.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive time")]
 fn interruption(gap: &Gap) -> Interruption {
     Interruption {
         cause: gap.cause,
-        stretch: gap.stretch.map(|it| ((gap.shard.shard.0, it.attempt.0), it.begins_at, it.until)),
+        stretch: gap.stretch.map(|stretch| {
+            ((gap.shard.shard.0, stretch.attempt.0), stretch.begins_at, stretch.until)
+        }),
         estimate: gap.starts + (gap.vu_seconds * 1e6).round() as u64,
-        scale: gap.stretch.map_or(1.0, |it| it.scale),
+        scale: gap.stretch.map_or(1.0, |stretch| stretch.scale),
     }
 }

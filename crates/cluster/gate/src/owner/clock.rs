@@ -1,4 +1,8 @@
-//! The test's clock across all datacenters, which excludes waits and pauses.
+//! The test's clock across all datacenters.
+//!
+//! *Job time* runs from the start of the job, and is the time of reports and metrics windows. *Test
+//! time* excludes waits and pauses, and is the time in which a test states its stages and
+//! thresholds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,11 +12,12 @@ use hyperscale_plan::{
     DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, TimeBase, WorkflowTimes,
 };
 use hyperscale_results::DatacenterSkew;
-use hyperscale_wire::PartReport;
+use hyperscale_wire::{PartReport, WorkflowReport};
 
 use crate::owner::OwnedJob;
 use crate::replicas::Change;
 
+/// A start and an end.
 type Span = (Duration, Duration);
 
 /// Smallest skew that is reported. Less is normal, because datacenters prepare and pause at
@@ -62,50 +67,75 @@ impl OwnedJob {
         self.parts.iter().filter_map(|part| part.report.as_ref())
     }
 
+    /// The reports of one workflow from all datacenters.
+    pub(super) fn workflow_reports(&self, index: usize) -> impl Iterator<Item = &WorkflowReport> {
+        self.reports().filter_map(move |report| report.workflows.get(index))
+    }
+
+    /// The job time at which a workflow started in its first datacenter.
+    pub(super) fn workflow_start(&self, index: usize) -> Option<Duration> {
+        self.workflow_reports(index).filter_map(|workflow| workflow.started).min()
+    }
+
+    /// The first start of a workflow, and its last end once it has ended wherever it started.
+    fn workflow_times(&self, index: usize) -> WorkflowTimes {
+        let started = self.workflow_start(index);
+        // A datacenter that is lost before the start never reports an end.
+        let ended = self
+            .workflow_reports(index)
+            .filter(|workflow| workflow.started.is_some() == started.is_some())
+            .try_fold(Duration::ZERO, |last, workflow| Some(last.max(workflow.ended?)));
+        WorkflowTimes { started, ended, settled: ended }
+    }
+
+    /// The test's clock at the job time `elapsed`.
     pub(super) fn clock(&self, elapsed: Duration) -> Clock {
-        let of = |index: usize| {
-            let all = || self.reports().filter_map(|report| report.workflows.get(index));
-            let started = all().filter_map(|it| it.started).min();
-            // A datacenter that is lost before the start never reports an end.
-            let mut deciding = all().filter(|it| it.started.is_some() == started.is_some());
-            let ended = deciding.try_fold(Duration::ZERO, |last, it| Some(last.max(it.ended?)));
-            WorkflowTimes { started, ended, settled: ended }
-        };
-        let times: Vec<_> = (0..self.plan.workflows.len()).map(of).collect();
+        let times: Vec<_> =
+            (0..self.plan.workflows.len()).map(|index| self.workflow_times(index)).collect();
         let reports: Vec<_> = self.reports().collect();
-        let test = reports.first().map(|_| TestClock::of(&self.plan, &times, &pauses(&reports)));
-        let test = test.unwrap_or_default().until(elapsed);
-        let span = |it: &WorkflowTimes| {
-            Some([it.started?, it.ended.unwrap_or(elapsed)].map(|at| test.at(at)).into())
+        let test = if reports.is_empty() {
+            TestClock::default()
+        } else {
+            TestClock::of(&self.plan, &times, &pauses(&reports))
         };
-        let window = self.statistics.series().window();
-        let has_begun = times.iter().any(|it| it.started.is_some())
-            || !self.statistics.series().newest().is_zero();
-        let running: Vec<Option<Span>> = times.iter().map(span).collect();
+        let test = test.until(elapsed);
+
+        let running: Vec<Option<Span>> = times
+            .iter()
+            .map(|workflow| {
+                Some((test.at(workflow.started?), test.at(workflow.ended.unwrap_or(elapsed))))
+            })
+            .collect();
+        let series = self.statistics.series();
         Clock {
-            has_begun,
-            warmup: self.plan.warmup(|index| Some((*running.get(index)?)?.0)),
+            has_begun: times.iter().any(|workflow| workflow.started.is_some())
+                || !series.newest().is_zero(),
+            warmup: self.plan.warmup(|index| running.get(index)?.map(|(start, _)| start)),
             running,
             now: test.at(elapsed),
             test,
-            window,
+            window: series.window(),
         }
     }
 
-    /// Ends a locustfile with its last user, so that no rate includes the listeners of the stop.
-    /// That time is unknown if the last metrics of an attempt are lost.
+    /// Moves the end of each workflow back to the end of the last VU, if the plan measures time
+    /// that way. Rates of a locustfile then exclude the time that its stop listeners take. The end
+    /// of the last VU is unknown if the last metrics of an attempt are lost.
     pub(super) fn drop_stop_listeners(&mut self) {
         if self.plan.policies().time_base != TimeBase::UntilLastVu
             || self.statistics.unfinished().next().is_some()
         {
             return;
         }
+
         let ends = of_series(USERS_ENDED, &Filter::default(), [&self.statistics.merged().series]);
-        let last = ends.and_then(|it| it.aggregate(Aggregate::Max, Duration::ZERO));
-        let Some(Ok(last)) = last.map(Duration::try_from_secs_f64) else { return };
+        let last_vu_end = ends.and_then(|values| values.aggregate(Aggregate::Max, Duration::ZERO));
+        let Some(Ok(last_vu_end)) = last_vu_end.map(Duration::try_from_secs_f64) else { return };
+
         let reports = self.parts.iter_mut().filter_map(|part| part.report.as_mut());
-        for known in reports.flat_map(|report| &mut report.workflows) {
-            known.ended = known.ended.map(|at| at.min(last).max(known.started.unwrap_or(at)));
+        for workflow in reports.flat_map(|report| &mut report.workflows) {
+            workflow.ended =
+                workflow.ended.map(|at| at.min(last_vu_end).max(workflow.started.unwrap_or(at)));
         }
     }
 
@@ -113,12 +143,17 @@ impl OwnedJob {
     /// that.
     pub(super) fn keep_periods(&mut self, elapsed: Duration, gates_are_current: bool) {
         let clock = self.clock(elapsed);
-        let is_timed = |it: &&Threshold| it.during.is_some() || self.plan.skips_warmup(it);
+        let is_timed = |threshold: &&Threshold| {
+            threshold.during.is_some() || self.plan.skips_warmup(threshold)
+        };
         let timed = || self.plan.thresholds.iter().filter(is_timed);
-        let ranges: BTreeSet<Span> =
-            timed().map(|it| it.during.unwrap_or_else(|| clock.after_warmup())).collect();
-        let is_by_part = timed().any(|it| it.filter.datacenter != DatacenterFilter::All);
+        let ranges: BTreeSet<Span> = timed()
+            .map(|threshold| threshold.during.unwrap_or_else(|| clock.after_warmup()))
+            .collect();
+        let is_by_part =
+            timed().any(|threshold| threshold.filter.datacenter != DatacenterFilter::All);
         let periods: Vec<Period> = ranges.into_iter().map(|range| clock.in_job(range)).collect();
+
         if self.statistics.keep_periods(&periods, is_by_part) && gates_are_current {
             // The periods shift every second of a wait, during which no checkpoint is triggered.
             if !self.statistics.is_dirty {
@@ -129,78 +164,109 @@ impl OwnedJob {
     }
 
     /// The workflow with the least overlap in time between its datacenters.
-    pub(super) fn apart(&self, names: &[String]) -> Option<DatacenterSkew> {
-        let all = self.plan.workflows.iter().enumerate().filter_map(|(index, workflow)| {
-            let runs = self.reports().filter_map(|report| {
-                let known = report.workflows.get(index)?;
-                Some((report, (known.started?, known.ended?)))
-            });
-            let runs: Vec<_> = runs.collect();
-            let lags = runs.iter().map(|(report, (from, to))| {
-                (*from + report.pauses.between(*from, *to), report.part.part)
-            });
-            let ((first, _), (last, part)) = (lags.clone().min()?, lags.max()?);
-            let by = Some(last.saturating_sub(first)).filter(|by| *by >= SKEW_MIN)?;
-            let lengths = runs.iter().map(|(it, (from, to))| it.pauses.load_time(*from, *to));
-            let shortest = lengths.min().filter(|length| !length.is_zero())?;
-            Some(DatacenterSkew {
-                workflow: workflow.name.clone(),
-                datacenter: names.get(usize::from(part.0))?.clone(),
-                by,
-                share: shortest.saturating_sub(together(&runs)).div_duration_f64(shortest),
-            })
+    pub(super) fn largest_skew(&self, names: &[&str]) -> Option<DatacenterSkew> {
+        (0..self.plan.workflows.len())
+            .filter_map(|index| self.workflow_skew(index, names))
+            .filter(|skew| skew.share > 0.0)
+            .max_by(|one, other| one.share.total_cmp(&other.share))
+    }
+
+    /// How far the last datacenter lagged behind the first in running a workflow, and the fraction
+    /// of the shortest run in which not all datacenters sent load.
+    fn workflow_skew(&self, index: usize, names: &[&str]) -> Option<DatacenterSkew> {
+        let runs = self.reports().filter_map(|report| {
+            let workflow = report.workflows.get(index)?;
+            Some((report, (workflow.started?, workflow.ended?)))
         });
-        all.filter(|it| it.share > 0.0).max_by(|one, other| one.share.total_cmp(&other.share))
+        let runs: Vec<_> = runs.collect();
+
+        // A datacenter falls behind by starting later, and by pausing for longer.
+        let lags = runs.iter().map(|(report, (from, to))| {
+            (*from + report.pauses.between(*from, *to), report.part.part)
+        });
+        let (smallest_lag, _) = lags.clone().min()?;
+        let (largest_lag, last_part) = lags.max()?;
+        let by = largest_lag.saturating_sub(smallest_lag);
+        if by < SKEW_MIN {
+            return None;
+        }
+
+        let lengths = runs.iter().map(|(report, (from, to))| report.pauses.load_time(*from, *to));
+        let shortest = lengths.min().filter(|length| !length.is_zero())?;
+        Some(DatacenterSkew {
+            workflow: self.plan.workflows.get(index)?.name.clone(),
+            datacenter: (*names.get(usize::from(last_part.0))?).to_owned(),
+            by,
+            share: shortest.saturating_sub(overlap(&runs)).div_duration_f64(shortest),
+        })
     }
 }
 
 /// The periods in which the job was paused and no datacenter sent load. A datacenter that lacks
 /// cores resumes later than the others.
 pub(super) fn pauses(reports: &[&PartReport]) -> Pauses {
-    let latest = reports.iter().map(|report| report.steered).max();
-    // A datacenter that has ended or is lost has missed later changes.
-    let heard = |report: &PartReport| report.job_time.filter(|_| Some(report.steered) != latest);
-    let turns = reports.iter().flat_map(|report| {
-        let pauses = report.pauses.iter().flat_map(|(from, to)| [Some(from), to]);
-        pauses
-            .chain(report.workflows.iter().flat_map(|it| [it.started, it.ended]))
-            .chain([heard(report)])
-    });
+    // A datacenter that has ended or is lost has missed later load changes, so its report only
+    // counts up to the time at which it was written.
+    let latest_version = reports.iter().map(|report| report.steered).max();
+    let is_up_to_date = |report: &PartReport| Some(report.steered) == latest_version;
+
+    // A pause of the whole job can only begin or end at one of these times.
+    let mut boundaries = BTreeSet::new();
+    for report in reports {
+        boundaries.extend(report.pauses.iter().flat_map(|(from, to)| [Some(from), to]).flatten());
+        for workflow in &report.workflows {
+            boundaries.extend(workflow.started);
+            boundaries.extend(workflow.ended);
+        }
+        if !is_up_to_date(report) {
+            boundaries.extend(report.job_time);
+        }
+    }
+
     let mut pauses = Pauses::default();
-    for at in turns.flatten().collect::<BTreeSet<_>>() {
-        let is_past = |time: Option<Duration>| time.is_some_and(|time| time <= at);
-        let known =
-            || reports.iter().filter(|it| Some(it.steered) == latest || heard(it) > Some(at));
-        let sends = |report: &&PartReport| {
-            !report.pauses.is_paused(at)
-                && report.workflows.iter().any(|it| is_past(it.started) && !is_past(it.ended))
-        };
-        match known().any(|report| report.pauses.is_paused(at)) && !known().any(sends) {
-            true => pauses.pause(at),
-            false => pauses.resume(at),
+    for at in boundaries {
+        let mut valid =
+            reports.iter().filter(|report| is_up_to_date(report) || report.job_time > Some(at));
+        let is_any_paused = valid.clone().any(|report| report.pauses.is_paused(at));
+        if is_any_paused && !valid.any(|report| sends_load(report, at)) {
+            pauses.pause(at);
+        } else {
+            pauses.resume(at);
         }
     }
     pauses
 }
 
+/// Whether a datacenter was sending load at a job time.
+fn sends_load(report: &PartReport, at: Duration) -> bool {
+    let is_past = |time: Option<Duration>| time.is_some_and(|time| time <= at);
+    !report.pauses.is_paused(at)
+        && report
+            .workflows
+            .iter()
+            .any(|workflow| is_past(workflow.started) && !is_past(workflow.ended))
+}
+
 /// Time during which all datacenters sent load simultaneously.
-fn together(runs: &[(&PartReport, Span)]) -> Duration {
-    let turns = runs.iter().flat_map(|(report, (from, to))| {
+fn overlap(runs: &[(&PartReport, Span)]) -> Duration {
+    let boundaries = runs.iter().flat_map(|(report, (from, to))| {
         let pauses = report.pauses.iter().flat_map(|(from, to)| [Some(from), to]);
         pauses.flatten().chain([*from, *to])
     });
-    let turns: BTreeSet<Duration> = turns.collect();
+    let boundaries: BTreeSet<Duration> = boundaries.collect();
+
     let all_send = |at: &Duration| {
-        runs.iter().all(|(it, (from, to))| (from..to).contains(&at) && !it.pauses.is_paused(*at))
+        runs.iter()
+            .all(|(report, (from, to))| (from..to).contains(&at) && !report.pauses.is_paused(*at))
     };
-    let spans = turns.iter().zip(turns.iter().skip(1)).filter(|(from, _)| all_send(from));
+    let spans = boundaries.iter().zip(boundaries.iter().skip(1)).filter(|(from, _)| all_send(from));
     spans.map(|(from, to)| to.saturating_sub(*from)).sum()
 }
 
 /// Time from the first start to the last end; `None` if that is zero.
 pub(super) fn length_of(times: impl Iterator<Item = Span>) -> Option<Duration> {
     times
-        .reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
+        .reduce(|(first, last), (start, end)| (first.min(start), last.max(end)))
         .map(|(start, end)| end.saturating_sub(start))
         .filter(|time| !time.is_zero())
 }

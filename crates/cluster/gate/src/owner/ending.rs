@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time, Verdict};
+use hyperscale_plan::Plan;
+use hyperscale_results::JobResult;
 use hyperscale_wire::GateToManager;
 
 use crate::blob_replication::BlobReplication;
@@ -12,7 +14,7 @@ use crate::io::Output;
 use crate::owner::result::Closing;
 use crate::owner::{Ending, OwnedJob};
 use crate::replicas::as_blob;
-use crate::state::{Entry, Job, PartEnd};
+use crate::state::{Entry, Job};
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Maximum number of threshold-step pairs evaluated in one interval: about a fifth of a core.
@@ -20,7 +22,7 @@ const EVALUATED_MAX: usize = 250_000;
 
 impl Gate {
     /// On the leader, proposes to forget the jobs whose retention time has ended.
-    pub(super) fn forget_old_jobs(&mut self, now: Time) {
+    pub(crate) fn forget_old_jobs(&mut self, now: Time) {
         if !self.leads() {
             return;
         }
@@ -41,14 +43,16 @@ impl Gate {
 
     /// Drops the metrics of ended jobs, whose much smaller results serve all later requests. The
     /// delay lets watchers between two requests get the final view.
-    pub(super) fn drop_ended_jobs(&mut self, now: Time) {
+    pub(crate) fn drop_ended_jobs(&mut self, now: Time) {
         let is_over = |job: &JobId| {
             let end = self.state.jobs.get(job).and_then(|state| state.ended.as_ref());
             let is_old = end.is_some_and(|end| self.since(now, end.at) >= self.config.stale_after);
             is_old && self.results.contains_key(job)
         };
         let over: Vec<JobId> = self.owned_jobs.keys().copied().filter(is_over).collect();
-        over.iter().for_each(|job| drop(self.owned_jobs.remove(job)));
+        for job in over {
+            self.owned_jobs.remove(&job);
+        }
     }
 
     /// Hands the results of ended jobs to the driver's history.
@@ -58,6 +62,7 @@ impl Gate {
         let due: Vec<(JobId, Bytes)> = ended
             .filter_map(|(job, result)| Some((job, self.blobs.get(result)?.clone())))
             .collect();
+
         for (job, bytes) in due {
             self.stored.insert(job);
             match hyperscale_migrate::result_from_blob(&bytes) {
@@ -73,7 +78,9 @@ impl Gate {
         }
     }
 
-    pub(super) fn judge(&mut self, now: Time, job: JobId) {
+    /// Evaluates the thresholds of a running job if that is due, and proposes to stop the job if a
+    /// threshold with `abort` has failed.
+    pub(super) fn review_thresholds(&mut self, now: Time, job: JobId) {
         // This runs for each input and job, so the cheap check comes first.
         let is_due =
             |owned: &OwnedJob| now >= owned.next_evaluation && !owned.plan.thresholds.is_empty();
@@ -84,17 +91,19 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job).filter(|job| job.started.is_some()) else {
             return;
         };
-        let names: Vec<String> =
-            state.parts.iter().map(|(target, _)| target.datacenter.to_string()).collect();
-        let is_stopping = state.is_stopping();
-        let every = self.config.judge * self.evaluation_slowdown();
+
+        let interval = self.config.evaluation_interval * self.evaluation_slowdown();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
-        owned.next_evaluation = now + every;
+        owned.next_evaluation = now + interval;
         owned.keep_periods(elapsed, self.peers.are_current());
-        let broken = owned.judge(state, &names, elapsed, None);
-        if let Some(expression) = broken.filter(|_| !is_stopping) {
-            let (fence, at) = (owned.fence, self.wall_time(now));
-            let entry = Entry::ThresholdBroken { job, fence, expression, at };
+        let aborting = owned.evaluate_thresholds(state, elapsed, None);
+
+        if let Some(expression) = aborting
+            && !state.is_stopping()
+        {
+            let fence = owned.fence;
+            let at = self.wall_time(now);
+            let entry = Entry::ThresholdFailed { job, fence, expression, at };
             self.propose(now, ProposalSubject::Job(JobChange::FailThreshold, job, 0), &entry);
         }
     }
@@ -114,17 +123,13 @@ impl Gate {
             return;
         };
         let Some(owned) = self.owned_jobs.get(&job) else { return };
-        let is_open = |end: &&Option<PartEnd>| end.is_none();
-        let ends = || state.parts.iter().map(|(_, end)| end);
-        if state.is_stopping()
-            || state.current_parts().count() < 2
-            || !ends().any(|end| is_open(&end))
-        {
+        if state.is_stopping() || state.current_parts().count() < 2 || !state.has_open_parts() {
             return;
         }
-        let told = owned.parts.iter().filter_map(|part| part.reported_end.as_ref());
-        let has_timed_out = told.into_iter().any(|(end, _)| end.status == EndStatus::TimedOut)
-            || ends().flatten().any(|end| !end.is_missing && end.status == EndStatus::TimedOut);
+
+        let mut reported_ends = owned.parts.iter().filter_map(|part| part.reported_end.as_ref());
+        let has_timed_out = reported_ends.any(|(end, _)| end.status == EndStatus::TimedOut)
+            || state.part_ends().any(|end| !end.is_missing && end.status == EndStatus::TimedOut);
         let limit = owned.deadline() + self.config.limit_grace;
         if has_timed_out || self.elapsed(now, job) >= limit {
             let fence = owned.fence;
@@ -136,58 +141,72 @@ impl Gate {
     /// Ends the job once every part has ended and all metrics have arrived or timed out.
     pub(super) fn review_completion(&mut self, now: Time, job: JobId) {
         let Some(state) = self.state.jobs.get(&job) else { return };
-        if state.parts.iter().any(|(_, end)| end.is_none()) {
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
+        if state.has_open_parts() {
             return;
         }
-        if self.owned_jobs.get(&job).is_some_and(|owned| owned.ending.is_some()) {
+        if owned.ending.is_some() {
             return self.propose_end(now, job);
         }
-        let elapsed = self.elapsed(now, job);
-        let stopped_for = state.stopped_at.map(|at| self.since(now, at));
-        let is_overdue = stopped_for.is_some_and(|since| since >= self.config.stop_wait);
-        let Some(owned) = self.owned_jobs.get(&job) else { return };
-        let mut is_incomplete = false;
-        for (known, (_, end)) in owned.parts.iter().zip(&state.parts) {
-            let Some(end) = end else { return };
-            if owned.statistics.is_complete(&end.attempts) {
-                continue;
-            }
-            // After a restart the end is known from the ledger, and the wait starts anew.
-            let waited = now - known.advanced_at.unwrap_or(owned.owned_since);
-            if waited < self.config.statistics_wait && !is_overdue {
-                return;
-            }
-            is_incomplete = true;
+        if self.waits_for_metrics(now, state, owned) {
+            return;
         }
-        let ends = || state.parts.iter().filter_map(|(_, end)| end.as_ref());
-        // With best effort, missing datacenters do not affect the status if enough have reported.
-        let reported = ends().filter(|end| end.has_reported()).count();
-        let is_enough = (owned.plan.run.best_effort)
-            .is_some_and(|effort| reported >= usize::from(effort.min_datacenters.max(1)));
-        // A part whose load has continued elsewhere only leaves a gap.
-        let is_continued = |part: usize| {
-            u16::try_from(part).is_ok_and(|it| state.successor(PartIndex(it)).is_some())
-        };
-        let deciding = ends().enumerate().filter(|(part, _)| !is_continued(*part));
-        let deciding = deciding.map(|(_, end)| end).filter(|end| !(is_enough && end.is_missing));
-        let status = EndStatus::combine(deciding.map(|end| &end.status));
-        let (at, gates_are_current) = (self.wall_time(now), self.peers.are_current());
-        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+
+        let is_incomplete =
+            state.part_ends().any(|end| !owned.statistics.is_complete(&end.attempts));
+        let status = final_status(&owned.plan, state);
+        let elapsed = self.elapsed(now, job);
         let length = owned.load_time().unwrap_or(elapsed);
-        owned.keep_periods(length, gates_are_current);
+
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        owned.keep_periods(length, self.peers.are_current());
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let closing = Closing { job, status: &status, length, is_incomplete };
-        let (result, partial) = owned.result(state, closing, &|it| self.datacenters.name_of(it));
-        let (verdict, fence) = (result.summary.verdict, owned.fence);
-        let (hash, bytes) = match as_blob(&result) {
+        let (result, partial) =
+            owned.result(state, closing, &|node| self.datacenters.name_of(node));
+        self.begin_ending(now, job, status, &result, partial);
+    }
+
+    /// Whether some ended part lacks metrics that are still worth waiting for.
+    fn waits_for_metrics(&self, now: Time, state: &Job, owned: &OwnedJob) -> bool {
+        let is_stop_overdue =
+            state.stopped_at.is_some_and(|at| self.since(now, at) >= self.config.stop_wait);
+        if is_stop_overdue {
+            return false;
+        }
+
+        owned.parts.iter().zip(&state.parts).any(|(progress, (_, end))| {
+            let is_incomplete =
+                end.as_ref().is_some_and(|end| !owned.statistics.is_complete(&end.attempts));
+            // After a restart the end is known from the ledger, and the wait starts anew.
+            let waiting_since = progress.advanced_at.unwrap_or(owned.owned_since);
+            is_incomplete && now - waiting_since < self.config.statistics_wait
+        })
+    }
+
+    /// Stores a job's result, starts to replicate it, and prepares the entry that will refer to it.
+    fn begin_ending(
+        &mut self,
+        now: Time,
+        job: JobId,
+        status: EndStatus,
+        result: &JobResult,
+        partial: bool,
+    ) {
+        let at = self.wall_time(now);
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        let (hash, bytes) = match as_blob(result) {
             Ok(blob) => blob,
             Err(error) => return self.log_malformed("result", &error),
         };
+
+        // Gates before 0.2.0 cannot read an inconclusive verdict, so a separate flag carries it.
+        let verdict = result.summary.verdict;
         let is_inconclusive = verdict == Verdict::Inconclusive;
         let verdict = if is_inconclusive { Verdict::NotJudged } else { verdict };
         let entry = Entry::JobEnded {
             job,
-            fence,
+            fence: owned.fence,
             result: hash,
             status,
             verdict,
@@ -195,6 +214,7 @@ impl Gate {
             partial,
             at,
         };
+
         owned.ending =
             Some(Ending { entry, replication: BlobReplication::new(BTreeSet::from([hash])) });
         self.blobs.insert(bytes.clone());
@@ -214,20 +234,38 @@ impl Gate {
         }
     }
 
+    /// Lets the managers forget the parts of an ended job, and replaces its replica by its result.
     pub(crate) fn on_job_end_committed(&mut self, now: Time, job: JobId) {
-        let mut told = Vec::new();
+        let mut to_acknowledge = Vec::new();
         if let Some(owned) = self.owned_jobs.get_mut(&job) {
             owned.next_push = now;
-            for (known, index) in owned.parts.iter().zip(0..) {
-                if let Some((_, manager)) = &known.reported_end {
-                    told.push((*manager, PartId { job, part: PartIndex(index) }));
+            for (progress, index) in owned.parts.iter().zip(0..) {
+                if let Some((_, manager)) = &progress.reported_end {
+                    to_acknowledge.push((*manager, PartId { job, part: PartIndex(index) }));
                 }
             }
         }
-        for (manager, part) in told {
+        for (manager, part) in to_acknowledge {
             self.send(manager, GateToManager::PartEndedAck { part });
         }
+
         self.forget_replicas(job);
         self.keep_results();
     }
+}
+
+/// The status of a job whose parts have all ended.
+fn final_status(plan: &Plan, job: &Job) -> EndStatus {
+    // With best effort, missing datacenters do not affect the status if enough have reported.
+    let reported = job.part_ends().filter(|end| end.has_reported()).count();
+    let ignores_missing = plan
+        .run
+        .best_effort
+        .is_some_and(|effort| reported >= usize::from(effort.min_datacenters.max(1)));
+
+    // A part whose load has continued elsewhere only leaves a gap.
+    let deciding = job.part_ends().zip((0..).map(PartIndex)).filter(|(end, part)| {
+        job.successor(*part).is_none() && !(ignores_missing && end.is_missing)
+    });
+    EndStatus::combine(deciding.map(|(end, _)| &end.status))
 }

@@ -1,5 +1,9 @@
-//! Input for the final threshold evaluation: metrics including overdue requests, and the periods in
-//! which load was missing.
+//! Input for the final threshold evaluation: the metrics, and the periods in which load was
+//! missing.
+//!
+//! The account of load says how much is missing. This module adds *when* it was due, so that a
+//! threshold can check the load of its own period. It also bounds the requests that lost workers
+//! may have sent without reporting them.
 
 use std::time::Duration;
 
@@ -17,7 +21,9 @@ use crate::owner::account::{Accounts, LoadAccount, left_out};
 use crate::owner::clock::{Clock, SKEW_MIN};
 use crate::state::Job;
 
+/// The metrics of a job whose parts have all ended.
 pub(super) struct FinalMetrics {
+    /// Decides which interrupted requests were old enough for their ages to count as timings.
     pub(super) overdue: Overdue,
     /// Metrics of each part, including overdue requests.
     pub(super) parts: Vec<Figures<SparseHistogram>>,
@@ -29,218 +35,303 @@ pub(super) struct FinalMetrics {
 }
 
 impl FinalMetrics {
-    /// Adds the ages of overdue requests to the timings in `figures`.
-    pub(super) fn missing_workflow_results(
+    /// Adds the ages of overdue requests to the timings in `stats`.
+    pub(super) fn with_overdue(
         &self,
-        mut figures: Figures<SparseHistogram>,
+        mut stats: Figures<SparseHistogram>,
     ) -> Figures<SparseHistogram> {
-        self.overdue.settle(&mut figures);
-        figures
+        self.overdue.settle(&mut stats);
+        stats
     }
 }
 
+/// One workflow in one datacenter.
+struct WorkflowRun<'a> {
+    part: PartIndex,
+    workflow: WorkflowIndex,
+    /// The datacenter's share of the load.
+    slice: &'a Slice,
+    load: &'a LoadAccount,
+    /// Converts amounts of load to requests.
+    requests_per_unit: f64,
+    /// The progress at which another datacenter took over, if one did.
+    handed_over: Option<&'a Inherited>,
+}
+
 impl OwnedJob {
-    pub(super) fn gather(&self, job: &Job, accounts: &Accounts, clock: &Clock) -> FinalMetrics {
-        let (plan, merged) = (&self.plan, self.statistics.merged().to_sparse());
-        let overdue = Overdue::of(&merged, clock.now, &plan.thresholds, plan.names());
-        let mut all = FinalMetrics {
-            overdue,
+    pub(super) fn final_metrics(
+        &self,
+        job: &Job,
+        accounts: &Accounts,
+        clock: &Clock,
+    ) -> FinalMetrics {
+        let merged = self.statistics.merged().to_sparse();
+        let mut metrics = FinalMetrics {
+            overdue: Overdue::of(&merged, clock.now, &self.plan.thresholds, self.plan.names()),
             parts: Vec::new(),
             totals: Figures::default(),
-            sent: Vec::new(),
+            sent: self.load_of_parts(job, accounts, &merged, clock),
             dropped: Figures::default(),
         };
+        metrics.sent.extend(self.load_of_left_out(job, clock));
+
         for part in (0..).map(PartIndex).take(job.parts.len()) {
-            let mut figures = all.missing_workflow_results(
-                self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default(),
-            );
-            let own = accounts.parts.iter().filter(|(of, _)| *of == part).flat_map(|(_, all)| all);
-            for (count, counters) in own.filter_map(|it| it.dropped.as_ref()).filter(|it| it.0 > 0)
-            {
-                let dropped = counted(counters, *count);
-                figures.merge(&dropped);
-                all.dropped.merge(&dropped);
-            }
-            all.totals.merge(&figures);
-            all.parts.push(figures);
-        }
-        for (part, own) in &accounts.parts {
-            let Some((target, end)) = job.parts.get(usize::from(part.0)) else { continue };
-            let workflows = own.iter().zip((0..).map(WorkflowIndex)).map(|(own, workflow)| {
-                let density = self.density(accounts, &merged, workflow);
-                let standstills = self.standstills((*part, workflow), &target.slice, own, clock);
-                let inherited =
-                    job.successor(*part).and_then(|(_, all)| all.get(usize::from(workflow.0)));
-                let sent = self.sent_load((*part, workflow), own, density, (clock, inherited));
-                SentLoad { standstills, ..sent }
-            });
-            all.sent.push(DatacenterLoad {
-                datacenter: target.datacenter.to_string(),
-                is_lost: end.as_ref().is_some_and(|end| end.is_missing),
-                is_left_out: false,
-                workflows: workflows.collect(),
-            });
-        }
-        let (copies, cause) = left_out(plan, job);
-        for (one, number) in job.left_out.iter().zip(0..) {
-            let workflows = plan.workflows.iter().zip(&clock.running).map(|(workflow, running)| {
-                let amount = workflow.load.due_in_all(&Slice::whole()) * u64::from(number < copies);
-                let running = running.unwrap_or_default();
-                let shortfalls = vec![Shortfall { from: running.0, to: running.1, cause, amount }];
-                SentLoad {
-                    account: Account::unsent(amount, cause),
-                    running,
-                    shortfalls,
-                    ..SentLoad::default()
+            let reported =
+                self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default();
+            let mut stats = metrics.with_overdue(reported);
+
+            let loads = accounts
+                .parts
+                .iter()
+                .filter(|(index, _)| *index == part)
+                .flat_map(|(_, loads)| loads);
+            for load in loads {
+                if let Some(iterations) = &load.dropped
+                    && iterations.count > 0
+                {
+                    let dropped = counter_stats(&iterations.counters, iterations.count);
+                    stats.merge(&dropped);
+                    metrics.dropped.merge(&dropped);
                 }
+            }
+
+            metrics.totals.merge(&stats);
+            metrics.parts.push(stats);
+        }
+        metrics
+    }
+
+    /// The sent and missing load of each datacenter that had a part.
+    fn load_of_parts(
+        &self,
+        job: &Job,
+        accounts: &Accounts,
+        totals: &Figures<SparseHistogram>,
+        clock: &Clock,
+    ) -> Vec<DatacenterLoad> {
+        let mut datacenters = Vec::new();
+        for (part, loads) in &accounts.parts {
+            let Some(target) = job.target(*part) else { continue };
+
+            let mut workflows = Vec::new();
+            for (load, workflow) in loads.iter().zip((0..).map(WorkflowIndex)) {
+                let handed_over = job
+                    .successor(*part)
+                    .and_then(|(_, inherited)| inherited.get(usize::from(workflow.0)));
+                let run = WorkflowRun {
+                    part: *part,
+                    workflow,
+                    slice: &target.slice,
+                    load,
+                    requests_per_unit: self.requests_per_unit(accounts, totals, workflow),
+                    handed_over,
+                };
+                workflows.push(self.sent_load(&run, clock));
+            }
+
+            datacenters.push(DatacenterLoad {
+                datacenter: target.datacenter.to_string(),
+                is_lost: job.is_given_up(*part),
+                is_left_out: false,
+                workflows,
             });
-            let (datacenter, workflows) = (one.datacenter.to_string(), workflows.collect());
-            all.sent.push(DatacenterLoad {
-                datacenter,
+        }
+        datacenters
+    }
+
+    /// The load of the datacenters that could not run the job. Each missing copy of the whole load
+    /// is booked under one of them.
+    fn load_of_left_out(&self, job: &Job, clock: &Clock) -> Vec<DatacenterLoad> {
+        let (copies, cause) = left_out(&self.plan, job);
+
+        let mut datacenters = Vec::new();
+        for (absent, number) in job.left_out.iter().zip(0..) {
+            let mut workflows = Vec::new();
+            for (workflow, running) in self.plan.workflows.iter().zip(&clock.running) {
+                let amount =
+                    if number < copies { workflow.load.due_in_all(&Slice::whole()) } else { 0 };
+                let (from, to) = running.unwrap_or_default();
+                workflows.push(SentLoad {
+                    account: Account::unsent(amount, cause),
+                    running: (from, to),
+                    shortfalls: vec![Shortfall { from, to, cause, amount }],
+                    ..SentLoad::default()
+                });
+            }
+            datacenters.push(DatacenterLoad {
+                datacenter: absent.datacenter.to_string(),
                 is_lost: false,
                 is_left_out: true,
                 workflows,
             });
         }
-        all
+        datacenters
     }
 
     /// Requests of a workflow per unit of load that was sent.
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    fn density(
+    fn requests_per_unit(
         &self,
         accounts: &Accounts,
         totals: &Figures<SparseHistogram>,
         workflow: WorkflowIndex,
     ) -> f64 {
-        let own = accounts.parts.iter().filter_map(|(_, all)| all.get(usize::from(workflow.0)));
-        let sent: u64 = own.map(|it| it.account.done + it.account.cut).sum();
+        let loads =
+            accounts.parts.iter().filter_map(|(_, loads)| loads.get(usize::from(workflow.0)));
+        let sent: u64 = loads.map(|load| load.account.done + load.account.cut).sum();
         let steps = totals.steps.iter().filter(|(index, _)| {
             self.plan.steps.get(index.get()).is_some_and(|step| step.workflow == workflow)
         });
         steps.map(|(_, step)| step.outcomes.total()).sum::<u64>() as f64 / sent.max(1) as f64
     }
 
-    fn sent_load(
-        &self,
-        (part, workflow): (PartIndex, WorkflowIndex),
-        LoadAccount { account, gaps, rest, correction, .. }: &LoadAccount,
-        density: f64,
-        (clock, passed_on): (&Clock, Option<&Inherited>),
-    ) -> SentLoad {
-        let (index, report) = (usize::from(workflow.0), self.report(usize::from(part.0)));
-        let running = clock.running.get(index).copied().flatten().unwrap_or_default();
-        let load = self.plan.workflow(workflow).map(|it| &it.load);
-        let is_timed = load.is_some_and(|load| load.kind() != LoadKind::Iterations);
-        let end = load.filter(|_| is_timed).map_or(running.1, |load| running.0 + load.duration());
-        let end = match passed_on {
-            Some(Inherited::Running { at, .. }) => end.min(running.0 + *at),
-            Some(Inherited::Waiting | Inherited::Ended { .. }) | None => end,
-        };
-        let in_test = |it: Shortfall| Shortfall {
-            from: clock.test.at(it.from),
-            to: clock.test.at(it.to),
-            ..it
-        };
+    /// Assigns a period of test time to all missing load of a run.
+    fn sent_load(&self, run: &WorkflowRun<'_>, clock: &Clock) -> SentLoad {
+        let running =
+            clock.running.get(usize::from(run.workflow.0)).copied().flatten().unwrap_or_default();
+        let (first_start, _) = running;
 
-        let of_gaps = gaps.iter().map(|(gap, amount)| Shortfall {
-            from: gap.from,
-            to: gap.to,
-            cause: gap.cause,
-            amount: *amount,
-        });
-        let mut reported: Vec<_> = self.statistics.shortfalls(part, workflow).collect();
-        correction.iter().for_each(|it| it.apply(&mut reported));
-        let mut shortfalls: Vec<_> = reported.into_iter().chain(of_gaps).map(in_test).collect();
-        let lease = report.and_then(|it| it.lease).filter(|_| is_timed);
-        // Attempt 0 stands for the time before a shard's first one.
-        let has_run = |gap: &Gap| gap.stretch.is_none_or(|it| it.attempt.0 > 0);
-        let silent = gaps.iter().filter(|(gap, _)| gap.cause.hides_requests() && has_run(gap));
-        let silent = silent.flat_map(|(gap, amount)| {
-            self.unreported(gap, requests(*amount, density), lease, is_timed)
-        });
-        let mut unreported: Vec<_> = silent.map(in_test).collect();
+        let mut sent = SentLoad {
+            account: run.load.account.clone(),
+            running,
+            late: self.start_delay(run.workflow, clock),
+            behind: self.lag_behind(first_start, run, clock).unwrap_or_default(),
+            shortfalls: self.timed_shortfalls(run, clock),
+            unreported: self.unreported_in_gaps(run, clock),
+            standstills: self.vu_stalls(run, clock),
+        };
+        self.add_untimed_shortfalls(&mut sent, run, clock);
+        sent
+    }
 
-        // Missing load without a known time was due after the last report.
-        let heard = self
+    /// A workflow's load, if it ends after a duration and not after a number of iterations.
+    fn timed_load(&self, workflow: WorkflowIndex) -> Option<&Load> {
+        let load = &self.plan.workflow(workflow)?.load;
+        (load.kind() != LoadKind::Iterations).then_some(load)
+    }
+
+    /// The missing load whose time is known, because an attempt has reported it or it lies in a
+    /// gap.
+    fn timed_shortfalls(&self, run: &WorkflowRun<'_>, clock: &Clock) -> Vec<Shortfall> {
+        let mut shortfalls: Vec<_> = self.statistics.shortfalls(run.part, run.workflow).collect();
+        if let Some(correction) = run.load.correction {
+            correction.apply(&mut shortfalls);
+        }
+        for (gap, amount) in &run.load.gaps {
+            shortfalls.push(Shortfall {
+                from: gap.from,
+                to: gap.to,
+                cause: gap.cause,
+                amount: *amount,
+            });
+        }
+        shortfalls.into_iter().map(|shortfall| in_test_time(shortfall, clock)).collect()
+    }
+
+    /// The requests that the lost attempts of a run may have sent without reporting them.
+    fn unreported_in_gaps(&self, run: &WorkflowRun<'_>, clock: &Clock) -> Vec<Shortfall> {
+        let is_timed = self.timed_load(run.workflow).is_some();
+        let report = self.report(usize::from(run.part.0));
+        let lease = if is_timed { report.and_then(|report| report.lease) } else { None };
+
+        let mut unreported = Vec::new();
+        for (gap, amount) in &run.load.gaps {
+            // Attempt 0 stands for the time before a shard's first attempt.
+            let has_run = gap.stretch.is_none_or(|stretch| stretch.attempt.0 > 0);
+            if gap.cause.hides_requests() && has_run {
+                let planned = requests(*amount, run.requests_per_unit);
+                unreported.extend(self.unreported(gap, planned, lease, is_timed));
+            }
+        }
+        unreported.into_iter().map(|shortfall| in_test_time(shortfall, clock)).collect()
+    }
+
+    /// Adds the missing load that has no time yet. It was due between the last reported window and
+    /// the planned end of the run.
+    fn add_untimed_shortfalls(&self, sent: &mut SentLoad, run: &WorkflowRun<'_>, clock: &Clock) {
+        let (start, actual_end) = sent.running;
+        let mut to =
+            self.timed_load(run.workflow).map_or(actual_end, |load| start + load.duration());
+        if let Some(Inherited::Running { at, .. }) = run.handed_over {
+            to = to.min(start + *at);
+        }
+
+        let last_windows: Vec<_> = self
             .statistics
-            .reported(part, workflow)
-            .filter_map(|(id, _)| self.statistics.newest(id));
-        let heard: Vec<_> = heard.collect();
-        let from = heard.iter().map(|(newest, _)| clock.test.at(newest.until)).max();
-        let from = from.unwrap_or(running.0).min(end);
-        for &(cause, all) in &account.missing {
-            let placed: u64 =
-                shortfalls.iter().filter(|it| it.cause == cause).map(|it| it.amount).sum();
-            let amount = all.saturating_sub(placed);
-            shortfalls.push(Shortfall { from, to: end, cause, amount });
-            if cause == *rest && cause.hides_requests() {
-                unreported.push(Shortfall {
-                    from,
-                    to: end,
-                    cause,
-                    amount: requests(amount, density),
+            .reported(run.part, run.workflow)
+            .filter_map(|(attempt, _)| self.statistics.newest(attempt))
+            .map(|(window, _)| window)
+            .collect();
+        let reported_until = last_windows.iter().map(|window| clock.test.at(window.until)).max();
+        let from = reported_until.unwrap_or(start).min(to);
+
+        for &(cause, total) in &run.load.account.missing {
+            let timed = sent.shortfalls.iter().filter(|shortfall| shortfall.cause == cause);
+            let amount = total.saturating_sub(timed.map(|shortfall| shortfall.amount).sum());
+            sent.shortfalls.push(Shortfall { from, to, cause, amount });
+            if cause == run.load.rest && cause.hides_requests() {
+                let amount = requests(amount, run.requests_per_unit);
+                sent.unreported.push(Shortfall { from, to, cause, amount });
+            }
+        }
+
+        // Without a final report, the outcomes of the requests that were in flight are unknown too.
+        if run.load.rest.hides_requests() {
+            for window in last_windows {
+                let (in_flight, oldest) = window.open;
+                sent.unreported.push(Shortfall {
+                    from: from.saturating_sub(oldest),
+                    to: from,
+                    cause: run.load.rest,
+                    amount: in_flight.into(),
                 });
             }
         }
-        if rest.hides_requests() {
-            let open = heard.iter().map(|(newest, _)| newest.open);
-            unreported.extend(open.map(|(count, oldest)| Shortfall {
-                from: from.saturating_sub(oldest),
-                to: from,
-                cause: *rest,
-                amount: count.into(),
-            }));
-        }
+    }
 
-        let started = report.and_then(|it| it.workflows.get(index)?.started);
-        let behind = started.map(|at| clock.test.at(at).saturating_sub(running.0));
-        let behind = behind.filter(|by| *by >= SKEW_MIN && self.plan.run.best_effort.is_none());
-        SentLoad {
-            account: account.clone(),
-            running,
-            late: self.late(workflow, clock),
-            behind: behind.unwrap_or_default(),
-            shortfalls,
-            unreported,
-            standstills: None,
-        }
+    /// How much later than in the first datacenter a run started; `None` if the lag is normal, or
+    /// if the test accepts it with `best_effort`.
+    fn lag_behind(
+        &self,
+        first_start: Duration,
+        run: &WorkflowRun<'_>,
+        clock: &Clock,
+    ) -> Option<Duration> {
+        let report = self.report(usize::from(run.part.0))?;
+        let started = report.workflows.get(usize::from(run.workflow.0))?.started?;
+        let lag = clock.test.at(started).saturating_sub(first_start);
+        (lag >= SKEW_MIN && self.plan.run.best_effort.is_none()).then_some(lag)
     }
 
     /// Delay of a workflow's start, including the delays of its dependencies.
-    fn late(&self, workflow: WorkflowIndex, clock: &Clock) -> Duration {
-        let own = |index: WorkflowIndex| {
-            let (started, _) = (*clock.running.get(usize::from(index.0))?)?;
+    fn start_delay(&self, workflow: WorkflowIndex, clock: &Clock) -> Duration {
+        let delay_of = |index: WorkflowIndex| {
+            let (started, _) = clock.running.get(usize::from(index.0)).copied().flatten()?;
             Some(started.saturating_sub(clock.test.due(index)?)).filter(|by| *by >= SKEW_MIN)
         };
-        let before = self.plan.before(workflow).into_iter().filter_map(own).max();
-        own(workflow).unwrap_or_default() + before.unwrap_or_default()
+        let inherited = self.plan.before(workflow).into_iter().filter_map(delay_of).max();
+        delay_of(workflow).unwrap_or_default() + inherited.unwrap_or_default()
     }
 
     /// The periods in which VUs with a fixed number of iterations were stalled; `None` for other
     /// loads.
-    fn standstills(
-        &self,
-        (part, workflow): (PartIndex, WorkflowIndex),
-        slice: &Slice,
-        LoadAccount { gaps, .. }: &LoadAccount,
-        clock: &Clock,
-    ) -> Option<VuStalls> {
-        let load = &self.plan.workflow(workflow)?.load;
+    fn vu_stalls(&self, run: &WorkflowRun<'_>, clock: &Clock) -> Option<VuStalls> {
+        let load = &self.plan.workflow(run.workflow)?.load;
         if load.kind() != LoadKind::Iterations || matches!(load, Load::Once { .. }) {
             return None;
         }
-        let in_test = |from, to| (clock.test.at(from), clock.test.at(to));
-        let of_gaps = gaps.iter().filter_map(|(gap, _)| {
-            let (from, to) = in_test(gap.from, gap.to);
+
+        let reported = self
+            .statistics
+            .standstills(run.part, run.workflow)
+            .map(|stall| in_test_time(stall, clock));
+        let in_gaps = run.load.gaps.iter().filter_map(|(gap, _)| {
+            let from = clock.test.at(gap.from);
+            let to = clock.test.at(gap.to);
             let amount = vu_micros(gap.stretch?.vus?, to.saturating_sub(from));
             Some(Shortfall { from, to, cause: gap.cause, amount })
         });
-        let reported = self.statistics.standstills(part, workflow).map(|it| {
-            let (from, to) = in_test(it.from, it.to);
-            Shortfall { from, to, ..it }
-        });
-        Some(VuStalls { vus: load.cores_max(slice), times: reported.chain(of_gaps).collect() })
+        Some(VuStalls { vus: load.cores_max(run.slice), times: reported.chain(in_gaps).collect() })
     }
 
     /// Upper bound of the requests that an attempt sent without reporting them: those in flight in
@@ -259,21 +350,25 @@ impl OwnedJob {
         lease: Option<Duration>,
         is_timed: bool,
     ) -> Vec<Shortfall> {
-        let attempt = gap.stretch.map(|it| AttemptId { shard: gap.shard, number: it.attempt });
+        let attempt =
+            gap.stretch.map(|stretch| AttemptId { shard: gap.shard, number: stretch.attempt });
         let (newest, has_ended) =
             attempt.and_then(|id| self.statistics.newest(id)).unwrap_or_default();
         if has_ended {
             return Vec::new();
         }
+
         let length = gap.to.saturating_sub(gap.from);
         // Its lease may have been renewed until the end of the window that it did not report.
         let sending =
             lease.map_or(length, |lease| length.min(lease + self.statistics.series().window()));
         let share = if length.is_zero() { 1.0 } else { sending.div_duration_f64(length) };
-        let at_its_rate = if is_timed { newest.rate * sending.as_secs_f64() } else { 0.0 };
-        let started = (planned as f64 * share).max(at_its_rate).ceil() as u64;
+        let at_last_rate = if is_timed { newest.rate * sending.as_secs_f64() } else { 0.0 };
+        let started = (planned as f64 * share).max(at_last_rate).ceil() as u64;
+
         let (open, oldest) = newest.open;
-        let (from, cause) = (gap.from, gap.cause);
+        let from = gap.from;
+        let cause = gap.cause;
         vec![
             Shortfall { from: from.saturating_sub(oldest), to: from, cause, amount: open.into() },
             Shortfall { from, to: from + sending, cause, amount: started },
@@ -283,7 +378,7 @@ impl OwnedJob {
 
 /// Metrics in which each of these counters has the value `count`.
 #[expect(clippy::cast_precision_loss, reason = "counts")]
-fn counted(counters: &[SeriesKey], count: u64) -> Figures<SparseHistogram> {
+fn counter_stats(counters: &[SeriesKey], count: u64) -> Figures<SparseHistogram> {
     let mut recorder = Recorder::new(0, 0);
     for key in counters {
         let series = recorder.series(key.clone(), MetricKind::Counter);
@@ -299,6 +394,11 @@ fn counted(counters: &[SeriesKey], count: u64) -> Figures<SparseHistogram> {
     clippy::cast_precision_loss,
     reason = "counts"
 )]
-fn requests(amount: u64, density: f64) -> u64 {
-    (amount as f64 * density).ceil() as u64
+fn requests(amount: u64, requests_per_unit: f64) -> u64 {
+    (amount as f64 * requests_per_unit).ceil() as u64
+}
+
+/// Converts the period of a shortfall from job time to test time.
+fn in_test_time(shortfall: Shortfall, clock: &Clock) -> Shortfall {
+    Shortfall { from: clock.test.at(shortfall.from), to: clock.test.at(shortfall.to), ..shortfall }
 }

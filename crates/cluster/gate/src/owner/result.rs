@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
-use hyperscale_metrics::{Figures, Histogram};
+use hyperscale_metrics::{Figures, Histogram, SparseHistogram};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
 use hyperscale_plan::{IdleCause, Secrets, TimeBase};
 use hyperscale_results::{
-    DatacenterFigures, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint, Summary,
-    SummaryInput, job_time, max_missing, verdict,
+    DatacenterFigures, DatacenterSkew, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint,
+    Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, verdict,
 };
 use hyperscale_wire::RowsUsed;
 
 use crate::Gate;
-use crate::owner::clock::length_of;
-use crate::owner::thresholds::is_interrupted;
+use crate::owner::account::Accounts;
+use crate::owner::clock::{Clock, length_of};
+use crate::owner::evidence::FinalMetrics;
+use crate::owner::thresholds::{FinalEvaluation, is_interrupted};
 use crate::owner::{OwnedJob, PartProgress, millis};
 use crate::replicas::Replication;
 use crate::reply::{Reply, RequestId};
@@ -32,6 +34,20 @@ pub(super) struct Closing<'a> {
     pub(super) is_incomplete: bool,
 }
 
+/// The intermediate results from which a job's verdict and summary are built.
+struct FinishedRun<'a> {
+    job: JobId,
+    state: &'a Job,
+    status: &'a EndStatus,
+    accounts: Accounts,
+    clock: Clock,
+    metrics: FinalMetrics,
+    skew: Option<DatacenterSkew>,
+    /// The failed requests that no threshold selects.
+    unjudged: UnjudgedFailures,
+    is_partial: bool,
+}
+
 impl Gate {
     /// Responds with the result that a running job would have if this gate were lost now.
     pub(crate) fn interim_result(&mut self, id: RequestId, job: JobId) {
@@ -39,20 +55,19 @@ impl Gate {
             let message = "the job has not finished yet, and another gate has its metrics";
             return self.reply_error(id, RequestErrorKind::NotEnded, message);
         };
-        let (mut state, status) = (state.clone(), EndStatus::Completed);
+
+        // A result needs an end for each part, so the open parts end in a copy of the job.
+        let mut state = state.clone();
+        let status = EndStatus::Completed;
         for (index, (_, end)) in state.parts.iter_mut().enumerate() {
             let report = owned.report(index);
             end.get_or_insert_with(|| PartEnd {
-                status: status.clone(),
-                is_missing: false,
-                loss: None,
-                was_returned: false,
-                gaps: report.map(|it| it.gaps.clone()).unwrap_or_default(),
-                rows: report.map(|it| it.rows.clone()).unwrap_or_default(),
-                late_requests: 0,
-                attempts: Vec::new(),
+                gaps: report.map(|report| report.gaps.clone()).unwrap_or_default(),
+                rows: report.map(|report| report.rows.clone()).unwrap_or_default(),
+                ..PartEnd::new(status.clone())
             });
         }
+
         let length = owned.statistics.series().newest();
         let reason =
             format!("the gate was lost, and the figures end at {}", job_time(millis(length)));
@@ -67,20 +82,22 @@ impl Gate {
 impl OwnedJob {
     /// A copy of all that a result needs, for a job that is cut short for this reason.
     fn interim(&self, reason: String) -> Self {
-        let part = |it: &PartProgress| PartProgress {
-            report: it.report.clone(),
-            most: it.most,
+        let copy_part = |progress: &PartProgress| PartProgress {
+            report: progress.report.clone(),
+            peak_workers: progress.peak_workers,
+            peak_cores: progress.peak_cores,
             ..PartProgress::default()
         };
+
         Self {
             plan: Arc::clone(&self.plan),
-            lost: None,
+            plan_error: None,
             secrets: Secrets::default(),
             statistics: self.statistics.clone(),
             rates: Default::default(),
             changes: Vec::new(),
             replication: Replication::new(true),
-            parts: self.parts.iter().map(part).collect(),
+            parts: self.parts.iter().map(copy_part).collect(),
             failing_since: self.failing_since.clone(),
             thresholds: self.thresholds.clone(),
             events: self.events.clone(),
@@ -92,104 +109,153 @@ impl OwnedJob {
         }
     }
 
-    /// Judges the job. Also returns whether its result is partial.
+    /// Evaluates the job for the last time, and builds its result. Also returns whether that is
+    /// partial, which means that load or metrics are missing.
     pub(super) fn result(
         &mut self,
         state: &Job,
         Closing { job, status, length, is_incomplete }: Closing<'_>,
         name_of: &impl Fn(NodeId) -> String,
     ) -> (JobResult, bool) {
-        let ends = || state.parts.iter().filter_map(|(_, end)| end.as_ref());
         let accounts = self.account(state, name_of);
-        let is_shorter = self.drop_last_waits(state, &accounts);
-        let length = self.load_time().filter(|_| is_shorter).unwrap_or(length);
-        self.drop_stop_listeners();
-        let (account, gaps) = (&accounts.views, &accounts.gaps);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
-            || !gaps.is_empty()
+            || !accounts.gaps.is_empty()
             || self.has_lost_metrics(state)
-            || ends().any(|end| end.is_missing);
-        let names: Vec<String> =
-            state.parts.iter().map(|(target, _)| target.datacenter.to_string()).collect();
-        let started = state.started;
-        let late_requests = ends().map(|end| end.late_requests).sum();
-        let rows: Vec<RowsUsed> = ends().flat_map(|end| end.rows.clone()).collect();
-        let (clock, apart) = (self.clock(length), self.apart(&names));
-        let evidence = self.gather(state, &accounts, &clock);
-        self.judge(state, &names, length, Some((status, &evidence)));
-        let unjudged = self.unjudged_failures(&names, &clock, &evidence);
-        let load = length_of(clock.running.iter().flatten().copied());
-        let load = load.filter(|_| self.plan.policies().time_base != TimeBase::WholeTest);
+            || state.part_ends().any(|end| end.is_missing);
+
+        // Time after the last load would lower all rates, so it is removed before the clock is
+        // read.
+        let is_shorter = self.drop_last_waits(state, &accounts);
+        let length = if is_shorter { self.load_time().unwrap_or(length) } else { length };
+        self.drop_stop_listeners();
+        let clock = self.clock(length);
+
+        let names = state.datacenter_names();
+        let skew = self.largest_skew(&names);
+        let metrics = self.final_metrics(state, &accounts, &clock);
+        self.evaluate_thresholds(
+            state,
+            length,
+            Some(FinalEvaluation { status, metrics: &metrics }),
+        );
+        let unjudged = self.unjudged_failures(&names, &clock, &metrics);
         if self.cut_short.is_some() {
             for threshold in &mut self.thresholds {
-                (threshold.passed, threshold.not_judged) =
-                    (false, Some("the gate was lost".to_owned()));
+                threshold.passed = false;
+                threshold.not_judged = Some("the gate was lost".to_owned());
             }
         } else if *status == EndStatus::Completed {
-            self.add_load_failures(&evidence.totals, &unjudged);
+            self.add_load_failures(&metrics.totals, &unjudged);
         }
-        let doubt = apart.as_ref().filter(|_| self.plan.run.best_effort.is_none());
-        let (verdict, inconclusive) =
-            match started.filter(|_| clock.has_begun() || !is_interrupted(status)) {
-                _ if self.cut_short.is_some() => (Verdict::Inconclusive, self.cut_short.clone()),
-                Some(_) => verdict(&self.thresholds, account, doubt, max_missing(&self.plan)),
-                None => (Verdict::NotJudged, None),
-            };
-        let dense = |figures| {
-            let mut dense = Figures::<Histogram>::default();
-            dense.merge(figures);
-            dense
-        };
-        let parts: Vec<_> = evidence.parts.iter().map(dense).collect();
-        let datacenters = self.datacenters(state, |part| parts.get(usize::from(part.0)));
-        let input = SummaryInput {
+
+        let run = FinishedRun {
             job,
-            plan: &self.plan,
+            state,
             status,
+            accounts,
+            clock,
+            metrics,
+            skew,
+            unjudged,
+            is_partial,
+        };
+        (self.assemble_result(&run), is_partial)
+    }
+
+    /// The verdict, with the reason if it is inconclusive.
+    fn final_verdict(&self, run: &FinishedRun<'_>) -> (Verdict, Option<String>) {
+        if self.cut_short.is_some() {
+            return (Verdict::Inconclusive, self.cut_short.clone());
+        }
+        let was_stopped_before_load = !run.clock.has_begun() && is_interrupted(run.status);
+        if run.state.started.is_none() || was_stopped_before_load {
+            return (Verdict::NotJudged, None);
+        }
+
+        // With best effort, the test accepts that its datacenters do not run at the same time.
+        let skew = if self.plan.run.best_effort.is_some() { None } else { run.skew.as_ref() };
+        verdict(&self.thresholds, &run.accounts.views, skew, max_missing(&self.plan))
+    }
+
+    /// The duration by which the summary divides its counts.
+    fn summary_duration(&self, clock: &Clock) -> Duration {
+        if self.plan.policies().time_base == TimeBase::WholeTest {
+            return clock.now;
+        }
+        length_of(clock.running.iter().flatten().copied()).unwrap_or(clock.now)
+    }
+
+    fn summary(&self, run: &FinishedRun<'_>) -> Summary {
+        let FinishedRun { state, clock, metrics, unjudged, .. } = run;
+        let (verdict, inconclusive) = self.final_verdict(run);
+        let rows: Vec<RowsUsed> = state.part_ends().flat_map(|end| end.rows.clone()).collect();
+        let parts: Vec<_> = metrics.parts.iter().map(to_dense).collect();
+        let datacenters = self.datacenters(state, |part| parts.get(usize::from(part.0)));
+
+        let input = SummaryInput {
+            job: run.job,
+            plan: &self.plan,
+            status: run.status,
             verdict,
             inconclusive: inconclusive.as_deref(),
-            account,
+            account: &run.accounts.views,
             thresholds: &self.thresholds,
-            gaps,
+            gaps: &run.accounts.gaps,
             rows: &rows,
-            late_requests,
-            is_incomplete: is_partial,
-            duration: load.unwrap_or(clock.now),
+            late_requests: state.part_ends().map(|end| end.late_requests).sum(),
+            is_incomplete: run.is_partial,
+            duration: self.summary_duration(clock),
             running: &clock.running,
-            figures: &dense(&evidence.totals),
+            figures: &to_dense(&metrics.totals),
             datacenters: &datacenters,
             busiest_core: self.statistics.busiest_core(),
             limited: Limited::of(
                 self.statistics.series().iter().map(|(_, length, point)| (length, point)),
             ),
         };
-        let workflow_starts_ms = (0..self.plan.workflows.len())
-            .map(|index| {
-                let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
-                let started = reports.filter_map(|report| report.workflows.get(index)?.started);
-                started.min().map(millis)
-            })
-            .collect();
+
+        let mut summary = Summary {
+            waited_ms: millis(clock.idle_time(IdleCause::Waiting)),
+            paused_ms: millis(clock.idle_time(IdleCause::Paused)),
+            unjudged_failures: unjudged
+                .are_many(&self.plan, &metrics.totals)
+                .then(|| unjudged.count()),
+            apart: run.skew.as_ref().map(ToString::to_string),
+            ..Summary::build(input)
+        };
+        if let Some(warning) = self.statistics.screenshots.warning()
+            && !summary.script_warnings.iter().any(|known| known == warning)
+        {
+            summary.script_warnings.push(warning.to_owned());
+        }
+
+        // A part that was given up also ends as timed out, although the job has met its deadline.
+        if *run.status == EndStatus::TimedOut
+            && !state.is_over_limit
+            && let Some(cause) = describe_lost_datacenter(state)
+        {
+            summary.cause = Some(cause);
+        }
+        summary
+    }
+
+    /// Combines the summary with the time series, the events, and the findings.
+    fn assemble_result(&self, run: &FinishedRun<'_>) -> JobResult {
+        let FinishedRun { state, clock, metrics, .. } = run;
         let mut result = JobResult {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
-            workflow_starts_ms,
+            workflow_starts_ms: (0..self.plan.workflows.len())
+                .map(|index| self.workflow_start(index).map(millis))
+                .collect(),
             idle: IdleView::all(&clock.test),
-            summary: Summary {
-                waited_ms: millis(clock.idle_time(IdleCause::Waiting)),
-                paused_ms: millis(clock.idle_time(IdleCause::Paused)),
-                unjudged_failures: unjudged
-                    .are_many(&self.plan, &evidence.totals)
-                    .then(|| unjudged.count()),
-                apart: apart.map(|apart| apart.to_string()),
-                ..Summary::build(input)
-            },
+            summary: self.summary(run),
             client: Some(state.key.client.clone()),
             plan: self.plan.without_credentials(),
-            started,
-            series: SeriesPoint::all(self.statistics.series(), |it| {
-                evidence.missing_workflow_results(it.figures.clone())
+            started: state.started,
+            series: SeriesPoint::all(self.statistics.series(), |point| {
+                metrics.with_overdue(point.figures.clone())
             }),
             exchanges: self.statistics.exchanges().to_vec(),
             events: self.events.iter().cloned().collect(),
@@ -198,55 +264,68 @@ impl OwnedJob {
             screenshots: self.statistics.screenshots.whole().cloned().collect(),
             failing_trial: None,
         };
-        let warnings = &mut result.summary.script_warnings;
-        let is_news = |warning: &&str| !warnings.iter().any(|known| known == warning);
-        let over_limit = self.statistics.screenshots.warning().filter(is_news);
-        warnings.extend(over_limit.map(str::to_owned));
-        result.series.last_mut().into_iter().for_each(|it| it.figures.merge(&evidence.dropped));
-        let given_up = state.latest_parts().find_map(|part| {
-            let (target, end) = state.parts.get(usize::from(part.0))?;
-            Some(format!("{} was given up: it {}", target.datacenter, end.as_ref()?.loss?.words()))
-        });
-        if *status == EndStatus::TimedOut && !state.is_over_limit && given_up.is_some() {
-            result.summary.cause = given_up;
+
+        // No window has the undrawn iterations, but the series must add up to the totals.
+        if let Some(last) = result.series.last_mut() {
+            last.figures.merge(&metrics.dropped);
         }
         if !result.plan.policies().records_own_metrics {
             result.count_vus();
         }
-        let by_due = SeriesPoint::all(self.statistics.series(), |it| {
-            evidence.missing_workflow_results(it.due())
-        });
+
+        // Findings count each request at the time at which it was due, not at its end.
+        let by_due =
+            SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
         result.explain(&by_due, &self.statistics.slowest, &self.statistics.scraped);
-        (result, is_partial)
+        result
     }
 
     /// Status and metrics of each datacenter that the test asked for.
     pub(super) fn datacenters<'f>(
         &self,
         state: &Job,
-        counted: impl Fn(PartIndex) -> Option<&'f Figures<Histogram>>,
+        stats_of: impl Fn(PartIndex) -> Option<&'f Figures<Histogram>>,
     ) -> Vec<DatacenterFigures> {
-        let figures = |part: PartIndex| {
+        let stats = |part: PartIndex| {
             let index = usize::from(part.0);
-            let ((target, end), known) = (state.parts.get(index)?, self.parts.get(index)?);
+            let ((target, end), progress) = (state.parts.get(index)?, self.parts.get(index)?);
             let name = target.datacenter.as_str();
-            let figures = DatacenterFigures::running(name, known.most, counted(part));
+            let stats = DatacenterFigures::running(
+                name,
+                (progress.peak_workers, progress.peak_cores),
+                stats_of(part),
+            );
             Some(match end {
-                Some(end) => figures.ended(&end.status, end.is_missing),
-                None => figures,
+                Some(end) => stats.ended(&end.status, end.is_missing),
+                None => stats,
             })
         };
+
         let left_out = state.left_out.iter().map(|LeftOut { datacenter, why }| {
             DatacenterFigures::left_out(datacenter.as_str(), why.clone())
         });
-        state.current_parts().filter_map(figures).chain(left_out).collect()
+        state.current_parts().filter_map(stats).chain(left_out).collect()
     }
 
     /// From the job's start to the end of its last workflow, as the datacenters report it.
     pub(super) fn load_time(&self) -> Option<Duration> {
-        (self.parts.iter().filter_map(|part| part.report.as_ref()))
+        self.reports()
             .flat_map(|report| &report.workflows)
             .filter_map(|workflow| workflow.ended)
             .max()
     }
+}
+
+/// Names the first datacenter that was given up and not replaced, with the reason.
+fn describe_lost_datacenter(job: &Job) -> Option<String> {
+    job.latest_parts().find_map(|part| {
+        let loss = job.part_end(part)?.loss?;
+        Some(format!("{} was given up: it {}", job.target(part)?.datacenter, loss.words()))
+    })
+}
+
+fn to_dense(sparse: &Figures<SparseHistogram>) -> Figures<Histogram> {
+    let mut dense = Figures::default();
+    dense.merge(sparse);
+    dense
 }

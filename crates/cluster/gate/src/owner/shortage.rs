@@ -1,4 +1,7 @@
-//! The true causes and times of a lack of rows or iterations. A worker only sees that it gets none.
+//! Corrects the causes and times of a lack of rows or iterations.
+//!
+//! A worker only sees that it gets no more work. The owner knows whether the work was used up, was
+//! lost with a worker or datacenter, or arrived late.
 
 use std::time::Duration;
 
@@ -24,23 +27,28 @@ pub(super) struct Correction {
 }
 
 impl Correction {
+    /// Gives the earliest matching load the corrected cause, until the amount is reached.
     pub(super) fn apply(mut self, shortfalls: &mut Vec<Shortfall>) {
-        shortfalls.sort_by_key(|it| it.from);
+        shortfalls.sort_by_key(|shortfall| shortfall.from);
+
         let mut corrected = Vec::new();
-        for it in
-            shortfalls.iter_mut().filter(|it| it.cause == self.reported && it.to >= self.since)
+        for shortfall in shortfalls
+            .iter_mut()
+            .filter(|shortfall| shortfall.cause == self.reported && shortfall.to >= self.since)
         {
-            let amount = it.amount.min(self.amount);
-            (it.amount, self.amount) = (it.amount - amount, self.amount - amount);
-            corrected.push(Shortfall { cause: self.cause, amount, ..*it });
+            let amount = shortfall.amount.min(self.amount);
+            shortfall.amount -= amount;
+            self.amount -= amount;
+            corrected.push(Shortfall { cause: self.cause, amount, ..*shortfall });
         }
+
         shortfalls.extend(corrected);
-        shortfalls.retain(|it| it.amount > 0);
+        shortfalls.retain(|shortfall| shortfall.amount > 0);
     }
 }
 
 impl LoadAccount {
-    /// Returns the amount that it has corrected, which is at most the wanted one.
+    /// Applies a correction as far as this account has such load, and returns the corrected amount.
     fn correct(&mut self, wanted: Correction) -> u64 {
         let amount = self.account.reassign(wanted.reported, wanted.cause, wanted.amount);
         self.correction = Some(Correction { amount, ..wanted });
@@ -49,55 +57,93 @@ impl LoadAccount {
 }
 
 impl OwnedJob {
-    /// Corrects the accounts of a workflow, one for each part. Rows that were lost in a fault did
-    /// not run out by the test's design; and the last rows were not late, but too few.
+    /// Corrects the accounts of a workflow, one for each part, if it has run out of unique rows.
     pub(super) fn explain_shortage(
         &self,
         job: &Job,
         workflow: WorkflowIndex,
-        mut accounts: Vec<(PartIndex, &mut LoadAccount)>,
+        accounts: Vec<(PartIndex, &mut LoadAccount)>,
     ) {
-        let ends = || job.parts.iter().filter_map(|(_, end)| end.as_ref());
-        let (unique, whole) = (UniqueRows::of(&self.plan, workflow), Slice::whole());
-        let lost = unique.ending(&whole).map(|(source, _)| {
-            let used = ends().flat_map(|end| &end.rows).filter(|it| it.source == source);
-            used.map(|it| it.possibly_sent).sum::<u64>()
-        });
-        if let Some(rows @ 1..) = lost.max() {
-            let (done, iterations) = accounts.iter().fold((0, 0), |(done, iterations), (_, it)| {
-                (done + it.account.done, iterations + it.account.iterations)
-            });
-            let is_timed =
-                self.plan.workflow(workflow).is_some_and(|it| it.load.kind() == LoadKind::Looping);
-            let per_row =
-                if is_timed { done.checked_div(iterations).unwrap_or(u64::MAX) } else { 1 };
-            let cause = match ends().any(|end| end.is_missing) {
-                true if self.plan.run.best_effort.is_some() => LoadCause::BestEffort,
-                true => LoadCause::DatacenterLost,
-                false => LoadCause::WorkerLost,
-            };
-            let mut amount = rows.saturating_mul(per_row);
-            for (_, it) in &mut accounts {
-                amount -= it.correct(Correction {
-                    reported: LoadCause::RowsUsedUp,
-                    cause,
-                    amount,
-                    since: Duration::ZERO,
-                });
-            }
-            return;
+        match self.lost_rows(job, workflow) {
+            0 => self.correct_late_rows(workflow, accounts),
+            rows => self.correct_lost_rows(job, workflow, rows, accounts),
         }
-        let of = |part, cause| {
-            self.statistics.shortfalls(part, workflow).filter(move |it| it.cause == cause)
+    }
+
+    /// The most rows that one of a workflow's data sources has lost. Rows that were possibly sent
+    /// cannot be used again.
+    fn lost_rows(&self, job: &Job, workflow: WorkflowIndex) -> u64 {
+        let unique = UniqueRows::of(&self.plan, workflow);
+        let whole = Slice::whole();
+        let lost_by_source = unique.ending(&whole).map(|(source, _)| {
+            let uses =
+                job.part_ends().flat_map(|end| &end.rows).filter(|used| used.source == source);
+            uses.map(|used| used.possibly_sent).sum::<u64>()
+        });
+        lost_by_source.max().unwrap_or(0)
+    }
+
+    /// Blames a failure for the load that the lost rows would have allowed. Workers have reported
+    /// these rows as used up, as if the test had intended that.
+    fn correct_lost_rows(
+        &self,
+        job: &Job,
+        workflow: WorkflowIndex,
+        rows: u64,
+        accounts: Vec<(PartIndex, &mut LoadAccount)>,
+    ) {
+        // Looping VUs are accounted in VU time, so a row is worth the time of an average iteration.
+        let done: u64 = accounts.iter().map(|(_, load)| load.account.done).sum();
+        let iterations: u64 = accounts.iter().map(|(_, load)| load.account.iterations).sum();
+        let is_looping = self
+            .plan
+            .workflow(workflow)
+            .is_some_and(|workflow| workflow.load.kind() == LoadKind::Looping);
+        let load_per_row =
+            if is_looping { done.checked_div(iterations).unwrap_or(u64::MAX) } else { 1 };
+
+        let cause = if !job.part_ends().any(|end| end.is_missing) {
+            LoadCause::WorkerLost
+        } else if self.plan.run.best_effort.is_some() {
+            LoadCause::BestEffort
+        } else {
+            LoadCause::DatacenterLost
         };
-        let used_up = accounts.iter().flat_map(|(part, _)| of(*part, LoadCause::RowsUsedUp));
-        let Some(since) = used_up.map(|it| it.to.saturating_sub(KNOWN_WITHIN)).min() else {
-            return;
+
+        let mut amount = rows.saturating_mul(load_per_row);
+        for (_, load) in accounts {
+            amount -= load.correct(Correction {
+                reported: LoadCause::RowsUsedUp,
+                cause,
+                amount,
+                since: Duration::ZERO,
+            });
+        }
+    }
+
+    /// Corrects the waits for rows around the time at which the rows ran out. Workers have reported
+    /// these rows as late, but none were left.
+    fn correct_late_rows(
+        &self,
+        workflow: WorkflowIndex,
+        accounts: Vec<(PartIndex, &mut LoadAccount)>,
+    ) {
+        let shortfalls = |part, cause| {
+            self.statistics
+                .shortfalls(part, workflow)
+                .filter(move |shortfall| shortfall.cause == cause)
         };
-        for (part, it) in accounts {
-            let amount =
-                of(part, LoadCause::RowsLate).filter(|it| it.to >= since).map(|it| it.amount).sum();
-            it.correct(Correction {
+        let used_up =
+            accounts.iter().flat_map(|(part, _)| shortfalls(*part, LoadCause::RowsUsedUp));
+        let Some(first_used_up) = used_up.map(|shortfall| shortfall.to).min() else { return };
+        let since = first_used_up.saturating_sub(KNOWN_WITHIN);
+
+        for (part, load) in accounts {
+            let amount = shortfalls(part, LoadCause::RowsLate)
+                .filter(|shortfall| shortfall.to >= since)
+                .map(|shortfall| shortfall.amount)
+                .sum();
+            load.correct(Correction {
                 reported: LoadCause::RowsLate,
                 cause: LoadCause::RowsUsedUp,
                 amount,
@@ -109,21 +155,27 @@ impl OwnedJob {
     /// Ends a workflow with its last iteration, if its VUs then only waited to hear that no work is
     /// left, as they do while a datacenter is cut off. Returns whether that has changed an end.
     pub(super) fn drop_last_waits(&mut self, job: &Job, accounts: &Accounts) -> bool {
-        let stocks = || job.parts.iter().flat_map(|(target, _)| &target.stocks);
+        let pools = || job.parts.iter().flat_map(|(target, _)| &target.stocks);
         let mut has_changed = false;
-        let all = self.plan.workflows.iter().zip(&accounts.views).zip((0..).map(WorkflowIndex));
-        for ((workflow, account), index) in all {
-            let is_done = workflow.load.kind() == LoadKind::Iterations
-                && stocks().any(|stock| stock.readers.contains(&index))
-                && account.causes.iter().all(|it| it.cause == LoadCause::RowsUsedUp);
-            let Some(last) = self.statistics.active_until(index).filter(|_| is_done) else {
+        let workflows =
+            self.plan.workflows.iter().zip(&accounts.views).zip((0..).map(WorkflowIndex));
+        for ((workflow, account), index) in workflows {
+            let has_used_up_work = workflow.load.kind() == LoadKind::Iterations
+                && pools().any(|pool| pool.readers.contains(&index))
+                && account.causes.iter().all(|missing| missing.cause == LoadCause::RowsUsedUp);
+            if !has_used_up_work {
                 continue;
-            };
+            }
+            let Some(last_iteration) = self.statistics.active_until(index) else { continue };
+
             let reports = self.parts.iter_mut().filter_map(|part| part.report.as_mut());
-            for known in reports.filter_map(|it| it.workflows.get_mut(usize::from(index.0))) {
-                if known.ended.is_some_and(|at| at > last + KNOWN_WITHIN) {
-                    (known.ended, has_changed) =
-                        (Some(last.max(known.started.unwrap_or(last))), true);
+            for reported in
+                reports.filter_map(|report| report.workflows.get_mut(usize::from(index.0)))
+            {
+                if reported.ended.is_some_and(|at| at > last_iteration + KNOWN_WITHIN) {
+                    reported.ended =
+                        Some(last_iteration.max(reported.started.unwrap_or(last_iteration)));
+                    has_changed = true;
                 }
             }
         }

@@ -1,8 +1,12 @@
 //! Threshold evaluation: when a threshold counts, and over which period.
+//!
+//! Thresholds are evaluated periodically while a job runs, and once more at its end. A value beyond
+//! the limit is only a failure if it *counts*. For example, it does not count before the load has
+//! begun, or while there are too few samples.
 
 use std::time::Duration;
 
-use hyperscale_metrics::{DatacenterMetrics, Figures, SparseHistogram, judge};
+use hyperscale_metrics::{DatacenterMetrics, Figures, SparseHistogram, ThresholdResult, judge};
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
 use hyperscale_results::{
@@ -28,145 +32,225 @@ pub(super) const fn is_interrupted(status: &EndStatus) -> bool {
     matches!(status, EndStatus::Cancelled { .. } | EndStatus::TimedOut)
 }
 
+/// The additional inputs of the evaluation at the end of a job.
+#[derive(Clone, Copy)]
+pub(super) struct FinalEvaluation<'a> {
+    pub(super) status: &'a EndStatus,
+    pub(super) metrics: &'a FinalMetrics,
+}
+
+/// The inputs that all thresholds of one evaluation share.
+struct Round<'a> {
+    /// The datacenter of each part.
+    names: Vec<&'a str>,
+    clock: Clock,
+    /// The job time.
+    elapsed: Duration,
+    /// Whether the number of VUs is representative at the moment.
+    knows_vus: bool,
+    /// The job time at which the load ended; `None` while the job runs.
+    load_end: Option<Duration>,
+    end: Option<FinalEvaluation<'a>>,
+}
+
+/// The outcome of one threshold in one round.
+struct Evaluation {
+    result: ThresholdResult,
+    /// The value is beyond the limit, counts, and is not in doubt.
+    has_failed: bool,
+    /// The reason that the threshold has neither passed nor failed.
+    inconclusive: Option<String>,
+    warning: Option<String>,
+    /// False if the value would look like a failure, but says nothing about the target.
+    shows_value: bool,
+}
+
+impl Evaluation {
+    fn into_view(self, threshold: &Threshold, failing_since: Option<Duration>) -> ThresholdView {
+        ThresholdView {
+            passed: !self.has_failed && self.inconclusive.is_none(),
+            not_judged: self.inconclusive,
+            warning: self.warning,
+            value: if self.shows_value { self.result.value } else { None },
+            ..threshold_view(threshold, &self.result, failing_since)
+        }
+    }
+}
+
 impl OwnedJob {
-    /// Evaluates all thresholds, finally if the job has an `end`. Returns one that must abort the
-    /// job.
-    pub(super) fn judge(
+    /// Evaluates all thresholds, updates their views, and adds an event for each new failure.
+    /// Returns the label of the first threshold that must abort the job.
+    pub(super) fn evaluate_thresholds(
         &mut self,
         state: &Job,
-        names: &[String],
         elapsed: Duration,
-        end: Option<(&EndStatus, &FinalMetrics)>,
+        end: Option<FinalEvaluation<'_>>,
     ) -> Option<String> {
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let (mut stops, mut views, mut events) = (None, Vec::new(), Vec::new());
-        let clock = self.clock(elapsed);
-        let (knows_vus, load_end) = (self.knows_vus(elapsed), end.and_then(|_| self.load_end()));
-        for (index, written) in self.plan.thresholds.iter().enumerate() {
-            let warm = self.without_warmup(written, &names, (&clock, elapsed), end.map(|it| it.1));
-            let threshold = warm.as_ref().unwrap_or(written);
-            let mut times = Times { load_end, ..self.times(threshold, &clock, elapsed) };
-            if warm.is_some() {
-                times.run = self.time_after(written, &clock, clock.after_warmup().0);
-            }
-            let Assessment { judged, doubt, warning } = match end {
-                Some((_, all)) => self.with_scopes(threshold, &names, times, all, |scopes| {
-                    let evidence =
-                        Evidence { plan: &self.plan, totals: &all.totals, sent: &all.sent };
-                    evidence.assess(threshold, scopes, times.run)
-                }),
-                None => {
-                    let failure =
-                        self.statistics.failure_with_pending(threshold, &self.plan, &names, times);
-                    let judged = failure.unwrap_or_else(|| {
-                        self.statistics.judge(threshold, &self.plan, &names, times)
-                    });
-                    Assessment { judged, doubt: None, warning: None }
-                }
-            };
-            let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
-            let has_begun =
-                clock.has_begun() && threshold.during.is_none_or(|(from, _)| from < clock.now);
-            let counts = match end {
-                Some((status, _)) if is_interrupted(status) => {
-                    has_begun && !self.lacks_load(threshold, judged.value)
-                }
-                Some(_) => true,
-                None if is_of_vus && !knows_vus => false,
-                None => has_begun && clock.now >= threshold.after && !judged.is_tentative,
-            };
-            let not_judged = match end {
-                Some(_) if !counts && !self.plan.policies().passes_without_data => {
-                    Some(NEVER_BEGAN.to_owned())
-                }
-                Some(_) | None => doubt.map(|doubt| doubt.to_string()),
-            };
-            let is_broken = !judged.holds && counts && not_judged.is_none();
-            let has_stopped = threshold.abort
-                && state.broken.as_ref().is_some_and(|it| *it == threshold_label(written));
-            if has_stopped && !is_broken {
-                // It keeps the value at which it last failed.
+        let round = Round {
+            names: state.datacenter_names(),
+            clock: self.clock(elapsed),
+            elapsed,
+            knows_vus: self.knows_vus(elapsed),
+            load_end: if end.is_some() { self.load_end() } else { None },
+            end,
+        };
+
+        let mut aborting = None;
+        let mut views = Vec::new();
+        let mut events = Vec::new();
+        for (index, threshold) in self.plan.thresholds.iter().enumerate() {
+            let evaluation = self.evaluate_threshold(threshold, &round);
+
+            // The threshold that has aborted the job stays failed even if it recovers, and keeps
+            // the value at which it last failed.
+            let has_aborted = threshold.abort
+                && state
+                    .failed_threshold
+                    .as_ref()
+                    .is_some_and(|label| *label == threshold_label(threshold));
+            if has_aborted && !evaluation.has_failed {
                 let last = self.thresholds.get(index).cloned();
-                let last = last.unwrap_or_else(|| threshold_view(written, &judged, None));
+                let last =
+                    last.unwrap_or_else(|| threshold_view(threshold, &evaluation.result, None));
                 views.push(ThresholdView { passed: false, ..last });
                 continue;
             }
-            let since = &mut self.failing_since[index];
-            if is_broken && since.is_none() {
-                events.push(format!("threshold `{}` failed", threshold_label(written)));
+
+            let failing_since = &mut self.failing_since[index];
+            if evaluation.has_failed {
+                if failing_since.is_none() {
+                    events.push(format!("threshold `{}` failed", threshold_label(threshold)));
+                }
+                let since = *failing_since.get_or_insert(elapsed);
+                let failing_for = round.clock.now.saturating_sub(round.clock.test.at(since));
+                if threshold.abort && failing_for >= threshold.for_at_least {
+                    aborting.get_or_insert_with(|| threshold_label(threshold));
+                }
+            } else {
+                *failing_since = None;
             }
-            *since = is_broken.then(|| since.unwrap_or(elapsed));
-            let lasts = since.map(|since| clock.now.saturating_sub(clock.test.at(since)));
-            if threshold.abort && lasts >= Some(threshold.for_at_least) {
-                stops.get_or_insert_with(|| threshold_label(written));
-            }
-            let view = threshold_view(written, &judged, *since);
-            let value = view
-                .value
-                .filter(|_| counts || judged.holds || (has_begun && end.is_none() && !is_of_vus));
-            let passed = !is_broken && not_judged.is_none();
-            views.push(ThresholdView { passed, not_judged, warning, value, ..view });
+            views.push(evaluation.into_view(threshold, *failing_since));
         }
+
         self.thresholds = views;
         for text in events {
             self.add_job_event(elapsed, "threshold", text);
         }
-        stops
+        aborting
     }
 
-    /// A threshold with the time after the warm-up as its own. At the end, one without data in that
-    /// time, such as one on a login, is judged on the whole job.
-    fn without_warmup(
-        &self,
-        threshold: &Threshold,
-        names: &[&str],
-        (clock, elapsed): (&Clock, Duration),
-        end: Option<&FinalMetrics>,
-    ) -> Option<Threshold> {
-        let during = self.plan.skips_warmup(threshold).then(|| clock.after_warmup())?;
-        let warm = Threshold { during: Some(during), ..threshold.clone() };
-        let Some(all) = end else { return Some(warm) };
-        let probe = Threshold { as_counted: false, ..warm.clone() };
-        let times = self.times(&probe, clock, elapsed);
-        let has_data = self.with_scopes(&probe, names, times, all, |scopes| {
+    /// Measures one threshold, and decides whether its value counts.
+    fn evaluate_threshold(&self, written: &Threshold, round: &Round<'_>) -> Evaluation {
+        let clock = &round.clock;
+        let after_warmup = self.without_warmup(written, round);
+        let threshold = after_warmup.as_ref().unwrap_or(written);
+        let mut times =
+            Times { load_end: round.load_end, ..self.times(threshold, clock, round.elapsed) };
+        if after_warmup.is_some() {
+            let (warmup_end, _) = clock.after_warmup();
+            times.run = self.time_after(written, clock, warmup_end);
+        }
+        let Assessment { judged: result, doubt, warning } = self.assess(threshold, times, round);
+
+        let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
+        let has_begun =
+            clock.has_begun() && threshold.during.is_none_or(|(from, _)| from < clock.now);
+        let counts = match round.end {
+            Some(end) if is_interrupted(end.status) => {
+                has_begun && !self.lacks_load(threshold, result.value)
+            }
+            Some(_) => true,
+            None if is_of_vus && !round.knows_vus => false,
+            None => has_begun && clock.now >= threshold.after && !result.is_tentative,
+        };
+
+        let is_final = round.end.is_some();
+        let inconclusive = if is_final && !counts && !self.plan.policies().passes_without_data {
+            Some(NEVER_BEGAN.to_owned())
+        } else {
+            doubt.map(|doubt| doubt.to_string())
+        };
+        Evaluation {
+            result,
+            has_failed: !result.holds && counts && inconclusive.is_none(),
+            inconclusive,
+            warning,
+            shows_value: counts || result.holds || (has_begun && !is_final && !is_of_vus),
+        }
+    }
+
+    /// Computes a threshold's value. Only the final evaluation also considers missing load.
+    fn assess(&self, threshold: &Threshold, times: Times, round: &Round<'_>) -> Assessment {
+        let names = &round.names;
+        if let Some(FinalEvaluation { metrics, .. }) = round.end {
+            let evidence =
+                Evidence { plan: &self.plan, totals: &metrics.totals, sent: &metrics.sent };
+            return self.with_scopes(threshold, names, times, metrics, |scopes| {
+                evidence.assess(threshold, scopes, times.run)
+            });
+        }
+
+        let result = self
+            .statistics
+            .failure_with_pending(threshold, &self.plan, names, times)
+            .unwrap_or_else(|| {
+                self.statistics.evaluate_threshold(threshold, &self.plan, names, times)
+            });
+        Assessment { judged: result, doubt: None, warning: None }
+    }
+
+    /// A copy of a threshold that is restricted to the time after the warm-up; `None` if the
+    /// threshold applies as written.
+    fn without_warmup(&self, threshold: &Threshold, round: &Round<'_>) -> Option<Threshold> {
+        if !self.plan.skips_warmup(threshold) {
+            return None;
+        }
+        let (from, to) = round.clock.after_warmup();
+        let restricted = Threshold { during: Some((from, to)), ..threshold.clone() };
+        let Some(end) = round.end else { return Some(restricted) };
+
+        // At the end, a threshold without data after the warm-up, such as one on a login, is
+        // evaluated over the whole job.
+        let probe = Threshold { as_counted: false, ..restricted.clone() };
+        let times = self.times(&probe, &round.clock, round.elapsed);
+        let has_data = self.with_scopes(&probe, &round.names, times, end.metrics, |scopes| {
             judge(&probe, self.plan.names(), scopes, times.run, true).value.is_some()
         });
-        let is_over = clock.running.iter().flatten().any(|(_, end)| *end > during.0);
-        (has_data && is_over).then_some(warm)
+        let outlasted_warmup = round.clock.running.iter().flatten().any(|(_, end)| *end > from);
+        (has_data && outlasted_warmup).then_some(restricted)
     }
 
-    /// Calls `judge` with the final metrics of a threshold's period.
+    /// Calls `read` with each datacenter's final metrics in a threshold's period.
     fn with_scopes<T>(
         &self,
         threshold: &Threshold,
         names: &[&str],
         times: Times,
-        all: &FinalMetrics,
-        judge: impl FnOnce(&[DatacenterMetrics<'_, SparseHistogram>]) -> T,
+        metrics: &FinalMetrics,
+        read: impl FnOnce(&[DatacenterMetrics<'_, SparseHistogram>]) -> T,
     ) -> T {
         let Some(period) = times.during else {
-            let figures = names.iter().copied().zip(&all.parts);
-            return judge(&self.statistics.scopes(threshold, figures, times, true));
+            let stats = names.iter().copied().zip(&metrics.parts);
+            return read(&self.statistics.scopes(threshold, stats, times, true));
         };
+
         let due = self.statistics.due_in(period, names).into_iter();
-        let due: Vec<_> =
-            due.map(|(name, figures)| (name, all.missing_workflow_results(figures))).collect();
-        let figures = due.iter().map(|(name, figures)| (*name, figures));
-        judge(&self.statistics.scopes(threshold, figures, times, true))
+        let due: Vec<_> = due.map(|(name, stats)| (name, metrics.with_overdue(stats))).collect();
+        let stats = due.iter().map(|(name, stats)| (*name, stats));
+        read(&self.statistics.scopes(threshold, stats, times, true))
     }
 
     /// The failed requests of a job that no threshold selects.
     pub(super) fn unjudged_failures(
         &self,
-        names: &[String],
+        names: &[&str],
         clock: &Clock,
-        all: &FinalMetrics,
+        metrics: &FinalMetrics,
     ) -> UnjudgedFailures {
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let mut failures = UnjudgedFailures::of(&all.totals);
+        let mut failures = UnjudgedFailures::of(&metrics.totals);
         for threshold in &self.plan.thresholds {
             let times = self.times(threshold, clock, Duration::ZERO);
-            self.with_scopes(threshold, &names, times, all, |scopes| {
+            self.with_scopes(threshold, names, times, metrics, |scopes| {
                 failures.judge(threshold, &self.plan, scopes);
             });
         }
@@ -178,10 +262,12 @@ impl OwnedJob {
     fn loads(&self) -> impl Iterator<Item = Vec<&WorkflowReport>> {
         let is_load = |load: &Load| !matches!(load, Load::Once { .. });
         let workflows = self.plan.workflows.iter().enumerate();
-        workflows.filter(move |(_, it)| is_load(&it.load)).map(|(index, _)| {
-            let all = self.reports().filter_map(|report| report.workflows.get(index));
-            let done = WorkflowState::Ended(EndStatus::Completed);
-            all.filter(|it| it.started.is_some() || it.state != done).collect()
+        workflows.filter(move |(_, workflow)| is_load(&workflow.load)).map(|(index, _)| {
+            let reports = self.workflow_reports(index);
+            let completed = WorkflowState::Ended(EndStatus::Completed);
+            reports
+                .filter(|workflow| workflow.started.is_some() || workflow.state != completed)
+                .collect()
         })
     }
 
@@ -189,32 +275,40 @@ impl OwnedJob {
     /// only some datacenters.
     fn knows_vus(&self, elapsed: Duration) -> bool {
         let since = elapsed.saturating_sub(VUS_KNOWN_AFTER);
-        let runs =
-            |it: &WorkflowReport, at| it.ended.is_none() && it.started.is_some_and(|it| it < at);
-        let running = || self.loads().filter(|all| all.iter().any(|it| runs(it, Duration::MAX)));
+        let runs_since = |report: &WorkflowReport, at| {
+            report.ended.is_none() && report.started.is_some_and(|started| started < at)
+        };
+        let running = || {
+            self.loads()
+                .filter(|reports| reports.iter().any(|report| runs_since(report, Duration::MAX)))
+        };
+
         running().next().is_some()
-            && running().flatten().all(|it| runs(it, since))
+            && running().flatten().all(|report| runs_since(report, since))
             && self.reports().all(|report| report.pauses.between(since, elapsed).is_zero())
             && !self.statistics.has_end_after(since)
     }
 
     /// When the last load ended in its first datacenter.
     fn load_end(&self) -> Option<Duration> {
-        let first =
-            |all: Vec<&WorkflowReport>| all.iter().filter_map(|it| it.started.and(it.ended)).min();
-        self.loads().filter_map(first).max()
+        let first_end = |reports: Vec<&WorkflowReport>| {
+            reports.iter().filter_map(|report| report.started.and(report.ended)).min()
+        };
+        self.loads().filter_map(first_end).max()
     }
 
     /// Whether load that never began explains a value: it is absent, or only the setup was counted.
     fn lacks_load(&self, threshold: &Threshold, value: Option<f64>) -> bool {
-        let begun = || self.loads().flatten().map(|it| it.started.is_some());
+        let has_any_begun = self.loads().flatten().any(|report| report.started.is_some());
+        let have_all_begun = self.loads().flatten().all(|report| report.started.is_some());
+
         let is_amount = matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate);
         let is_short = |value: f64| {
             is_amount
                 && threshold.op.may_pass_if_higher(value, threshold.value)
-                && (value <= 0.0 || !begun().any(|it| it))
+                && (value <= 0.0 || !has_any_begun)
         };
-        !begun().all(|it| it) && value.is_none_or(is_short)
+        !have_all_begun && value.is_none_or(is_short)
     }
 
     fn times(&self, threshold: &Threshold, clock: &Clock, elapsed: Duration) -> Times {
@@ -236,44 +330,46 @@ impl OwnedJob {
         run.unwrap_or(clock.now.saturating_sub(from))
     }
 
-    /// Adds a failure if a test with requests has sent none, if all of them have failed and no
-    /// threshold selects some of these, or if a workflow has sent none although its load ran to its
-    /// end.
+    /// Fails a completed job that cannot have tested its target, whatever its thresholds say: no
+    /// request was sent or answered, all requests failed and the thresholds do not cover them, or a
+    /// workflow ran to its end without a request.
     pub(super) fn add_load_failures(
         &mut self,
-        figures: &Figures<SparseHistogram>,
+        totals: &Figures<SparseHistogram>,
         unjudged: &UnjudgedFailures,
     ) {
         if self.plan.steps.is_empty() || self.plan.policies().fails_only_by_thresholds {
             return;
         }
-        let (mut failures, outcomes) = (Vec::new(), figures.outcomes());
-        if figures.requests() == 0 {
+
+        let mut failures = Vec::new();
+        let outcomes = totals.outcomes();
+        if totals.requests() == 0 {
             // What the generator could not send is missing load, unless the test allows all of
             // that.
-            let is_missing = figures.steps.iter().any(|(_, step)| step.unsent > 0);
+            let is_missing = totals.steps.iter().any(|(_, step)| step.unsent > 0);
             if !is_missing || max_missing(&self.plan) >= 1.0 {
                 failures.push("no request was sent".to_owned());
             }
         } else if outcomes.ended() == 0 {
             failures.push("no request was answered before the load ended".to_owned());
         } else {
-            let has_sent = figures.steps.iter().any(|(_, step)| step.bytes_out > 0);
+            let has_sent = totals.steps.iter().any(|(_, step)| step.bytes_out > 0);
             if outcomes.failed() == outcomes.ended() && (unjudged.count() > 0 || !has_sent) {
                 failures.push("all requests failed".to_owned());
             }
-            let idle = workflows_without_requests(&self.plan, figures);
+            let idle = workflows_without_requests(&self.plan, totals);
             let idle = idle.filter(|&workflow| self.has_completed(workflow));
             let names = idle.filter_map(|workflow| Some(&self.plan.workflow(workflow)?.name));
             failures.extend(names.map(|name| format!("workflow {name} sent no requests")));
         }
+
         self.thresholds.extend(failures.into_iter().map(ThresholdView::of_load));
     }
 
     /// Whether a workflow has run to its end wherever it has started.
     fn has_completed(&self, workflow: WorkflowIndex) -> bool {
-        let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
-        let mut known = reports.filter_map(|report| report.workflows.get(usize::from(workflow.0)));
-        known.all(|known| known.state == WorkflowState::Ended(EndStatus::Completed))
+        self.workflow_reports(usize::from(workflow.0))
+            .all(|report| report.state == WorkflowState::Ended(EndStatus::Completed))
     }
 }

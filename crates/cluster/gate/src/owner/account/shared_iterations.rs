@@ -1,0 +1,173 @@
+//! Accounts for iterations that datacenters draw from a work pool.
+//!
+//! The plan does not say how many of these iterations each datacenter runs. A part's planned load
+//! is therefore set afterward: it is what the part has drawn, plus its share of the undrawn
+//! iterations.
+
+use hyperscale_metrics::{Account, Evidence, Leftover, LoadCause};
+use hyperscale_model::WorkflowIndex;
+use hyperscale_plan::{Stock, StockShare};
+
+use crate::owner::OwnedJob;
+use crate::owner::account::{DroppedIterations, EndedPart};
+
+impl OwnedJob {
+    /// If a workflow's iterations came from a work pool, sets the planned load in each part's
+    /// `evidence`. Returns the iterations that count as dropped in each part.
+    pub(super) fn assign_shared_iterations(
+        &self,
+        parts: &[EndedPart<'_>],
+        workflow: WorkflowIndex,
+        evidence: &mut [Evidence<'_>],
+    ) -> Vec<Option<DroppedIterations>> {
+        let Some((pool, share)) = self.iteration_pool(parts, workflow) else {
+            return vec![None; parts.len()];
+        };
+
+        // Either all parts draw from one pool, or each part has a pool of its own.
+        let group_size = if share.is_shared { parts.len() } else { 1 };
+        let mut dropped = Vec::new();
+        for (group, evidence) in parts.chunks(group_size).zip(evidence.chunks_mut(group_size)) {
+            dropped.extend(self.assign_pool(group, workflow, pool, evidence));
+        }
+        dropped
+    }
+
+    /// The index of the pool from which a workflow drew its iterations, and the first part's share
+    /// of it.
+    fn iteration_pool<'a>(
+        &self,
+        parts: &[EndedPart<'a>],
+        workflow: WorkflowIndex,
+    ) -> Option<(usize, &'a StockShare)> {
+        let pool = Stock::of(&self.plan)
+            .iter()
+            .position(|pool| pool.is_of_iterations() && pool.readers == [workflow])?;
+        let first = parts.first()?;
+
+        // A leader of an earlier release ignores the pools of a part that has moved to it.
+        if self.report(usize::from(first.index.0)).is_some_and(|report| report.stocks.is_empty()) {
+            return None;
+        }
+        Some((pool, first.target.stocks.get(pool)?))
+    }
+
+    /// Divides the iterations of one pool among the parts that have drawn from it.
+    fn assign_pool(
+        &self,
+        parts: &[EndedPart<'_>],
+        workflow: WorkflowIndex,
+        pool: usize,
+        evidence: &mut [Evidence<'_>],
+    ) -> Vec<Option<DroppedIterations>> {
+        let mut undrawn: u64 = evidence.iter().map(|part| part.planned).sum();
+        for part in evidence.iter_mut() {
+            part.planned = Account::explained(part);
+            undrawn = undrawn.saturating_sub(part.planned);
+        }
+        let leftover =
+            reported_leftover(evidence).or_else(|| self.leftover_without_rows(parts, workflow));
+
+        let mut dropped = vec![None; parts.len()];
+        for (index, limit) in self.undrawn_limits(parts, pool, evidence) {
+            let part = &mut evidence[index];
+            let assigned = limit.min(undrawn);
+            part.planned += assigned;
+            undrawn -= assigned;
+
+            // A part that ended early keeps that as the cause. A completed part can come up twice,
+            // and then already has the cause of the leftover.
+            let is_completed = matches!(part.rest, LoadCause::Unexplained | LoadCause::TooFewVus)
+                || dropped[index].is_some();
+            if is_completed && let Some(Leftover { cause, counters }) = &leftover {
+                part.rest = *cause;
+                let iterations = dropped[index].get_or_insert_with(|| DroppedIterations {
+                    count: 0,
+                    counters: counters.clone(),
+                });
+                iterations.count += assigned;
+            }
+        }
+        dropped
+    }
+
+    /// The order in which parts take undrawn iterations: each position in `parts` with its limit.
+    ///
+    /// A part with complete reports takes what it has reported as free. The remainder goes to the
+    /// first part with incomplete reports, or else to the first part.
+    fn undrawn_limits(
+        &self,
+        parts: &[EndedPart<'_>],
+        pool: usize,
+        evidence: &[Evidence<'_>],
+    ) -> Vec<(usize, u64)> {
+        let mut limits = Vec::new();
+        let mut first_incomplete = None;
+        for (index, (part, evidence)) in parts.iter().zip(evidence).enumerate() {
+            if part.end.is_missing || evidence.rest == LoadCause::MetricsLost {
+                first_incomplete.get_or_insert(index);
+            } else {
+                let free = self.pool_report(part.index, pool).map_or(0, |report| report.free);
+                limits.push((index, free));
+            }
+        }
+        limits.push((first_incomplete.unwrap_or(0), u64::MAX));
+        limits
+    }
+
+    /// Blames a pool of rows that is empty in all parts. If another workflow took all rows, no
+    /// attempt of this workflow has started, so none could report the cause.
+    fn leftover_without_rows(
+        &self,
+        parts: &[EndedPart<'_>],
+        workflow: WorkflowIndex,
+    ) -> Option<Leftover> {
+        for (index, pool) in Stock::of(&self.plan).iter().enumerate() {
+            if pool.is_of_iterations() || !pool.readers.contains(&workflow) {
+                continue;
+            }
+            let is_empty = parts.iter().all(|part| {
+                self.pool_report(part.index, index).is_some_and(|report| report.free == 0)
+            });
+            if is_empty {
+                return Some(Leftover { cause: LoadCause::RowsUsedUp, counters: Vec::new() });
+            }
+        }
+        None
+    }
+}
+
+/// Why shared iterations are left although their workflow has completed everywhere. If time ran out
+/// after a loss, the loss is the cause.
+fn reported_leftover(parts: &[Evidence<'_>]) -> Option<Leftover> {
+    let reported = parts
+        .iter()
+        .flat_map(|part| part.attempts.values())
+        .filter_map(|attempt| attempt.leftover())
+        .max_by_key(|leftover| precedence(leftover.cause));
+
+    let gap_causes = || parts.iter().flat_map(|part| &part.interruptions).map(|gap| gap.cause);
+    let is_handover =
+        |cause: &LoadCause| matches!(cause, LoadCause::Moved | LoadCause::WorkerDrained);
+    let lost_part = parts.iter().map(|part| part.rest).find(|cause| cause.hides_requests());
+    let loss = gap_causes().find(|cause| !is_handover(cause)).or(lost_part);
+
+    let cause = match reported.map(|leftover| leftover.cause) {
+        Some(LoadCause::MaxDuration) => loss.unwrap_or(LoadCause::MaxDuration),
+        Some(cause) => cause,
+        None => loss.or_else(|| gap_causes().next())?,
+    };
+    let counters = reported.map(|leftover| leftover.counters.clone()).unwrap_or_default();
+    Some(Leftover { cause, counters })
+}
+
+/// Ranks the causes for which attempts have stopped drawing. The highest one is reported.
+fn precedence(cause: LoadCause) -> usize {
+    const WEAKEST_FIRST: [LoadCause; 3] =
+        [LoadCause::VuStopped, LoadCause::VuFailed, LoadCause::MaxDuration];
+
+    if cause == LoadCause::RowsUsedUp {
+        return usize::MAX;
+    }
+    WEAKEST_FIRST.iter().position(|weak| *weak == cause).unwrap_or(WEAKEST_FIRST.len())
+}
