@@ -1,16 +1,33 @@
-//! Tasks of a job's owner: parts, metrics, thresholds, completion, and events.
+//! The state that the owner of a job keeps in addition to the ledger.
+//!
+//! The submodules have the owner's tasks:
+//!
+//! | Task | Modules |
+//! |---|---|
+//! | Load a job after its acceptance or a takeover | `loading` |
+//! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss` |
+//! | Process what the datacenters send | `reports`, `report_events` |
+//! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
+//! | Evaluate thresholds | `thresholds`, `clock` |
+//! | Serve watchers and outputs | `live_view`, `charts`, `export` |
+//! | Compare planned and actual load | `account`, `shortage`, `evidence` |
+//! | End the job | `ending`, `result` |
 
 mod account;
+mod charts;
 mod clock;
+mod commands;
 mod datacenter_sync;
 mod decide;
 mod ending;
 mod evidence;
 mod export;
 mod live_view;
+mod loading;
 mod loss;
 mod parts;
 mod report_events;
+mod reports;
 mod result;
 mod shortage;
 mod thresholds;
@@ -24,26 +41,24 @@ use std::time::Duration;
 use hyperscale_model::{
     BlobHash, Fence, JobClock, JobId, NodeId, PartId, PartIndex, ProgressSeq, Time, WorkflowIndex,
 };
-use hyperscale_plan::{DecodePlanError, Plan, Secrets};
+use hyperscale_plan::{Plan, Secrets};
 use hyperscale_results::{EventRecord, ThresholdView};
 use hyperscale_wire::{
-    Gap, GateToManager, Message, PartReport, PartResult, ReplicaPosition, Revision, RowsUsed,
-    WorkflowState,
+    Gap, GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, WorkflowState,
 };
 
 use self::export::Exporting;
 use crate::Gate;
 use crate::blob_replication::BlobReplication;
-use crate::io::{Event, Output};
+use crate::plan_error::PlanUnavailable;
 use crate::rates::RateTracker;
-use crate::replicas::{Acknowledgment, Change, Checkpoint, EVENTS_MAX, Replication, keep_event};
-use crate::seal::open;
-use crate::state::{Entry, Job, LeftOut, Loss};
+use crate::replicas::{Acknowledgment, Change, Checkpoint, Replication, keep_event};
+use crate::state::{Entry, Job, Loss};
 use crate::statistics::Statistics;
 use crate::watching::{WatchRequest, Watcher};
 
 /// Windows that a live view shows.
-const RECENT_WINDOWS: usize = 60;
+const RECENT_WINDOWS: u16 = 60;
 
 /// Kind of the event for a workflow's end in one datacenter.
 const WORKFLOW_ENDED: &str = "workflow_ended";
@@ -54,7 +69,7 @@ pub(crate) struct OwnedJob {
     fence: Fence,
     plan: Arc<Plan>,
     /// Set to the reason if the plan is lost or unreadable, which ends the job.
-    lost: Option<String>,
+    plan_error: Option<PlanUnavailable>,
     secrets: Secrets,
     statistics: Statistics,
     rates: RateTracker,
@@ -78,7 +93,7 @@ pub(crate) struct OwnedJob {
     /// When this process took over the job.
     owned_since: Time,
     exporting: Exporting,
-    /// The reason, in a copy that is ended without the metrics that are still to come.
+    /// Only set in the copy from which an interim result is computed: why its metrics end early.
     cut_short: Option<String>,
     pub(crate) ending: Option<Ending>,
 }
@@ -90,6 +105,7 @@ pub(crate) struct Ending {
     pub(crate) replication: BlobReplication,
 }
 
+/// What the owner knows about one part of its job, and what it has sent to the part's datacenter.
 #[derive(Debug, Default)]
 struct PartProgress {
     is_accepted: bool,
@@ -104,22 +120,33 @@ struct PartProgress {
     unknown_since: Option<Time>,
     /// The loss of its datacenter that was last announced.
     loss: Option<Loss>,
-    /// Since when its datacenter has had no workers, and whether that was announced.
-    without_workers: Option<(Time, bool)>,
-    /// The last messages about the other parts, and when they were sent.
-    aligned: (Time, Vec<GateToManager>),
+    /// Set while its datacenter has no workers.
+    without_workers: Option<WorkerWait>,
+    /// The last messages that informed it about the other parts.
+    sync_messages: Vec<GateToManager>,
+    /// When those messages were sent.
+    synced_at: Time,
     /// Set if a new leader or owner has taken over, until an offer is accepted again.
     needs_offer: bool,
-    /// Peak numbers of workers and cores.
-    most: (u32, u32),
+    peak_workers: u32,
+    peak_cores: u32,
     /// Time of the last command that is not confirmed yet.
     commanded_at: Option<Time>,
     report: Option<PartReport>,
+    /// The leader's fencing token and the sequence number of the latest report, which order
+    /// reports.
     last_seq: (Fence, ProgressSeq),
     /// The reported end, and the manager that sent it.
     reported_end: Option<(PartResult, NodeId)>,
     /// When its end was committed, or new metrics arrived. The wait for the rest runs from then.
     advanced_at: Option<Time>,
+}
+
+/// A period in which a part's datacenter has no workers.
+#[derive(Debug)]
+struct WorkerWait {
+    since: Time,
+    is_announced: bool,
 }
 
 impl PartProgress {
@@ -235,8 +262,11 @@ impl OwnedJob {
         self.watchers.retain(|(watcher, _)| !watcher.is_of(gate));
     }
 
+    /// Lets the next review send commands without waiting for the responses to earlier ones.
     pub(crate) fn resend_all(&mut self) {
-        self.parts.iter_mut().for_each(|part| part.commanded_at = None);
+        for part in &mut self.parts {
+            part.commanded_at = None;
+        }
     }
 
     /// Prepares for a new leader. `concerned` yields a flag for each part, in order.
@@ -248,6 +278,7 @@ impl OwnedJob {
         self.statistics.acknowledge_again();
     }
 
+    /// Adds an event, which watchers and the result show. `at` is a job time.
     pub(crate) fn add_job_event(&mut self, at: Duration, kind: &str, text: String) {
         self.statistics.is_dirty = true;
         self.last_event += 1;
@@ -264,9 +295,12 @@ impl OwnedJob {
         }
     }
 
+    /// The use of unique rows in all parts, from their ends or else from their latest reports.
     fn rows(&self, job: &Job) -> Vec<RowsUsed> {
-        (self.parts.iter().zip(&job.parts))
-            .flat_map(|(owned, (_, end))| match (end, &owned.report) {
+        self.parts
+            .iter()
+            .zip(&job.parts)
+            .flat_map(|(progress, (_, end))| match (end, &progress.report) {
                 (Some(end), _) => end.rows.clone(),
                 (None, Some(report)) => report.rows.clone(),
                 (None, None) => Vec::new(),
@@ -274,9 +308,12 @@ impl OwnedJob {
             .collect()
     }
 
+    /// The gaps of all parts, from their ends or else from their latest reports.
     fn gaps(&self, job: &Job) -> Vec<Gap> {
-        (self.parts.iter().zip(&job.parts))
-            .flat_map(|(owned, (_, end))| match (end, &owned.report) {
+        self.parts
+            .iter()
+            .zip(&job.parts)
+            .flat_map(|(progress, (_, end))| match (end, &progress.report) {
                 (Some(end), _) => end.gaps.clone(),
                 (None, Some(report)) => report.gaps.clone(),
                 (None, None) => Vec::new(),
@@ -302,137 +339,28 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl Gate {
-    /// Takes ownership of a job, resuming from its replica. False if the plan has not arrived yet.
-    pub(crate) fn load_job(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
-        let Some(state) = self.state.jobs.get(&job) else { return true };
-        let Some(bytes) = self.blobs.get(state.plan) else { return false };
-        let plan = Plan::from_bytes(bytes).map_err(|error| {
-            let DecodePlanError::Older { found } = error else { return error.to_string() };
-            format!(
-                "the job was still running when the gate was upgraded from data format {found}, and \
-                 cannot continue; submit the test again"
-            )
-        });
-        self.load_job_with_plan(now, job, fence, plan);
-        true
-    }
-
-    /// Takes ownership of a job. If `plan` is an error, the job fails with that reason.
-    pub(crate) fn load_job_with_plan(
-        &mut self,
-        now: Time,
-        job: JobId,
-        fence: Fence,
-        plan: Result<Plan, String>,
-    ) {
-        let Some(state) = self.state.jobs.get(&job) else { return };
-        let (plan, lost) = match plan {
-            Ok(plan) => (Arc::new(plan), None),
-            Err(why) => (Arc::new(Plan::lost(&state.name, 0)), Some(why)),
-        };
-        let mut keys = std::iter::once(&self.config.secret_key).chain(&self.config.own_key);
-        let secrets =
-            keys.find_map(|key| open(key, job, &state.sealed).ok()).unwrap_or_else(|| {
-                let error = "they were encrypted with another cluster key".to_owned();
-                self.outputs
-                    .push(Output::Event(Event::Malformed { what: "sealed secrets", error }));
-                Secrets::default()
-            });
-        let known = self.replicas.take(job);
-        let is_new = known.is_none();
-        let Checkpoint { statistics, events, last_event, steers, reports, exported, .. } =
-            known.unwrap_or_else(|| Checkpoint::empty(self.config.window));
-        // Watchers may have received events after the checkpoint, so their IDs are skipped.
-        let last_event = if is_new { 0 } else { last_event.saturating_add(EVENTS_MAX as u64) };
-        let mut statistics = statistics.into_owned();
-        // The previous owner may have shown metrics that it had not replicated yet.
-        let ahead = if is_new { Duration::ZERO } else { self.config.checkpoint };
-        let exported = exported.filter(|_| self.peers.revision() >= Revision::RECOVERY);
-        let exporting = Exporting::taken_over(exported, statistics.complete_until() + ahead);
-        // Any earlier acknowledgment may have been lost.
-        statistics.acknowledge_again();
-        let mut reports = (reports.into_iter().zip(0..))
-            .map(|(report, part)| report.filter(|_| !state.is_replaced(PartIndex(part))));
-        let mut owned = OwnedJob {
-            fence,
-            statistics,
-            rates: RateTracker::default(),
-            changes: Vec::new(),
-            replication: Replication::new(is_new),
-            parts: (state.parts.iter())
-                // The leader may know the part but lack its secrets, and may still report to the
-                // previous owner.
-                .map(|_| {
-                    let report: Option<PartReport> = reports.next().flatten();
-                    PartProgress {
-                        needs_offer: !is_new || !secrets.is_empty(),
-                        // Reports of a deposed leader stay rejected.
-                        last_seq: report
-                            .as_ref()
-                            .map_or_else(Default::default, |r| (r.fence, r.seq)),
-                        report,
-                        ..PartProgress::default()
-                    }
-                })
-                .collect(),
-            secrets,
-            failing_since: vec![None; plan.thresholds.len()],
-            thresholds: Vec::new(),
-            events: events.into_owned(),
-            last_event,
-            steers,
-            watchers: Vec::new(),
-            next_push: now,
-            next_evaluation: now,
-            // At once, so that watchers see nothing that a restart would lose.
-            next_checkpoint: now,
-            job_time: None,
-            owned_since: now,
-            exporting,
-            cut_short: None,
-            ending: None,
-            plan,
-            lost,
-        };
-        let names: Vec<&str> =
-            state.parts.iter().map(|(target, _)| target.datacenter.as_str()).collect();
-        if is_new {
-            owned.add_job_event(
-                Duration::ZERO,
-                "accepted",
-                format!("accepted for {}", names.join(", ")),
-            );
-            for LeftOut { datacenter, why } in &state.left_out {
-                let text = format!("{datacenter} was left out: {why}");
-                owned.add_job_event(Duration::ZERO, "datacenter", text);
-            }
-        }
-        self.owned_jobs.insert(job, owned);
-        if !is_new {
-            self.taken_over(job, fence);
-        }
-    }
-
     /// Whether a job waits for cores, according to the reports here or in the replica.
     pub(crate) fn is_queued(&self, job: JobId) -> bool {
         match (self.owned_jobs.get(&job), self.replicas.get(job)) {
-            (Some(owned), _) => are_queued(owned.parts.iter().filter_map(|p| p.report.as_ref())),
+            (Some(owned), _) => are_queued(owned.reports()),
             (None, Some(replica)) => are_queued(replica.reports.iter().flatten()),
             (None, None) => false,
         }
     }
 
+    /// The job time: the time since the job started, including waits and pauses.
     fn elapsed(&self, now: Time, job: JobId) -> Duration {
         let started = self.state.jobs.get(&job).and_then(|job| job.started);
-        let told = self.owned_jobs.get(&job).and_then(|owned| owned.job_time);
-        match (started, told) {
-            (Some(_), Some(told)) => told.read(now),
+        let reported = self.owned_jobs.get(&job).and_then(|owned| owned.job_time);
+        match (started, reported) {
+            (Some(_), Some(reported)) => reported.read(now),
             // Falls back to the wall clock, which may differ from the datacenter's.
             (Some(started), None) => self.since(now, started),
             (None, _) => Duration::ZERO,
         }
     }
 
+    /// Adds an event at the current job time. Does nothing unless this gate owns the job.
     pub(crate) fn add_job_event(&mut self, now: Time, job: JobId, kind: &str, text: String) {
         let at = self.elapsed(now, job);
         if let Some(owned) = self.owned_jobs.get_mut(&job) {
@@ -473,9 +401,9 @@ impl Gate {
             return;
         };
         owned.parts.resize_with(state.parts.len(), PartProgress::moved);
-        for (part, known) in (0..).map(PartIndex).zip(&mut owned.parts) {
+        for (part, progress) in (0..).map(PartIndex).zip(&mut owned.parts) {
             if state.is_replaced(part) {
-                known.report = None;
+                progress.report = None;
             }
         }
         if state.started.is_none() {
@@ -487,54 +415,8 @@ impl Gate {
         self.owned_jobs.get_mut(&part.job)?.parts.get_mut(usize::from(part.part.0))
     }
 
-    /// Whether a timed review is needed.
-    pub(crate) fn has_work(&self) -> bool {
-        !self.owned_jobs.is_empty()
-            || !self.state.jobs.is_empty()
-            || self.has_forgotten_jobs
-            || !self.pending.is_empty()
-            || !self.waiting.is_empty()
-            || (self.proposals.leader().is_some() && !self.takes_part())
-            || self.has_unlinked_session()
-    }
-
-    /// Sends and proposes whatever is missing.
-    pub(crate) fn review(&mut self, now: Time) {
-        self.send_heartbeats(now);
-        self.review_datacenters(now);
-        self.review_sessions(now);
-        self.review_missing_voters(now);
-        self.review_electorate(now);
-        self.review_takeovers(now);
-        let jobs: Vec<JobId> = self.owned_jobs.keys().copied().collect();
-        for job in &jobs {
-            self.checkpoint(now, *job);
-            self.review_replicas(now, *job);
-            self.review_job(now, *job);
-        }
-        self.review_pending(now);
-        self.review_waiting(now);
-        self.review_unknown(now);
-        self.keep_results();
-        self.review_history(now);
-        self.drop_ended_jobs(now);
-        self.forget_old_jobs(now);
-        let has_forgotten_jobs =
-            self.next_review <= now && std::mem::take(&mut self.has_forgotten_jobs);
-        if has_forgotten_jobs || self.peers.has_expired(now) {
-            self.drop_blobs(now);
-        }
-        self.blobs.tick(now);
-        let wanted: Vec<(NodeId, Message)> = self.blobs.drain().collect();
-        wanted.into_iter().for_each(|(to, message)| self.send(to, message));
-        let steps = [self.config.push, self.config.judge, self.config.checkpoint];
-        let step = steps.into_iter().min().unwrap_or(self.config.resend);
-        if self.next_review <= now {
-            self.next_review = now + step;
-        }
-    }
-
-    fn review_job(&mut self, now: Time, job: JobId) {
+    /// Takes the next steps for one owned job, and updates its watchers.
+    pub(crate) fn review_job(&mut self, now: Time, job: JobId) {
         self.note_steers(job);
         let Some(state) = self.state.jobs.get(&job) else { return };
         if state.ended.is_none() {
@@ -545,7 +427,7 @@ impl Gate {
             }
             self.sync_datacenters(now, job);
             self.review_reach(now, job);
-            self.judge(now, job);
+            self.review_thresholds(now, job);
             self.review_deadline(now, job);
             self.review_completion(now, job);
         }

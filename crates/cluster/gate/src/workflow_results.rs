@@ -44,13 +44,17 @@ impl Gate {
 
     /// The stop for all datacenters, if a script has called `exec.test.abort()` in one of them.
     pub(super) fn abort_of_script(&self, job: JobId) -> Option<(StopReason, StopMode)> {
-        let (state, owned) = (self.state.jobs.get(&job)?, self.owned_jobs.get(&job)?);
+        let state = self.state.jobs.get(&job)?;
+        let owned = self.owned_jobs.get(&job)?;
         if owned.plan().scripts.is_empty() || !self.is_shared(job) {
             return None;
         }
+
         let mut ends = state.parts.iter().enumerate().flat_map(|(index, (_, end))| {
             let workflows = (0..).map(WorkflowIndex).take(owned.plan().workflows.len());
-            workflows.filter_map(move |it| end_in(it, owned.report(index), end.as_ref()))
+            workflows.filter_map(move |workflow| {
+                workflow_end(workflow, owned.report(index), end.as_ref())
+            })
         });
         ends.find_map(|end| {
             let EndStatus::Failed { cause: FailureCause::Test { message, abort } } = end.status
@@ -73,14 +77,16 @@ impl Gate {
         if !self.is_shared(job) {
             return Vec::new();
         }
-        let parts: Vec<(Option<&PartReport>, Option<&PartEnd>)> =
-            (state.latest_parts().map(|part| usize::from(part.0)))
-                .map(|index| (owned.report(index), state.parts[index].1.as_ref()))
-                .collect();
-        let is_unheard = |workflow: &WorkflowIndex| !report.settled.contains(workflow);
+
+        let parts: Vec<(Option<&PartReport>, Option<&PartEnd>)> = state
+            .latest_parts()
+            .map(|part| usize::from(part.0))
+            .map(|index| (owned.report(index), state.parts[index].1.as_ref()))
+            .collect();
+        let is_unknown_to_part = |workflow: &WorkflowIndex| !report.settled.contains(workflow);
         let waited_for = waited_for(owned.plan());
-        let unheard = waited_for.into_iter().filter(is_unheard);
-        unheard.filter_map(|workflow| settle(owned.plan(), workflow, &parts)).collect()
+        let lacking = waited_for.into_iter().filter(is_unknown_to_part);
+        lacking.filter_map(|workflow| combine_ends(owned.plan(), workflow, &parts)).collect()
     }
 }
 
@@ -90,13 +96,16 @@ fn waited_for(plan: &Plan) -> BTreeSet<WorkflowIndex> {
 }
 
 /// The combined result of a workflow; `None` until its end in all datacenters is known.
-fn settle(
+fn combine_ends(
     plan: &Plan,
     workflow: WorkflowIndex,
     parts: &[(Option<&PartReport>, Option<&PartEnd>)],
 ) -> Option<WorkflowResult> {
-    let ends: Vec<End<'_>> =
-        parts.iter().map(|(report, end)| end_in(workflow, *report, *end)).collect::<Option<_>>()?;
+    let ends: Vec<End<'_>> = parts
+        .iter()
+        .map(|(report, end)| workflow_end(workflow, *report, *end))
+        .collect::<Option<_>>()?;
+
     let is_skipped = |end: &&End<'_>| matches!(end.status, EndStatus::Skipped { .. });
     let mut status = EndStatus::combine(ends.iter().map(|end| end.status));
     if status == EndStatus::Completed
@@ -104,6 +113,8 @@ fn settle(
     {
         status = skipped.status.clone(); // Its dependents are skipped too.
     }
+
+    // Published values are joined in the order in which the datacenters ended the workflow.
     let publish = plan.workflow(workflow)?.publish.iter();
     let mut layers: Vec<&End<'_>> = ends.iter().collect();
     layers.sort_by_key(|end| end.at);
@@ -113,11 +124,13 @@ fn settle(
             Some((publish.name.clone(), publish.join(values)?))
         })
         .collect();
+
     let (status, published) = end_publishing(status, &Context::default(), published);
     Some(WorkflowResult { workflow, status, published })
 }
 
-fn end_in<'a>(
+/// How a workflow has ended in one datacenter, if that is known.
+fn workflow_end<'a>(
     workflow: WorkflowIndex,
     report: Option<&'a PartReport>,
     end: Option<&'a PartEnd>,
@@ -128,6 +141,7 @@ fn end_in<'a>(
         let published = report.published.layers.get(&workflow);
         Some(End { status, at: known.ended.unwrap_or_default(), published })
     });
+
     // A part that ended without reporting this workflow. If it completed, its published values are
     // still to come.
     let silent = end.filter(|end| end.status != EndStatus::Completed);

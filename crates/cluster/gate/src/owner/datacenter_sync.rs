@@ -2,38 +2,54 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{JobId, PartId, PartIndex, Time, WorkflowIndex};
-use hyperscale_wire::{GateToManager, WorkflowState};
+use hyperscale_model::{JobId, NodeId, PartId, PartIndex, Time, WorkflowIndex};
+use hyperscale_wire::{GateToManager, Revision, WorkflowState};
 
 use crate::Gate;
 use crate::owner::OwnedJob;
 use crate::state::Job;
 
+/// What the leader of one part must know about the other parts.
+struct SyncUpdate {
+    part: PartId,
+    leader: NodeId,
+    messages: Vec<GateToManager>,
+}
+
 impl OwnedJob {
     /// The prepared workflows of a part that need not wait any longer. They wait for cores,
-    /// workers,
-    /// and `setup()` elsewhere, but not for a datacenter that is silent.
-    fn may_start(
+    /// workers, and `setup()` elsewhere, but not for a datacenter that is silent.
+    fn startable_workflows(
         &self,
         job: &Job,
         part: PartIndex,
         is_silent: impl Fn(PartIndex) -> bool,
     ) -> Vec<WorkflowIndex> {
-        let of =
-            |part: PartIndex, index: usize| self.report(usize::from(part.0))?.workflows.get(index);
-        let is_open = |part: &PartIndex| job.parts[usize::from(part.0)].1.is_none();
-        let may_start = |index: &usize| {
-            let all = || job.latest_parts().filter(is_open).filter(|part| !is_silent(*part));
-            let is_ready = |part| {
-                of(part, *index)
-                    .is_some_and(|it| it.is_prepared || matches!(it.state, WorkflowState::Ended(_)))
-            };
-            let has_started = |part| of(part, *index).is_some_and(|it| it.started.is_some());
-            of(part, *index).is_some_and(|it| it.is_prepared)
-                && (all().all(is_ready) || job.latest_parts().any(has_started))
-        };
-        let indexes = (0..self.plan.workflows.len()).filter(may_start);
+        let is_startable = |index: &usize| self.may_start_workflow(job, part, *index, &is_silent);
+        let indexes = (0..self.plan.workflows.len()).filter(is_startable);
         indexes.filter_map(|index| u16::try_from(index).ok().map(WorkflowIndex)).collect()
+    }
+
+    fn may_start_workflow(
+        &self,
+        job: &Job,
+        part: PartIndex,
+        index: usize,
+        is_silent: impl Fn(PartIndex) -> bool,
+    ) -> bool {
+        let report_of = |part: PartIndex| self.report(usize::from(part.0))?.workflows.get(index);
+        if !report_of(part).is_some_and(|workflow| workflow.is_prepared) {
+            return false;
+        }
+
+        let mut awaited = job.latest_parts().filter(|part| job.is_open(*part) && !is_silent(*part));
+        let are_all_ready = awaited.all(|part| {
+            report_of(part).is_some_and(|workflow| {
+                workflow.is_prepared || matches!(workflow.state, WorkflowState::Ended(_))
+            })
+        });
+        are_all_ready
+            || job.latest_parts().filter_map(report_of).any(|workflow| workflow.started.is_some())
     }
 }
 
@@ -41,51 +57,61 @@ impl Gate {
     /// Sends each part what it must know of the others: at once if that has changed, and again
     /// after each `resend`.
     pub(super) fn sync_datacenters(&mut self, now: Time, job: JobId) {
-        let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get(&job))
-        else {
-            return;
-        };
-        if state.parts.len() < 2 || state.parts.iter().all(|(_, end)| end.is_some()) {
+        let Some(state) = self.state.jobs.get(&job) else { return };
+        if state.parts.len() < 2 || !state.has_open_parts() {
             return;
         }
-        let name = |part: PartIndex| &state.parts[usize::from(part.0)].0.datacenter;
-        let is_silent = |part| self.datacenters.silence(now, name(part)).is_some();
-        let way = |part| self.datacenters.one_way_latency(name(part));
-        let farthest = state.latest_parts().map(way).max().unwrap_or_default();
-        let (fence, extended_by) = (state.fence, owned.deadline() - owned.plan.run.deadline);
-        let mut due = Vec::new();
-        for index in state.latest_parts() {
-            let (part, end) = (PartId { job, part: index }, &state.parts[usize::from(index.0)].1);
-            let Some(report) = owned.report(usize::from(index.0)) else { continue };
-            let Some(leader) = self.datacenters.leader_of(name(index)) else { continue };
-            let mut messages = Vec::new();
-            let orders = owned.pool_orders(state, index, is_silent);
-            if !orders.is_empty() && end.as_ref().is_none_or(|end| !end.is_missing) {
-                messages.push(GateToManager::SupplyPart { part, fence, orders });
-            }
-            let start = owned.may_start(state, index, is_silent);
-            let own: Duration = report.share.deadline_extensions.iter().map(|it| it.by).sum();
-            let lacks_time = own.max(report.extended_by) < extended_by
-                && self.datacenters.revision(name(index)) >= hyperscale_wire::Revision::RECOVERY;
-            if end.is_none() && (!start.is_empty() || lacks_time) {
-                let start_in = farthest.saturating_sub(way(index));
-                messages.push(GateToManager::AlignPart {
-                    part,
-                    fence,
-                    start,
-                    start_in,
-                    extended_by,
-                });
-            }
-            due.push((part, leader, messages));
-        }
-        for (part, leader, messages) in due {
-            let resend = self.config.resend;
-            let Some(known) = self.part_progress_mut(part) else { continue };
-            if known.aligned.1 != messages || now >= known.aligned.0 + resend {
-                known.aligned = (now, messages.clone());
-                messages.into_iter().for_each(|message| self.send(leader, message));
+        let updates: Vec<_> = state
+            .latest_parts()
+            .filter_map(|part| self.sync_update(now, PartId { job, part }, state))
+            .collect();
+
+        let resend = self.config.resend;
+        for SyncUpdate { part, leader, messages } in updates {
+            let Some(progress) = self.part_progress_mut(part) else { continue };
+            if progress.sync_messages != messages || now >= progress.synced_at + resend {
+                progress.synced_at = now;
+                progress.sync_messages.clone_from(&messages);
+                for message in messages {
+                    self.send(leader, message);
+                }
             }
         }
+    }
+
+    /// The current update for a part; `None` if it has not reported, or its leader is unreachable.
+    fn sync_update(&self, now: Time, part: PartId, state: &Job) -> Option<SyncUpdate> {
+        let datacenter = |part: PartIndex| &state.parts[usize::from(part.0)].0.datacenter;
+        let is_silent = |part| self.datacenters.silence(now, datacenter(part)).is_some();
+        let index = part.part;
+        let owned = self.owned_jobs.get(&part.job)?;
+        let report = owned.report(usize::from(index.0))?;
+        let leader = self.datacenters.leader_of(datacenter(index))?;
+        let fence = state.fence;
+        let mut messages = Vec::new();
+
+        // A part that has ended normally still gets orders, since it may have numbers to cede.
+        let orders = owned.pool_orders(state, index, is_silent);
+        if !orders.is_empty() && !state.is_given_up(index) {
+            messages.push(GateToManager::SupplyPart { part, fence, orders });
+        }
+
+        // An extension of the deadline applies to all parts, so that none times out while it waits
+        // for another.
+        let extended_by = owned.deadline() - owned.plan.run.deadline;
+        let own_extension: Duration =
+            report.share.deadline_extensions.iter().map(|extension| extension.by).sum();
+        let lacks_extension = own_extension.max(report.extended_by) < extended_by
+            && self.datacenters.revision(datacenter(index)) >= Revision::RECOVERY;
+
+        let start = owned.startable_workflows(state, index, is_silent);
+        if state.is_open(index) && (!start.is_empty() || lacks_extension) {
+            // A near datacenter waits until the message has reached the farthest one.
+            let latency = |part| self.datacenters.one_way_latency(datacenter(part));
+            let farthest = state.latest_parts().map(latency).max().unwrap_or_default();
+            let start_in = farthest.saturating_sub(latency(index));
+            messages.push(GateToManager::AlignPart { part, fence, start, start_in, extended_by });
+        }
+        Some(SyncUpdate { part, leader, messages })
     }
 }

@@ -3,6 +3,17 @@
 //! [`decide`] is a pure function from facts to one action. It keeps no state, so the next review
 //! repeats an action whose message was lost. `parts.rs` collects the facts and carries out the
 //! action.
+//!
+//! | State of the part | Action |
+//! |---|---|
+//! | Its end is committed | Offer it again if that is needed to get its last metrics |
+//! | Its end is reported | Commit the end; place a returned part again |
+//! | Lost, overdue, or no longer needed | Give it up |
+//! | Not accepted | Offer it; move it if its datacenter is late |
+//! | Accepted, and the job is stopping | Stop it |
+//! | Accepted, like all other parts | Commit the job's start, and then start the part |
+//! | Waiting for cores that are free elsewhere | Ask its datacenter to return it |
+//! | Running | Pass on load changes, and results and cancels of workflows |
 
 use std::time::Duration;
 
@@ -99,33 +110,41 @@ pub(super) enum Command {
     GiveBack(DatacenterId),
 }
 
-/// The first rule that applies wins.
+/// Chooses the next action for a part. The first rule that applies wins.
 pub(super) fn decide(facts: &PartFacts) -> PartAction {
     let stop_status = facts.stop.as_ref().map(|(reason, _)| reason.end_status());
     if facts.is_ended {
-        return match facts.needs_statistics && facts.may_command {
-            true => PartAction::SendCommands(vec![Command::Offer]),
-            false => PartAction::Wait,
+        return if facts.needs_statistics && facts.may_command {
+            PartAction::SendCommands(vec![Command::Offer])
+        } else {
+            PartAction::Wait
         };
     }
+
     if let Some(status) = &facts.reported {
         let was_given_back = matches!(status, EndStatus::Skipped { .. });
+        if !was_given_back {
+            return PartAction::End(status.clone());
+        }
         return match stop_status {
-            _ if !was_given_back => PartAction::End(status.clone()),
             Some(status) => PartAction::End(status),
             None if facts.waited >= facts.wait_max => PartAction::End(EndStatus::TimedOut),
             None => PartAction::PlaceAgain,
         };
     }
+
     let loss = facts.loss.filter(|(_, left)| left.is_zero()).map(|(loss, _)| loss);
     let is_overdue = facts.stopped_for.is_some_and(|since| since >= facts.stop_wait);
     if is_overdue || loss.is_some() || facts.waited >= facts.wait_max || facts.is_dispensable {
         return PartAction::GiveUp(stop_status.unwrap_or(EndStatus::TimedOut), loss);
     }
+
+    // Once the start is committed, the part may be running, and a move could double its load.
     let is_late = !facts.is_accepted && facts.unanswered_for >= facts.dispatch_wait;
     if is_late && !facts.is_starting && !facts.is_named {
         return PartAction::Move;
     }
+
     if !facts.may_command || matches!(facts.loss, Some((Loss::NewLedger, _))) {
         return PartAction::Wait;
     }
@@ -143,7 +162,10 @@ fn command(facts: &PartFacts) -> PartAction {
     }
     if !facts.is_accepted {
         // All other commands need an accepted part.
-    } else if let Some((reason, mode)) = &facts.stop {
+        return PartAction::SendCommands(commands);
+    }
+
+    if let Some((reason, mode)) = &facts.stop {
         commands.push(Command::Stop(reason.clone(), *mode));
         if facts.has_workflows_to_stop {
             // A cleanup workflow continues after the job is stopped, unless it is stopped itself.
@@ -155,15 +177,15 @@ fn command(facts: &PartFacts) -> PartAction {
         } else if !facts.is_starting && commands.is_empty() {
             return PartAction::AskStart;
         }
-    } else if let Some(to) = facts.sooner.as_ref().filter(|_| commands.is_empty()) {
+    } else if let Some(to) = &facts.sooner
+        && commands.is_empty()
+    {
         commands.push(Command::GiveBack(to.clone()));
     } else if facts.has_workflows_to_stop {
         commands.push(Command::StopWorkflows);
     }
-    match commands.is_empty() {
-        true => PartAction::Wait,
-        false => PartAction::SendCommands(commands),
-    }
+
+    if commands.is_empty() { PartAction::Wait } else { PartAction::SendCommands(commands) }
 }
 
 #[cfg(test)]

@@ -3,6 +3,12 @@
 //! The owner first *claims* windows, and releases them once a majority of gates has stored the
 //! claim. The next owner thus knows all that may have been sent, and an owner that is frozen or cut
 //! off sends nothing more.
+//!
+//! | Pending claim | Effect of a request for windows |
+//! |---|---|
+//! | None, or one for another cursor | Claims the new windows, and returns none |
+//! | Not stored by a majority yet | Returns no windows |
+//! | Stored by a majority | Returns the claimed windows, and clears the claim |
 
 use std::time::Duration;
 
@@ -14,7 +20,7 @@ use crate::Gate;
 use crate::chart_update::{ChartCursor, ChartUpdate};
 use crate::export_progress::{Export, Exported};
 use crate::owner::OwnedJob;
-use crate::replicas::Change;
+use crate::replicas::{Change, Replication};
 use crate::reply::{Reply, RequestId};
 
 /// The export of a job by its current owner.
@@ -26,12 +32,20 @@ pub(super) struct Exporting {
     pending: Option<Claim>,
 }
 
+/// Windows that wait until a majority of gates knows that they may be sent.
 #[derive(Debug)]
 struct Claim {
+    /// The cursor of the request for which the windows were claimed.
     after: ChartCursor,
     update: ChartUpdate,
     /// The position of the replicas that includes the claim, once it has one.
     position: Option<u64>,
+}
+
+impl Claim {
+    fn is_stored_by_majority(&self, replication: &Replication) -> bool {
+        self.position.is_some_and(|position| position <= replication.promised())
+    }
 }
 
 impl Exporting {
@@ -45,14 +59,16 @@ impl Exporting {
 }
 
 impl OwnedJob {
-    fn claim(&mut self, after: ChartCursor, update: ChartUpdate, is_known_to_all: bool) {
+    /// Claims the windows of `update`. The claim only enters the replicas if all gates can read it.
+    fn claim(&mut self, after: ChartCursor, update: ChartUpdate, all_gates_read_claims: bool) {
         let before = self.exporting.claimed.unwrap_or(self.exporting.inherited);
         let at_most = before.at_most.max(update.seen.until);
         // Late metrics change windows that were sent before; inherited ones are not sent again.
-        let first = Duration::from_millis(update.windows.first().map_or(0, |it| it.at_ms));
-        let inherited = Some(self.exporting.inherited.at_most).filter(|it| after.until < *it);
+        let first = Duration::from_millis(update.windows.first().map_or(0, |window| window.at_ms));
+        let inherited = Some(self.exporting.inherited.at_most).filter(|until| after.until < *until);
         let claim = Exported { certainly: first.max(inherited.unwrap_or_default()), at_most };
-        if is_known_to_all {
+
+        if all_gates_read_claims {
             self.exporting.claimed = Some(claim);
             self.changes.push(Change::Exported(claim));
         }
@@ -74,19 +90,19 @@ impl Gate {
         self.reply(id, Reply::Owned(owned));
     }
 
+    /// Responds with the windows after the cursor that the gate's outputs may send now.
     pub(crate) fn export(&mut self, id: RequestId, job: JobId, fence: Fence, after: ChartCursor) {
-        let is_known_to_all = self.peers.revision() >= Revision::RECOVERY;
+        let all_gates_read_claims = self.peers.revision() >= Revision::RECOVERY;
         let owned = self.owned_jobs.get_mut(&job).filter(|owned| owned.fence == fence);
         let Some((owned, state)) = owned.zip(self.state.jobs.get(&job)) else {
             return self.reply_error(id, RequestErrorKind::NotFound, "another gate owns the job");
         };
+
         let is_over = state.ended.is_some();
         let update = match owned.exporting.pending.take().filter(|claim| claim.after == after) {
-            // No other owner can follow.
+            // An ended job gets no further owner, so its windows need no claim.
             _ if is_over => Some(owned.new_charts(job, state, after)),
-            Some(claim) if claim.position.is_some_and(|it| it <= owned.replication.promised()) => {
-                Some(claim.update)
-            }
+            Some(claim) if claim.is_stored_by_majority(&owned.replication) => Some(claim.update),
             Some(claim) => {
                 owned.exporting.pending = Some(claim);
                 None
@@ -94,11 +110,12 @@ impl Gate {
             None => {
                 let update = owned.new_charts(job, state, after);
                 if !update.windows.is_empty() {
-                    owned.claim(after, update, is_known_to_all);
+                    owned.claim(after, update, all_gates_read_claims);
                 }
                 None
             }
         };
+
         let inherited = owned.exporting.inherited;
         self.reply(id, Reply::Export(Box::new(Export { update, inherited, is_over })));
     }

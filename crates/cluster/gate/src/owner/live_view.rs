@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, SparseHistogram, TargetMetrics, Values};
+use hyperscale_metrics::Histogram;
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
+use hyperscale_plan::Steering;
 use hyperscale_results::{
-    ChartPlan, ChartWindow, Charts, DatacenterFigures, IdleView, Latency, Limited, LiveView,
-    MetricSummary, ScaleView, Schedule, Share, metrics_over_time,
+    DatacenterFigures, IdleView, Latency, Limited, LiveView, MetricSummary, ScaleView,
 };
 use hyperscale_wire::WorkflowState;
 
 use crate::Gate;
-use crate::chart_update::{ChartCursor, ChartUpdate};
-use crate::owner::clock::pauses;
+use crate::owner::clock::{Clock, pauses};
 use crate::owner::{OwnedJob, RECENT_WINDOWS, millis};
 use crate::state::Job;
 use crate::statistics::Statistics;
@@ -22,17 +21,12 @@ use crate::watching::{JobUpdate, WatchRequest, Watcher};
 const SATURATION_PERIOD: Duration = Duration::from_secs(10);
 /// A watcher whose charts lag by more than this gets the next page without waiting.
 const BEHIND: Duration = Duration::from_secs(3);
-/// Maximum cells (step × datacenter × window) in one response, which must fit in a message between
-/// The target's metrics are sent whole, with one in this many windows.
-const TARGET_EVERY: u64 = 8;
-/// gates.
-const CHART_CELLS_MAX: usize = 2_000;
 
 impl Gate {
     /// Registers a watcher, which gets the next update. False if this gate does not own the job.
     pub(crate) fn watch(&mut self, now: Time, watcher: Watcher, request: WatchRequest) -> bool {
         let WatchRequest { job, after, charts } = request;
-        let is_over = self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some());
+        let is_over = self.state.is_over(job);
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return false };
         owned.watchers.push((watcher, request));
         // New and lagging watchers get the next page at once.
@@ -52,100 +46,83 @@ impl Gate {
             return;
         }
         owned.next_push = now + self.config.push;
+
+        // Each request gets one update, after which its watcher asks again.
         let watchers = std::mem::take(&mut owned.watchers);
         if self.is_cut_off(now, job) {
-            return watchers.into_iter().for_each(|(watcher, _)| self.respond_cut_off(watcher));
+            for (watcher, _) in watchers {
+                self.respond_cut_off(watcher);
+            }
+            return;
         }
+
         let view = self.live_view(now, job);
         let state = self.state.jobs.get(&job);
         let is_over = state.is_none_or(|job| job.ended.is_some());
         let Some(owned) = self.owned_jobs.get(&job) else { return };
-        let updates: Vec<(Watcher, JobUpdate)> = (watchers.into_iter())
-            .map(|(watcher, WatchRequest { after, charts, .. })| {
-                let events = owned.events.iter().filter(|event| event.id > after).cloned();
-                let view = view.clone().map(Box::new);
-                let new = charts.zip(state).map(|(seen, state)| owned.new_charts(job, state, seen));
-                (
-                    watcher,
-                    JobUpdate {
-                        events: events.collect(),
-                        view,
-                        charts: new.map(Box::new),
-                        is_over,
-                    },
-                )
-            })
-            .collect();
-        updates.into_iter().for_each(|(watcher, update)| self.respond(watcher, Ok(update)));
+        let mut updates = Vec::new();
+        for (watcher, WatchRequest { after, charts, .. }) in watchers {
+            let charts = charts.zip(state).map(|(seen, state)| owned.new_charts(job, state, seen));
+            let update = JobUpdate {
+                events: owned.events.iter().filter(|event| event.id > after).cloned().collect(),
+                view: view.clone().map(Box::new),
+                charts: charts.map(Box::new),
+                is_over,
+            };
+            updates.push((watcher, update));
+        }
+
+        for (watcher, update) in updates {
+            self.respond(watcher, Ok(update));
+        }
     }
 
+    /// The current progress and metrics of a job, as the terminal and the web UI show them.
     fn live_view(&self, now: Time, job: JobId) -> Option<LiveView> {
         let state = self.state.jobs.get(&job)?;
         let owned = self.owned_jobs.get(&job)?;
         let elapsed = self.elapsed(now, job);
-        let (statistics, plan) = (&owned.statistics, &owned.plan);
+        let statistics = &owned.statistics;
+        let plan = &owned.plan;
+
         let merged = statistics.merged();
         let mut latency = Histogram::new();
-        merged.steps.iter().for_each(|(_, step)| latency.merge_dense(&step.latency));
-        let second = Duration::from_secs(1);
-        let newest = statistics.complete_until();
+        for (_, step) in &merged.steps {
+            latency.merge_dense(&step.latency);
+        }
+        let outcomes = merged.outcomes();
         let current = owned.rates.current_rates(now, owned.running_attempts(state).into_iter());
-        let from = newest.saturating_sub(self.config.window * 60);
-        let recent = statistics.series().recent(from, newest).map(|(_, point)| {
-            let mut latency = Histogram::new();
-            point.figures.steps.iter().for_each(|(_, step)| latency.merge(&step.latency));
-            let outcomes = point.figures.outcomes();
-            (outcomes.total(), outcomes.failed(), Latency::of(&latency).p95)
-        });
-        let mut recent: Vec<(u64, u64, f64)> = recent.rev().take(RECENT_WINDOWS).collect();
-        recent.reverse();
-        let busiest = statistics
-            .series()
-            .recent(newest.saturating_sub(second), newest)
+
+        // The load on the generators, in the newest windows that all attempts have reported.
+        let newest = statistics.complete_until();
+        let last_windows =
+            |period| statistics.series().recent(newest.saturating_sub(period), newest);
+        let busiest_permille = last_windows(Duration::from_secs(1))
             .map(|(_, point)| point.busiest_core)
             .max()
             .unwrap_or(0);
-        let lately = statistics.series().recent(newest.saturating_sub(SATURATION_PERIOD), newest);
-        let limited = Limited::of(lately.map(|(_, point)| (self.config.window, point)));
-        let reports = || owned.parts.iter().map(|part| part.report.as_ref());
+        let limited = Limited::of(
+            last_windows(SATURATION_PERIOD).map(|(_, point)| (self.config.window, point)),
+        );
+
         let steering = state.steering();
-        let pauses = pauses(&reports().flatten().collect::<Vec<_>>());
-        let workflows = plan.workflows.iter().enumerate().map(|(index, workflow)| {
-            let state = reports().flatten().find_map(|report| report.workflows.get(index));
-            (workflow.name.clone(), state.map_or("waiting", |s| state_label(&s.state)).to_owned())
-        });
-        let planned_rate = plan.workflows.iter().enumerate().filter_map(|(index, workflow)| {
-            let started =
-                reports().flatten().find_map(|report| report.workflows.get(index)?.started)?;
-            let index = WorkflowIndex(u16::try_from(index).unwrap_or(u16::MAX));
-            let share = steering.amounts.get(&index).map_or(1.0, |amount| amount.share());
-            let share = if steering.is_paused { 0.0 } else { share };
-            Some(workflow.load.arrivals()?.rate_at(pauses.load_time(started, elapsed)) * share)
-        });
         let clock = owned.clock(elapsed);
-        // Where a workflow runs in several datacenters, the last decides.
-        let expected_end = plan.expected_end(|index| {
-            let all = || reports().flatten().filter_map(|report| report.workflows.get(index));
-            let is_over = all().all(|workflow| workflow.ended.is_some());
-            let ended = all().filter_map(|workflow| workflow.ended).max();
-            let started = all().filter_map(|workflow| workflow.started).max();
-            [started, ended.filter(|_| is_over)].map(|at| Some(clock.test.at(at?))).into()
-        });
-        let expected_end = expected_end.map(|end| end + elapsed.saturating_sub(clock.now));
-        let outcomes = merged.outcomes();
         Some(LiveView {
             job,
             name: state.name.clone(),
             state: self.job_state(job, state),
             elapsed_ms: millis(elapsed),
-            planned_ms: expected_end.map(|end| millis(end.min(owned.deadline()))),
-            planned_iterations: (plan.workflows.iter())
+            planned_ms: owned.expected_end(&clock, elapsed).map(millis),
+            planned_iterations: plan
+                .workflows
+                .iter()
                 .map(|workflow| workflow.load.iterations())
                 .try_fold(0u64, |sum, iterations| sum.checked_add(iterations?)),
-            workflows: workflows.collect(),
+            workflows: owned.workflow_states(),
             vus: statistics.vus(elapsed),
             vus_max: plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum(),
-            planned_rate: planned_rate.fold(0.0, |sum, rate| sum + rate), // `sum` of none is -0.
+            planned_rate: owned.planned_rate(&steering, elapsed),
+            // The `sum` of no values would be -0.
             request_rate: current.requests.values().fold(0.0, |sum, rate| sum + rate),
             iteration_rate: current.iterations,
             no_data: current.lacks_data,
@@ -156,27 +133,27 @@ impl Gate {
             iterations: merged.iterations,
             dropped: merged.dropped,
             latency_us: Latency::of(&latency),
-            recent,
+            recent: owned.recent_windows(self.config.window),
             steps: Statistics::live_steps(plan, &merged, &current),
             metrics: MetricSummary::recorded(plan, &merged, clock.now),
             thresholds: owned.thresholds.clone(),
             gaps: owned.live_gaps(state, &|worker| self.datacenters.name_of(worker)),
             rows: hyperscale_results::rows_views(plan, &owned.rows(state)),
-            datacenters: (owned.datacenters(state, |part| statistics.of_part(part)).into_iter())
-                .map(|figures| {
-                    let datacenter = DatacenterId::from(figures.name.as_str());
-                    let silent = self.datacenters.silence(now, &datacenter);
-                    DatacenterFigures { silent_for_ms: silent.map(millis), ..figures }
-                })
-                .collect(),
+            datacenters: self.live_datacenters(now, state, owned),
             lag_p99_us: Latency::of(&merged.lag).p99,
-            busy_share: f64::from(busiest) / 1e3,
+            busy_share: f64::from(busiest_permille) / 1e3,
             generator_limited: limited.is_bottleneck(Duration::ZERO),
             examples: statistics.live_examples(plan),
             idle: IdleView::all(&clock.test),
-            warmup_ms: clock.warmup.map(|it| <[_; 2]>::from(clock.in_job(it)).map(millis).into()),
+            warmup_ms: clock
+                .warmup
+                .map(|span| clock.in_job(span))
+                .map(|(from, to)| (millis(from), millis(to))),
             paused: steering.is_paused,
-            scales: (plan.workflows.iter().zip(0..))
+            scales: plan
+                .workflows
+                .iter()
+                .zip(0..)
                 .map(|(workflow, index)| {
                     let amount = steering.amounts.get(&WorkflowIndex(index)).copied();
                     ScaleView::of(workflow, amount)
@@ -184,116 +161,92 @@ impl Gate {
                 .collect(),
         })
     }
+
+    /// The metrics of each datacenter, and for how long it has been silent.
+    fn live_datacenters(&self, now: Time, state: &Job, owned: &OwnedJob) -> Vec<DatacenterFigures> {
+        let mut datacenters = owned.datacenters(state, |part| owned.statistics.of_part(part));
+        for datacenter in &mut datacenters {
+            let id = DatacenterId::from(datacenter.name.as_str());
+            datacenter.silent_for_ms = self.datacenters.silence(now, &id).map(millis);
+        }
+        datacenters
+    }
 }
 
 impl OwnedJob {
+    /// The requests, failures, and p95 latency of the newest complete windows, oldest first.
+    fn recent_windows(&self, window: Duration) -> Vec<(u64, u64, f64)> {
+        let newest = self.statistics.complete_until();
+        let from = newest.saturating_sub(window * u32::from(RECENT_WINDOWS));
+        let windows = self.statistics.series().recent(from, newest).map(|(_, point)| {
+            let mut latency = Histogram::new();
+            for (_, step) in &point.figures.steps {
+                latency.merge(&step.latency);
+            }
+            let outcomes = point.figures.outcomes();
+            (outcomes.total(), outcomes.failed(), Latency::of(&latency).p95)
+        });
+
+        let mut recent: Vec<_> = windows.rev().take(usize::from(RECENT_WINDOWS)).collect();
+        recent.reverse();
+        recent
+    }
+
+    /// The name of each workflow, with its state in the first datacenter that has reported.
+    fn workflow_states(&self) -> Vec<(String, String)> {
+        let states = self.plan.workflows.iter().enumerate().map(|(index, workflow)| {
+            let report = self.workflow_reports(index).next();
+            let label = report.map_or("waiting", |report| state_label(&report.state));
+            (workflow.name.clone(), label.to_owned())
+        });
+        states.collect()
+    }
+
+    /// The iterations per second that arrival rates should start now, after pausing and scaling.
+    fn planned_rate(&self, steering: &Steering, elapsed: Duration) -> f64 {
+        let pauses = pauses(&self.reports().collect::<Vec<_>>());
+
+        let mut total = 0.0;
+        for (index, workflow) in self.plan.workflows.iter().enumerate() {
+            let Some(started) = self.workflow_reports(index).find_map(|report| report.started)
+            else {
+                continue;
+            };
+            let Some(arrivals) = workflow.load.arrivals() else { continue };
+
+            let index = WorkflowIndex(u16::try_from(index).unwrap_or(u16::MAX));
+            let scale = if steering.is_paused {
+                0.0
+            } else {
+                steering.amounts.get(&index).map_or(1.0, |amount| amount.share())
+            };
+            total += arrivals.rate_at(pauses.load_time(started, elapsed)) * scale;
+        }
+        total
+    }
+
+    /// The job time at which the load will end if there are no further waits or pauses.
+    fn expected_end(&self, clock: &Clock, elapsed: Duration) -> Option<Duration> {
+        // Where a workflow runs in several datacenters, the last one decides.
+        let end_in_test_time = self.plan.expected_end(|index| {
+            let reports = || self.workflow_reports(index);
+            let started = reports().filter_map(|workflow| workflow.started).max();
+            let is_over = reports().all(|workflow| workflow.ended.is_some());
+            let ended =
+                if is_over { reports().filter_map(|workflow| workflow.ended).max() } else { None };
+            (started.map(|at| clock.test.at(at)), ended.map(|at| clock.test.at(at)))
+        })?;
+
+        let idle_time = elapsed.saturating_sub(clock.now);
+        Some((end_in_test_time + idle_time).min(self.deadline()))
+    }
+
     /// The job's deadline, plus the largest total extension that a datacenter has granted.
     pub(super) fn deadline(&self) -> Duration {
-        let reports = self.parts.iter().filter_map(|part| part.report.as_ref());
-        let granted = reports.map(|it| it.share.deadline_extensions.iter().map(|it| it.by).sum());
+        let granted = self.reports().map(|report| {
+            report.share.deadline_extensions.iter().map(|extension| extension.by).sum()
+        });
         self.plan.run.deadline + granted.max().unwrap_or(Duration::ZERO)
-    }
-
-    /// The job's datacenters with their shares of the load.
-    fn shares(state: &Job) -> Vec<Share> {
-        let parts = state.parts.iter().map(|(target, _)| Share {
-            name: target.datacenter.to_string(),
-            share: target.slice.share(),
-        });
-        parts.collect()
-    }
-
-    /// The planned load so far, including all load changes.
-    fn schedule<'a>(&'a self, state: &Job, datacenters: &'a [Share]) -> Schedule<'a> {
-        let reports = || self.parts.iter().filter_map(|part| part.report.as_ref());
-        let started = |index: usize| {
-            reports().filter_map(|report| report.workflows.get(index)?.started).min()
-        };
-        let starts = (0..self.plan.workflows.len()).map(started).collect();
-        let pauses = pauses(&reports().collect::<Vec<_>>());
-        let turns = state.steers.iter().flat_map(|(_, steer)| {
-            let from = state.started.unwrap_or(steer.at);
-            let at = Duration::from_millis(steer.at.0.saturating_sub(from.0));
-            steer.amounts.iter().map(move |&(workflow, amount)| (at, workflow, amount))
-        });
-        let turns = turns.map(|(at, index, amount)| {
-            let users = self.plan.workflow(index).map_or(0, |workflow| workflow.load.vus_max());
-            let scale_vus = f64::from(amount.scale_vus(users)) / f64::from(users.max(1));
-            let is_rate = self.plan.workflow(index).is_some_and(|w| w.load.arrivals().is_some());
-            (at, index, if is_rate { amount.share() } else { scale_vus })
-        });
-        Schedule::new(&self.plan, starts, pauses, turns.collect(), datacenters)
-    }
-
-    /// All charts of a job, for its result.
-    pub(super) fn all_charts(&self, state: &Job) -> Charts {
-        let datacenters = Self::shares(state);
-        let schedule = self.schedule(state, &datacenters);
-        let points = self.statistics.charts().iter();
-        let windows =
-            points.map(|(at, length, point)| schedule.window(at, length, point)).collect();
-        Charts { windows, datacenters }
-    }
-
-    /// The chart windows that are new or changed since `seen`, up to [`CHART_CELLS_MAX`].
-    pub(super) fn new_charts(&self, job: JobId, state: &Job, seen: ChartCursor) -> ChartUpdate {
-        let datacenters = Self::shares(state);
-        let schedule = self.schedule(state, &datacenters);
-        let complete = self.statistics.complete_until();
-        let (mut windows, mut left) = (Vec::new(), CHART_CELLS_MAX);
-        let mut now = ChartCursor { changed: complete, ..seen };
-        // Both timelines have the same windows, in the same order.
-        let mut series = self.statistics.series().iter().filter(|_| seen.has_metrics).peekable();
-        for (at, length, point) in self.statistics.charts().iter() {
-            let is_new = at >= seen.until || point.changed() >= seen.changed;
-            if !is_new || at + length > complete {
-                continue;
-            }
-            while series.next_if(|(start, ..)| *start < at).is_some() {}
-            let same = series.next_if(|(start, ..)| *start == at);
-            let metrics = same.map(|(.., same)| metrics_over_time(&self.plan, &same.figures));
-            let metrics = metrics.unwrap_or_default();
-            let checks = point.sources.iter().map(|source| source.checks.len()).sum::<usize>();
-            let cells = point.cells.len() + checks + metrics.iter().map(cells_of).sum::<usize>();
-            // At least one window, however large, so that each request makes progress.
-            if cells > left && !windows.is_empty() {
-                now.changed = seen.changed; // Remaining changes come with the next page.
-                break;
-            }
-            left = left.saturating_sub(cells + 1);
-            now.until = now.until.max(at + length);
-            windows.push(ChartWindow { metrics, ..schedule.window(at, length, point) });
-        }
-        let is_first = seen.is_nothing();
-        let plan =
-            is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters.clone()));
-        let has_turn =
-            |it: &ChartWindow| (it.at_ms / it.length_ms.max(1)).is_multiple_of(TARGET_EVERY);
-        let is_due = !seen.has_metrics && (is_first || windows.iter().any(has_turn));
-        let target = is_due.then(|| self.statistics.scraped.values()).flatten().map(rounded);
-        ChartUpdate {
-            plan,
-            windows,
-            target,
-            seen: now,
-            inherited: self.exporting.inherited.at_most,
-        }
-    }
-}
-
-/// The target's metrics with as many digits as a chart shows, which makes them smaller.
-fn rounded(mut metrics: TargetMetrics) -> TargetMetrics {
-    for value in metrics.series.values_mut().flatten().flatten() {
-        *value = format!("{value:.3e}").parse().unwrap_or(*value);
-    }
-    metrics
-}
-
-/// Size of a series in a response, in cells of a few hundred bytes.
-fn cells_of<K>((_, values): &(K, Values<SparseHistogram>)) -> usize {
-    match values {
-        Values::Distribution(histogram) => 1 + histogram.buckets().len() / 64,
-        Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. } => 1,
     }
 }
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 use hyperscale_model::{DatacenterId, EndStatus, JobId, PartId, Time, WorkflowIndex};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{
-    Datacenters, Load, LoadKind, Pauses, Plan, TestClock, UniqueRows, WorkflowTimes,
+    Datacenters, Load, LoadKind, Pauses, Plan, TestClock, UniqueRows, Workflow, WorkflowTimes,
 };
 use hyperscale_wire::{Inherited, PartReport, Revision, WorkflowState};
 
 use crate::io::Event;
+use crate::owner::WorkerWait;
 use crate::owner::parts::rows_of_missing;
-use crate::state::{Entry, Loss, PartEnd};
+use crate::state::{Entry, Job, Loss, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Covers the drift of clocks during a lease.
@@ -24,7 +25,7 @@ const WORKERS_EXPECTED_WITHIN: Duration = Duration::from_secs(3);
 /// Whether a test lets its load continue in another datacenter. A count of iterations and unique
 /// rows do not: it is not known how many of them the lost datacenter has used.
 pub(super) fn is_movable(plan: &Plan) -> bool {
-    let is_timed = |(workflow, index): (&hyperscale_plan::Workflow, WorkflowIndex)| {
+    let is_timed = |(workflow, index): (&Workflow, WorkflowIndex)| {
         let is_once = matches!(workflow.load, Load::Once { .. });
         (is_once || workflow.load.kind() != LoadKind::Iterations)
             && UniqueRows::of(plan, index).is_empty()
@@ -36,27 +37,56 @@ pub(super) fn is_movable(plan: &Plan) -> bool {
 
 /// The progress of each workflow at the job time `now`, by a part's last report. `None` if nothing
 /// is left to run, or if a workflow may have started or published values since that report.
-fn progress(plan: &Plan, report: &PartReport, now: Duration) -> Option<Vec<Inherited>> {
-    let all = report.workflows.iter().zip(&plan.workflows).zip((0..).map(WorkflowIndex));
-    let all = all.map(|((known, planned), index)| match (&known.state, known.started) {
-        (WorkflowState::Ended(status), started) => {
-            let published = report.published.layers.get(&index).cloned().unwrap_or_default();
-            Some(Inherited::Ended { started, status: status.clone(), at: known.ended?, published })
-        }
-        (_, None) => Some(Inherited::Waiting),
-        (_, Some(_)) if planned.load.kind() == LoadKind::Iterations => None,
-        (_, Some(started)) if now < started + planned.load.duration() => {
-            Some(Inherited::Running { started, at: now.saturating_sub(started) })
-        }
-        (_, Some(started)) => planned.publish.is_empty().then(|| Inherited::Ended {
+fn inherited_progress(plan: &Plan, report: &PartReport, now: Duration) -> Option<Vec<Inherited>> {
+    let mut inherited = Vec::new();
+    let workflows = report.workflows.iter().zip(&plan.workflows);
+    for ((reported, planned), index) in workflows.zip((0..).map(WorkflowIndex)) {
+        inherited.push(match (&reported.state, reported.started) {
+            (WorkflowState::Ended(status), started) => {
+                let published = report.published.layers.get(&index).cloned().unwrap_or_default();
+                Inherited::Ended { started, status: status.clone(), at: reported.ended?, published }
+            }
+            (_, None) => Inherited::Waiting,
+            (_, Some(started)) => extrapolate_progress(planned, started, now)?,
+        });
+    }
+
+    let is_over = inherited.iter().all(|workflow| matches!(workflow, Inherited::Ended { .. }));
+    if may_have_started(plan, &inherited, now) || is_over {
+        return None;
+    }
+    Some(inherited)
+}
+
+/// The progress by now of a workflow that was last reported as running; `None` if the time alone
+/// does not tell.
+fn extrapolate_progress(
+    workflow: &Workflow,
+    started: Duration,
+    now: Duration,
+) -> Option<Inherited> {
+    if workflow.load.kind() == LoadKind::Iterations {
+        return None;
+    }
+
+    let end = started + workflow.load.duration();
+    if now < end {
+        Some(Inherited::Running { started, at: now.saturating_sub(started) })
+    } else if workflow.publish.is_empty() {
+        Some(Inherited::Ended {
             started: Some(started),
             status: EndStatus::Completed,
-            at: started + planned.load.duration(),
+            at: end,
             published: BTreeMap::new(),
-        }),
-    });
-    let all: Vec<Inherited> = all.collect::<Option<_>>()?;
-    let times = all.iter().map(|it| match *it {
+        })
+    } else {
+        None // The values that it has published were lost with its datacenter.
+    }
+}
+
+/// Whether a workflow that was last reported as waiting has become due.
+fn may_have_started(plan: &Plan, workflows: &[Inherited], now: Duration) -> bool {
+    let times = workflows.iter().map(|workflow| match *workflow {
         Inherited::Waiting => WorkflowTimes::default(),
         Inherited::Running { started, .. } => {
             WorkflowTimes { started: Some(started), ..WorkflowTimes::default() }
@@ -66,38 +96,45 @@ fn progress(plan: &Plan, report: &PartReport, now: Duration) -> Option<Vec<Inher
         }
     });
     let clock = TestClock::of(plan, &times.collect::<Vec<_>>(), &Pauses::default());
-    let may_have_started = all.iter().zip((0..).map(WorkflowIndex)).any(|(it, index)| {
-        *it == Inherited::Waiting && clock.due_in(index, now) == Some(Duration::ZERO)
-    });
-    let is_over = all.iter().all(|it| matches!(it, Inherited::Ended { .. }));
-    (!may_have_started && !is_over).then_some(all)
+
+    workflows.iter().zip((0..).map(WorkflowIndex)).any(|(workflow, index)| {
+        *workflow == Inherited::Waiting && clock.due_in(index, now) == Some(Duration::ZERO)
+    })
 }
 
 impl Gate {
-    /// The loss of a part's datacenter that is nearest to its limit, with the time until then.
-    /// Announces it once.
+    /// Tracks the ways in which an open part's datacenter is lost. Returns the loss for which the
+    /// part will be given up first, with the time until then, and announces that loss once.
     pub(super) fn track_loss(&mut self, now: Time, part: PartId) -> Option<(Loss, Duration)> {
         let (target, end) = self.state.jobs.get(&part.job)?.parts.get(usize::from(part.part.0))?;
-        let (name, is_open) = (target.datacenter.clone(), end.is_none());
-        let (is_lost, wait) = (self.is_lost(now, &name), self.config.part_wait);
+        if end.is_some() {
+            return None;
+        }
+        let name = target.datacenter.clone();
+        let is_lost = self.is_lost(now, &name);
+        let wait = self.config.part_wait;
         let without_majority = self.datacenters.without_majority(now, &name);
         let no_majority =
             without_majority.map(|time| self.config.majority_wait.saturating_sub(time));
-        let known = self.part_progress_mut(part).filter(|_| is_open)?;
-        known.lost_since = known.lost_since.filter(|_| is_lost).or(is_lost.then_some(now));
+
+        let progress = self.part_progress_mut(part)?;
+        progress.lost_since = if is_lost { progress.lost_since.or(Some(now)) } else { None };
         // Workers that the new managers do not reach send load until their lease ends.
-        let lease = known.report.as_ref().and_then(|report| report.lease).unwrap_or_default();
+        let lease = progress.report.as_ref().and_then(|report| report.lease).unwrap_or_default();
         let losses = [
-            known.unknown_since.map(|at| (Loss::NewLedger, (at + lease + LEASE_MARGIN).since(now))),
+            progress
+                .unknown_since
+                .map(|at| (Loss::NewLedger, (at + lease + LEASE_MARGIN).since(now))),
             no_majority.map(|left| (Loss::NoMajority, left)),
-            known.lost_since.map(|at| (Loss::Unreachable, (at + wait).since(now))),
+            progress.lost_since.map(|at| (Loss::Unreachable, (at + wait).since(now))),
         ];
         let nearest = losses.into_iter().flatten().min_by_key(|(_, left)| *left);
-        let before = std::mem::replace(&mut known.loss, nearest.map(|(loss, _)| loss));
+
+        let announced = std::mem::replace(&mut progress.loss, nearest.map(|(loss, _)| loss));
         let (loss, left) = nearest?;
-        if before != Some(loss) {
-            let left =
-                show_duration(Duration::from_secs((left + Duration::from_millis(500)).as_secs()));
+        if announced != Some(loss) {
+            let rounded_seconds = (left + Duration::from_millis(500)).as_secs();
+            let left = show_duration(Duration::from_secs(rounded_seconds));
             let unless = if loss == Loss::NewLedger { "" } else { " unless it recovers" };
             let text = format!("{name} {}; it is given up in {left}{unless}", loss.words());
             self.add_job_event(now, part.job, "datacenter", text);
@@ -112,22 +149,27 @@ impl Gate {
             return;
         };
         let name = target.datacenter.clone();
-        let status =
-            self.datacenters.status_of(&name).filter(|_| !self.datacenters.is_silent(now, &name));
-        let has_none = status.is_some_and(|status| status.workers == 0);
-        let Some(known) = self.part_progress_mut(part) else { return };
-        known.without_workers = has_none.then(|| known.without_workers.unwrap_or((now, false)));
-        if let Some((since, is_announced @ false)) = &mut known.without_workers
-            && now >= *since + WORKERS_EXPECTED_WITHIN
-        {
-            *is_announced = true;
+        let has_no_workers = !self.datacenters.is_silent(now, &name)
+            && self.datacenters.status_of(&name).is_some_and(|status| status.workers == 0);
+
+        let Some(progress) = self.part_progress_mut(part) else { return };
+        if !has_no_workers {
+            progress.without_workers = None;
+            return;
+        }
+
+        let wait =
+            progress.without_workers.get_or_insert(WorkerWait { since: now, is_announced: false });
+        if !wait.is_announced && now >= wait.since + WORKERS_EXPECTED_WITHIN {
+            wait.is_announced = true;
             let text =
                 format!("{name} has no workers; the job waits for one, at most until its deadline");
             self.add_job_event(now, part.job, "datacenter", text);
         }
     }
 
-    /// Ends a part without its datacenter, based on the reports so far.
+    /// Ends a part without its datacenter, based on the reports so far. If possible, the same entry
+    /// continues the part's load in another datacenter.
     pub(super) fn give_up(
         &mut self,
         now: Time,
@@ -135,41 +177,30 @@ impl Gate {
         status: EndStatus,
         loss: Option<Loss>,
     ) {
-        let (job, index) = (part.job, usize::from(part.part.0));
+        let job = part.job;
+        let index = usize::from(part.part.0);
         let (Some(state), Some(owned)) = (self.state.jobs.get(&job), self.owned_jobs.get(&job))
         else {
             return;
         };
         let Some((target, _)) = state.parts.get(index) else { return };
+
         let report = owned.report(index);
         let reported = report.map(|report| report.rows.as_slice()).unwrap_or_default();
-        let rows = match state.is_starting {
-            false => Vec::new(), // No part has received a start command.
-            true if !target.stocks.is_empty() => owned.rows_of_lost(state, part.part),
-            true => rows_of_missing(&owned.plan, &target.slice.within(&target.rows), reported),
+        let rows = if !state.is_starting {
+            Vec::new() // No part has received a start command.
+        } else if target.stocks.is_empty() {
+            rows_of_missing(&owned.plan, &target.slice.within(&target.rows), reported)
+        } else {
+            owned.rows_of_lost(state, part.part)
         };
-        let end = PartEnd {
-            status,
-            is_missing: true,
-            loss,
-            was_returned: false,
-            gaps: report.map(|report| report.gaps.clone()).unwrap_or_default(),
-            rows,
-            late_requests: 0,
-            attempts: Vec::new(),
-        };
-        let has_stopped = match loss {
-            Some(Loss::NewLedger) => true,
-            Some(Loss::NoMajority) => self.datacenters.has_stopped(now, &target.datacenter),
-            Some(Loss::Unreachable) | None => false,
-        };
-        let is_as_written = state.steers.is_empty() && state.stopped_workflows.is_empty();
-        let may_move = has_stopped
-            && is_as_written
-            && !state.is_stopping()
-            && self.peers.revision() >= Revision::RECOVERY;
-        let report = report.filter(|report| may_move && report.may_move);
-        let workflows = report.and_then(|it| progress(&owned.plan, it, self.elapsed(now, job)));
+        let gaps = report.map(|report| report.gaps.clone()).unwrap_or_default();
+        let end = PartEnd { is_missing: true, loss, gaps, rows, ..PartEnd::new(status) };
+
+        let may_move = self.may_continue_elsewhere(now, state, &target.datacenter, loss);
+        let workflows = report
+            .filter(|report| may_move && report.may_move)
+            .and_then(|report| inherited_progress(&owned.plan, report, self.elapsed(now, job)));
         let Some((workflows, to)) =
             workflows.zip(self.substitute_datacenter(now, job, Revision::RECOVERY))
         else {
@@ -178,6 +209,27 @@ impl Gate {
         let entry =
             Entry::PartContinued { job, fence: owned.fence, part: part.part, end, to, workflows };
         self.propose(now, ProposalSubject::Job(JobChange::EndPart, job, index as u64), &entry);
+    }
+
+    /// Whether the load of a lost datacenter may continue in another one. It must certainly have
+    /// stopped, or the target would get it twice, and no client may have changed it.
+    fn may_continue_elsewhere(
+        &self,
+        now: Time,
+        job: &Job,
+        datacenter: &DatacenterId,
+        loss: Option<Loss>,
+    ) -> bool {
+        let has_stopped = match loss {
+            Some(Loss::NewLedger) => true,
+            Some(Loss::NoMajority) => self.datacenters.has_stopped(now, datacenter),
+            Some(Loss::Unreachable) | None => false,
+        };
+        let is_unchanged = job.steers.is_empty() && job.stopped_workflows.is_empty();
+        has_stopped
+            && is_unchanged
+            && !job.is_stopping()
+            && self.peers.revision() >= Revision::RECOVERY
     }
 
     pub(crate) fn on_part_continued(&mut self, now: Time, job: JobId, to: &DatacenterId) {

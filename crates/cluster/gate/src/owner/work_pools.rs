@@ -1,12 +1,15 @@
 //! Moves shared iterations and unique rows between the datacenters of a job.
 //!
+//! The units of such work are *numbers* in a work pool. In a datacenter, a number is either free or
+//! held by an attempt. When a datacenter runs out, the owner asks another one to *cede* some.
+//!
 //! The owner stores nothing for this. A datacenter commits a transfer with its receiver before it
 //! reports it, and the receiver commits it once, so any owner can relay it any number of times.
 
 use std::collections::BTreeMap;
 
 use hyperscale_model::PartIndex;
-use hyperscale_plan::{DataIndex, Stock, Supply};
+use hyperscale_plan::{Stock, StockShare, Supply};
 use hyperscale_wire::{Cession, RowsUsed, StockOrder, StockReport, Transfer, Want};
 
 use crate::owner::OwnedJob;
@@ -21,8 +24,8 @@ struct Holder<'a> {
 }
 
 impl OwnedJob {
-    fn pool_report(&self, part: PartIndex, stock: usize) -> Option<&StockReport> {
-        self.report(usize::from(part.0))?.stocks.get(stock)
+    pub(super) fn pool_report(&self, part: PartIndex, pool: usize) -> Option<&StockReport> {
+        self.report(usize::from(part.0))?.stocks.get(pool)
     }
 
     /// The orders for a part, one for each work pool; none unless it shares some.
@@ -36,17 +39,15 @@ impl OwnedJob {
         if !target.stocks.iter().any(|share| share.is_shared) {
             return Vec::new();
         }
-        let is_there = |part: &PartIndex| {
-            job.parts[usize::from(part.0)].1.as_ref().is_none_or(|end| !end.is_missing)
-        };
-        let orders = target.stocks.iter().enumerate().map(|(stock, share)| {
-            let holders = job.current_parts().filter(is_there).map(|part| Holder {
-                part,
-                report: self.pool_report(part, stock),
-                is_silent: is_silent(part),
+
+        let orders = target.stocks.iter().enumerate().map(|(pool, share)| {
+            if !share.is_shared {
+                return StockOrder::default();
+            }
+            let holders = job.current_parts().filter(|part| !job.is_given_up(*part)).map(|part| {
+                Holder { part, report: self.pool_report(part, pool), is_silent: is_silent(part) }
             });
-            let order = || order_for(part, &holders.collect::<Vec<_>>());
-            share.is_shared.then(order).unwrap_or_default()
+            order_for(part, &holders.collect::<Vec<_>>())
         });
         orders.collect()
     }
@@ -55,73 +56,132 @@ impl OwnedJob {
     pub(super) fn rows_of_lost(&self, job: &Job, part: PartIndex) -> Vec<RowsUsed> {
         let Some((target, _)) = job.parts.get(usize::from(part.0)) else { return Vec::new() };
         let reported = self.report(usize::from(part.0)).map_or(&[][..], |report| &report.rows);
-        let sent = |source: DataIndex| reported.iter().find(|it| it.source == source);
-        let stocks = Stock::of(&self.plan).into_iter().zip(&target.stocks).enumerate();
-        let all = stocks.flat_map(|(index, (stock, share))| {
-            let reports = job.current_parts().filter_map(|part| self.pool_report(part, index));
-            let transfers = reports.flat_map(|report| &report.transfers);
-            let transfers: BTreeMap<_, _> =
-                transfers.map(|it| ((it.from, it.number), it)).collect();
-            let sum = |is: &dyn Fn(&Transfer) -> bool| {
-                transfers.values().filter(|it| is(it)).map(|it| it.numbers.count()).sum::<u64>()
-            };
-            let had = share.numbers.end - share.numbers.start + sum(&|it| it.to == part);
-            let kept = had.saturating_sub(sum(&|it| it.from == part));
-            stock.sources.into_iter().map(move |(source, _)| {
-                let sent = sent(source).map_or(0, |used| used.sent);
-                RowsUsed { source, sent, possibly_sent: kept.saturating_sub(sent) }
-            })
-        });
-        all.collect()
+
+        let mut rows = Vec::new();
+        for (index, (pool, share)) in
+            Stock::of(&self.plan).into_iter().zip(&target.stocks).enumerate()
+        {
+            let held = self.share_after_transfers(job, part, index, share);
+            for (source, _) in pool.sources {
+                let sent =
+                    reported.iter().find(|used| used.source == source).map_or(0, |used| used.sent);
+                rows.push(RowsUsed { source, sent, possibly_sent: held.saturating_sub(sent) });
+            }
+        }
+        rows
+    }
+
+    /// The size of a part's initial share of a pool, plus what it was sent, minus what it has
+    /// ceded.
+    fn share_after_transfers(
+        &self,
+        job: &Job,
+        part: PartIndex,
+        pool: usize,
+        initial: &StockShare,
+    ) -> u64 {
+        // Both the sender and the receiver report a transfer, but it must count once.
+        let transfers: BTreeMap<_, _> = job
+            .current_parts()
+            .filter_map(|part| self.pool_report(part, pool))
+            .flat_map(|report| &report.transfers)
+            .map(|transfer| ((transfer.from, transfer.number), transfer))
+            .collect();
+
+        let mut received = initial.numbers.end - initial.numbers.start;
+        let mut ceded = 0;
+        for transfer in transfers.values() {
+            if transfer.to == part {
+                received += transfer.numbers.count();
+            }
+            if transfer.from == part {
+                ceded += transfer.numbers.count();
+            }
+        }
+        received.saturating_sub(ceded)
     }
 }
 
+/// The order for one pool in `part`: what the others have left, whom to cede to, and what arrives.
 fn order_for(part: PartIndex, holders: &[Holder<'_>]) -> StockOrder {
-    let reports = || holders.iter().filter_map(|it| Some((it, it.report?)));
-    let is_on_its_way = |transfer: &&Transfer| {
-        let receiver = holders.iter().find(|it| it.part == transfer.to);
-        receiver.is_some_and(|it| it.report.is_none_or(|it| !it.transfers.contains(transfer)))
-    };
-    let sent = reports().flat_map(|(it, report)| {
-        report.transfers.iter().filter(move |transfer| transfer.from == it.part)
+    let in_transit = transfers_in_transit(holders);
+
+    let receivers = with_reports(holders).filter(|(holder, report)| {
+        let is_served = in_transit.iter().any(|transfer| transfer.to == holder.part);
+        report.want > Want::Nothing && report.free == 0 && !holder.is_silent && !is_served
     });
-    let on_their_way: Vec<&Transfer> = sent.filter(is_on_its_way).collect();
-    let has_free = |it: &Holder<'_>| it.report.is_none_or(|report| report.free > 0);
-    // Used up only if this part has nothing either: it could pass numbers on, and need them back.
-    let elsewhere =
-        if holders.iter().any(|it| it.part != part && has_free(it)) || !on_their_way.is_empty() {
-            Supply::Ample
-        } else if reports().any(|(_, it)| it.free > 0 || it.is_held)
-            || reports().count() < holders.len()
-        {
-            Supply::Scarce
-        } else {
-            Supply::UsedUp
-        };
-    let wanting = reports().filter(|(it, report)| {
-        let is_served = on_their_way.iter().any(|transfer| transfer.to == it.part);
-        report.want > Want::Nothing && report.free == 0 && !it.is_silent && !is_served
-    });
-    let cessions = wanting.filter_map(|(to, &StockReport { want, .. })| {
-        let able = reports().filter(|(it, report)| {
-            // Two parts that each lack one work pool of a workflow must not keep swapping them.
-            let may_give = report.want == Want::Nothing || (report.free > 0 && to.part < it.part);
-            let has_some = report.free > 0 || (report.is_held && want == Want::Now);
-            it.part != to.part && !it.is_silent && (may_give || want > report.want) && has_some
-        });
-        let able: Vec<_> = able.collect();
-        let richest = able.iter().max_by_key(|(_, report)| report.free)?;
-        // If none has free numbers, each looks for unused ones among its attempts.
-        let asked = |it: &Holder<'_>| richest.1.free == 0 || it.part == richest.0.part;
-        let (_, own) = able.iter().find(|(it, _)| it.part == part && asked(it))?;
-        let number = own.transfers.iter().filter(|it| it.from == part).count();
-        Some(Cession { to: to.part, number: u32::try_from(number).ok()?, want })
-    });
+    let cessions = receivers
+        .filter_map(|(receiver, report)| cession(part, receiver.part, report.want, holders));
+
     StockOrder {
-        elsewhere,
-        cede: cessions.max_by_key(|it| it.want),
-        arriving: on_their_way.iter().filter(|it| it.to == part).copied().cloned().collect(),
+        elsewhere: supply_elsewhere(part, holders, &in_transit),
+        cede: cessions.max_by_key(|cession| cession.want),
+        arriving: in_transit.into_iter().filter(|transfer| transfer.to == part).cloned().collect(),
     }
+}
+
+/// The holders that have reported, each with its report.
+fn with_reports<'a>(holders: &[Holder<'a>]) -> impl Iterator<Item = (Holder<'a>, &'a StockReport)> {
+    holders.iter().filter_map(|holder| Some((*holder, holder.report?)))
+}
+
+/// The transfers that their sender has reported, and their receiver has not.
+fn transfers_in_transit<'a>(holders: &[Holder<'a>]) -> Vec<&'a Transfer> {
+    let mut in_transit = Vec::new();
+    for (sender, report) in with_reports(holders) {
+        for transfer in report.transfers.iter().filter(|transfer| transfer.from == sender.part) {
+            if let Some(receiver) = holders.iter().find(|holder| holder.part == transfer.to)
+                && receiver.report.is_none_or(|report| !report.transfers.contains(transfer))
+            {
+                in_transit.push(transfer);
+            }
+        }
+    }
+    in_transit
+}
+
+/// How much work `part` can still expect from the others. A holder that has not reported is assumed
+/// to have some.
+fn supply_elsewhere(part: PartIndex, holders: &[Holder<'_>], in_transit: &[&Transfer]) -> Supply {
+    let is_free_elsewhere = holders
+        .iter()
+        .any(|holder| holder.part != part && holder.report.is_none_or(|report| report.free > 0));
+    if is_free_elsewhere || !in_transit.is_empty() {
+        return Supply::Ample;
+    }
+
+    // The part's own numbers count too: it could pass them on, and need them back.
+    let is_any_left = holders
+        .iter()
+        .any(|holder| holder.report.is_none_or(|report| report.free > 0 || report.is_held));
+    if is_any_left { Supply::Scarce } else { Supply::UsedUp }
+}
+
+/// The request that `from` cede numbers to `to`, if `from` is the right part to ask.
+fn cession(from: PartIndex, to: PartIndex, want: Want, holders: &[Holder<'_>]) -> Option<Cession> {
+    let donors = with_reports(holders).filter(|(holder, report)| {
+        // Two parts that each lack one pool of a workflow must not keep swapping them, so at equal
+        // urgency, numbers only move to the lower index.
+        let may_give = report.want == Want::Nothing
+            || (report.free > 0 && to < holder.part)
+            || want > report.want;
+        // Numbers are only taken away from attempts for a VU that is already waiting.
+        let has_some = report.free > 0 || (report.is_held && want == Want::Now);
+        holder.part != to && !holder.is_silent && may_give && has_some
+    });
+    let donors: Vec<_> = donors.collect();
+
+    // The richest donor gives. If none has free numbers, each looks for unused ones among its
+    // attempts.
+    let (richest, richest_report) = donors.iter().max_by_key(|(_, report)| report.free)?;
+    if richest_report.free > 0 && richest.part != from {
+        return None;
+    }
+
+    let (_, report) = donors.iter().find(|(holder, _)| holder.part == from)?;
+    let earlier_transfers =
+        report.transfers.iter().filter(|transfer| transfer.from == from).count();
+    Some(Cession { to, number: u32::try_from(earlier_transfers).ok()?, want })
 }
 
 #[cfg(test)]

@@ -1,0 +1,147 @@
+//! The charts of a job: complete for its result, or page by page for watchers and outputs.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{SparseHistogram, TargetMetrics, Values};
+use hyperscale_model::{JobId, WorkflowIndex};
+use hyperscale_plan::{Amount, Load};
+use hyperscale_results::{ChartPlan, ChartWindow, Charts, Schedule, Share, metrics_over_time};
+
+use crate::chart_update::{ChartCursor, ChartUpdate};
+use crate::owner::OwnedJob;
+use crate::owner::clock::pauses;
+use crate::state::Job;
+
+/// The target's metrics are sent whole, with one in this many windows.
+const TARGET_EVERY: u64 = 8;
+
+/// Maximum cells (step × datacenter × window) in one response, which must fit in a message between
+/// gates.
+const CHART_CELLS_MAX: usize = 2_000;
+
+impl OwnedJob {
+    /// The job's datacenters with their shares of the load.
+    fn shares(state: &Job) -> Vec<Share> {
+        let parts = state.parts.iter().map(|(target, _)| Share {
+            name: target.datacenter.to_string(),
+            share: target.slice.share(),
+        });
+        parts.collect()
+    }
+
+    /// The planned load so far, including all load changes.
+    fn schedule<'a>(&'a self, state: &Job, datacenters: &'a [Share]) -> Schedule<'a> {
+        let starts =
+            (0..self.plan.workflows.len()).map(|index| self.workflow_start(index)).collect();
+        let pauses = pauses(&self.reports().collect::<Vec<_>>());
+
+        let mut scalings = Vec::new();
+        for (_, steer) in &state.steers {
+            let started = state.started.unwrap_or(steer.at);
+            let at = Duration::from_millis(steer.at.0.saturating_sub(started.0));
+            for &(workflow, amount) in &steer.amounts {
+                scalings.push((at, workflow, self.scale_factor(workflow, amount)));
+            }
+        }
+        Schedule::new(&self.plan, starts, pauses, scalings, datacenters)
+    }
+
+    /// The factor by which an amount scales a workflow. Unlike a rate, VUs only scale to integers.
+    fn scale_factor(&self, workflow: WorkflowIndex, amount: Amount) -> f64 {
+        let load = self.plan.workflow(workflow).map(|workflow| &workflow.load);
+        if load.is_some_and(|load| load.arrivals().is_some()) {
+            return amount.share();
+        }
+        let vus = load.map_or(0, Load::vus_max);
+        f64::from(amount.scale_vus(vus)) / f64::from(vus.max(1))
+    }
+
+    /// All charts of a job, for its result.
+    pub(super) fn all_charts(&self, state: &Job) -> Charts {
+        let datacenters = Self::shares(state);
+        let schedule = self.schedule(state, &datacenters);
+        let points = self.statistics.charts().iter();
+        let windows =
+            points.map(|(at, length, point)| schedule.window(at, length, point)).collect();
+        Charts { windows, datacenters }
+    }
+
+    /// The next update of the charts for a client that has received everything up to `seen`.
+    pub(super) fn new_charts(&self, job: JobId, state: &Job, seen: ChartCursor) -> ChartUpdate {
+        let datacenters = Self::shares(state);
+        let (windows, cursor) = self.new_windows(&self.schedule(state, &datacenters), seen);
+
+        let is_first = seen.is_nothing();
+        let plan = is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters));
+
+        let carries_target = |window: &ChartWindow| {
+            (window.at_ms / window.length_ms.max(1)).is_multiple_of(TARGET_EVERY)
+        };
+        let is_target_due = !seen.has_metrics && (is_first || windows.iter().any(carries_target));
+        let target =
+            if is_target_due { self.statistics.scraped.values().map(rounded) } else { None };
+
+        ChartUpdate {
+            plan,
+            windows,
+            target,
+            seen: cursor,
+            inherited: self.exporting.inherited.at_most,
+        }
+    }
+
+    /// The complete windows that are new or changed since `seen`, up to [`CHART_CELLS_MAX`], and
+    /// the cursor after them.
+    fn new_windows(
+        &self,
+        schedule: &Schedule<'_>,
+        seen: ChartCursor,
+    ) -> (Vec<ChartWindow>, ChartCursor) {
+        let complete = self.statistics.complete_until();
+        let mut windows = Vec::new();
+        let mut cells_left = CHART_CELLS_MAX;
+        let mut cursor = ChartCursor { changed: complete, ..seen };
+
+        // Both timelines have the same windows, in the same order.
+        let mut series = self.statistics.series().iter().filter(|_| seen.has_metrics).peekable();
+        for (at, length, point) in self.statistics.charts().iter() {
+            let is_new = at >= seen.until || point.changed() >= seen.changed;
+            if !is_new || at + length > complete {
+                continue;
+            }
+
+            while series.next_if(|(start, ..)| *start < at).is_some() {}
+            let same = series.next_if(|(start, ..)| *start == at);
+            let metrics = same.map(|(.., same)| metrics_over_time(&self.plan, &same.figures));
+            let metrics = metrics.unwrap_or_default();
+
+            let checks = point.sources.iter().map(|source| source.checks.len()).sum::<usize>();
+            let cells = point.cells.len() + checks + metrics.iter().map(cells_of).sum::<usize>();
+            // At least one window, however large, so that each request makes progress.
+            if cells > cells_left && !windows.is_empty() {
+                cursor.changed = seen.changed; // Remaining changes come with the next page.
+                break;
+            }
+            cells_left = cells_left.saturating_sub(cells + 1);
+            cursor.until = cursor.until.max(at + length);
+            windows.push(ChartWindow { metrics, ..schedule.window(at, length, point) });
+        }
+        (windows, cursor)
+    }
+}
+
+/// The target's metrics with as many digits as a chart shows, which makes them smaller.
+fn rounded(mut metrics: TargetMetrics) -> TargetMetrics {
+    for value in metrics.series.values_mut().flatten().flatten() {
+        *value = format!("{value:.3e}").parse().unwrap_or(*value);
+    }
+    metrics
+}
+
+/// Size of a series in a response, in cells of a few hundred bytes.
+fn cells_of<K>((_, values): &(K, Values<SparseHistogram>)) -> usize {
+    match values {
+        Values::Distribution(histogram) => 1 + histogram.buckets().len() / 64,
+        Values::Counter(_) | Values::Gauge(_) | Values::Rate { .. } => 1,
+    }
+}

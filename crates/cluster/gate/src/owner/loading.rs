@@ -1,0 +1,149 @@
+//! Builds the owner's state of a job from the ledger, the plan, and this gate's replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyperscale_model::{Fence, JobId, PartIndex, Time};
+use hyperscale_plan::{DecodePlanError, Plan, Secrets};
+use hyperscale_wire::{PartReport, Revision};
+
+use super::export::Exporting;
+use crate::Gate;
+use crate::config::GateConfig;
+use crate::io::{Event, Output};
+use crate::owner::{OwnedJob, PartProgress};
+use crate::plan_error::PlanUnavailable;
+use crate::rates::RateTracker;
+use crate::replicas::{Checkpoint, EVENTS_MAX, Replication};
+use crate::seal::open;
+use crate::state::{Job, LeftOut};
+
+impl Gate {
+    /// Takes ownership of a job, resuming from its replica. False if the plan has not arrived yet.
+    pub(crate) fn load_job(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
+        let Some(state) = self.state.jobs.get(&job) else { return true };
+        let Some(bytes) = self.blobs.get(state.plan) else { return false };
+        let plan = Plan::from_bytes(bytes).map_err(|error| {
+            if let DecodePlanError::Older { found } = error {
+                PlanUnavailable::OlderFormat { found }
+            } else {
+                PlanUnavailable::Unreadable(error)
+            }
+        });
+        self.load_job_with_plan(now, job, fence, plan);
+        true
+    }
+
+    /// Takes ownership of a job. If `plan` is an error, the job fails with that reason.
+    pub(crate) fn load_job_with_plan(
+        &mut self,
+        now: Time,
+        job: JobId,
+        fence: Fence,
+        plan: Result<Plan, PlanUnavailable>,
+    ) {
+        let Some(state) = self.state.jobs.get(&job) else { return };
+        let (plan, plan_error) = match plan {
+            Ok(plan) => (Arc::new(plan), None),
+            Err(error) => (Arc::new(Plan::lost(&state.name, 0)), Some(error)),
+        };
+        let secrets = decrypt_secrets(&self.config, job, state).unwrap_or_else(|| {
+            let error = "they were encrypted with another cluster key".to_owned();
+            self.outputs.push(Output::Event(Event::Malformed { what: "sealed secrets", error }));
+            Secrets::default()
+        });
+
+        // A job without a replica has no stored metrics or events, so it is treated as new.
+        let replica = self.replicas.take(job);
+        let is_new = replica.is_none();
+        let Checkpoint { statistics, events, last_event, steers, reports, exported, .. } =
+            replica.unwrap_or_else(|| Checkpoint::empty(self.config.window));
+        // Watchers may have received events after the checkpoint, so their IDs are skipped.
+        let last_event = if is_new { 0 } else { last_event.saturating_add(EVENTS_MAX as u64) };
+
+        let mut statistics = statistics.into_owned();
+        // The previous owner may have shown metrics that it had not replicated yet.
+        let unreplicated = if is_new { Duration::ZERO } else { self.config.checkpoint };
+        // An owner of an earlier release exports without claims, so a stored claim may be outdated.
+        let exported = if self.peers.revision() >= Revision::RECOVERY { exported } else { None };
+        let exporting = Exporting::taken_over(exported, statistics.complete_until() + unreplicated);
+        // Any earlier acknowledgment may have been lost.
+        statistics.acknowledge_again();
+
+        // A leader may know its part but lack the secrets, or still report to the previous owner.
+        let needs_offer = !is_new || !secrets.is_empty();
+        let mut owned = OwnedJob {
+            fence,
+            statistics,
+            rates: RateTracker::default(),
+            changes: Vec::new(),
+            replication: Replication::new(is_new),
+            parts: restore_parts(state, reports, needs_offer),
+            secrets,
+            failing_since: vec![None; plan.thresholds.len()],
+            thresholds: Vec::new(),
+            events: events.into_owned(),
+            last_event,
+            steers,
+            watchers: Vec::new(),
+            next_push: now,
+            next_evaluation: now,
+            // At once, so that watchers see nothing that a restart would lose.
+            next_checkpoint: now,
+            job_time: None,
+            owned_since: now,
+            exporting,
+            cut_short: None,
+            ending: None,
+            plan,
+            plan_error,
+        };
+
+        if is_new {
+            owned.announce_acceptance(state);
+        }
+        self.owned_jobs.insert(job, owned);
+        if !is_new {
+            self.event(Event::JobTakenOver { job, fence });
+        }
+    }
+}
+
+impl OwnedJob {
+    fn announce_acceptance(&mut self, state: &Job) {
+        let names = state.datacenter_names().join(", ");
+        self.add_job_event(Duration::ZERO, "accepted", format!("accepted for {names}"));
+        for LeftOut { datacenter, why } in &state.left_out {
+            let text = format!("{datacenter} was left out: {why}");
+            self.add_job_event(Duration::ZERO, "datacenter", text);
+        }
+    }
+}
+
+/// Decrypts a job's secrets with the cluster key, or with the key that earlier releases used.
+fn decrypt_secrets(config: &GateConfig, job: JobId, state: &Job) -> Option<Secrets> {
+    let mut keys = std::iter::once(&config.secret_key).chain(&config.own_key);
+    keys.find_map(|key| open(key, job, &state.sealed).ok())
+}
+
+/// The progress of each part, from the reports in a replica. The replica may lack the newest parts.
+fn restore_parts(
+    state: &Job,
+    reports: Vec<Option<PartReport>>,
+    needs_offer: bool,
+) -> Vec<PartProgress> {
+    let mut reports = reports.into_iter();
+    let mut parts = Vec::new();
+    for part in (0..).map(PartIndex).take(state.parts.len()) {
+        let mut progress = PartProgress { needs_offer, ..PartProgress::default() };
+        if let Some(report) = reports.next().flatten()
+            && !state.is_replaced(part)
+        {
+            // Reports of a deposed leader stay rejected.
+            progress.last_seq = (report.fence, report.seq);
+            progress.report = Some(report);
+        }
+        parts.push(progress);
+    }
+    parts
+}

@@ -1,0 +1,332 @@
+//! Handles what datacenters send about their parts: responses to offers, reports, and metrics.
+
+use std::time::Duration;
+
+use hyperscale_metrics::Delta;
+use hyperscale_model::{
+    AttemptId, BlobHash, DeltaSeq, EndStatus, FailureCause, Fence, JobClock, JobId, NodeId, PartId,
+    Pressure, Time,
+};
+use hyperscale_wire::{
+    GateToManager, Message, PartReport, PartResult, RefusePart, StopMode, StopReason, WorkflowState,
+};
+
+use crate::io::Event;
+use crate::owner::report_events::{ReportEvent, events_between};
+use crate::owner::{PartProgress, WORKFLOW_ENDED};
+use crate::replicas::Change;
+use crate::state::{Entry, PartEnd};
+use crate::{Gate, JobChange, ProposalSubject};
+
+impl Gate {
+    pub(crate) fn on_part_accepted(&mut self, now: Time, part: PartId, fence: Fence) {
+        let Some(state) = self.state.jobs.get(&part.job) else { return };
+        if state.fence != fence {
+            return; // The response to a previous owner's offer.
+        }
+
+        let name = state.target(part.part).map(|target| target.datacenter.clone());
+        let Some(progress) = self.part_progress_mut(part) else { return };
+        if progress.needs_offer {
+            progress.needs_offer = false;
+            progress.commanded_at = None;
+        }
+
+        if !progress.is_accepted {
+            progress.is_accepted = true;
+            progress.commanded_at = None;
+            let took = progress.asked_since.map(|since| now.since(since));
+            if let Some((name, took)) = name.zip(took) {
+                self.on_dispatched(now, &name, took);
+                let text = format!("{name} accepted its part");
+                self.add_job_event(now, part.job, "part_accepted", text);
+            }
+        }
+    }
+
+    pub(crate) fn on_part_refused(
+        &mut self,
+        now: Time,
+        part: PartId,
+        fence: Fence,
+        why: RefusePart,
+    ) {
+        let Some(state) = self.state.jobs.get(&part.job).filter(|job| job.fence == fence) else {
+            return;
+        };
+
+        match why {
+            RefusePart::BadPlan { message } => {
+                if state.ended.is_none() {
+                    let cause = FailureCause::Placement { reasons: vec![message] };
+                    self.end_part(now, part, PartEnd::new(EndStatus::Failed { cause }));
+                }
+            }
+            // The part is offered again later, to the leader at that time.
+            RefusePart::NotLeader { .. } | RefusePart::NotReady { .. } => {}
+            // The datacenter has lost the ledger that had the part, so the part will be given up.
+            RefusePart::Unknown => {
+                if let Some(progress) = self.part_progress_mut(part) {
+                    progress.unknown_since.get_or_insert(now);
+                }
+            }
+        }
+    }
+
+    /// Counts a blob request as progress of the parts offered to that datacenter.
+    pub(crate) fn note_fetch(&mut self, now: Time, from: NodeId, hash: BlobHash, offset: u64) {
+        for (job, owned) in &mut self.owned_jobs {
+            let Some(state) = self.state.jobs.get(job) else { continue };
+            let waiting =
+                owned.parts.iter_mut().zip(&state.parts).filter(|(progress, (target, end))| {
+                    let leader = self.datacenters.known_leader(&target.datacenter);
+                    !progress.is_accepted
+                        && end.is_none()
+                        && leader.is_some_and(|leader| leader.node == from)
+                });
+
+            for (progress, _) in waiting {
+                if hash != state.plan && !owned.plan.blobs().contains(&hash) {
+                    continue;
+                }
+                // A repeated offset is not progress: the responses are being lost.
+                let furthest = progress.fetched.get(&hash);
+                if furthest.is_none_or(|furthest| offset > *furthest) {
+                    progress.fetched.insert(hash, offset);
+                    progress.fetched_at = Some(now);
+                }
+            }
+        }
+    }
+
+    /// Handles a leader's report about its part, and proposes the job's start if the report shows
+    /// it.
+    pub(crate) fn on_report(&mut self, now: Time, from: NodeId, report: PartReport) {
+        let PartId { job, part } = report.part;
+        self.stop_abandoned_part(now, from, report.part);
+        self.answer_inquiries(from, &report);
+
+        let Some(state) = self.state.jobs.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
+        let Some(progress) = owned.parts.get(usize::from(part.0)) else { return };
+        if state.is_replaced(part) {
+            return;
+        }
+
+        // Reports can arrive twice, out of order, or from a deposed leader.
+        if (report.fence, report.seq) <= progress.last_seq {
+            let (held, _) = progress.last_seq;
+            if report.fence < held {
+                self.event(Event::StaleFence { from, fence: report.fence, held });
+            }
+            return;
+        }
+
+        let fence = owned.fence;
+        let first_start = if state.started.is_none() { report.started } else { None };
+        self.record_report(now, report);
+        if let Some(at) = first_start {
+            let entry = Entry::JobStarted { job, fence, part, at };
+            self.propose(now, ProposalSubject::Job(JobChange::Start, job, 0), &entry);
+        }
+    }
+
+    /// Tells a new leader which of the attempts that it asks about have no counted metrics. For the
+    /// other attempts, the next checkpoint responds.
+    fn answer_inquiries(&mut self, leader: NodeId, report: &PartReport) {
+        let Some(owned) = self.owned_jobs.get_mut(&report.part.job) else { return };
+        let uncounted: Vec<AttemptId> = report
+            .inquire
+            .iter()
+            .copied()
+            .filter(|&attempt| owned.statistics.inquire(attempt))
+            .collect();
+
+        for attempt in uncounted {
+            let ack = Message::DeltaAck {
+                attempt,
+                through: DeltaSeq::NONE,
+                iterations: 0,
+                until: Duration::ZERO,
+                pressure: Pressure::None,
+            };
+            self.send(leader, ack);
+        }
+    }
+
+    /// Keeps the newest report of a part, and adds events for what has changed since the previous
+    /// one.
+    fn record_report(&mut self, now: Time, mut report: PartReport) {
+        let PartId { job, part } = report.part;
+        let elapsed = self.elapsed(now, job);
+        let Some(state) = self.state.jobs.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        let Some(progress) = owned.parts.get_mut(usize::from(part.0)) else { return };
+
+        if report.steered < state.steering_version() && state.steering().is_paused {
+            keep_waiting(&mut report, progress.report.as_ref());
+        }
+        let previous = progress.replace_report(&report);
+        if let Some(job_time) = report.job_time {
+            owned.job_time.get_or_insert(JobClock::new(now, job_time)).hear(now, job_time);
+        }
+        owned.queue_report(&report);
+
+        let name_of = |node| self.datacenters.name_of(node);
+        let events = events_between(&owned.plan, previous.as_ref(), &report, name_of);
+        if events.iter().any(|event| event.kind == WORKFLOW_ENDED) {
+            owned.resend_all(); // Other datacenters may wait for that workflow.
+        }
+
+        let has_several_parts = state.current_parts().count() > 1;
+        for ReportEvent { kind, mut text } in events {
+            if has_several_parts && let Some(target) = state.target(part) {
+                text = format!("{}: {text}", target.datacenter);
+            }
+            owned.add_job_event(elapsed, kind, text);
+        }
+    }
+
+    /// Stops a part that ended in the ledger while its datacenter was unreachable.
+    fn stop_abandoned_part(&mut self, now: Time, leader: NodeId, part: PartId) {
+        if !self.takes_part() {
+            return;
+        }
+        let Some(state) = self.state.jobs.get(&part.job) else {
+            let answer = GateToManager::OrphanPart { part };
+            return self.answer_after_read_barrier(now, part, leader, answer);
+        };
+        if state.ended.is_some() {
+            return self.send(leader, GateToManager::OrphanPart { part });
+        }
+
+        // The part may also have moved before its datacenter responded.
+        if state.is_given_up(part.part) || state.is_moved(part.part) {
+            let stop = GateToManager::StopPart {
+                part,
+                fence: state.fence,
+                reason: StopReason::TimedOut,
+                mode: StopMode::Now,
+            };
+            self.send(leader, stop);
+        }
+    }
+
+    /// Responds to a message about an unknown job, once it is certain that the job does not exist.
+    /// The `answer` makes the manager forget its part, which would lose a result if this gate were
+    /// merely behind. So the gate first commits a *read barrier*: an entry without effect, after
+    /// which it has applied all earlier entries.
+    fn answer_after_read_barrier(
+        &mut self,
+        now: Time,
+        part: PartId,
+        manager: NodeId,
+        answer: GateToManager,
+    ) {
+        if self.takes_part() {
+            self.unknown_parts.insert((part, manager), answer);
+            let subject = ProposalSubject::ReadBarrier(part.job);
+            self.propose(now, subject, &Entry::ReadBarrier { job: part.job });
+        }
+    }
+
+    /// The read barrier for a job is committed: responds to its managers if it is still unknown.
+    pub(crate) fn on_read_barrier(&mut self, job: JobId) {
+        let is_known = self.state.jobs.contains_key(&job);
+        let answers: Vec<((PartId, NodeId), GateToManager)> =
+            self.unknown_parts.extract_if(.., |(part, _), _| part.job == job).collect();
+        for ((_, manager), answer) in answers {
+            if !is_known {
+                self.send(manager, answer);
+            }
+        }
+    }
+
+    /// Handles a leader's final report. It is acknowledged only once the whole job has ended,
+    /// because a later owner may need the report again.
+    pub(crate) fn on_part_ended(&mut self, now: Time, from: NodeId, result: PartResult) {
+        let part = result.report.part;
+        let Some(state) = self.state.jobs.get(&part.job) else {
+            let answer = GateToManager::PartEndedAck { part };
+            return self.answer_after_read_barrier(now, part, from, answer);
+        };
+        if state.ended.is_some() {
+            self.send(from, GateToManager::PartEndedAck { part });
+            return;
+        }
+
+        self.on_report(now, from, result.report.clone());
+        let Some(progress) = self.part_progress_mut(part) else { return };
+        progress.reported_end = Some((result, from));
+    }
+
+    /// Counts a batch of an attempt's metrics, and queues it for the next checkpoint.
+    pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, delta: Box<Delta>) {
+        let shard = delta.attempt.shard;
+        if !self.accepts_metrics_from(from, shard.part_id()) {
+            return;
+        }
+
+        // The committed end of a part lists the last delta that counts for each attempt.
+        let ended = self.state.jobs.get(&shard.job).and_then(|job| job.part_end(shard.part));
+        let is_beyond_end = ended.is_some_and(|end| {
+            let last = end.attempts.iter().find(|(attempt, _)| *attempt == delta.attempt);
+            last.is_none_or(|(_, last)| delta.seq > *last)
+        });
+
+        // Once the result is computed, a delta cannot enter it, and so must not be acknowledged.
+        if let Some(owned) =
+            self.owned_jobs.get_mut(&shard.job).filter(|owned| owned.ending.is_none())
+            && !is_beyond_end
+            && owned.statistics.add(&delta)
+        {
+            owned.rates.add(now, &delta, owned.statistics.series().window());
+            owned.changes.push(Change::Delta(delta));
+            owned.note_advance(now, shard.part);
+        }
+    }
+
+    /// Whether a manager's metrics for a part count. Those of a deposed leader do not: its
+    /// successor commits which deltas of an attempt count, based on an inquiry to this gate.
+    fn accepts_metrics_from(&self, from: NodeId, part: PartId) -> bool {
+        let index = usize::from(part.part.0);
+        let target = self.state.jobs.get(&part.job).and_then(|job| job.parts.get(index));
+        let leader =
+            target.and_then(|(target, _)| self.datacenters.known_leader(&target.datacenter));
+        let progress = self.owned_jobs.get(&part.job).and_then(|owned| owned.parts.get(index));
+        let (Some(leader), Some(progress)) = (leader, progress) else { return false };
+
+        let (reported_fence, _) = progress.last_seq;
+        leader.node == from && leader.fence >= reported_fence
+    }
+}
+
+/// Corrects the report of a leader that has yet to receive a pause. The pause counts from the time
+/// at which it was ordered, so a start that has become due since then will not be due after all.
+fn keep_waiting(report: &mut PartReport, before: Option<&PartReport>) {
+    for (at, workflow) in report.workflows.iter_mut().enumerate() {
+        let old = before.and_then(|before| before.workflows.get(at));
+        if workflow.state == WorkflowState::Ready
+            && old.is_none_or(|old| old.state == WorkflowState::Waiting)
+        {
+            workflow.state = WorkflowState::Waiting;
+        }
+    }
+}
+
+impl PartProgress {
+    /// Keeps a newer report, and returns the previous one.
+    fn replace_report(&mut self, report: &PartReport) -> Option<PartReport> {
+        self.last_seq = (report.fence, report.seq);
+        self.is_accepted = true;
+        self.needs_offer |= report.needs_offer;
+        self.peak_workers = self.peak_workers.max(report.workers);
+        self.peak_cores = self.peak_cores.max(report.cores);
+
+        let previous = self.report.replace(report.clone());
+        if previous.as_ref().map(|previous| previous.steered) != Some(report.steered) {
+            self.commanded_at = None; // A newer load change may be waiting.
+        }
+        previous
+    }
+}
