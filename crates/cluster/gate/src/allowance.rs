@@ -38,24 +38,41 @@ impl Allowances {
 
     /// Refuses a job that explicitly requests more than the limit. A job that merely needs more
     /// runs with less.
-    pub(crate) fn check(&self, client: &ClientId, plan: &Plan) -> Result<(), String> {
-        let (run, name) = (&plan.run, client.as_str());
-        if let Some(max) = self.priority.of(client).filter(|max| run.priority > *max) {
-            return Err(format!(
-                "the job has priority `{}`, but `{name}` may use at most `{}` (--max-priority)",
-                run.priority.as_str(),
-                max.as_str()
-            ));
+    pub(crate) fn check(&self, client: &ClientId, plan: &Plan) -> Result<(), AllowanceError> {
+        let run = &plan.run;
+        if let Some(max) = self.priority.of(client)
+            && run.priority > max
+        {
+            return Err(AllowanceError::Priority {
+                client: client.clone(),
+                asked: run.priority,
+                max,
+            });
         }
-        let of_workflows = plan.workflows.iter().filter_map(|workflow| workflow.cores).max();
-        let asked = run.cores.or(run.workers.max(of_workflows)).unwrap_or(0);
-        match self.cores.of(client).filter(|max| asked > *max) {
-            Some(max) => Err(format!(
-                "the job asks for {asked} cores, but `{name}` may use at most {max} (--max-cores)"
-            )),
-            None => Ok(()),
+
+        // Each worker that the test asks for takes at least one core.
+        let workflow_cores = plan.workflows.iter().filter_map(|workflow| workflow.cores).max();
+        let asked = run.cores.or(run.workers.max(workflow_cores)).unwrap_or(0);
+        if let Some(max) = self.cores.of(client)
+            && asked > max
+        {
+            return Err(AllowanceError::Cores { client: client.clone(), asked, max });
         }
+        Ok(())
     }
+}
+
+/// A job asks for more than its client may use.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AllowanceError {
+    #[error(
+        "the job has priority `{}`, but `{client}` may use at most `{}` (--max-priority)",
+        .asked.as_str(),
+        .max.as_str()
+    )]
+    Priority { client: ClientId, asked: Priority, max: Priority },
+    #[error("the job asks for {asked} cores, but `{client}` may use at most {max} (--max-cores)")]
+    Cores { client: ClientId, asked: u32, max: u32 },
 }
 
 #[cfg(test)]
@@ -83,7 +100,8 @@ mod tests {
         assert_eq!(allowances.check(&bob, &usual), Ok(()));
         for plan in &asking {
             assert_eq!(allowances.check(&ann, plan), Ok(()));
-            assert!(allowances.check(&bob, plan).unwrap_err().contains("`bob` may use at most"));
+            let refusal = allowances.check(&bob, plan).unwrap_err().to_string();
+            assert!(refusal.contains("`bob` may use at most"));
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::waiting::Awaited;
 use crate::{Gate, Output};
 
 impl Gate {
+    /// Proposes a note or a baseline. The client gets its response when the entry is committed.
     pub(crate) fn annotate(
         &mut self,
         now: Time,
@@ -25,6 +26,7 @@ impl Gate {
         if let Some(message) = self.why_not_ready() {
             return self.reply_error(id, RequestErrorKind::NotReady, &message);
         }
+
         // The latest baseline must win, even if the previous one came from a gate with a fast
         // clock.
         let earlier = self.state.marks.iter().filter(|annotation| {
@@ -33,6 +35,7 @@ impl Gate {
         let at = earlier
             .map(|annotation| WallTime(annotation.at.0 + 1))
             .fold(self.wall_time(now), Ord::max);
+
         let annotation = Mark { job, by, at, what };
         self.waiting.add(now, id, Awaited::Annotation(annotation));
         self.review_waiting(now);
@@ -41,7 +44,8 @@ impl Gate {
     /// Adds a committed annotation to the history, and to the events of a running job.
     pub(crate) fn on_annotated(&mut self, annotation: &Mark) {
         self.outputs.push(Output::StoreMark { mark: annotation.clone() });
-        let has_ended = self.state.jobs.get(&annotation.job).is_none_or(|job| job.ended.is_some());
+
+        let has_ended = self.state.is_over(annotation.job);
         if let Remark::Note { at_ms, text } = &annotation.what
             && !has_ended
             && let Some(owned) = self.owned_jobs.get_mut(&annotation.job)
@@ -50,8 +54,11 @@ impl Gate {
             let text = format!("{text} ({})", annotation.by);
             owned.add_job_event_once(Duration::from_millis(*at_ms), "note", text);
         }
-        let is_it = |it: &Awaited| matches!(it, Awaited::Annotation(asked) if asked == annotation);
-        for waiting in self.waiting.take(|waiting| is_it(&waiting.awaited)) {
+
+        let done = self.waiting.take(
+            |waiting| matches!(&waiting.awaited, Awaited::Annotation(asked) if asked == annotation),
+        );
+        for waiting in done {
             self.reply(waiting.id, Reply::Marked);
         }
     }
@@ -59,6 +66,8 @@ impl Gate {
     /// Applies the annotations of a snapshot, which may be new to this gate.
     pub(crate) fn apply_annotations(&mut self) {
         let annotations = self.state.marks.clone();
-        annotations.iter().for_each(|annotation| self.on_annotated(annotation));
+        for annotation in &annotations {
+            self.on_annotated(annotation);
+        }
     }
 }

@@ -10,6 +10,7 @@ use crate::reply::RequestId;
 use crate::waiting::Awaited;
 
 impl Gate {
+    /// Proposes to stop a job, or only the named workflow. The client waits for the commit.
     pub(crate) fn cancel(
         &mut self,
         now: Time,
@@ -31,6 +32,7 @@ impl Gate {
             self.reply_error(id, RequestErrorKind::NotReady, &message);
             return;
         }
+
         let workflow = match workflow {
             None => None,
             Some(name) => {
@@ -42,7 +44,9 @@ impl Gate {
                 Some(workflow)
             }
         };
-        let (by, at) = (by.to_owned(), self.wall_time(now));
+
+        let by = by.to_owned();
+        let at = self.wall_time(now);
         self.waiting.add(now, id, Awaited::Stop { job, workflow, by, mode, at });
         self.review_waiting(now);
     }
@@ -50,18 +54,22 @@ impl Gate {
     /// Responds with the job's status to clients whose cancel was committed or came too late.
     pub(crate) fn on_cancel_committed(&mut self, job: JobId, workflow: Option<WorkflowIndex>) {
         let decided = self.state.jobs.get(&job);
-        let is_sharp_enough = |asked: StopMode| {
+        // A client that wants an immediate stop keeps waiting if only a graceful one is committed.
+        let is_fulfilled = |asked: StopMode| {
             decided.is_none_or(|job| {
                 job.ended.is_some()
                     || workflow.is_some()
                     || job.cancel.as_ref().is_some_and(|(_, mode)| *mode >= asked)
             })
         };
+
         let done = self.waiting.take(|waiting| {
-            matches!(&waiting.awaited, Awaited::Stop { job: of, workflow: asked, mode, .. }
-                if *of == job && *asked == workflow && is_sharp_enough(*mode))
+            matches!(&waiting.awaited, Awaited::Stop { job: asked_job, workflow: asked, mode, .. }
+                if *asked_job == job && *asked == workflow && is_fulfilled(*mode))
         });
-        done.into_iter().for_each(|waiting| self.reply_job(waiting.id, job));
+        for waiting in done {
+            self.reply_job(waiting.id, job);
+        }
     }
 
     fn workflow_index(&self, job: JobId, name: &str) -> Option<WorkflowIndex> {

@@ -86,6 +86,8 @@ impl Gate {
         self.repair.gap = Some(Gap { until, fetched: BTreeSet::new() });
     }
 
+    /// Ends the fetch in progress. A source without a gap of its own closes this gate's gap; any
+    /// other source that had applied enough entries counts toward a majority.
     pub(crate) fn on_history_fetched(&mut self, now: Time, is_done: bool) {
         let Repair { gap, unseen, fetching, failed } = &mut self.repair;
         let Some(Fetch { from, applied, whole_until }) = fetching.take() else { return };
@@ -93,6 +95,7 @@ impl Gate {
         if !is_done {
             return;
         }
+
         unseen.remove(&from);
         gap.take_if(|gap| whole_until >= gap.until);
         if let Some(gap) = gap.as_mut().filter(|gap| applied >= gap.until) {
@@ -100,10 +103,12 @@ impl Gate {
         }
     }
 
+    /// Advances the repair of the history, one fetch at a time, and responds to waiting readers.
     pub(crate) fn review_history(&mut self, now: Time) {
         if self.repair.gap.as_ref().is_some_and(|gap| self.has_asked_enough(gap)) {
             self.repair.gap = None;
         }
+
         let is_due = self.repair.failed.is_none_or(|(_, again)| now >= again);
         if self.repair.fetching.is_none()
             && is_due
@@ -121,9 +126,13 @@ impl Gate {
     fn has_asked_enough(&self, gap: &Gap) -> bool {
         let voters = &self.peers.electorate().voters;
         // Releases before 0.2.0 cannot be asked.
-        let is_mute = |gate| self.peers.told().any(|(of, it)| of == gate && it.progress.is_none());
-        let is_asked =
-            |gate: NodeId| gate == self.config.node || gap.fetched.contains(&gate) || is_mute(gate);
+        let is_too_old = |gate| {
+            self.peers.told().any(|(peer, status)| peer == gate && status.progress.is_none())
+        };
+        let is_asked = |gate: NodeId| {
+            gate == self.config.node || gap.fetched.contains(&gate) || is_too_old(gate)
+        };
+
         let counted = voters.iter().copied().filter(|gate| self.state.has_had_session(*gate));
         let needed = self.peers.majority().min(counted.clone().count());
         self.takes_part()
@@ -132,12 +141,15 @@ impl Gate {
             && counted.filter(|gate| is_asked(*gate)).count() >= needed
     }
 
+    /// The best gate to fetch from: the one with the most complete history, unless it has just
+    /// failed.
     fn next_fetch(&self) -> Option<Fetch> {
         let Repair { gap, unseen, failed, .. } = &self.repair;
         let sources = self.peers.linked().filter_map(|from| {
             let progress = self.peers.progress_of(from)?;
             Some(Fetch { from, applied: progress.applied, whole_until: progress.history })
         });
+
         let helps = |fetch: &Fetch| match gap {
             Some(Gap { until, fetched }) => {
                 fetch.whole_until >= *until
@@ -176,6 +188,7 @@ impl Gate {
                 after.take_if(|after| *after < proposal);
             }
         }
+
         let is_announced = |waiting: &WaitingClient| {
             matches!(&waiting.awaited, Awaited::Import { after, entry: asked }
                 if *after < proposal && asked == entry)
@@ -185,29 +198,36 @@ impl Gate {
         }
     }
 
+    /// Tells waiting clients which gate's history to read: this gate's once it is complete and
+    /// current, or another gate's if this one cannot catch up in time.
     fn review_readers(&mut self, now: Time) {
         if !self.waiting.iter().any(|waiting| matches!(waiting.awaited, Awaited::History { .. })) {
             return;
         }
+
         let is_whole = self.has_whole_history();
-        let is_unable = self.repair.gap.is_some() || !self.takes_part();
-        let is_able =
+        let must_redirect = self.repair.gap.is_some() || !self.takes_part();
+        let can_serve =
             |gate: &NodeId| self.has_history(*gate) == Some(true) && self.peers.votes(*gate);
-        let others = self.peers.linked().filter(is_able);
-        let other = others.max_by_key(|gate| self.state.sessions.contains_key(gate));
+        let others = self.peers.linked().filter(can_serve);
+        let alternative = others.max_by_key(|gate| self.state.sessions.contains_key(gate));
+
         let wait = self.config.decision_wait;
-        let is_here =
+        let can_read_here =
             |awaited: &Awaited| is_whole && matches!(awaited, Awaited::History { after: None });
         let is_over = |waiting: &WaitingClient| {
             let is_late = now >= waiting.since + wait;
             matches!(waiting.awaited, Awaited::History { .. })
-                && (is_here(&waiting.awaited) || is_late || (is_unable && other.is_some()))
+                && (can_read_here(&waiting.awaited)
+                    || is_late
+                    || (must_redirect && alternative.is_some()))
         };
+
         for WaitingClient { id, awaited, .. } in self.waiting.take(is_over) {
-            if is_here(&awaited) {
+            if can_read_here(&awaited) {
                 self.reply(id, Reply::HistoryAt(None));
-            } else if other.is_some() {
-                self.reply(id, Reply::HistoryAt(other));
+            } else if alternative.is_some() {
+                self.reply(id, Reply::HistoryAt(alternative));
             } else {
                 let why = self.why_not_ready().unwrap_or_else(|| {
                     "this gate cannot tell yet if its history is complete; try again".to_owned()

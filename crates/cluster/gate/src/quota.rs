@@ -30,30 +30,27 @@ impl Quota {
         Self { vus: None, rate: None, duration: None, jobs: None, data: 2 << 30 };
 
     /// Checks a plan; `share` gives the scale factor of each workflow's load.
-    pub(crate) fn check(&self, plan: &Plan, share: impl Fn(usize) -> f64) -> Result<(), String> {
+    pub(crate) fn check(
+        &self,
+        plan: &Plan,
+        share: impl Fn(usize) -> f64,
+    ) -> Result<(), QuotaError> {
         let loads = || plan.workflows.iter().map(|workflow| &workflow.load).enumerate();
         let vus: f64 =
             loads().map(|(index, load)| f64::from(load.vus_max()) * share(index).max(0.0)).sum();
         let rate: f64 =
             loads().map(|(index, load)| load.peak_rate().unwrap_or(0.0) * share(index)).sum();
-        let longest = plan.planned_duration();
+        let duration = plan.planned_duration();
+
         #[expect(clippy::cast_precision_loss, reason = "limits of VUs are small")]
         if let Some(max) = self.vus.filter(|max| vus > *max as f64) {
-            return Err(format!(
-                "the job has {vus:.0} VUs, but this gate allows {max} (--max-vus); an arrival rate \
-                 counts with its `max_vus`"
-            ));
+            return Err(QuotaError::Vus { vus, max });
         }
         if let Some(max) = self.rate.filter(|max| rate > *max) {
-            return Err(format!(
-                "the job starts up to {rate} iterations per second, but this gate allows {max} \
-                 (--max-rate)"
-            ));
+            return Err(QuotaError::Rate { rate, max });
         }
-        if let Some(max) = self.duration.filter(|max| longest > *max) {
-            return Err(format!(
-                "the job runs for {longest:?}, but this gate allows {max:?} (--max-duration)"
-            ));
+        if let Some(max) = self.duration.filter(|max| duration > *max) {
+            return Err(QuotaError::Duration { duration, max });
         }
         Ok(())
     }
@@ -73,25 +70,47 @@ impl RecentSubmissions {
         client: &ClientId,
         bytes: u64,
         max: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), QuotaError> {
         for sent in self.by.values_mut() {
             while sent.front().is_some_and(|(at, _)| now >= *at + DATA_COUNTS_FOR) {
                 sent.pop_front();
             }
         }
         self.by.retain(|_, sent| !sent.is_empty());
-        let known: u64 = self.by.get(client).into_iter().flatten().map(|(_, bytes)| bytes).sum();
-        if known.saturating_add(bytes) > max {
-            return Err(format!(
-                "this client submitted {} MiB of data within 10 minutes, but this gate allows {} \
-                 MiB (--max-data); try again later",
-                known >> 20,
-                max >> 20
-            ));
+
+        let submitted: u64 =
+            self.by.get(client).into_iter().flatten().map(|(_, bytes)| bytes).sum();
+        if submitted.saturating_add(bytes) > max {
+            return Err(QuotaError::RecentData {
+                submitted_mib: submitted >> 20,
+                max_mib: max >> 20,
+            });
         }
         self.by.entry(client.clone()).or_default().push_back((now, bytes));
         Ok(())
     }
+}
+
+/// A job exceeds a limit of the [`Quota`].
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(crate) enum QuotaError {
+    #[error(
+        "the job has {vus:.0} VUs, but this gate allows {max} (--max-vus); an arrival rate \
+         counts with its `max_vus`"
+    )]
+    Vus { vus: f64, max: u64 },
+    #[error(
+        "the job starts up to {rate} iterations per second, but this gate allows {max} \
+         (--max-rate)"
+    )]
+    Rate { rate: f64, max: f64 },
+    #[error("the job runs for {duration:?}, but this gate allows {max:?} (--max-duration)")]
+    Duration { duration: Duration, max: Duration },
+    #[error(
+        "this client submitted {submitted_mib} MiB of data within 10 minutes, but this gate \
+         allows {max_mib} MiB (--max-data); try again later"
+    )]
+    RecentData { submitted_mib: u64, max_mib: u64 },
 }
 
 #[cfg(test)]
@@ -123,7 +142,7 @@ mod tests {
             (Quota { duration: Some(MINUTE), ..free }, "--max-duration"),
         ];
         for (quota, setting) in cases {
-            let refused = quota.check(&ramp(100.0), |_| 1.0).unwrap_err();
+            let refused = quota.check(&ramp(100.0), |_| 1.0).unwrap_err().to_string();
             assert!(refused.contains(setting), "{refused}");
         }
         let exact = Quota { vus: Some(30), rate: Some(100.0), duration: Some(MINUTE * 2), ..free };

@@ -63,24 +63,24 @@ impl Gate {
 
     /// Asks a node to drain. The request is not stored, so the client repeats it if the node stays.
     pub(crate) fn drain_node(&mut self, now: Time, id: RequestId, node: NodeId) {
-        let location = self.locate_node(now, node);
-        let route = match &location {
-            Some((Role::Gate, _)) if node == self.config.node => None,
-            Some((Role::Gate, _)) => Some(node).filter(|gate| self.peers.is_linked(*gate)),
-            Some((_, Some(datacenter))) => self.datacenters.leader_of(datacenter),
-            Some((_, None)) | None => None,
+        let Some((role, datacenter)) = self.locate_node(now, node) else {
+            return self.reply(id, Reply::Error(self.unknown_node(node)));
         };
-        match (location, route) {
-            (None, _) => {
-                let RequestError { kind, message } = self.unknown_node(node);
-                return self.reply_error(id, kind, &message);
-            }
-            (Some(_), Some(route)) => self.send(route, Message::Drain { node }),
-            (Some(_), None) if node == self.config.node => self.outputs.push(Output::Leave),
-            (Some(_), None) => {
-                let message = format!("{node} is unreachable at the moment; try again");
-                return self.reply_error(id, RequestErrorKind::NotReady, &message);
-            }
+
+        // Managers and workers get the request through the leader of their datacenter.
+        let next_hop = if role == Role::Gate {
+            self.peers.is_linked(node).then_some(node)
+        } else {
+            datacenter.and_then(|datacenter| self.datacenters.leader_of(&datacenter))
+        };
+
+        if node == self.config.node {
+            self.outputs.push(Output::Leave);
+        } else if let Some(next_hop) = next_hop {
+            self.send(next_hop, Message::Drain { node });
+        } else {
+            let message = format!("{node} is unreachable at the moment; try again");
+            return self.reply_error(id, RequestErrorKind::NotReady, &message);
         }
         self.reply(id, Reply::Draining { node });
     }
@@ -105,6 +105,7 @@ impl Gate {
         if is_gate {
             return Some((Role::Gate, None));
         }
+
         self.datacenters.statuses(now).find_map(|(datacenter, _, status)| {
             let known = status.nodes.iter().find(|known| known.node == node);
             let role = known.map(|known| known.role);
@@ -120,7 +121,9 @@ impl Gate {
         let done = self.waiting.take(|waiting| {
             matches!(&waiting.awaited, Awaited::Removal { node, .. } if removed.contains(node))
         });
-        removed.iter().for_each(|node| self.datacenters.forget_breaker(node));
+        for node in &removed {
+            self.datacenters.forget_breaker(node);
+        }
         self.peers.set_removed(removed);
         for waiting in done {
             if let Awaited::Removal { node, .. } = waiting.awaited {

@@ -19,25 +19,43 @@ fn refusal(message: String) -> RequestError {
     RequestError { kind: RequestErrorKind::CannotResize, message }
 }
 
-/// Checks a request against the current voters and the nodes of that ledger that can be reached.
-fn check(asked: &Resize, voters: &BTreeSet<NodeId>, here: &BTreeSet<NodeId>) -> Result<(), String> {
-    let Resize { voters: count, nodes, .. } = asked;
-    let is_shrinking = *count < voters.len();
-    if !(1..=VOTERS_MAX).contains(count) {
-        return Err(format!("cannot have {count} voters; expected 1 to {VOTERS_MAX}"));
+/// A change of the voters that cannot work.
+#[derive(Debug, thiserror::Error)]
+enum ResizeError {
+    #[error("cannot have {count} voters; expected 1 to {VOTERS_MAX}")]
+    InvalidCount { count: usize },
+    #[error("{named} nodes are named, but only {count} shall vote")]
+    TooManyNamed { named: usize, count: usize },
+    #[error("name the {count} of the {current} voters that keep their vote")]
+    TooFewNamed { count: usize, current: usize },
+    #[error("{0} is unreachable, or belongs to another ledger")]
+    Unreachable(NodeId),
+}
+
+/// Checks a request against the current voters and the reachable nodes of that ledger.
+fn check(
+    asked: &Resize,
+    voters: &BTreeSet<NodeId>,
+    reachable: &BTreeSet<NodeId>,
+) -> Result<(), ResizeError> {
+    let count = asked.voters;
+    let named = &asked.nodes;
+    let is_shrinking = count < voters.len();
+
+    if !(1..=VOTERS_MAX).contains(&count) {
+        return Err(ResizeError::InvalidCount { count });
     }
-    if nodes.len() > *count {
-        return Err(format!("{} nodes are named, but only {count} shall vote", nodes.len()));
+    if named.len() > count {
+        return Err(ResizeError::TooManyNamed { named: named.len(), count });
     }
-    if is_shrinking && nodes.intersection(voters).count() < *count {
-        return Err(format!(
-            "name the {count} of the {} voters that keep their vote",
-            voters.len()
-        ));
+    if is_shrinking && named.intersection(voters).count() < count {
+        return Err(ResizeError::TooFewNamed { count, current: voters.len() });
     }
-    let mut needed = nodes.iter().filter(|node| is_shrinking || !voters.contains(node));
-    match needed.find(|node| !here.contains(node)) {
-        Some(node) => Err(format!("{node} is unreachable, or belongs to another ledger")),
+
+    // New voters must be reachable, and so must all that remain in a smaller set.
+    let mut needed = named.iter().filter(|node| is_shrinking || !voters.contains(node));
+    match needed.find(|node| !reachable.contains(node)) {
+        Some(node) => Err(ResizeError::Unreachable(*node)),
         None => Ok(()),
     }
 }
@@ -55,6 +73,8 @@ impl Gate {
         }
     }
 
+    /// Checks that a change of voters is allowed, can work, and is understood by all nodes
+    /// concerned.
     fn may_resize(&self, now: Time, asked: &Resize) -> Result<(), RequestError> {
         if let Some(message) = self.why_not_ready() {
             return Err(RequestError { kind: RequestErrorKind::NotReady, message });
@@ -63,6 +83,7 @@ impl Gate {
             let message = "the number of voters is fixed; start the gates without `--voters fixed`";
             return Err(refusal(message.to_owned()));
         }
+
         let datacenter = asked.datacenter.as_ref();
         let (Some(voters), Some(members)) =
             (self.voters_of(datacenter), self.members_of(now, datacenter))
@@ -71,13 +92,16 @@ impl Gate {
             let message = format!("datacenter `{name}` is unknown, or has no leader at the moment");
             return Err(RequestError { kind: RequestErrorKind::NotFound, message });
         };
-        check(asked, &voters, &members.keys().copied().collect()).map_err(refusal)?;
+        check(asked, &voters, &members.keys().copied().collect())
+            .map_err(|error| refusal(error.to_string()))?;
+
         let mut releases = members
             .into_iter()
             .chain(self.peers.versions().filter(|(gate, _)| self.peers.is_linked(*gate)));
         if let Some((node, release)) = releases.find(|(_, release)| !is_current(release)) {
             return Err(refusal(format!("{node} runs Hyperscale {release}; upgrade it first")));
         }
+
         // A gate that has just joined reports its version shortly, so clients should retry.
         let kind = RequestErrorKind::NotReady;
         self.why_not_upgraded().map_or(Ok(()), |message| Err(RequestError { kind, message }))
@@ -131,13 +155,14 @@ impl Gate {
     ) -> Option<BTreeMap<NodeId, &str>> {
         let mut members: BTreeMap<NodeId, &str> = match datacenter {
             None => {
-                let told = self.peers.told().map(|(node, status)| (node, status.software.as_str()));
-                told.chain([(self.config.node, hyperscale_wire::SOFTWARE)]).collect()
+                let others =
+                    self.peers.told().map(|(node, status)| (node, status.software.as_str()));
+                others.chain([(self.config.node, hyperscale_wire::SOFTWARE)]).collect()
             }
             Some(datacenter) => {
                 let mut statuses = self.datacenters.statuses(now);
                 let (.., status) =
-                    statuses.find(|(of, is_fresh, _)| *of == datacenter && *is_fresh)?;
+                    statuses.find(|(name, is_fresh, _)| *name == datacenter && *is_fresh)?;
                 let managers = status.nodes.iter().filter(|node| node.role == Role::Manager);
                 managers.map(|node| (node.node, node.software.as_str())).collect()
             }
@@ -151,6 +176,7 @@ impl Gate {
         if let Some(wanted) = self.state.wanted(None) {
             self.peers.set_wanted(now, wanted.clone());
         }
+
         let is_done = |waiting: &WaitingClient| {
             let Awaited::Resize(Entry::Resized { datacenter, count, nodes, .. }) = &waiting.awaited
             else {
@@ -203,7 +229,9 @@ mod tests {
             let refusal = check(&asked, &nodes(&[1, 2, 3]), &nodes(&[1, 2, 4])).err();
 
             assert_eq!(refusal.is_some(), expected.is_some(), "{asked:?}: {refusal:?}");
-            assert!(refusal.zip(expected).is_none_or(|(why, words)| why.contains(words)));
+            assert!(
+                refusal.zip(expected).is_none_or(|(why, words)| why.to_string().contains(words))
+            );
         }
     }
 }

@@ -36,25 +36,37 @@ impl Gate {
 
     /// Serves requests for unknown jobs, once the job is known or the wait is over.
     pub(crate) fn review_unknown(&mut self, now: Time) {
+        // After one heartbeat in contact with a majority, this gate would know the job if it
+        // existed. Without that contact, the request fails after three heartbeats.
         let wait = self.config.beat;
         let is_due = |waiting: &WaitingClient| {
             let Awaited::Job { job, .. } = &waiting.awaited else { return false };
             let is_known = self.state.jobs.contains_key(job);
-            let may_know = now >= waiting.since + wait && self.hears_majority_since(waiting.since);
-            is_known || may_know || now >= waiting.since + wait * 3
+            let is_up_to_date =
+                now >= waiting.since + wait && self.hears_majority_since(waiting.since);
+            is_known || is_up_to_date || now >= waiting.since + wait * 3
         };
-        let due: Vec<RequestId> =
-            self.waiting.iter().filter(|w| is_due(w)).map(|waiting| waiting.id).collect();
-        for WaitingClient { id, since, awaited } in self.waiting.take(|w| due.contains(&w.id)) {
+        let due: Vec<RequestId> = self
+            .waiting
+            .iter()
+            .filter(|waiting| is_due(waiting))
+            .map(|waiting| waiting.id)
+            .collect();
+
+        for WaitingClient { id, since, awaited } in
+            self.waiting.take(|waiting| due.contains(&waiting.id))
+        {
             let Awaited::Job { job, client, request } = awaited else { continue };
-            let why = self.why_not_ready().or_else(|| {
+            if self.state.jobs.contains_key(&job) {
+                self.serve(now, id, client, request);
+            } else if let Some(why) = self.why_not_ready() {
+                self.reply_error(id, RequestErrorKind::NotReady, &why);
+            } else if !self.hears_majority_since(since) {
                 // This gate may have just been disconnected, and missed the job's entry.
                 let why = "this gate cannot reach the other gates at the moment; use another gate";
-                (!self.hears_majority_since(since)).then(|| why.to_owned())
-            });
-            match why.filter(|_| !self.state.jobs.contains_key(&job)) {
-                Some(why) => self.reply_error(id, RequestErrorKind::NotReady, &why),
-                None => self.serve(now, id, client, request),
+                self.reply_error(id, RequestErrorKind::NotReady, why);
+            } else {
+                self.serve(now, id, client, request); // The ledger does not have the job.
             }
         }
     }
@@ -82,49 +94,22 @@ impl Gate {
             Request::Steer { job, pause, scale } => {
                 self.steer(now, id, client.as_str(), job, pause, &scale);
             }
+
             Request::Get { job } => self.reply_job(id, job),
             Request::List => {
                 let jobs = self.state.jobs.iter().rev();
                 let jobs = jobs.map(|(&job, state)| self.job_view(job, state)).collect();
                 self.reply(id, Reply::Jobs(jobs));
             }
-            Request::Interim { job }
-                if self.state.jobs.get(&job).is_some_and(|it| it.ended.is_none()) =>
-            {
-                self.interim_result(id, job);
-            }
-            Request::Results { job } | Request::Interim { job } => {
-                match (self.results.get(&job), self.state.jobs.get(&job)) {
-                    (Some(result), _) => {
-                        let result = Arc::clone(result);
-                        self.reply(id, Reply::Results(result));
-                    }
-                    (None, Some(state)) if state.ended.is_none() => {
-                        self.reply_error(
-                            id,
-                            RequestErrorKind::NotEnded,
-                            "the job has not finished yet",
-                        );
-                    }
-                    (None, state) => {
-                        let (kind, message) = match state {
-                            Some(_) => (
-                                RequestErrorKind::NotReady,
-                                "this gate has not received the results yet; try again",
-                            ),
-                            None => (RequestErrorKind::NotFound, "job not found"),
-                        };
-                        let otherwise = RequestError { kind, message: message.to_owned() };
-                        self.reply(id, Reply::Stored { job, otherwise });
-                    }
-                }
-            }
+            Request::Interim { job } if !self.state.is_over(job) => self.interim_result(id, job),
+            Request::Results { job } | Request::Interim { job } => self.reply_results(id, job),
             Request::Watch { job, after, charts } => {
                 self.on_watch(now, id, WatchRequest { job, after, charts });
             }
             Request::Owned => self.list_owned(id),
             Request::Export { job, fence, after } => self.export(id, job, fence, after),
             Request::Mark { job, what } => self.annotate(now, id, client, job, what),
+
             Request::Datacenters => {
                 let views = self.datacenters.datacenter_views(now);
                 self.reply(id, Reply::Datacenters(views));
@@ -145,10 +130,35 @@ impl Gate {
         }
     }
 
+    /// Responds with a job's results if they are in memory, or else lets the driver look in its
+    /// history.
+    fn reply_results(&mut self, id: RequestId, job: JobId) {
+        if let Some(result) = self.results.get(&job) {
+            return self.reply(id, Reply::Results(Arc::clone(result)));
+        }
+        if !self.state.is_over(job) {
+            return self.reply_error(
+                id,
+                RequestErrorKind::NotEnded,
+                "the job has not finished yet",
+            );
+        }
+
+        let (kind, message) = if self.state.jobs.contains_key(&job) {
+            (RequestErrorKind::NotReady, "this gate has not received the results yet; try again")
+        } else {
+            (RequestErrorKind::NotFound, "job not found")
+        };
+        let otherwise = RequestError { kind, message: message.to_owned() };
+        self.reply(id, Reply::Stored { job, otherwise });
+    }
+
     /// The reason why this gate cannot commit entries at the moment, if any.
     pub(crate) fn why_not_ready(&self) -> Option<String> {
-        let (voters, reached) = (self.peers.voters(), self.peers.reached());
+        let voters = self.peers.voters();
+        let reached = self.peers.reached();
         let majority = self.peers.majority();
+
         if voters == 0 {
             return Some(
                 "this gate has not joined the other gates yet; use another gate".to_owned(),
@@ -163,6 +173,7 @@ impl Gate {
         if !self.may_propose() {
             return Some("this gate is still catching up with the others; try again".to_owned());
         }
+
         let Some(leader) = self.proposals.leader() else {
             return Some("the gates are electing a leader; try again".to_owned());
         };
@@ -173,8 +184,13 @@ impl Gate {
     /// Responds to clients whose request was committed in entries that a snapshot has replaced.
     pub(crate) fn answer_committed_requests(&mut self) {
         let keys: Vec<IdempotencyKey> = self.pending.keys().cloned().collect();
-        keys.iter().for_each(|key| self.on_accepted(key));
-        let stops: Vec<(JobId, Option<WorkflowIndex>)> = (self.waiting.iter())
+        for key in &keys {
+            self.on_accepted(key);
+        }
+
+        let stops: Vec<(JobId, Option<WorkflowIndex>)> = self
+            .waiting
+            .iter()
             .filter_map(|waiting| {
                 let Awaited::Stop { job, workflow, .. } = &waiting.awaited else { return None };
                 Some((*job, *workflow))
@@ -190,11 +206,17 @@ impl Gate {
                 })
             })
             .collect();
-        stops.into_iter().for_each(|(job, workflow)| self.on_cancel_committed(job, workflow));
+        for (job, workflow) in stops {
+            self.on_cancel_committed(job, workflow);
+        }
     }
 
+    /// Forgets the request of a client that has disconnected, also at the owner if it was
+    /// forwarded.
     pub(crate) fn on_abandoned(&mut self, id: RequestId) {
-        self.owned_jobs.values_mut().for_each(|owned| owned.forget_watcher(&Watcher::Client(id)));
+        for owned in self.owned_jobs.values_mut() {
+            owned.forget_watcher(&Watcher::Client(id));
+        }
         for waiting in self.waiting.take(|waiting| waiting.id == id) {
             if let Awaited::OwnerResponse { owner, number, .. } = waiting.awaited {
                 self.send(owner, GateToGate::AskDropped { number });

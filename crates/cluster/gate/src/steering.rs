@@ -5,13 +5,13 @@
 //! and the other is proposed again on top of it, so both take effect exactly once. The owner sends
 //! all changes to each datacenter until its reports confirm the version.
 
-use hyperscale_api::RequestErrorKind;
+use hyperscale_api::{RequestError, RequestErrorKind};
 use hyperscale_model::{JobId, Time, WorkflowIndex};
 use hyperscale_plan::{Amount, Plan};
 
 use crate::Gate;
-use crate::reply::RequestId;
-use crate::state::{Applied, Entry, Job, STEERS_MAX, Steer};
+use crate::reply::{Reply, RequestId};
+use crate::state::{Job, STEERS_MAX, Steer};
 use crate::waiting::Awaited;
 
 impl Gate {
@@ -25,52 +25,67 @@ impl Gate {
         pause: Option<bool>,
         scale: &[(String, String)],
     ) {
-        let Some(state) = self.state.jobs.get(&job) else {
-            self.reply_error(id, RequestErrorKind::NotFound, "job not found");
-            return;
-        };
-        if let Err((kind, message)) = why_not(state) {
-            return self.reply_error(id, kind, &message);
+        match self.validate_steer(job, scale) {
+            Ok(amounts) => {
+                let steer = Steer { by: by.to_owned(), at: self.wall_time(now), pause, amounts };
+                self.waiting.add(now, id, Awaited::Steer { job, steer, base: None });
+                self.review_waiting(now);
+            }
+            Err(error) => self.reply(id, Reply::Error(error)),
         }
+    }
+
+    /// Checks that a job's load can be changed as requested, and returns the parsed amounts.
+    fn validate_steer(
+        &self,
+        job: JobId,
+        scale: &[(String, String)],
+    ) -> Result<Vec<(WorkflowIndex, Amount)>, RequestError> {
+        let state = self.steerable_job(job)?;
         if let Some(message) = self.why_not_ready() {
-            return self.reply_error(id, RequestErrorKind::NotReady, &message);
+            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
         }
         let plan = self.blobs.get(state.plan).and_then(|bytes| Plan::from_bytes(bytes).ok());
         let Some(plan) = plan else {
-            let message = "this gate has not received the test yet; try again";
-            return self.reply_error(id, RequestErrorKind::NotReady, message);
+            let message = "this gate has not received the test yet; try again".to_owned();
+            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
         };
+
         let mut amounts = Vec::new();
         for (name, text) in scale {
-            match amount(&plan, name, text) {
-                Ok(amount) => amounts.push(amount),
-                Err((kind, message)) => return self.reply_error(id, kind, &message),
-            }
+            amounts.push(parse_amount(&plan, name, text)?);
         }
+
+        // The quota applies to the whole job, including workflows that were scaled earlier.
         let earlier = state.steering().amounts;
         let share = |index: usize| {
             let mut all = amounts.iter().copied().chain(earlier.clone());
             let amount = all.find(|(workflow, _)| usize::from(workflow.0) == index);
             amount.map_or(1.0, |(_, amount)| amount.share())
         };
-        if let Err(message) = self.config.quota.check(&plan, share) {
-            return self.reply_error(id, RequestErrorKind::OverQuota, &message);
+        if let Err(error) = self.config.quota.check(&plan, share) {
+            return Err(RequestError {
+                kind: RequestErrorKind::OverQuota,
+                message: error.to_string(),
+            });
         }
-        let steer = Steer { by: by.to_owned(), at: self.wall_time(now), pause, amounts };
-        self.waiting.add(now, id, Awaited::Steer { job, steer, base: None });
-        self.review_waiting(now);
+        Ok(amounts)
     }
 
     /// Applies a committed load change, and responds to its client with the job's status.
-    pub(crate) fn on_steered(&mut self, now: Time, entry: &Entry, applied: Applied) {
-        let Entry::Steered { job, base, steer } = entry else { return };
-        if applied == Applied::Changed {
-            self.steer_parts(now, *job);
-            let done = self.waiting.take(|waiting| {
-                matches!(&waiting.awaited, Awaited::Steer { job: of, steer: asked, base: onto }
-                    if (*of, *onto) == (*job, Some(*base)) && asked == steer)
-            });
-            done.into_iter().for_each(|waiting| self.reply_job(waiting.id, *job));
+    pub(crate) fn on_steered(&mut self, now: Time, job: JobId, base: u64, steer: &Steer) {
+        self.steer_parts(now, job);
+
+        let done = self.waiting.take(|waiting| {
+            let Awaited::Steer { job: asked_job, steer: asked, base: asked_base } =
+                &waiting.awaited
+            else {
+                return false;
+            };
+            *asked_job == job && *asked_base == Some(base) && asked == steer
+        });
+        for waiting in done {
+            self.reply_job(waiting.id, job);
         }
     }
 
@@ -85,50 +100,53 @@ impl Gate {
 
     /// Fails pending load changes of a job that cannot be changed anymore.
     pub(crate) fn fail_steers(&mut self, job: JobId) {
-        let why = match self.state.jobs.get(&job).map(why_not) {
-            Some(Ok(())) => return,
-            Some(Err(why)) => why,
-            None => (RequestErrorKind::NotFound, "job not found".to_owned()),
-        };
+        let Err(RequestError { kind, message }) = self.steerable_job(job) else { return };
         self.fail_waiting(
-            why.0,
-            &why.1,
-            |awaited| matches!(awaited, Awaited::Steer { job: of, .. } if *of == job),
+            kind,
+            &message,
+            |awaited| matches!(awaited, Awaited::Steer { job: asked, .. } if *asked == job),
         );
+    }
+
+    /// A job whose load can still be changed, or the reason that it cannot.
+    fn steerable_job(&self, job: JobId) -> Result<&Job, RequestError> {
+        let Some(job) = self.state.jobs.get(&job) else {
+            let message = "job not found".to_owned();
+            return Err(RequestError { kind: RequestErrorKind::NotFound, message });
+        };
+
+        let message = if let Some(end) = &job.ended {
+            format!("the job has already ended: {}", end.status.as_str())
+        } else if job.is_stopping() {
+            "the job is already stopping".to_owned()
+        } else if job.steers.len() >= STEERS_MAX {
+            format!("the job's load was changed {STEERS_MAX} times, which is the maximum")
+        } else {
+            return Ok(job);
+        };
+        Err(RequestError { kind: RequestErrorKind::CannotSteer, message })
     }
 }
 
-/// The reason why a job's load cannot be changed, if any.
-fn why_not(job: &Job) -> Result<(), (RequestErrorKind, String)> {
-    let message = if let Some(end) = &job.ended {
-        format!("the job has already ended: {}", end.status.as_str())
-    } else if job.is_stopping() {
-        "the job is already stopping".to_owned()
-    } else if job.steers.len() >= STEERS_MAX {
-        format!("the job's load was changed {STEERS_MAX} times, which is the maximum")
-    } else {
-        return Ok(());
-    };
-    Err((RequestErrorKind::CannotSteer, message))
-}
-
 /// Resolves a workflow's name, and parses its new amount of load.
-fn amount(
+fn parse_amount(
     plan: &Plan,
     name: &str,
     text: &str,
-) -> Result<(WorkflowIndex, Amount), (RequestErrorKind, String)> {
+) -> Result<(WorkflowIndex, Amount), RequestError> {
     let known = plan.workflows.iter().zip(0..).find(|(workflow, _)| workflow.name == name);
     let Some((workflow, index)) = known else {
-        let names: Vec<&str> = plan.workflows.iter().map(|w| w.name.as_str()).collect();
+        let names: Vec<&str> =
+            plan.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
         let message = format!("unknown workflow `{name}`; the job has: {}", names.join(", "));
-        return Err((RequestErrorKind::NotFound, message));
+        return Err(RequestError { kind: RequestErrorKind::NotFound, message });
     };
+
     match Amount::parse(text, &workflow.load, workflow.ceiling) {
         Ok(amount) => Ok((WorkflowIndex(index), amount)),
         Err(error) => {
             let message = format!("cannot scale workflow `{name}`: {error}");
-            Err((RequestErrorKind::CannotSteer, message))
+            Err(RequestError { kind: RequestErrorKind::CannotSteer, message })
         }
     }
 }

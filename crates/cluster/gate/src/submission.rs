@@ -1,11 +1,19 @@
-//! Submissions: a majority of gates stores the plan and data, then an entry that refers to them is
-//! committed.
+//! Submissions of jobs.
+//!
+//! | Phase | Ends when | Time limit |
+//! |---|---|---|
+//! | Check the plan and the limits, and choose datacenters | at once | |
+//! | Replicate the plan and its data | a majority has stored them | `replication_wait` |
+//! | Propose the entry that accepts the job | it is committed | `decision_wait` |
+//!
+//! An entry that has timed out may still be committed. Clients therefore retry with the same
+//! idempotency key, which returns the same job.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use hyperscale_api::{RequestError, RequestErrorKind};
-use hyperscale_model::{BlobHash, JobId, Time};
+use hyperscale_model::{BlobHash, ClientId, JobId, Time};
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan, Secrets};
 
@@ -32,6 +40,8 @@ pub(crate) struct PendingSubmission {
 const _: () = assert!(DATA_BYTES_MAX as u64 <= hyperscale_replication::blobs::BLOB_BYTES_MAX);
 
 impl Gate {
+    /// Checks a submission, and starts to replicate it. Unless this returns an error, the client
+    /// gets its response once the job is committed or has timed out.
     pub(crate) fn submit(
         &mut self,
         now: Time,
@@ -41,7 +51,7 @@ impl Gate {
         blobs: Vec<Bytes>,
         secrets: Secrets,
     ) -> Result<(), RequestError> {
-        let refuse = |kind, message: String| Err(RequestError { kind, message });
+        // A repeated submission gets the outcome of the first one.
         let hash = BlobHash::of(plan);
         if let Some(job) = self.state.job_of(&key) {
             let is_same = self.state.jobs.get(&job).is_some_and(|job| job.plan == hash);
@@ -52,6 +62,7 @@ impl Gate {
             let message = "the idempotency key was already used for another test".to_owned();
             return refuse(RequestErrorKind::KeyConflict, message);
         }
+
         if let Some(pending) = self.pending.get(&key) {
             if pending.plan == hash {
                 self.waiting.add(now, id, Awaited::Submission(key));
@@ -60,105 +71,117 @@ impl Gate {
             let message = "the idempotency key is in use for another test".to_owned();
             return refuse(RequestErrorKind::KeyConflict, message);
         }
+
         if let Some(message) = self.why_not_ready() {
             return refuse(RequestErrorKind::NotReady, message);
         }
-        let live = self.state.jobs.values().filter(|job| job.ended.is_none()).count();
-        if live + self.pending.len() >= self.config.jobs_max {
-            let message =
-                format!("{live} jobs are already running, which is the maximum; try again later");
-            return refuse(RequestErrorKind::TooManyJobs, message);
-        }
-        let is_theirs = |of: &IdempotencyKey| of.client == key.client;
-        let running = self.state.jobs.values().filter(|job| job.ended.is_none());
-        let theirs = running.filter(|job| is_theirs(&job.key)).count()
-            + self.pending.keys().filter(|pending| is_theirs(pending)).count();
-        if let Some(max) = self.config.quota.jobs.filter(|max| theirs >= *max) {
-            let message = format!(
-                "this client already runs {theirs} jobs, but this gate allows {max} (--max-jobs)"
-            );
-            return refuse(RequestErrorKind::TooManyJobs, message);
-        }
-        if plan.len() > PLAN_BYTES_MAX {
-            let message = format!(
-                "the plan has {} bytes, but at most {PLAN_BYTES_MAX} are allowed",
-                plan.len()
-            );
-            return refuse(RequestErrorKind::BadPlan, message);
-        }
-        let read = match Plan::from_bytes(plan) {
-            Ok(read) => read,
-            Err(error) => return refuse(RequestErrorKind::BadPlan, error.to_string()),
-        };
-        if let Some(missing) = read.secrets.iter().find(|name| !secrets.0.contains_key(*name)) {
-            let message = format!("no value was submitted for the secret `{missing}`");
-            return refuse(RequestErrorKind::BadPlan, message);
-        }
-        if let Some(size) = blobs.iter().map(Bytes::len).find(|size| *size > DATA_BYTES_MAX) {
-            let message =
-                format!("a data file has {size} bytes, but at most {DATA_BYTES_MAX} are allowed");
-            return refuse(RequestErrorKind::BadPlan, message);
-        }
-        let given: BTreeSet<_> = blobs.iter().map(|blob| BlobHash::of(blob)).collect();
-        if let Some(missing) = read.blobs().difference(&given).next() {
-            let message = format!("the data file with the hash {missing} was not submitted");
-            return refuse(RequestErrorKind::BadPlan, message);
-        }
-        let allowed = self.config.allowances.check(&key.client, &read);
-        if let Err(message) = allowed.and_then(|()| self.config.quota.check(&read, |_| 1.0)) {
-            return refuse(RequestErrorKind::OverQuota, message);
-        }
+        self.check_job_limits(&key.client)?;
+        let decoded = validate_plan(plan, &blobs, &secrets)?;
+        self.check_load_limits(&key.client, &decoded)?;
+
         let (parts, left_out) = self
-            .choose_datacenters(now, &read)
+            .choose_datacenters(now, &decoded)
             .map_err(|error| self.retryable_after_start(now, error))?;
-        if let Err(error) = read.check_vu_rows(parts.len() as u64) {
+        if let Err(error) = decoded.check_vu_rows(parts.len() as u64) {
             return refuse(RequestErrorKind::BadPlan, error.to_string());
         }
+        // This check comes last, because it counts the bytes against the client's quota.
         let bytes = blobs.iter().map(Bytes::len).sum::<usize>() + plan.len();
-        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let max = self.config.quota.data;
-        if bytes > max {
-            let (size, max) = (bytes.div_ceil(1 << 20), max >> 20);
-            let message = format!(
-                "the job has {size} MiB of data, but this gate allows {max} MiB (--max-data)"
-            );
-            return refuse(RequestErrorKind::OverQuota, message);
-        }
-        if self.blobs.total_bytes().saturating_add(bytes) > self.config.data_max {
-            let message =
-                "this gate has reached its limit for stored data; try again later".to_owned();
-            return refuse(RequestErrorKind::TooMuchData, message);
-        }
-        if let Err(message) = self.submitted.admit(now, &key.client, bytes, max) {
-            return refuse(RequestErrorKind::TooMuchData, message);
-        }
+        self.admit_data(now, &key.client, u64::try_from(bytes).unwrap_or(u64::MAX))?;
+
         let job = self.next_job(now);
         let Ok(sealed) = seal(&self.config.secret_key, job, &secrets) else {
             return refuse(RequestErrorKind::BadPlan, "cannot encrypt the secrets".to_owned());
         };
-        let mut hashes = BTreeSet::new();
-        for bytes in blobs.into_iter().chain([Bytes::copy_from_slice(plan)]) {
-            let hash = self.blobs.insert(bytes.clone());
-            hashes.insert(hash);
-            self.outputs.push(Output::StoreBlob { hash, bytes });
-        }
         let entry = Entry::JobAccepted {
             job,
             key: key.clone(),
             plan: hash,
-            name: read.name,
+            name: decoded.name,
             at: self.wall_time(now),
             sealed,
             parts,
             left_out,
         };
-        let replication = BlobReplication::new(hashes);
+
+        let replication = self.store_blobs(blobs.into_iter().chain([Bytes::copy_from_slice(plan)]));
         let pending =
             PendingSubmission { plan: hash, entry, replication, since: now, proposed: None };
         self.waiting.add(now, id, Awaited::Submission(key.clone()));
         self.pending.insert(key, pending);
         self.review_pending(now);
         Ok(())
+    }
+
+    /// Checks that the cluster and the client may have one more job. Pending submissions count too.
+    fn check_job_limits(&self, client: &ClientId) -> Result<(), RequestError> {
+        let running_jobs = self.state.jobs.values().filter(|job| job.ended.is_none());
+        let running = running_jobs.clone().count();
+        if running + self.pending.len() >= self.config.jobs_max {
+            let message = format!(
+                "{running} jobs are already running, which is the maximum; try again later"
+            );
+            return refuse(RequestErrorKind::TooManyJobs, message);
+        }
+
+        let keys = running_jobs.map(|job| &job.key).chain(self.pending.keys());
+        let count = keys.filter(|key| key.client == *client).count();
+        if let Some(max) = self.config.quota.jobs
+            && count >= max
+        {
+            let message = format!(
+                "this client already runs {count} jobs, but this gate allows {max} (--max-jobs)"
+            );
+            return refuse(RequestErrorKind::TooManyJobs, message);
+        }
+        Ok(())
+    }
+
+    /// Checks the priority, the cores, and the unscaled load of a plan against the client's limits.
+    fn check_load_limits(&self, client: &ClientId, plan: &Plan) -> Result<(), RequestError> {
+        if let Err(error) = self.config.allowances.check(client, plan) {
+            return refuse(RequestErrorKind::OverQuota, error.to_string());
+        }
+        if let Err(error) = self.config.quota.check(plan, |_| 1.0) {
+            return refuse(RequestErrorKind::OverQuota, error.to_string());
+        }
+        Ok(())
+    }
+
+    /// Counts the bytes of a submission against its client, unless they exceed a limit.
+    fn admit_data(&mut self, now: Time, client: &ClientId, bytes: u64) -> Result<(), RequestError> {
+        const MIB: u64 = 1 << 20;
+
+        let max = self.config.quota.data;
+        if bytes > max {
+            let message = format!(
+                "the job has {} MiB of data, but this gate allows {} MiB (--max-data)",
+                bytes.div_ceil(MIB),
+                max / MIB
+            );
+            return refuse(RequestErrorKind::OverQuota, message);
+        }
+
+        if self.blobs.total_bytes().saturating_add(bytes) > self.config.data_max {
+            let message =
+                "this gate has reached its limit for stored data; try again later".to_owned();
+            return refuse(RequestErrorKind::TooMuchData, message);
+        }
+        if let Err(error) = self.submitted.admit(now, client, bytes, max) {
+            return refuse(RequestErrorKind::TooMuchData, error.to_string());
+        }
+        Ok(())
+    }
+
+    /// Stores blobs on this gate, and returns the tracker for their replication.
+    fn store_blobs(&mut self, blobs: impl Iterator<Item = Bytes>) -> BlobReplication {
+        let mut hashes = BTreeSet::new();
+        for bytes in blobs {
+            let hash = self.blobs.insert(bytes.clone());
+            hashes.insert(hash);
+            self.outputs.push(Output::StoreBlob { hash, bytes });
+        }
+        BlobReplication::new(hashes)
     }
 
     /// Advances submissions: replicates their blobs, then proposes their entries.
@@ -173,10 +196,13 @@ impl Gate {
             } else {
                 *proposed = now;
             }
-            // Large files need time, but links to hung gates also stay up for a while.
-            let timeout = match self.has_quorum(now) {
-                true => self.config.replication_wait,
-                false => self.config.decision_wait,
+
+            // Large files need time, but only while a majority responds. A link alone does not show
+            // that, because links to hung gates stay up for a while.
+            let timeout = if self.has_quorum(now) {
+                self.config.replication_wait
+            } else {
+                self.config.decision_wait
             };
             let is_late =
                 now >= *proposed + self.config.decision_wait || now >= pending.since + timeout;
@@ -191,7 +217,8 @@ impl Gate {
 
     pub(crate) fn fail_pending(&mut self, key: &IdempotencyKey, kind: RequestErrorKind, why: &str) {
         self.pending.remove(key);
-        let concerns = |awaited: &Awaited| matches!(awaited, Awaited::Submission(k) if k == key);
+        let concerns =
+            |awaited: &Awaited| matches!(awaited, Awaited::Submission(asked) if asked == key);
         self.fail_waiting(kind, why, concerns);
     }
 
@@ -222,7 +249,10 @@ impl Gate {
         let Some(job) = self.state.job_of(key) else { return };
         let plan = self.state.jobs.get(&job).map(|job| job.plan);
         let Some(pending) = self.pending.remove(key) else { return };
-        let concerns = |awaited: &Awaited| matches!(awaited, Awaited::Submission(k) if k == key);
+
+        // Another gate may have committed a different plan under the same key first.
+        let concerns =
+            |awaited: &Awaited| matches!(awaited, Awaited::Submission(asked) if asked == key);
         if plan != Some(pending.plan) {
             let message = "the idempotency key was already used for another test";
             return self.fail_waiting(RequestErrorKind::KeyConflict, message, concerns);
@@ -231,4 +261,38 @@ impl Gate {
             self.reply(waiting.id, Reply::Accepted { job });
         }
     }
+}
+
+/// Decodes a plan, and checks that its secrets and data files were submitted with it.
+fn validate_plan(bytes: &[u8], blobs: &[Bytes], secrets: &Secrets) -> Result<Plan, RequestError> {
+    if bytes.len() > PLAN_BYTES_MAX {
+        let message =
+            format!("the plan has {} bytes, but at most {PLAN_BYTES_MAX} are allowed", bytes.len());
+        return refuse(RequestErrorKind::BadPlan, message);
+    }
+    let plan = match Plan::from_bytes(bytes) {
+        Ok(plan) => plan,
+        Err(error) => return refuse(RequestErrorKind::BadPlan, error.to_string()),
+    };
+
+    if let Some(missing) = plan.secrets.iter().find(|name| !secrets.0.contains_key(*name)) {
+        let message = format!("no value was submitted for the secret `{missing}`");
+        return refuse(RequestErrorKind::BadPlan, message);
+    }
+
+    if let Some(size) = blobs.iter().map(Bytes::len).find(|size| *size > DATA_BYTES_MAX) {
+        let message =
+            format!("a data file has {size} bytes, but at most {DATA_BYTES_MAX} are allowed");
+        return refuse(RequestErrorKind::BadPlan, message);
+    }
+    let given: BTreeSet<_> = blobs.iter().map(|blob| BlobHash::of(blob)).collect();
+    if let Some(missing) = plan.blobs().difference(&given).next() {
+        let message = format!("the data file with the hash {missing} was not submitted");
+        return refuse(RequestErrorKind::BadPlan, message);
+    }
+    Ok(plan)
+}
+
+const fn refuse<T>(kind: RequestErrorKind, message: String) -> Result<T, RequestError> {
+    Err(RequestError { kind, message })
 }

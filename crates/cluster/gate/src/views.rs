@@ -23,13 +23,15 @@ impl Gate {
             name: self.config.name.clone(),
             load: NodeLoad::of(self.peers.health().signals(true)),
         };
+
         let gates = self.peers.told().map(|(node, status)| NodeView {
             node,
             role: Role::Gate,
             datacenter: None,
-            state: match self.proposals.leader() == Some(node) {
-                true => NodeState::Leading,
-                false => NodeState::Following,
+            state: if self.proposals.leader() == Some(node) {
+                NodeState::Leading
+            } else {
+                NodeState::Following
             },
             // A spare has no session.
             is_fresh: self.state.sessions.contains_key(&node)
@@ -40,6 +42,7 @@ impl Gate {
             name: status.name.clone(),
             load: NodeLoad::of(status.health.signals(true)),
         });
+
         let others = self.datacenters.statuses(now).flat_map(|(datacenter, is_fresh, status)| {
             status.nodes.iter().map(move |status| NodeView {
                 node: status.node,
@@ -68,7 +71,8 @@ impl Gate {
             ended: state.ended.as_ref().map(|end| end.at),
             verdict: state.ended.as_ref().map(|end| end.verdict),
             partial: state.ended.as_ref().is_some_and(|end| end.partial),
-            datacenters: (state.current_parts())
+            datacenters: state
+                .current_parts()
                 .filter_map(|part| state.parts.get(usize::from(part.0)))
                 .map(|(target, _)| target.datacenter.clone())
                 .collect(),
@@ -83,12 +87,13 @@ impl Gate {
         if let Some((by, _)) = &state.cancel {
             return JobState::Stopping { why: stopped_by(by) };
         }
-        if let Some(expression) = &state.broken {
+        if let Some(expression) = &state.failed_threshold {
             return JobState::Stopping { why: format!("threshold `{expression}` failed") };
         }
         if state.is_over_limit {
             return JobState::Stopping { why: "the job exceeded its deadline".to_owned() };
         }
+
         match (state.started, self.is_queued(job)) {
             (Some(_), false) => JobState::Running,
             (_, true) => JobState::Queued,

@@ -61,9 +61,12 @@ impl Awaited {
             Self::Stop { job, workflow: Some(workflow), by, .. } => {
                 let subject =
                     ProposalSubject::Job(JobChange::CancelWorkflow, *job, u64::from(workflow.0));
-                let (job, workflow, by) = (*job, *workflow, by.clone());
-                Some((subject, Entry::WorkflowCancelAsked { job, workflow, by }))
+                let entry =
+                    Entry::WorkflowCancelAsked { job: *job, workflow: *workflow, by: by.clone() };
+                Some((subject, entry))
             }
+
+            // A load change that has lost a race is proposed again on top of the winner.
             Self::Steer { job, steer, base } => {
                 let version = state.jobs.get(job)?.steering_version();
                 *base = Some(version);
@@ -76,14 +79,19 @@ impl Awaited {
                 Some((subject, Entry::Marked(mark.clone())))
             }
             Self::Removal { node, entry } => Some((ProposalSubject::Removal(*node), entry.clone())),
+
+            // A resize was checked against the voters of its version, so it is not proposed on a
+            // later one.
             Self::Resize(entry) => {
                 let Entry::Resized { datacenter, base, .. } = &*entry else { return None };
                 let version = state.wanted(datacenter.as_ref()).map_or(0, |known| known.version);
                 (version == *base)
                     .then(|| (ProposalSubject::Resize(datacenter.clone()), entry.clone()))
             }
-            Self::History { after } => after
-                .map(|_| (ProposalSubject::ReadBarrier(NO_JOB), Entry::JobSought { job: NO_JOB })),
+
+            Self::History { after } => after.map(|_| {
+                (ProposalSubject::ReadBarrier(NO_JOB), Entry::ReadBarrier { job: NO_JOB })
+            }),
             Self::Import { entry, .. } => Some((ProposalSubject::HistoryImport, entry.clone())),
             // Submissions are proposed after their blobs are replicated; the others need no entry.
             Self::Submission(_) | Self::Job { .. } | Self::OwnerResponse { .. } => None,
@@ -135,6 +143,7 @@ impl WaitingClients {
         number
     }
 
+    /// Removes and returns the clients whose wait is over.
     pub(crate) fn take(
         &mut self,
         mut is_over: impl FnMut(&WaitingClient) -> bool,
@@ -157,15 +166,21 @@ impl Gate {
         let waiting = self.waiting.waiting.iter_mut();
         let proposals: Vec<(ProposalSubject, Entry)> =
             waiting.filter_map(|waiting| waiting.awaited.proposal(&self.state)).collect();
-        proposals.into_iter().for_each(|(subject, entry)| self.propose(now, subject, &entry));
-        let late = |waiting: &WaitingClient| {
+        for (subject, entry) in proposals {
+            self.propose(now, subject, &entry);
+        }
+
+        let timeout_message = |waiting: &WaitingClient| {
             let (wait, why) = waiting.awaited.timeout(&self.config)?;
             (now >= waiting.since + wait).then_some(why)
         };
-        let told: Vec<(RequestId, &str)> =
-            self.waiting.iter().filter_map(|waiting| Some((waiting.id, late(waiting)?))).collect();
-        self.waiting.take(|waiting| told.iter().any(|(id, _)| *id == waiting.id));
-        for (id, why) in told {
+        let timed_out: Vec<(RequestId, &str)> = self
+            .waiting
+            .iter()
+            .filter_map(|waiting| Some((waiting.id, timeout_message(waiting)?)))
+            .collect();
+        self.waiting.take(|waiting| timed_out.iter().any(|(id, _)| *id == waiting.id));
+        for (id, why) in timed_out {
             self.reply_error(id, RequestErrorKind::NotReady, why);
         }
     }

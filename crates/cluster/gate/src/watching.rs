@@ -60,10 +60,13 @@ impl JobUpdate {
 }
 
 impl Gate {
+    /// Serves a client's watch request: as the owner, from the result of an ended job, or by
+    /// forwarding the request to the owner.
     pub(crate) fn on_watch(&mut self, now: Time, id: RequestId, question: WatchRequest) {
         if self.watch(now, Watcher::Client(id), question) {
             return;
         }
+
         let WatchRequest { job, after, .. } = question;
         let Some(state) = self.state.jobs.get(&job) else {
             let message = "job not found";
@@ -73,9 +76,9 @@ impl Gate {
             let result = self.results.get(&job);
             let events = result.iter().flat_map(|result| &result.events);
             let events = events.filter(|event| event.id > after).cloned().collect();
-            let (view, charts) = (None, None);
-            return self.reply(id, Reply::News { events, view, charts, is_over: true });
+            return self.reply(id, Reply::News { events, view: None, charts: None, is_over: true });
         }
+
         let owner = state.gate;
         if owner == self.config.node || !self.peers.is_linked(owner) {
             let message = "no reachable gate has taken over the job yet; try again";
@@ -90,6 +93,7 @@ impl Gate {
         }
     }
 
+    /// Handles a watch request that another gate has forwarded.
     pub(crate) fn on_forwarded_watch(
         &mut self,
         now: Time,
@@ -110,31 +114,35 @@ impl Gate {
 
     pub(crate) fn on_forwarded_watch_dropped(&mut self, from: NodeId, number: u64) {
         let watcher = Watcher::Gate(from, number);
-        self.owned_jobs.values_mut().for_each(|owned| owned.forget_watcher(&watcher));
+        for owned in self.owned_jobs.values_mut() {
+            owned.forget_watcher(&watcher);
+        }
     }
 
-    pub(crate) fn on_owner_response(&mut self, from: NodeId, number: u64, answer: &[u8]) {
-        let is_it = |waiting: &WaitingClient| {
+    /// Passes the owner's response to a forwarded watch request on to the client.
+    pub(crate) fn on_owner_response(&mut self, from: NodeId, number: u64, response: &[u8]) {
+        let is_answered = |waiting: &WaitingClient| {
             matches!(waiting.awaited, Awaited::OwnerResponse { owner, number: asked, .. }
                 if (owner, asked) == (from, number))
         };
-        let answered = self.waiting.take(is_it).pop();
+        let answered = self.waiting.take(is_answered).pop();
         let Some(WaitingClient { id, awaited: Awaited::OwnerResponse { job, .. }, .. }) = answered
         else {
             return;
         };
+
         let owner = self.state.jobs.get(&job).map(|state| state.gate);
-        match decode_value::<Result<JobUpdate, RequestError>>(answer) {
+        match decode_value::<Result<JobUpdate, RequestError>>(response) {
             // A previous owner may show metrics that it never replicated to its successor.
             Ok(Ok(_)) if owner.is_some_and(|owner| owner != from) => {
                 self.respond_not_owned(Watcher::Client(id));
             }
             // A client that learns of the end next asks this gate for the result.
-            Ok(Ok(news)) if news.is_over && !self.knows_end(job) => {
+            Ok(Ok(update)) if update.is_over && !self.state.is_over(job) => {
                 let message = "this gate has not received the end of the job yet; try again";
                 self.reply_error(id, RequestErrorKind::NotReady, message);
             }
-            Ok(answer) => self.respond(Watcher::Client(id), answer),
+            Ok(response) => self.respond(Watcher::Client(id), response),
             Err(error) => {
                 self.log_malformed("answer", &error);
                 let message = "cannot read the response of the gate that owns the job";
@@ -143,10 +151,7 @@ impl Gate {
         }
     }
 
-    fn knows_end(&self, job: JobId) -> bool {
-        self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some())
-    }
-
+    /// Sends an update or an error to a watcher.
     pub(crate) fn respond(&mut self, watcher: Watcher, answer: Result<JobUpdate, RequestError>) {
         match watcher {
             Watcher::Client(id) => self.reply(
@@ -185,7 +190,9 @@ impl Gate {
 
     /// Drops the watch requests from and to a disconnected gate.
     pub(crate) fn drop_watch_requests(&mut self, gate: NodeId) {
-        self.owned_jobs.values_mut().for_each(|owned| owned.forget_watchers_of(gate));
+        for owned in self.owned_jobs.values_mut() {
+            owned.forget_watchers_of(gate);
+        }
         let why = "the gate that owns the job is unreachable; try again";
         self.fail_waiting(
             RequestErrorKind::NotReady,
