@@ -36,7 +36,7 @@ pub struct GateConfig {
     /// Interval between updates to watchers.
     pub push: Duration,
     /// Interval between threshold evaluations.
-    pub judge: Duration,
+    pub evaluation_interval: Duration,
     /// Interval at which metrics are checkpointed and then acknowledged.
     pub checkpoint: Duration,
     /// Maximum wait for the missing metrics of an ended part; restarts whenever some arrive.
@@ -89,6 +89,7 @@ pub struct GateConfig {
     /// Maximum wait for the owner's response to a forwarded watch request.
     pub answer_wait: Duration,
 }
+
 impl GateConfig {
     /// The defaults for a single gate.
     #[must_use]
@@ -112,7 +113,7 @@ impl GateConfig {
             stale_after: Duration::from_secs(5),
             start_margin: Duration::from_millis(300),
             push: Duration::from_millis(250),
-            judge: Duration::from_secs(1),
+            evaluation_interval: Duration::from_secs(1),
             checkpoint: Duration::from_secs(1),
             // Longer than most partitions: after a leader's crash, only a disconnected worker may
             // have the metrics.

@@ -29,6 +29,7 @@ pub enum Input {
     /// A link to another gate is up.
     GateConnected { gate: NodeId },
     /// The gates' ledger already existed when the node started.
+    // RENAME: LedgerExists
     Founded,
     /// The node has started with a log that ends at this index.
     Resumed { last_index: u64 },
@@ -95,6 +96,7 @@ pub enum Input {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum Output {
     /// Create the gates' ledger.
+    // RENAME: BootstrapLedger
     Found { voters: Vec<NodeId> },
     /// Change the voters or spares of the gates' ledger.
     ChangeElectorate(ElectorateChange),

@@ -1,11 +1,33 @@
-//! The rules of a gate: it owns jobs, assigns their parts to datacenters, merges metrics, evaluates
-//! thresholds, and ends jobs.
+//! The gate: the role that accepts jobs from clients, divides them among datacenters, merges their
+//! metrics, evaluates their thresholds, and ends them.
 //!
-//! The ledger contains the state that must survive failures ([`state`]): the active gates, and the
-//! owner of each job. The owner compares this state with the datacenters and the time, and sends or
-//! proposes what is missing (`owner.rs`). This review keeps no state of its own, so lost messages
-//! are simply sent again. Metrics are acknowledged only after a majority of gates has stored them
-//! (`replicas.rs`), so the next owner can continue without any loss.
+//! [`Gate`] is a state machine. Its driver, a real node or the simulator, passes each [`Input`] to
+//! [`Gate::handle`], and carries out the [`Output`]s of [`Gate::drain`] in order. Clients reach the
+//! gate with a [`Request`], and get one [`Reply`]. The gate does no I/O, reads no clock, and
+//! depends on no test language or protocol.
+//!
+//! # Two kinds of state
+//!
+//! Decisions are entries of a ledger that all gates share. Applying them gives every gate the same
+//! [`state::State`], which lists the active gates, the jobs, and the gate that *owns* each job.
+//!
+//! Metrics are not in the ledger. The owner copies them to the other gates, and acknowledges them
+//! only after a majority has stored them, so the next owner can continue without any loss.
+//!
+//! After each input, a *review* compares this state with the reports of the datacenters and the
+//! time, and sends or proposes whatever is missing. A later review repeats a message that was lost.
+//!
+//! # The path of a job
+//!
+//! | Step | Modules |
+//! |---|---|
+//! | Check the plan, and choose the datacenters | `submission`, `datacenters`, `router` |
+//! | Store the plan on a majority of gates | `blob_replication` |
+//! | Commit the job, which determines its owner | `proposals`, `state`, `committed` |
+//! | Offer each datacenter its part, and start the parts | `owner::parts`, `owner::decide` |
+//! | Merge and replicate the metrics | `owner::reports`, `statistics`, `replicas` |
+//! | Take over the job if its owner is lost | `sessions`, `replicas::takeover` |
+//! | Compute the verdict, and commit the end | `owner::ending`, `owner::result` |
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -16,6 +38,7 @@ mod blob_replication;
 mod cancel;
 mod chart_update;
 mod cluster;
+mod committed;
 mod config;
 mod datacenters;
 mod detours;
@@ -24,6 +47,7 @@ mod federation;
 mod history;
 mod io;
 mod owner;
+mod plan_error;
 mod proposals;
 mod quota;
 mod rates;
@@ -32,6 +56,7 @@ mod replicas;
 mod reply;
 mod request;
 mod resize;
+mod review;
 mod ring;
 mod router;
 mod seal;
@@ -52,12 +77,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_model::{
-    BlobHash, DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartId, ProposalId,
-    SplitMix, Time, Unreadable, WallTime,
+    BlobHash, DatacenterId, Fence, Incarnation, JobId, NodeId, PartId, ProposalId, SplitMix, Time,
+    Unreadable, WallTime,
 };
 use hyperscale_replication::Peers;
 use hyperscale_replication::blobs::Blobs;
-use hyperscale_results::{JobResult, stopped_by};
+use hyperscale_results::JobResult;
 use hyperscale_wire::{
     BetweenPeers, BlobTransfer, GateToGate, GateToManager, ManagerToGate, Message, decode_value,
     encode_value,
@@ -80,7 +105,7 @@ use crate::replicas::ReplicaStore;
 pub use crate::reply::{Reply, RequestId};
 pub use crate::request::Request;
 use crate::sessions::Sessions;
-use crate::state::{Applied, Entry, IdempotencyKey, State};
+use crate::state::{Entry, IdempotencyKey, State};
 use crate::submission::PendingSubmission;
 use crate::voter_replacement::MissingVoters;
 use crate::waiting::WaitingClients;
@@ -111,7 +136,10 @@ enum ProposalSubject {
     /// `None` stands for the gates' own ledger.
     Resize(Option<DatacenterId>),
     HistoryImport,
+    /// A read barrier, after which this gate knows whether the job exists.
     ReadBarrier(JobId),
+    /// The number tells changes of the same kind apart, for example by the index of their part. It
+    /// is 0 if a job has only one such change at a time.
     Job(JobChange, JobId, u64),
 }
 
@@ -149,6 +177,7 @@ pub struct Gate {
     /// Jobs were forgotten. The next timed review drops the blobs of all of them in one pass.
     has_forgotten_jobs: bool,
     replicas: ReplicaStore,
+    /// The jobs that this gate owns and has finished taking over.
     owned_jobs: BTreeMap<JobId, OwnedJob>,
     /// Parts of unknown jobs, with the message for their managers if the ledger confirms that.
     unknown_parts: BTreeMap<(PartId, NodeId), GateToManager>,
@@ -175,6 +204,7 @@ impl Gate {
         let mut peers = Peers::new(config.node, config.gates);
         peers.set_name(&config.name);
         let datacenters = DatacenterRegistry::new(config.federation, config.stale_after);
+
         Self {
             config,
             random: SplitMix::new(seed),
@@ -210,6 +240,7 @@ impl Gate {
         if self.is_halted {
             return;
         }
+
         match input {
             Input::ManagerConnected { manager } => {
                 self.datacenters.connect(manager);
@@ -224,9 +255,12 @@ impl Gate {
             Input::Leave => self.is_leaving = true,
             Input::MemberGone { node } => self.on_member_gone(now, node),
             Input::Disconnected { node } => self.on_disconnected(now, node),
+
             Input::Message { from, message } => self.on_message(now, from, message),
             Input::Request { id, client, request } => self.on_request(now, id, client, request),
             Input::RequestAbandoned { id } => self.on_abandoned(id),
+
+            // The ledger.
             Input::Committed { index, entry, proposal } => {
                 self.on_committed(now, index, &entry, proposal);
             }
@@ -242,20 +276,9 @@ impl Gate {
                 Ok(snapshot) => self.outputs.push(Output::Snapshot { index, snapshot }),
                 Err(error) => self.log_malformed("snapshot", &error),
             },
-            Input::Restored { snapshot } => match decode_value(&snapshot) {
-                Ok(state) => {
-                    self.state = state;
-                    self.peers.note_founded();
-                    self.peers.note_applied(self.state.applied);
-                    self.open_history_gap();
-                    self.note_resized(now);
-                    self.forget_steers();
-                    self.note_removed();
-                    self.apply_annotations();
-                    self.reconcile(now);
-                }
-                Err(error) => self.halt(None, &error),
-            },
+            Input::Restored { snapshot } => self.restore_snapshot(now, &snapshot),
+
+            // The disk.
             Input::Blob { bytes } => {
                 // Before the restart, this gate may have promised to keep it for a pending entry.
                 let hash = self.blobs.insert(bytes);
@@ -263,8 +286,11 @@ impl Gate {
             }
             Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
             Input::Checkpoint { job, kept } => self.read_checkpoint(job, &kept),
+
+            // A tick only triggers the review below.
             Input::Tick => {}
         }
+
         if !self.is_halted {
             self.review(now);
         }
@@ -275,7 +301,7 @@ impl Gate {
     pub fn next_deadline(&self) -> Option<Time> {
         let beat = (!self.peers.is_alone()).then_some(self.sessions.next_beat());
         let review = self.has_work().then_some(self.next_review);
-        let electorate = self.peers.next_review().filter(|_| self.leads());
+        let electorate = if self.leads() { self.peers.next_review() } else { None };
         let blobs = self.blobs.next_deadline();
         [beat, review, self.datacenters.next_deadline(), electorate, blobs]
             .into_iter()
@@ -297,6 +323,7 @@ impl Gate {
     /// Whether this incarnation has a session, which implies that it has applied all earlier
     /// entries.
     #[must_use]
+    // RENAME: has_session
     pub fn takes_part(&self) -> bool {
         self.state.sessions.get(&self.config.node) == Some(&self.config.incarnation)
     }
@@ -315,30 +342,25 @@ impl Gate {
 
     /// The owned jobs that have not ended.
     pub fn active(&self) -> impl Iterator<Item = JobId> + '_ {
-        let ended = |job| self.state.jobs.get(&job).is_none_or(|job| job.ended.is_some());
-        self.owned().map(|(job, _)| job).filter(move |&job| !ended(job))
+        self.owned_jobs.keys().copied().filter(|&job| !self.state.is_over(job))
     }
 
+    /// Sends a message. A message about a job goes through another gate if only that gate reaches
+    /// the manager.
     fn send(&mut self, to: NodeId, message: impl Into<Message>) {
         let message: Message = message.into();
-        let (to, message) = match self.datacenters.detour(to).filter(|_| message.job().is_some()) {
-            Some(gate) => {
-                let message = Box::new(message);
-                (gate, GateToGate::PassDown { to, message }.into())
-            }
-            None => (to, message),
-        };
-        self.outputs.push(Output::Send { to, message });
+        if let Some(relay) = self.datacenters.detour(to)
+            && message.job().is_some()
+        {
+            let message = GateToGate::PassDown { to, message: Box::new(message) }.into();
+            self.outputs.push(Output::Send { to: relay, message });
+        } else {
+            self.outputs.push(Output::Send { to, message });
+        }
     }
 
     fn event(&mut self, event: Event) {
         self.outputs.push(Output::Event(event));
-    }
-
-    fn log_job_ended(&mut self, job: JobId, status: &EndStatus) {
-        let Some(known) = self.state.jobs.get(&job) else { return };
-        let (test, started) = (known.name.clone(), known.started);
-        self.event(Event::JobEnded { job, test, status: status.clone(), started });
     }
 
     fn log_malformed(&mut self, what: &'static str, error: &dyn std::error::Error) {
@@ -368,6 +390,7 @@ impl Gate {
     fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
         self.note_message(now, from);
         let Some(message) = self.pass_up(from, message) else { return };
+
         match message {
             Message::ManagerToGate(message) => self.on_manager_message(now, from, message),
             Message::GateToGate(message) => self.on_gate_message(now, from, message),
@@ -470,146 +493,6 @@ impl Gate {
                 self.fetch_missing_blobs(now);
             }
         }
-    }
-
-    fn on_committed(&mut self, now: Time, index: u64, bytes: &[u8], proposal: Option<ProposalId>) {
-        self.peers.note_founded();
-        if let Some(proposal) = proposal {
-            self.proposals.note_committed(proposal);
-        }
-        let ProposedEntry { by, proposal, entry } = match decode_value(bytes) {
-            Ok(proposed) => proposed,
-            Err(error) => return self.halt(Some(index), &error),
-        };
-        let applied = self.state.apply(index, &entry);
-        self.peers.note_applied(index);
-        if applied == Applied::Changed {
-            self.outputs.push(Output::Decided(audit::decision(index, &entry)));
-        }
-        if by == (self.config.node, self.config.incarnation) {
-            self.proposals.note_own_committed(proposal);
-            self.on_own_committed(proposal, &entry);
-            if let Entry::JobSought { job } = &*entry {
-                self.on_read_barrier(*job);
-            }
-        }
-        self.after_applied(now, &entry, applied);
-    }
-
-    fn after_applied(&mut self, now: Time, entry: &Entry, applied: Applied) {
-        match entry {
-            Entry::SessionOpened { gate, .. } if applied == Applied::Changed => {
-                self.event(Event::SessionOpened { gate: *gate });
-                self.note_contact(now, *gate);
-                self.sync_owned_jobs(now);
-                self.drop_replicas();
-                self.drop_blobs(now);
-            }
-            Entry::SessionEnded { gate, has_left, .. } if applied == Applied::Changed => {
-                self.event(Event::SessionEnded { gate: *gate, has_left: *has_left });
-                self.sync_owned_jobs(now);
-            }
-            Entry::OwnerMoved { .. } if applied == Applied::Changed => self.sync_owned_jobs(now),
-            Entry::JobAccepted { job, key, .. } => {
-                if applied == Applied::Changed {
-                    if self.is_owner(*job) {
-                        self.event(Event::JobAccepted { job: *job });
-                    }
-                    self.sync_owned_jobs(now);
-                    self.fetch_missing_blobs(now);
-                }
-                self.on_accepted(key);
-            }
-            Entry::CancelAsked { job, by, .. } => {
-                if applied == Applied::Changed {
-                    self.add_job_event(now, *job, "stopping", stopped_by(by));
-                }
-                self.on_cancel_committed(*job, None);
-                self.fail_steers(*job);
-            }
-            Entry::WorkflowCancelAsked { job, workflow, by } => {
-                if applied == Applied::Changed {
-                    let text = format!("{by} requested to stop workflow {workflow}");
-                    self.add_job_event(now, *job, "workflow_stopping", text);
-                }
-                self.on_cancel_committed(*job, Some(*workflow));
-            }
-            Entry::Steered { .. } => self.on_steered(now, entry, applied),
-            Entry::Marked(mark) if applied == Applied::Changed => self.on_annotated(mark),
-            Entry::ThresholdBroken { job, expression, .. } if applied == Applied::Changed => {
-                let text = format!("threshold `{expression}` failed, stopping the job");
-                self.add_job_event(now, *job, "threshold_broken", text);
-                self.fail_steers(*job);
-            }
-            Entry::LimitReached { job, .. } if applied == Applied::Changed => {
-                let text =
-                    "the job exceeded its deadline, stopping it in all datacenters".to_owned();
-                self.add_job_event(now, *job, "timed_out", text);
-                self.fail_steers(*job);
-            }
-            Entry::PartMoved { job, part, to, returned, .. } if applied == Applied::Changed => {
-                self.on_part_moved(now, *job, *part, to, returned.is_some());
-            }
-            Entry::PartContinued { job, part, end, to, .. } if applied == Applied::Changed => {
-                self.on_part_end_committed(now, *job, *part, end);
-                self.on_part_continued(now, *job, to);
-            }
-            Entry::PartEnded { job, part, end, .. } if applied == Applied::Changed => {
-                self.on_part_end_committed(now, *job, *part, end);
-            }
-            Entry::JobEnded { job, status, .. } if applied == Applied::Changed => {
-                if self.is_owner(*job) {
-                    self.log_job_ended(*job, status);
-                }
-                self.on_job_end_committed(now, *job);
-                self.fail_steers(*job);
-            }
-            Entry::JobForgotten { job } => {
-                self.results.remove(job);
-                self.owned_jobs.remove(job);
-                self.replicas.forget(*job);
-                if !self.stored.remove(job) && applied == Applied::Changed {
-                    self.open_history_gap();
-                }
-                self.has_forgotten_jobs = true;
-            }
-            Entry::NodeRemoved { node, by, .. } => {
-                if applied == Applied::Changed {
-                    // Not logged again when the ledger is replayed after a restart.
-                    if self.takes_part() {
-                        self.event(Event::NodeRemoved { node: *node, by: by.clone() });
-                    }
-                    self.sync_owned_jobs(now);
-                }
-                self.note_removed();
-                self.note_resized(now);
-            }
-            Entry::Resized { .. } => self.note_resized(now),
-            Entry::HistoryImported { gate, .. } => {
-                if *gate != self.config.node {
-                    self.open_history_gap();
-                }
-            }
-            Entry::SessionOpened { .. }
-            | Entry::SessionEnded { .. }
-            | Entry::OwnerMoved { .. }
-            | Entry::StartAsked { .. }
-            | Entry::PartMoved { .. }
-            | Entry::PartContinued { .. }
-            | Entry::JobStarted { .. }
-            | Entry::ThresholdBroken { .. }
-            | Entry::LimitReached { .. }
-            | Entry::PartEnded { .. }
-            | Entry::JobEnded { .. }
-            | Entry::Marked(_)
-            | Entry::JobSought { .. } => {}
-        }
-    }
-
-    /// Always false while this gate is catching up.
-    fn is_owner(&self, job: JobId) -> bool {
-        let owner = self.state.jobs.get(&job).map(|job| job.gate);
-        self.takes_part() && owner == Some(self.config.node)
     }
 }
 

@@ -89,7 +89,8 @@ impl Gate {
             // Pending proposals may be lost, so they are repeated.
             self.proposals.open.clear();
         }
-        (self.proposals.leader, self.proposals.leads) = (leader, leads);
+        self.proposals.leader = leader;
+        self.proposals.leads = leads;
     }
 
     /// Whether this gate knows enough to pass on the requests of its clients. A spare does too: the
@@ -99,19 +100,21 @@ impl Gate {
         self.takes_part() || (self.is_current() && !is_going)
     }
 
-    /// Proposes an entry, unless one with the same subject is pending.
+    /// Proposes an entry, unless one with the same subject is pending. Does nothing while the
+    /// ledger is unavailable, so callers repeat the proposal until they see its effect.
     pub(crate) fn propose(&mut self, now: Time, subject: ProposalSubject, entry: &Entry) {
         let may_propose = self.may_propose() || matches!(subject, ProposalSubject::Session(_));
-        let leader = self
-            .proposals
-            .leader
-            .filter(|leader| self.proposals.leads || self.peers.is_linked(*leader));
-        let Some(leader) = leader.filter(|_| may_propose) else { return };
+        let Some(leader) = self.proposals.leader else { return };
+        let reaches_leader = self.proposals.leads || self.peers.is_linked(leader);
+        if !may_propose || !reaches_leader {
+            return;
+        }
         if now < self.proposals.backoff_until
             || self.proposals.open.values().any(|(known, _)| *known == subject)
         {
             return;
         }
+
         let proposal = self.proposals.next();
         let by = (self.config.node, self.config.incarnation);
         match encode_value(&ProposedEntry { by, proposal, entry: Cow::Borrowed(entry) }) {
@@ -129,12 +132,12 @@ impl Gate {
 
     /// Passes another gate's proposal to the ledger that this one leads.
     pub(crate) fn on_propose(&mut self, from: NodeId, proposal: ProposalId, entry: Vec<u8>) {
-        let read: Result<ProposedEntry<'_>, _> = decode_value(&entry);
-        let is_allowed = match &read {
-            Ok(read) => {
-                let opens_session = matches!(*read.entry, Entry::SessionOpened { .. });
-                read.by.0 == from
-                    && read.proposal == proposal
+        let decoded: Result<ProposedEntry<'_>, _> = decode_value(&entry);
+        let is_allowed = match &decoded {
+            Ok(decoded) => {
+                let opens_session = matches!(*decoded.entry, Entry::SessionOpened { .. });
+                decoded.by.0 == from
+                    && decoded.proposal == proposal
                     && (!opens_session || self.may_be_active(from))
             }
             Err(error) => {
@@ -146,11 +149,14 @@ impl Gate {
             self.send(from, GateToGate::ProposalRefused { proposal });
             return;
         }
+
+        // Proposal IDs are only unique per gate, so the relayed proposal gets one of this gate's.
         let local = self.proposals.next();
         self.proposals.relayed.insert(local, (from, proposal));
         self.outputs.push(Output::Propose { proposal: local, entry });
     }
 
+    /// Handles a refusal by this node's ledger, and passes it on if another gate made the proposal.
     pub(crate) fn on_refused(&mut self, now: Time, proposal: ProposalId) {
         match self.proposals.relayed.remove(&proposal) {
             Some((from, proposal)) => self.send(from, GateToGate::ProposalRefused { proposal }),
@@ -158,33 +164,30 @@ impl Gate {
         }
     }
 
+    /// Backs off after a refused proposal. Submissions and cancels fail at once, so that their
+    /// clients can retry.
     pub(crate) fn on_proposal_refused(&mut self, now: Time, proposal: ProposalId) {
         self.proposals.backoff_until = now + BACKOFF;
+        let Some((subject, _)) = self.proposals.open.remove(&proposal) else { return };
+
         let why = "the gates have no leader at the moment; try again";
-        match self.proposals.open.remove(&proposal) {
-            Some((ProposalSubject::Submission(key), _)) => {
+        match subject {
+            ProposalSubject::Submission(key) => {
                 self.fail_pending(&key, RequestErrorKind::NotReady, why);
             }
-            Some((
-                ProposalSubject::Job(JobChange::Cancel | JobChange::CancelWorkflow, job, _),
-                _,
-            )) => {
+            ProposalSubject::Job(JobChange::Cancel | JobChange::CancelWorkflow, refused, _) => {
                 self.fail_waiting(
                     RequestErrorKind::NotReady,
                     why,
-                    |awaited| matches!(awaited, Awaited::Stop { job: of, .. } if *of == job),
+                    |awaited| matches!(awaited, Awaited::Stop { job, .. } if *job == refused),
                 );
             }
-            Some((
-                ProposalSubject::Job(..)
-                | ProposalSubject::Session(_)
-                | ProposalSubject::Removal(_)
-                | ProposalSubject::Resize(_)
-                | ProposalSubject::HistoryImport
-                | ProposalSubject::ReadBarrier(_),
-                _,
-            ))
-            | None => {}
+            ProposalSubject::Job(..)
+            | ProposalSubject::Session(_)
+            | ProposalSubject::Removal(_)
+            | ProposalSubject::Resize(_)
+            | ProposalSubject::HistoryImport
+            | ProposalSubject::ReadBarrier(_) => {}
         }
     }
 }

@@ -32,6 +32,7 @@ pub enum Reply {
         otherwise: RequestError,
     },
     /// New events of a job, and its current view.
+    // RENAME: JobUpdate
     News {
         /// New events in order.
         events: Vec<EventRecord>,

@@ -1,4 +1,13 @@
-//! Sessions of active gates. When the session of a lost gate ends, its jobs move to other gates.
+//! Sessions of active gates. Only a gate with a session owns jobs, and when its session ends, its
+//! jobs move to other gates.
+//!
+//! | Change | Proposed by | When |
+//! |---|---|---|
+//! | The session opens | the gate itself | it votes, and has no session |
+//! | It ends normally | the gate itself | it is drained |
+//! | It ends normally | the leader | the gate has lost its vote |
+//! | It ends as a failure | the leader | the gate has had no link for `session_grace` |
+//! | It ends as a failure | the leader | the gate is silent or stuck for `session_silence` |
 
 use std::collections::BTreeMap;
 
@@ -46,9 +55,9 @@ impl Sessions {
 impl Gate {
     /// Restarts the silence timers, except those of gates whose link has already closed.
     pub(crate) fn reset_contacts(&mut self, now: Time) {
-        let since = |gate: &NodeId| {
-            let closed = self.sessions.heard.get(gate).filter(|_| !self.peers.is_linked(*gate));
-            (*gate, closed.copied().unwrap_or(now))
+        let since = |gate: &NodeId| match self.sessions.heard.get(gate) {
+            Some(&closed_at) if !self.peers.is_linked(*gate) => (*gate, closed_at),
+            Some(_) | None => (*gate, now),
         };
         self.sessions.heard = self.state.sessions.keys().map(since).collect();
     }
@@ -58,7 +67,9 @@ impl Gate {
         self.send(gate, status);
         self.note_contact(now, gate);
         self.repair.connect(gate);
-        self.owned_jobs.values_mut().for_each(|owned| owned.replication.connect(gate));
+        for owned in self.owned_jobs.values_mut() {
+            owned.replication.connect(gate);
+        }
     }
 
     pub(crate) fn on_disconnected(&mut self, now: Time, node: NodeId) {
@@ -88,12 +99,18 @@ impl Gate {
             self.outputs.push(Output::Outdated);
         }
         self.peers.on_status(from, status);
+        self.track_lag(now, from);
+    }
+
+    /// Marks a gate as stuck if it lags behind this one and applies no entry for `session_silence`.
+    fn track_lag(&mut self, now: Time, from: NodeId) {
         let applied = self.peers.progress_of(from).map(|progress| progress.applied);
         let Some(applied) = applied.filter(|applied| (1..self.state.applied).contains(applied))
         else {
             self.sessions.behind.remove(&from);
             return;
         };
+
         let fresh = || Lag { applied, since: now, is_stuck: false };
         let behind = self.sessions.behind.entry(from).or_insert_with(fresh);
         if behind.applied != applied {
@@ -138,7 +155,9 @@ impl Gate {
     pub(crate) fn review_sessions(&mut self, now: Time) {
         let wait = self.config.decision_wait;
         self.proposals.forget_late(now, wait);
-        let (gate, incarnation) = (self.config.node, self.config.incarnation);
+
+        let gate = self.config.node;
+        let incarnation = self.config.incarnation;
         if self.is_leaving {
             if self.takes_part() && !self.peers.is_only_voter() {
                 let entry = Entry::SessionEnded { gate, incarnation, has_left: true };
@@ -146,6 +165,7 @@ impl Gate {
             }
             return;
         }
+
         // A spare owns nothing. A removed gate may still lead, until it has lost its vote.
         if !self.takes_part() && self.peers.votes(gate) && !self.state.is_removed(gate) {
             self.propose(
@@ -155,19 +175,29 @@ impl Gate {
             );
             return;
         }
-        if !self.leads() {
-            return;
+
+        if self.leads() {
+            self.end_expired_sessions(now);
         }
-        let gone: Vec<(NodeId, Incarnation)> = (self.state.sessions.iter())
-            .filter(|(gate, _)| **gate != self.config.node)
-            .filter(|(gate, _)| {
-                let timeout = match self.peers.is_linked(**gate) {
-                    true => self.config.session_silence,
-                    false => self.config.session_grace,
-                };
-                let heard = self.sessions.heard.get(gate).copied().unwrap_or_default();
-                now >= heard + timeout || !self.may_be_active(**gate)
-            })
+    }
+
+    /// Whether another gate has been silent for too long, or may no longer be active.
+    fn has_session_expired(&self, now: Time, gate: NodeId) -> bool {
+        let timeout = if self.peers.is_linked(gate) {
+            self.config.session_silence
+        } else {
+            self.config.session_grace
+        };
+        let heard = self.sessions.heard.get(&gate).copied().unwrap_or_default();
+        now >= heard + timeout || !self.may_be_active(gate)
+    }
+
+    fn end_expired_sessions(&mut self, now: Time) {
+        let gone: Vec<(NodeId, Incarnation)> = self
+            .state
+            .sessions
+            .iter()
+            .filter(|(gate, _)| **gate != self.config.node && self.has_session_expired(now, **gate))
             .map(|(&gate, &incarnation)| (gate, incarnation))
             .collect();
         for (gate, incarnation) in gone {
@@ -183,6 +213,8 @@ impl Gate {
         self.leads() && others.into_iter().any(|gate| !self.peers.is_linked(*gate))
     }
 
+    /// Bootstraps the ledger when that is possible, and sends this gate's status to the other gates
+    /// when a heartbeat is due.
     pub(crate) fn send_heartbeats(&mut self, now: Time) {
         if let Some(voters) = self.peers.found() {
             self.outputs.push(Output::Found { voters });
@@ -191,11 +223,13 @@ impl Gate {
             return;
         }
         self.sessions.next_beat = now + self.config.beat;
+
         let is_settled = self.is_ready_for_voter_change();
         self.peers.set_holdings(is_settled, self.history_whole_until());
         if !self.takes_part() {
             self.drop_replicas(); // Voters do this when their session opens.
         }
+
         let peers: Vec<NodeId> = self.peers.linked().collect();
         for peer in peers {
             let status = self.peers.status(peer);

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Delta, Recorder, Sample, WindowFigures};
 use hyperscale_model::{
-    AttemptId, AttemptNumber, ClientId, DatacenterId, DeltaSeq, FailureCause, Outcome, PartId,
-    PartIndex, Role, ShardId, Verdict,
+    AttemptId, AttemptNumber, ClientId, DatacenterId, DeltaSeq, EndStatus, FailureCause, Outcome,
+    PartId, PartIndex, Role, ShardId, Verdict,
 };
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Plan, Secrets, StepIndex, Threshold};
 use hyperscale_results::{EventRecord, Remark};

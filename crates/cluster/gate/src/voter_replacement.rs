@@ -18,27 +18,33 @@ pub(crate) type MissingVoters = BTreeMap<Option<DatacenterId>, BTreeMap<NodeId, 
 struct VoterStatus {
     cluster: Option<DatacenterId>,
     voters: BTreeSet<NodeId>,
-    here: BTreeSet<NodeId>,
+    reachable: BTreeSet<NodeId>,
     has_spare: bool,
 }
 
 impl Gate {
     /// On the leader, proposes to remove voters that have been unreachable for too long.
     pub(crate) fn review_missing_voters(&mut self, now: Time) {
-        let Some(after) = self.config.reap_voters_after.filter(|_| self.leads()) else {
+        let Some(after) = self.config.reap_voters_after else { return };
+        if !self.leads() {
             self.missing_voters.clear();
             return;
-        };
-        for VoterStatus { cluster, voters, here, has_spare } in self.voter_statuses(now) {
-            let missed = self.missing_voters.entry(cluster.clone()).or_default();
-            missed.retain(|node, _| voters.contains(node) && !here.contains(node));
-            for gone in voters.difference(&here) {
-                missed.entry(*gone).or_insert(now);
+        }
+
+        for VoterStatus { cluster, voters, reachable, has_spare } in self.voter_statuses(now) {
+            let missing_since = self.missing_voters.entry(cluster.clone()).or_default();
+            missing_since.retain(|node, _| voters.contains(node) && !reachable.contains(node));
+            for gone in voters.difference(&reachable) {
+                missing_since.entry(*gone).or_insert(now);
             }
+
             // One at a time: the previous voter must be replaced first.
             let is_changing = voters.iter().any(|voter| self.state.is_removed(*voter));
-            let over = missed.iter().find(|(_, since)| now >= **since + after);
-            if let (Some((&node, &since)), true, false) = (over, has_spare, is_changing) {
+            let overdue = missing_since.iter().find(|(_, since)| now >= **since + after);
+            if let Some((&node, &since)) = overdue
+                && has_spare
+                && !is_changing
+            {
                 let by =
                     format!("reap_voters_after: unreachable for {} s", now.since(since).as_secs());
                 let entry = self.removal(node, cluster, by);
@@ -54,26 +60,27 @@ impl Gate {
         let gates = VoterStatus {
             cluster: None,
             voters: electorate.voters.clone(),
-            here: own.chain(self.peers.linked()).collect(),
+            reachable: own.chain(self.peers.linked()).collect(),
             has_spare: electorate
                 .learners
                 .iter()
                 .any(|(node, has_caught_up)| *has_caught_up && self.peers.is_linked(*node)),
         };
+
         let datacenters = self.datacenters.statuses(now).filter(|(_, is_fresh, status)| {
             // Only the leader knows which managers are reachable.
             *is_fresh && status.leading.is_some()
         });
         let datacenters = datacenters.map(|(datacenter, _, status)| {
             let managers = status.nodes.iter().filter(|node| node.role == Role::Manager);
-            let here: BTreeSet<NodeId> = managers.map(|node| node.node).collect();
-            let has_spare = here
+            let reachable: BTreeSet<NodeId> = managers.map(|node| node.node).collect();
+            let has_spare = reachable
                 .iter()
                 .any(|node| !status.voters.contains(node) && !self.state.is_removed(*node));
             VoterStatus {
                 cluster: Some(datacenter.clone()),
                 voters: status.voters.clone(),
-                here,
+                reachable,
                 has_spare,
             }
         });

@@ -1,0 +1,219 @@
+//! The local effects of committed entries and snapshots: events, takeovers, and responses.
+//!
+//! The replicated state changes in the same way on all gates. The effects in this module depend on
+//! the jobs that this gate owns, and on the clients that wait here.
+
+use hyperscale_model::{EndStatus, JobId, ProposalId, Time};
+use hyperscale_results::stopped_by;
+use hyperscale_wire::decode_value;
+
+use crate::io::{Event, Output};
+use crate::state::{Applied, Entry};
+use crate::{Gate, ProposedEntry, audit};
+
+impl Gate {
+    /// Applies a committed entry to the state, and carries out its effects on this gate.
+    pub(crate) fn on_committed(
+        &mut self,
+        now: Time,
+        index: u64,
+        bytes: &[u8],
+        proposal: Option<ProposalId>,
+    ) {
+        self.peers.note_founded();
+        if let Some(proposal) = proposal {
+            self.proposals.note_committed(proposal);
+        }
+
+        let ProposedEntry { by, proposal, entry } = match decode_value(bytes) {
+            Ok(proposed) => proposed,
+            Err(error) => return self.halt(Some(index), &error),
+        };
+        let applied = self.state.apply(index, &entry);
+        self.peers.note_applied(index);
+        if applied == Applied::Changed {
+            self.outputs.push(Output::Decided(audit::decision(index, &entry)));
+        }
+
+        if by == (self.config.node, self.config.incarnation) {
+            self.proposals.note_own_committed(proposal);
+            self.on_own_committed(proposal, &entry);
+            if let Entry::ReadBarrier { job } = &*entry {
+                self.on_read_barrier(*job);
+            }
+        }
+
+        if applied == Applied::Changed {
+            self.on_state_changed(now, &entry);
+        }
+        self.on_entry_decided(now, &entry, applied);
+    }
+
+    /// Reacts to an entry that has changed the state.
+    fn on_state_changed(&mut self, now: Time, entry: &Entry) {
+        match entry {
+            // Entries that can change which jobs this gate owns.
+            Entry::SessionOpened { gate, .. } => {
+                self.event(Event::SessionOpened { gate: *gate });
+                self.note_contact(now, *gate);
+                self.sync_owned_jobs(now);
+                self.drop_replicas();
+                self.drop_blobs(now);
+            }
+            Entry::SessionEnded { gate, has_left, .. } => {
+                self.event(Event::SessionEnded { gate: *gate, has_left: *has_left });
+                self.sync_owned_jobs(now);
+            }
+            Entry::OwnerMoved { .. } => self.sync_owned_jobs(now),
+
+            Entry::JobAccepted { job, .. } => {
+                if self.is_owner(*job) {
+                    self.event(Event::JobAccepted { job: *job });
+                }
+                self.sync_owned_jobs(now);
+                self.fetch_missing_blobs(now);
+            }
+            Entry::NodeRemoved { node, by, .. } => {
+                // The removal is not logged again when the ledger is replayed after a restart.
+                if self.takes_part() {
+                    self.event(Event::NodeRemoved { node: *node, by: by.clone() });
+                }
+                self.sync_owned_jobs(now);
+            }
+
+            // Entries that stop load.
+            Entry::CancelAsked { job, by, .. } => {
+                self.add_job_event(now, *job, "stopping", stopped_by(by))
+            }
+            Entry::WorkflowCancelAsked { job, workflow, by } => {
+                let text = format!("{by} requested to stop workflow {workflow}");
+                self.add_job_event(now, *job, "workflow_stopping", text);
+            }
+            Entry::ThresholdFailed { job, expression, .. } => {
+                let text = format!("threshold `{expression}` failed, stopping the job");
+                self.add_job_event(now, *job, "threshold_broken", text);
+                self.fail_steers(*job);
+            }
+            Entry::LimitReached { job, .. } => {
+                let text =
+                    "the job exceeded its deadline, stopping it in all datacenters".to_owned();
+                self.add_job_event(now, *job, "timed_out", text);
+                self.fail_steers(*job);
+            }
+
+            // Entries that end a part or a job.
+            Entry::PartMoved { job, part, to, returned, .. } => {
+                self.on_part_moved(now, *job, *part, to, returned.is_some());
+            }
+            Entry::PartContinued { job, part, end, to, .. } => {
+                self.on_part_end_committed(now, *job, *part, end);
+                self.on_part_continued(now, *job, to);
+            }
+            Entry::PartEnded { job, part, end, .. } => {
+                self.on_part_end_committed(now, *job, *part, end);
+            }
+            Entry::JobEnded { job, status, .. } => {
+                if self.is_owner(*job) {
+                    self.log_job_ended(*job, status);
+                }
+                self.on_job_end_committed(now, *job);
+                self.fail_steers(*job);
+            }
+
+            Entry::Steered { job, base, steer } => self.on_steered(now, *job, *base, steer),
+            Entry::Marked(mark) => self.on_annotated(mark),
+            Entry::StartAsked { .. }
+            | Entry::JobStarted { .. }
+            | Entry::JobForgotten { .. }
+            | Entry::ReadBarrier { .. }
+            | Entry::Resized { .. }
+            | Entry::HistoryImported { .. } => {}
+        }
+    }
+
+    /// Reacts to an entry even if the state has ignored it. For example, a client whose cancel lost
+    /// the race against another cancel still needs a response.
+    fn on_entry_decided(&mut self, now: Time, entry: &Entry, applied: Applied) {
+        match entry {
+            Entry::JobAccepted { key, .. } => self.on_accepted(key),
+            Entry::CancelAsked { job, .. } => {
+                self.on_cancel_committed(*job, None);
+                self.fail_steers(*job);
+            }
+            Entry::WorkflowCancelAsked { job, workflow, .. } => {
+                self.on_cancel_committed(*job, Some(*workflow));
+            }
+            Entry::JobForgotten { job } => self.on_job_forgotten(*job, applied),
+            Entry::NodeRemoved { .. } => {
+                self.note_removed();
+                self.note_resized(now);
+            }
+            Entry::Resized { .. } => self.note_resized(now),
+            Entry::HistoryImported { gate, .. } => {
+                if *gate != self.config.node {
+                    self.open_history_gap();
+                }
+            }
+
+            Entry::SessionOpened { .. }
+            | Entry::SessionEnded { .. }
+            | Entry::OwnerMoved { .. }
+            | Entry::StartAsked { .. }
+            | Entry::PartMoved { .. }
+            | Entry::PartContinued { .. }
+            | Entry::JobStarted { .. }
+            | Entry::Steered { .. }
+            | Entry::ThresholdFailed { .. }
+            | Entry::LimitReached { .. }
+            | Entry::PartEnded { .. }
+            | Entry::JobEnded { .. }
+            | Entry::Marked(_)
+            | Entry::ReadBarrier { .. } => {}
+        }
+    }
+
+    fn on_job_forgotten(&mut self, job: JobId, applied: Applied) {
+        self.results.remove(&job);
+        self.owned_jobs.remove(&job);
+        self.replicas.forget(job);
+
+        // A result that has not arrived by now can only come from another gate's history.
+        if !self.stored.remove(&job) && applied == Applied::Changed {
+            self.open_history_gap();
+        }
+        self.has_forgotten_jobs = true;
+    }
+
+    fn log_job_ended(&mut self, job: JobId, status: &EndStatus) {
+        let Some(state) = self.state.jobs.get(&job) else { return };
+        self.event(Event::JobEnded {
+            job,
+            test: state.name.clone(),
+            status: status.clone(),
+            started: state.started,
+        });
+    }
+
+    /// Whether the ledger assigns a job to this gate. Always false while this gate is catching up.
+    fn is_owner(&self, job: JobId) -> bool {
+        let owner = self.state.jobs.get(&job).map(|job| job.gate);
+        self.takes_part() && owner == Some(self.config.node)
+    }
+
+    /// Replaces the state by a snapshot, and catches up on the effects of the skipped entries.
+    pub(crate) fn restore_snapshot(&mut self, now: Time, snapshot: &[u8]) {
+        self.state = match decode_value(snapshot) {
+            Ok(state) => state,
+            Err(error) => return self.halt(None, &error),
+        };
+        self.peers.note_founded();
+        self.peers.note_applied(self.state.applied);
+
+        self.open_history_gap();
+        self.note_resized(now);
+        self.forget_steers();
+        self.note_removed();
+        self.apply_annotations();
+        self.reconcile(now);
+    }
+}

@@ -1,0 +1,66 @@
+//! The review, which runs after every input and drives all work of the gate.
+//!
+//! Each step compares what should be the case with what is known, and sends or proposes the
+//! difference. The steps keep their own timers, so it is harmless to run them often.
+
+use hyperscale_model::{JobId, NodeId, Time};
+use hyperscale_wire::Message;
+
+use crate::Gate;
+
+impl Gate {
+    /// Whether a timed review is needed.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.owned_jobs.is_empty()
+            || !self.state.jobs.is_empty()
+            || self.has_forgotten_jobs
+            || !self.pending.is_empty()
+            || !self.waiting.is_empty()
+            || (self.proposals.leader().is_some() && !self.takes_part())
+            || self.has_unlinked_session()
+    }
+
+    /// Sends and proposes whatever is missing.
+    pub(crate) fn review(&mut self, now: Time) {
+        self.send_heartbeats(now);
+        self.review_datacenters(now);
+        self.review_sessions(now);
+        self.review_missing_voters(now);
+        self.review_electorate(now);
+
+        self.review_takeovers(now);
+        let jobs: Vec<JobId> = self.owned_jobs.keys().copied().collect();
+        for job in &jobs {
+            self.checkpoint(now, *job);
+            self.review_replicas(now, *job);
+            self.review_job(now, *job);
+        }
+
+        self.review_pending(now);
+        self.review_waiting(now);
+        self.review_unknown(now);
+
+        self.keep_results();
+        self.review_history(now);
+        self.drop_ended_jobs(now);
+        self.forget_old_jobs(now);
+
+        // Finding unused blobs visits all jobs, so forgotten jobs share one pass per timed review.
+        let has_forgotten_jobs =
+            self.next_review <= now && std::mem::take(&mut self.has_forgotten_jobs);
+        if has_forgotten_jobs || self.peers.has_expired(now) {
+            self.drop_blobs(now);
+        }
+        self.blobs.tick(now);
+        let blob_requests: Vec<(NodeId, Message)> = self.blobs.drain().collect();
+        for (to, message) in blob_requests {
+            self.send(to, message);
+        }
+
+        let intervals = [self.config.push, self.config.evaluation_interval, self.config.checkpoint];
+        let interval = intervals.into_iter().min().unwrap_or(self.config.resend);
+        if self.next_review <= now {
+            self.next_review = now + interval;
+        }
+    }
+}
