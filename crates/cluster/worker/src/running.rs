@@ -257,7 +257,9 @@ impl Worker {
         let end = end_with_cause(attempt, end);
         let (end, published) = match check_published(&Context::default(), &published) {
             Ok(()) => (end, published),
-            Err(message) => (AttemptEnd::Aborted { message, abort: None }, BTreeMap::new()),
+            Err(error) => {
+                (AttemptEnd::Aborted { message: error.to_string(), abort: None }, BTreeMap::new())
+            }
         };
         self.outputs.push(Output::Event(Event::AttemptEnded { attempt: id, end: end.clone() }));
 
