@@ -97,8 +97,9 @@ impl Outbox {
             return;
         }
 
-        self.seal();
         for piece in split(stats) {
+            // Only the newest delta is ever sealed later, so no other may stay open.
+            self.seal();
             let delta = self.next_delta(attempt, window, piece);
             self.waiting.push_back(Entry {
                 delta,
@@ -270,4 +271,27 @@ fn split(mut stats: WindowFigures) -> Vec<WindowFigures> {
     let mut pieces = split(stats);
     pieces.extend(split(rest));
     pieces
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_pieces_of_a_large_window_are_sent_under_backpressure() {
+        let mut window = WindowFigures::default();
+        let step_count = u16::try_from(3 * BUCKETS_MAX / BUCKETS_PER_STEP).unwrap();
+        window.figures.steps = (0..step_count)
+            .map(|index| (hyperscale_metrics::StepIndex(index), Default::default()))
+            .collect();
+        let mut outbox = Outbox::default();
+
+        outbox.push(crate::tests::attempt(1), 0, window, 4);
+        outbox.seal();
+
+        let sent = outbox.due(Time::ZERO, Duration::from_secs(2));
+        let sent_steps: usize = sent.iter().map(|delta| delta.figures.figures.steps.len()).sum();
+        assert!(outbox.last() > DeltaSeq(1), "the window was split");
+        assert_eq!(sent_steps, usize::from(step_count));
+    }
 }

@@ -33,7 +33,7 @@ fn plan() -> Plan {
     Plan { steps: Vec::new(), ..hyperscale_testkit::plan(vec![workflow]) }
 }
 
-fn attempt(number: u32) -> AttemptId {
+pub(crate) fn attempt(number: u32) -> AttemptId {
     let shard = ShardId {
         job: JobId::from_parts(1, 1),
         part: Default::default(),
