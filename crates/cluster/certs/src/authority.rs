@@ -188,6 +188,11 @@ pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError
         Err(error) => return Err(disk(&path, "cannot read the file")(error)),
     };
 
+    // An operator may have edited the list, and left its last line open.
+    if !list.is_empty() && !list.ends_with('\n') {
+        list.push('\n');
+    }
+
     // Nodes only read the fingerprint. The path tells operators which certificate it was.
     list.push_str(&format!("{} {}\n", fingerprint(&leaf), certificate.display()));
     write_text(&path, &list)?;
@@ -217,4 +222,23 @@ fn write_secret(path: &Path, text: &str) -> Result<(), CertError> {
         fs::rename(&temporary, path)
     };
     write().map_err(disk(path, "cannot write the key"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revocation_gets_its_own_line_in_a_list_without_a_final_newline() {
+        let directory = tempfile::tempdir().unwrap();
+        let ca = directory.path();
+        make_authority(ca, "test").unwrap();
+        fs::write(ca.join(REVOKED_FILE), "# edited by hand").unwrap();
+
+        let list = revoke(ca, &ca.join("ca.pem")).unwrap();
+
+        let text = fs::read_to_string(list).unwrap();
+        assert_eq!(text.lines().next(), Some("# edited by hand"));
+        assert_eq!(text.lines().count(), 2);
+    }
 }

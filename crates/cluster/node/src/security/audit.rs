@@ -7,6 +7,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub(crate) struct Trail {
     bytes: u64,
     /// The ledger index of the last line.
     last: u64,
+    /// A crash has left the last line unfinished, so the next decision must start a new one.
+    has_torn_line: bool,
 }
 
 /// A role's audit log. Without a data directory, it writes nothing.
@@ -73,7 +76,11 @@ impl Trail {
         let last = last_index(&path)?.max(last_index(&rotated(&path))?);
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
         let bytes = file.metadata()?.len();
-        Ok(Self { path, file, bytes, last })
+        let mut last_byte = [b'\n'];
+        if let Some(offset) = bytes.checked_sub(1) {
+            File::open(&path)?.read_exact_at(&mut last_byte, offset)?;
+        }
+        Ok(Self { path, file, bytes, last, has_torn_line: last_byte != [b'\n'] })
     }
 
     /// Appends a decision, unless it was written before.
@@ -86,11 +93,16 @@ impl Trail {
             fs::rename(&self.path, rotated(&self.path))?;
             self.file = OpenOptions::new().create(true).append(true).open(&self.path)?;
             self.bytes = 0;
+            self.has_torn_line = false;
         }
 
         let mut line = serde_json::to_vec(&Line { format: 1, at_ms: at.0, decision })?;
         line.push(b'\n');
+        if self.has_torn_line {
+            line.insert(0, b'\n');
+        }
         self.file.write_all(&line)?;
+        self.has_torn_line = false;
         self.bytes += line.len() as u64;
         self.last = decision.index;
         Ok(())
@@ -154,5 +166,17 @@ mod tests {
 
         assert_eq!(lines(&rotated(&path)), [1]);
         assert_eq!(fs::read(&path).unwrap(), b"{\"at_ms\":3,\"ind", "it was there");
+    }
+
+    #[test]
+    fn a_decision_after_a_torn_line_can_be_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("gate-audit.jsonl");
+        fs::write(&path, b"{\"at_ms\":3,\"ind").unwrap();
+
+        let mut trail = Trail::open(path.clone()).unwrap();
+        trail.add(WallTime(4), &Decision::new(7, "job_ended")).unwrap();
+
+        assert_eq!(last_index(&path).unwrap(), 7);
     }
 }
