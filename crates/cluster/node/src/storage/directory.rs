@@ -32,7 +32,7 @@ use crate::error::{NodeError, disk, ledger_error};
 use crate::random::fill;
 use crate::security::audit::Trail;
 use crate::storage::checkpoints::Checkpoints;
-use crate::storage::files::{put, remove};
+use crate::storage::files::{put, put_secret, remove};
 use crate::storage::identity::{Identity, IdentityFile, Version, read_identity, write_identity};
 use crate::storage::mapped::map;
 use crate::storage::migration::{DATA_FORMAT, migrate};
@@ -194,7 +194,7 @@ impl Storage {
             }),
             // The first start keeps the random key.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                put(&path, &key)?;
+                put_secret(&path, &key)?;
                 Ok(key)
             }
             Err(error) => Err(disk(&path, "cannot read the file")(error)),
@@ -478,5 +478,16 @@ mod tests {
             fs::write(directory.path().join("manager-gossip.json"), damaged).unwrap();
             assert_eq!(storage.gossip_incarnation("manager").unwrap(), Incarnation::NONE);
         }
+    }
+
+    #[test]
+    fn only_its_owner_can_read_the_secret_key() {
+        use std::os::unix::fs::MetadataExt as _;
+        let directory = tempfile::tempdir().unwrap();
+
+        Storage::at(directory.path()).unwrap().secret_key().unwrap();
+
+        let mode = fs::metadata(directory.path().join("secret.key")).unwrap().mode();
+        assert_eq!(mode & 0o777, 0o600);
     }
 }
