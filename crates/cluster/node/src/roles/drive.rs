@@ -97,6 +97,7 @@ async fn run_loop<H: Host>(
 ) -> Result<(), NodeError> {
     let clock = observer.clock();
     let mut last_health = None;
+    let mut pending_tick: Option<Time> = None;
 
     loop {
         if host.flush(clock.now())? == Progress::Left {
@@ -120,6 +121,10 @@ async fn run_loop<H: Host>(
         let latest = now + REPORT_EVERY;
         let deadline = host.next_deadline().map_or(latest, |at| at.clamp(earliest, latest));
 
+        // An input may bring the tick forward, but a stream of inputs must not keep postponing it.
+        let deadline = pending_tick.map_or(deadline, |pending| pending.min(deadline));
+        pending_tick = Some(deadline);
+
         tokio::select! {
             Some(event) = links.recv() => {
                 host.on_link(clock.now(), event);
@@ -129,7 +134,10 @@ async fn run_loop<H: Host>(
                 }
             }
             Some(command) = commands.recv() => host.on_command(clock.now(), command),
-            () = clock.sleep_until(Some(deadline)) => host.tick(clock.now()),
+            () = clock.sleep_until(Some(deadline)) => {
+                pending_tick = None;
+                host.tick(clock.now());
+            }
         }
     }
 }
@@ -138,5 +146,64 @@ async fn run_loop<H: Host>(
 pub(crate) async fn deliver<T>(commands: &mpsc::Sender<T>, command: T) {
     if commands.send(command).await.is_err() {
         tracing::debug!("role already ended");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A role that is always due, and always has another command until it has ticked.
+    struct BusyRole {
+        commands: mpsc::Sender<()>,
+        commands_left: u32,
+        has_ticked: bool,
+    }
+
+    impl Host for BusyRole {
+        type Command = ();
+        const ROLE: Role = Role::Worker;
+
+        fn on_link(&mut self, _: Time, _: LinkEvent) {}
+
+        fn on_command(&mut self, _: Time, (): ()) {
+            self.commands_left -= 1;
+            self.commands.try_send(()).unwrap();
+        }
+
+        fn tick(&mut self, _: Time) {
+            self.has_ticked = true;
+        }
+
+        fn next_deadline(&self) -> Option<Time> {
+            Some(Time::ZERO)
+        }
+
+        fn flush(&mut self, _: Time) -> Result<Progress, NodeError> {
+            let is_done = self.has_ticked || self.commands_left == 0;
+            Ok(if is_done { Progress::Left } else { Progress::Running })
+        }
+
+        fn report(&mut self, _: Time) -> HealthReport {
+            HealthReport::STARTING
+        }
+
+        fn on_health(&mut self, _: Time, _: hyperscale_model::OwnHealth) {}
+
+        fn unfinished_work(&self) -> Vec<UnfinishedWork> {
+            Vec::new()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stream_of_inputs_does_not_prevent_ticks() {
+        let (sender, commands) = mpsc::channel(1);
+        let (_link_sender, links) = mpsc::channel(1);
+        sender.try_send(()).unwrap();
+        let mut role = BusyRole { commands: sender, commands_left: 20_000, has_ticked: false };
+
+        drive(&mut role, &Observer::start(), links, commands).await.unwrap();
+
+        assert!(role.has_ticked);
     }
 }
