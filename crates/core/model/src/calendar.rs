@@ -133,7 +133,7 @@ pub fn parse_instant(text: &str) -> Option<u64> {
     let (fraction, zone) = rest.split_at(zone_start);
 
     // The fraction of a second is padded or truncated to three digits.
-    let fraction = fraction.strip_prefix('.').unwrap_or_default();
+    let fraction = if fraction.is_empty() { fraction } else { fraction.strip_prefix('.')? };
     let millis = format!("{fraction:0<3}").get(..3)?.parse::<i64>().ok()?;
 
     let local_seconds = parse_date(date)? * 86_400 + parse_time_of_day(time)?;
@@ -171,9 +171,9 @@ fn parse_zone_minutes(zone: &str) -> Option<i64> {
         _ => return None,
     };
 
-    let hours: i64 = zone.get(1..3)?.parse().ok()?;
-    let minutes: i64 = zone.get(4..6)?.parse().ok()?;
-    Some(sign * (hours * 60 + minutes))
+    let (hours, _) = take_digits(zone.get(1..)?, 2)?;
+    let (minutes, _) = take_digits(zone.get(4..)?, 2)?;
+    (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes))
 }
 
 /// Returns the number in the first `count` bytes, which must be digits, and the remaining text.
@@ -201,9 +201,16 @@ mod tests {
     fn parses_rfc_3339_and_rejects_invalid_dates() {
         assert_eq!(parse_instant("2000-02-29T00:00:00.123Z"), Some(951_782_400_123));
         assert_eq!(parse_instant("2000-02-29T02:00:00+02:00"), Some(951_782_400_000));
-        for text in
-            ["", "2000-02-30T00:00:00Z", "2000-02-28", "2000-02-28T24:00:00Z", "é000-02-28T"]
-        {
+        for text in [
+            "",
+            "2000-02-30T00:00:00Z",
+            "2000-02-28",
+            "2000-02-28T24:00:00Z",
+            "é000-02-28T",
+            "2000-02-28T00:00:00123Z",
+            "2000-02-28T00:00:00+99:99",
+            "2000-02-28T00:00:00+-1:00",
+        ] {
             assert_eq!(parse_instant(text), None, "{text} was taken for an instant");
         }
     }
