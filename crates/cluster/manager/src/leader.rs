@@ -5,9 +5,10 @@
 //! everything that was lost or unfinished.
 
 mod committed;
+mod datacenter_sync;
 mod dispatch;
+mod exit_confirmation;
 mod handover;
-mod inquest;
 mod leases;
 mod moves;
 mod progress;
@@ -16,7 +17,6 @@ mod reports;
 mod schedule;
 mod successor;
 mod supply;
-mod together;
 mod workflows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,11 +33,11 @@ use hyperscale_wire::{
     AttemptSummary, LoadCause, ManagerToWorker, RefuseAttempt, StopMode, StopReason, Usage,
 };
 
+use self::datacenter_sync::PendingStart;
 use self::dispatch::placed_by;
 use self::moves::Move;
 use self::queue::{Allocator, CoreDemand};
 use self::supply::{DrawState, SupplyState};
-use self::together::Rendezvous;
 use crate::forecast::Wait;
 use crate::relay::Relay;
 use crate::state::{Attempt, CloseReason, Closed, Entry, State};
@@ -65,9 +65,9 @@ pub(crate) struct Leading {
     /// The ledger refused a proposal. It would refuse others too, so none is made until the next
     /// input.
     pub(crate) is_refused: bool,
-    pub(crate) live: BTreeMap<AttemptId, AttemptState>,
+    pub(crate) live_attempts: BTreeMap<AttemptId, LiveAttempt>,
     /// Job clocks, from this leader's own start of a part or from worker reports.
-    pub(crate) job_times: BTreeMap<PartId, JobClock>,
+    pub(crate) job_clocks: BTreeMap<PartId, JobClock>,
     /// Pending proposals with their subjects and the cores that they assign. An attempt that shares
     /// cores counts as zero.
     proposed: BTreeMap<ProposalId, (ProposalSubject, Vec<(NodeId, u32)>)>,
@@ -104,7 +104,7 @@ pub(crate) struct Leading {
     /// Time of the last inquiries about workers without a link.
     inquired: Time,
     supplies: BTreeMap<PartId, SupplyState>,
-    rendezvous: BTreeMap<(PartId, WorkflowIndex), Rendezvous>,
+    pending_starts: BTreeMap<(PartId, WorkflowIndex), PendingStart>,
     /// The parts that their owners have offered since this leader last had no majority for long.
     /// The others may have moved to another datacenter.
     pub(crate) offered: BTreeSet<PartId>,
@@ -114,7 +114,7 @@ pub(crate) struct Leading {
 
 /// State of an attempt that is not in the ledger.
 #[derive(Debug)]
-pub(crate) struct AttemptState {
+pub(crate) struct LiveAttempt {
     pub(crate) is_accepted: bool,
     pub(crate) refusal: Option<RefuseAttempt>,
     pub(crate) ended: Option<AttemptSummary>,
@@ -137,7 +137,7 @@ pub(crate) struct AttemptState {
     draws: DrawState,
 }
 
-impl AttemptState {
+impl LiveAttempt {
     fn new(relay: Relay) -> Self {
         Self {
             is_accepted: false,
@@ -181,7 +181,7 @@ enum ProposalSubject {
     Rows(AttemptId),
     Split(AttemptId),
     Extension(PartId),
-    Stock(PartId, usize),
+    WorkPool(PartId, usize),
 }
 
 impl ProposalSubject {
@@ -208,8 +208,8 @@ impl ProposalSubject {
             Entry::RowsLeased { attempt, .. }
             | Entry::Drawn { attempt, .. }
             | Entry::TakenBack { attempt, .. } => Self::Rows(*attempt),
-            Entry::Ceded { part, stock, .. } | Entry::Received { part, stock, .. } => {
-                Self::Stock(*part, *stock)
+            Entry::Ceded { part, work_pool, .. } | Entry::Received { part, work_pool, .. } => {
+                Self::WorkPool(*part, *work_pool)
             }
             Entry::ShardSplit { after, .. } => Self::Split(*after),
             Entry::DeadlineExtended { part, .. } | Entry::DeadlineAligned { part, .. } => {
@@ -226,10 +226,10 @@ impl Leading {
             since,
             confirmed_until,
             is_refused: false,
-            live: (state.open_attempts())
-                .map(|(attempt, _)| (attempt, AttemptState::new(Relay::inherited())))
+            live_attempts: (state.open_attempts())
+                .map(|(attempt, _)| (attempt, LiveAttempt::new(Relay::inherited())))
                 .collect(),
-            job_times: BTreeMap::new(),
+            job_clocks: BTreeMap::new(),
             proposed: BTreeMap::new(),
             subjects: BTreeSet::new(),
             reserved: BTreeMap::new(),
@@ -249,7 +249,7 @@ impl Leading {
             breakers: Breakers::new(BreakerConfig::DEFAULT),
             inquired: Time::ZERO,
             supplies: BTreeMap::new(),
-            rendezvous: BTreeMap::new(),
+            pending_starts: BTreeMap::new(),
             offered: BTreeSet::new(),
             alarm: Alarm::new(ALARM_AFTER),
         }
@@ -261,7 +261,8 @@ impl Leading {
         let is_new = self.subjects.insert(about);
         if is_new {
             let given = placed_by(entry).iter();
-            let given = given.map(|it| (it.worker, if it.beside.is_none() { it.cores } else { 0 }));
+            let given = given
+                .map(|it| (it.worker, if it.shared_allocation.is_none() { it.cores } else { 0 }));
             self.proposed.insert(proposal, (about, given.collect()));
             self.reserve(proposal);
         }
@@ -308,13 +309,15 @@ impl Leading {
         if last == DeltaSeq::NONE {
             return true;
         }
-        let live =
-            self.live.entry(attempt).or_insert_with(|| AttemptState::new(Relay::inherited()));
+        let live = self
+            .live_attempts
+            .entry(attempt)
+            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
         live.relay.has_counted(last)
     }
 
     pub(crate) fn on_gate_connected(&mut self) {
-        self.live.values_mut().for_each(|live| live.relay.resend_all());
+        self.live_attempts.values_mut().for_each(|live| live.relay.resend_all());
         self.end_sends.clear();
         self.next_report = Time::ZERO;
     }
@@ -332,8 +335,8 @@ impl Manager {
         }
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         for (attempt, _) in self.state.open_attempts_of(part) {
-            let live = leading.live.entry(attempt);
-            live.or_insert_with(|| AttemptState::new(Relay::inherited())).relay.abandon();
+            let live = leading.live_attempts.entry(attempt);
+            live.or_insert_with(|| LiveAttempt::new(Relay::inherited())).relay.abandon();
         }
     }
 
@@ -343,13 +346,13 @@ impl Manager {
         &mut self,
         worker: NodeId,
         attempt: AttemptId,
-    ) -> Option<&mut AttemptState> {
+    ) -> Option<&mut LiveAttempt> {
         let known = self.state.attempt(attempt)?;
         if known.worker != worker || known.closed.is_some() {
             return None;
         }
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
-        leading.live.get_mut(&attempt)
+        leading.live_attempts.get_mut(&attempt)
     }
 
     pub(crate) fn on_attempt_ended(
@@ -379,19 +382,19 @@ impl Manager {
     }
 
     /// Drops the state and blobs that only this part needed.
-    pub(crate) fn forget(&mut self, now: Time, part: PartId) {
+    pub(crate) fn forget_part(&mut self, now: Time, part: PartId) {
         self.secrets.remove(&part);
         let is_live = |job: &JobId| self.state.parts.keys().any(|part| part.job == *job);
         self.routes.retain(|job, _| is_live(job));
         if let Leadership::Leading(leading) = &mut self.leadership {
-            leading.live.retain(|attempt, _| attempt.shard.part_id() != part);
+            leading.live_attempts.retain(|attempt, _| attempt.shard.part_id() != part);
             leading.late.retain(|attempt, _| attempt.shard.part_id() != part);
             leading.end_sends.remove(&part);
             leading.resuming.remove(&part);
             leading.supplies.remove(&part);
-            leading.rendezvous.retain(|(of, _), _| *of != part);
+            leading.pending_starts.retain(|(of, _), _| *of != part);
             leading.offered.remove(&part);
-            leading.job_times.remove(&part);
+            leading.job_clocks.remove(&part);
         }
         self.drop_blobs(now);
     }
@@ -417,7 +420,7 @@ impl Manager {
 
     /// The time by which an attempt has certainly stopped sending load, unless its lease is
     /// renewed.
-    fn safe_at(&self, leading: &Leading, attempt: &Attempt) -> Option<Time> {
+    fn lease_expired_at(&self, leading: &Leading, attempt: &Attempt) -> Option<Time> {
         let (lease, view) = (self.config.execution_lease, self.workers.get(&attempt.worker));
         let granted = view.and_then(|view| view.last_granted).unwrap_or(leading.since);
         // The previous leader may have granted a lease until shortly after this one took over, and
@@ -456,7 +459,7 @@ impl Manager {
     }
 
     /// Runs a review: proposes or sends whatever is missing.
-    pub(crate) fn lead(&mut self, now: Time) {
+    pub(crate) fn review(&mut self, now: Time) {
         let Leadership::Leading(leading) = &self.leadership else { return };
         let earliest = leading.reviewed + self.review_gap(leading);
         let Leadership::Leading(leading) = &mut self.leadership else { return };
@@ -472,7 +475,7 @@ impl Manager {
         let is_confirmed = now < leading.confirmed_until;
         let mut allocator = (!is_placing).then(Allocator::default);
         self.announce_to_workers(now);
-        self.inquire(now);
+        self.inquire_about_exits(now);
         let parts: Vec<PartId> = self.state.parts.keys().copied().collect();
         for part in parts {
             self.close_attempts(now, part);
@@ -486,7 +489,7 @@ impl Manager {
                 leading.unserved = allocator.unserved;
             }
         }
-        self.send_upward(now);
+        self.send_to_gates(now);
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         leading.reviewed = now;
         let Leadership::Leading(leading) = &self.leadership else { return };
@@ -501,8 +504,8 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return };
         let mut closing = Vec::new();
         for (id, attempt) in self.state.open_attempts_of(part) {
-            let Some(live) = leading.live.get(&id) else { continue };
-            let lost = self.loss_of(now, leading, attempt, live);
+            let Some(live) = leading.live_attempts.get(&id) else { continue };
+            let lost = self.loss_cause(now, leading, attempt, live);
             let why = match (&live.refusal, &live.ended, lost) {
                 (Some(why), ..) => CloseReason::Refused(why.clone()),
                 (None, Some(end), _) if live.relay.has_all(end.last_delta) => {
@@ -532,12 +535,12 @@ impl Manager {
         closing.into_iter().for_each(|entry| self.propose(entry));
     }
 
-    fn loss_of(
+    fn loss_cause(
         &self,
         now: Time,
         leading: &Leading,
         attempt: &Attempt,
-        live: &AttemptState,
+        live: &LiveAttempt,
     ) -> Option<LoadCause> {
         let view = self.workers.get(&attempt.worker);
         if view.is_some_and(|view| view.incarnation > attempt.incarnation) {
@@ -547,7 +550,11 @@ impl Manager {
             return Some(LoadCause::WorkerLost);
         }
         let is_confirmed = now < leading.confirmed_until;
-        if is_confirmed && self.safe_at(leading, attempt).is_some_and(|safe_at| now >= safe_at) {
+        if is_confirmed
+            && self
+                .lease_expired_at(leading, attempt)
+                .is_some_and(|lease_expired_at| now >= lease_expired_at)
+        {
             return Some(LoadCause::WorkerLost);
         }
         let absent = live.absent_since.map(|since| since + self.config.absent_after);
@@ -556,25 +563,25 @@ impl Manager {
 
     /// Whether the part has no job clock yet, and a worker that could report one has not reported
     /// to this leader.
-    fn awaits_time(&self, part: PartId) -> bool {
+    fn awaits_job_clock(&self, part: PartId) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
         let open = self.state.open_attempts_of(part);
         let is_silent = |attempt: &Attempt| {
             let view = self.workers.get(&attempt.worker);
             attempt.started.is_some() && view.is_none_or(|view| view.last_granted.is_none())
         };
-        !leading.job_times.contains_key(&part) && open.into_iter().any(|(_, a)| is_silent(a))
+        !leading.job_clocks.contains_key(&part) && open.into_iter().any(|(_, a)| is_silent(a))
     }
 
     /// Sets the job clock from the wall clock if no worker can report it. Later reports would only
     /// echo this leader's own time, with a delay.
-    fn settle_time(&mut self, now: Time, part: PartId) {
-        if self.job_time(now, part).is_some() || self.awaits_time(part) {
+    fn ensure_job_clock(&mut self, now: Time, part: PartId) {
+        if self.job_time(now, part).is_some() || self.awaits_job_clock(part) {
             return;
         }
         let Some(elapsed) = self.elapsed(now, part) else { return };
         if let Leadership::Leading(leading) = &mut self.leadership {
-            leading.job_times.insert(part, JobClock::new(now, elapsed));
+            leading.job_clocks.insert(part, JobClock::new(now, elapsed));
         }
     }
 }

@@ -13,12 +13,12 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod audit;
+mod core_pool;
 mod forecast;
 mod gap;
 mod leader;
 mod peers;
 mod placement;
-mod pool;
 mod relay;
 mod roster;
 mod rows;
@@ -451,7 +451,7 @@ impl Manager {
             Input::Health(health) => self.peers.set_health(health),
             Input::Electorate(electorate) => {
                 if electorate.voters != self.peers.electorate().voters {
-                    self.event(Event::Electorate(electorate.clone()));
+                    self.emit(Event::Electorate(electorate.clone()));
                 }
                 self.peers.set_electorate(electorate);
             }
@@ -478,9 +478,9 @@ impl Manager {
             self.drop_blobs(now);
         }
         self.blobs.tick(now);
-        self.found();
+        self.create_ledger_if_founder();
         if !is_routine {
-            self.lead(now);
+            self.review(now);
         }
         self.heartbeat(now);
         self.review_electorate(now);
@@ -492,7 +492,7 @@ impl Manager {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
         let electorate = self.peers.next_review().filter(|_| self.leading().is_some());
-        [self.next_of_leader(), self.next_heartbeat(), electorate, self.blobs.next_deadline()]
+        [self.next_leader_deadline(), self.next_heartbeat(), electorate, self.blobs.next_deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -553,11 +553,11 @@ impl Manager {
         self.outputs.push(Output::Send { to, message });
     }
 
-    fn event(&mut self, event: Event) {
+    fn emit(&mut self, event: Event) {
         self.outputs.push(Output::Event(event));
     }
 
-    fn wall(&self, now: Time) -> WallTime {
+    fn wall_time(&self, now: Time) -> WallTime {
         WallTime(self.config.wall_at_zero.0 + now.as_nanos() / 1_000_000)
     }
 
@@ -590,13 +590,13 @@ impl Manager {
     /// The job time of a part, if this leader started the part or has a worker's report of it.
     fn job_time(&self, now: Time, id: PartId) -> Option<Duration> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
-        Some(leading.job_times.get(&id)?.read(now))
+        Some(leading.job_clocks.get(&id)?.read(now))
     }
 
     /// Time until the job clock of a part starts. Its workflows are prepared meanwhile.
     fn until_start(&self, now: Time, id: PartId) -> Duration {
         let Leadership::Leading(leading) = &self.leadership else { return Duration::ZERO };
-        leading.job_times.get(&id).map_or(Duration::ZERO, |clock| clock.until_start(now))
+        leading.job_clocks.get(&id).map_or(Duration::ZERO, |clock| clock.until_start(now))
     }
 
     /// Parses and caches a plan; `None` if the blob is missing or invalid.
@@ -636,7 +636,7 @@ impl Manager {
             Message::WorkerToManager(message) => self.on_worker_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
-            Message::Witness(message) => self.on_witness(from, message),
+            Message::Witness(message) => self.on_exit_message(from, message),
             Message::Delta(delta) => self.on_delta(now, delta),
             Message::DeltaAck { attempt, through, iterations, until, pressure } => {
                 let worker = self.on_delta_ack(attempt, through, iterations, until);
@@ -667,46 +667,46 @@ impl Manager {
         match message {
             GateToManager::OfferPart(offer) => self.on_offer(now, from, *offer),
             GateToManager::StartPart { part, fence, start_in } => {
-                if self.accepts(from, part, fence) {
-                    let at = self.wall(now + start_in);
+                if self.accepts_command(from, part, fence) {
+                    let at = self.wall_time(now + start_in);
                     self.propose(Entry::PartStarted { part, at });
                 }
             }
             GateToManager::StopPart { part, fence, reason, mode } => {
-                if self.accepts(from, part, fence) {
+                if self.accepts_command(from, part, fence) {
                     self.stop_part(now, part, reason, mode);
                 }
             }
             GateToManager::StopWorkflow { part, fence, workflow, by } => {
-                if self.accepts(from, part, fence) {
+                if self.accepts_command(from, part, fence) {
                     let ends_by = self.stop_ends_by(now, part);
                     self.propose(Entry::WorkflowStopAsked { part, workflow, by, ends_by });
                 }
             }
             GateToManager::SettleWorkflow { part, fence, workflow, status, published } => {
-                if self.accepts(from, part, fence) {
+                if self.accepts_command(from, part, fence) {
                     self.settle_workflow(now, part, workflow, status, published);
                 }
             }
             GateToManager::OrphanPart { part } => self.on_orphan(now, part),
             GateToManager::SteerPart { part, fence, steering } => {
-                if self.accepts(from, part, fence) {
+                if self.accepts_command(from, part, fence) {
                     self.on_steer_part(now, part, steering);
                 }
             }
             GateToManager::SupplyPart { part, fence, orders } => {
-                if self.accepts(from, part, fence) {
+                if self.accepts_command(from, part, fence) {
                     self.on_supply_part(now, part, orders);
                 }
             }
             GateToManager::AlignPart { part, fence, start, start_in, extended_by } => {
-                if self.accepts(from, part, fence) {
+                if self.accepts_command(from, part, fence) {
                     self.on_align_part(part, (start, start_in), extended_by);
                 }
             }
             GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
             GateToManager::Probe { number, removed, wanted, silent_leader } => {
-                self.succeed(now, silent_leader);
+                self.replace_lost_ledger(now, silent_leader);
                 self.on_voter_settings(now, removed, wanted);
                 let status = self.datacenter_status(now);
                 self.send(from, ManagerToGate::ProbeAck { number, status });
@@ -768,7 +768,7 @@ impl Manager {
                 }
             }
             BlobTransfer::BlobMissing { hash } => {
-                self.event(Event::Malformed {
+                self.emit(Event::Malformed {
                     what: "blob",
                     error: format!("the data file {hash} is missing"),
                 });
@@ -785,7 +785,7 @@ impl Manager {
 
     /// Refuses the parts that wait for the blob, so that their jobs fail with the reason.
     fn on_transfer_failed(&mut self, from: NodeId, hash: BlobHash, error: TransferError) {
-        self.event(Event::Malformed { what: "blob", error: error.to_string() });
+        self.emit(Event::Malformed { what: "blob", error: error.to_string() });
         let offers = self.offers.values().filter(|offered| offered.from == from);
         let offers: Vec<_> =
             offers.map(|it| (it.offer.part, it.offer.fence, it.offer.plan)).collect();
@@ -798,13 +798,13 @@ impl Manager {
     }
 
     /// Whether this manager should execute a gate's command. Rejects a stale fencing token.
-    fn accepts(&mut self, from: NodeId, part: PartId, fence: Fence) -> bool {
+    fn accepts_command(&mut self, from: NodeId, part: PartId, fence: Fence) -> bool {
         if self.leading().is_none() {
             return false; // The gate will resend it to the leader.
         }
         let Some(held) = self.state.parts.get(&part).map(|part| part.fence) else { return false };
         if fence < held {
-            self.event(Event::StaleFence { from, fence, held });
+            self.emit(Event::StaleFence { from, fence, held });
             self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
             return false;
         }
@@ -827,7 +827,7 @@ impl Manager {
         }
         let held = self.state.parts.get(&part).map(|known| known.fence);
         if let Some(held) = held.filter(|held| fence < *held) {
-            self.event(Event::StaleFence { from, fence, held });
+            self.emit(Event::StaleFence { from, fence, held });
             return self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
         }
         if held.is_none() && offer.is_known {
@@ -852,7 +852,7 @@ impl Manager {
         let asked_at = self.offers.get(&part).and_then(|known| known.asked_at);
         let started = offer.resumes.as_ref().map(|it| {
             let elapsed = u64::try_from(it.job_time.as_millis()).unwrap_or(u64::MAX);
-            WallTime(self.wall(now).0.saturating_sub(elapsed))
+            WallTime(self.wall_time(now).0.saturating_sub(elapsed))
         });
         self.offers.insert(part, PendingOffer { from, offer, started, asked_at });
         self.accept_fetched_offers(now);
@@ -913,7 +913,7 @@ impl Manager {
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.offered.remove(&part);
         }
-        self.event(Event::PartRefused { part, why: why.clone() });
+        self.emit(Event::PartRefused { part, why: why.clone() });
         self.send(to, ManagerToGate::PartRefused { part, fence, why });
     }
 
@@ -936,7 +936,7 @@ impl Manager {
         match encode_value(entry) {
             Ok(entry) => self.outputs.push(Output::Propose { proposal, entry }),
             Err(error) => {
-                self.event(Event::Malformed { what: "proposal", error: error.to_string() });
+                self.emit(Event::Malformed { what: "proposal", error: error.to_string() });
             }
         }
     }
@@ -957,7 +957,7 @@ impl Manager {
         if let Entry::PartForgotten { part } = &entry
             && applied == Applied::Changed
         {
-            self.forget(now, *part);
+            self.forget_part(now, *part);
         }
         if let Entry::PartAccepted { .. } = &entry {
             self.fetch_missing_blobs(now);
@@ -972,7 +972,7 @@ impl Manager {
                 for view in self.workers.values_mut() {
                     view.last_granted = None;
                 }
-                self.event(Event::LeadershipGained { fence });
+                self.emit(Event::LeadershipGained { fence });
             }
             Leadership::Leading(leading) => {
                 if let Some(proposal) = proposal {
@@ -982,7 +982,7 @@ impl Manager {
                     {
                         let zero = at.0.saturating_sub(self.config.wall_at_zero.0);
                         let zero = Time::from_millis(zero);
-                        leading.job_times.insert(*part, JobClock::new(zero, Duration::ZERO));
+                        leading.job_clocks.insert(*part, JobClock::new(zero, Duration::ZERO));
                     }
                 }
                 self.after_applied(now, &entry, applied);
@@ -1006,7 +1006,7 @@ impl Manager {
 
     /// Takes the place of a lost ledger, whose silent leader a gate or a worker still follows. A
     /// confirmed leader has the highest fencing token of its own ledger, so that one is of another.
-    pub(crate) fn succeed(&mut self, now: Time, silent: Option<(NodeId, Fence)>) {
+    pub(crate) fn replace_lost_ledger(&mut self, now: Time, silent: Option<(NodeId, Fence)>) {
         let Some((leader, fence)) = silent.filter(|(leader, _)| *leader != self.config.node) else {
             return;
         };
@@ -1016,7 +1016,7 @@ impl Manager {
             && self.peers.revision() >= Revision::RECOVERY
         {
             self.start_barrier(leading.confirmed_until, epoch_after(fence));
-            self.event(Event::LedgerSucceeds { leader, fence });
+            self.emit(Event::LedgerSucceeds { leader, fence });
         }
     }
 
@@ -1037,7 +1037,7 @@ impl Manager {
             (Leadership::Leading(_), false) => {
                 self.leadership = Leadership::Follower { leader };
                 self.offers.clear();
-                self.event(Event::LeadershipLost);
+                self.emit(Event::LeadershipLost);
             }
             (Leadership::Barrier { .. } | Leadership::Follower { .. }, false) => {
                 self.leadership = Leadership::Follower { leader };
@@ -1049,7 +1049,7 @@ impl Manager {
         match encode_value(&self.state) {
             Ok(snapshot) => self.outputs.push(Output::Snapshot { index, snapshot }),
             Err(error) => {
-                self.event(Event::Malformed { what: "snapshot", error: error.to_string() });
+                self.emit(Event::Malformed { what: "snapshot", error: error.to_string() });
             }
         }
     }

@@ -40,7 +40,7 @@ impl Manager {
     }
 
     /// Whether this manager holds the plans and data of all parts.
-    fn holds_all(&mut self) -> bool {
+    fn holds_all_blobs(&mut self) -> bool {
         let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
         plans.into_iter().all(|plan| {
             let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
@@ -49,7 +49,7 @@ impl Manager {
     }
 
     /// Creates the datacenter's ledger if this manager is the designated founder.
-    pub(crate) fn found(&mut self) {
+    pub(crate) fn create_ledger_if_founder(&mut self) {
         if let Some(voters) = self.peers.found() {
             self.outputs.push(Output::Found { voters });
         }
@@ -65,7 +65,7 @@ impl Manager {
             return;
         }
         self.next_heartbeat = now + self.config.report;
-        let holds_all = self.holds_all();
+        let holds_all = self.holds_all_blobs();
         self.peers.set_holdings(holds_all, 0);
         let peers: Vec<NodeId> = self.peers.linked().collect();
         for peer in peers {
@@ -73,11 +73,11 @@ impl Manager {
             self.send(peer, status);
         }
         self.fetch_missing_blobs(now);
-        let trouble = self.managers().trouble();
+        let trouble = self.manager_health().trouble();
         if let Leadership::Leading(leading) = &mut self.leadership
             && let Some(crossing) = leading.alarm.observe(now, trouble)
         {
-            self.event(Event::ManagersAlert(crossing));
+            self.emit(Event::ManagersAlert(crossing));
         }
         if self.leading_at(now).is_some() {
             return; // The leader's lease grants and reports serve as its heartbeat.

@@ -27,7 +27,7 @@ impl Candidate {
             worker_name: String::new(),
             incarnation: self.incarnation,
             cores: self.free,
-            beside: None,
+            shared_allocation: None,
             portion: None,
             slice,
             rows: 0,
@@ -141,11 +141,11 @@ impl Allocation {
         let Self { worker, incarnation, cores: free, .. } = *self;
         let (fitness, release) = Default::default();
         let own = Candidate { worker, incarnation, free, fitness, release };
-        Placement { beside: Some(self.id), ..own.placement(slice) }
+        Placement { shared_allocation: Some(self.id), ..own.placement(slice) }
     }
 
     /// Attempts per core, in thousandths.
-    pub(crate) fn crowd(&self) -> u32 {
+    pub(crate) fn attempts_per_core(&self) -> u32 {
         self.attempts.saturating_mul(1_000) / self.cores.max(1)
     }
 }
@@ -162,7 +162,7 @@ pub(crate) fn share(
     let users = u64::from(all) * u64::from(request.load.vus_max());
     let fair = u32::try_from(users.div_ceil(users_of_part.max(1))).unwrap_or(u32::MAX);
     let wanted = request.cores.unwrap_or(fair).min(request.useful_cores()).max(1);
-    allocations.sort_by_key(|allocation| (allocation.crowd(), allocation.id));
+    allocations.sort_by_key(|allocation| (allocation.attempts_per_core(), allocation.id));
     let mut taken = 0;
     allocations.retain(|allocation| {
         let is_needed = taken < wanted;

@@ -12,9 +12,9 @@ use hyperscale_model::{DeltaSeq, Pressure, Time};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
 
 /// Maximum number of out-of-order deltas that are buffered; the worker resends the rest.
-const ABOVE_MAX: usize = 256;
+const OUT_OF_ORDER_MAX: usize = 256;
 /// Maximum number of unacknowledged deltas in flight to the gate.
-const BURST: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// Number of deltas waiting for a gate at which the buffer counts as full.
 const WAITING_FULL: u64 = 300;
 
@@ -84,7 +84,7 @@ impl Relay {
     }
 
     pub(crate) fn on_delta(&mut self, delta: Box<Delta>, window: Duration) {
-        if delta.seq > self.through && (self.above.len() < ABOVE_MAX) {
+        if delta.seq > self.through && (self.above.len() < OUT_OF_ORDER_MAX) {
             self.above.insert(delta.seq, delta);
             self.extend(window);
         }
@@ -130,7 +130,7 @@ impl Relay {
     pub(crate) fn due(&mut self, now: Time, resend: Duration) -> impl Iterator<Item = Box<Delta>> {
         self.waiting
             .iter_mut()
-            .take(BURST)
+            .take(IN_FLIGHT_MAX)
             .filter(move |(_, sent)| sent.is_none_or(|sent| now >= sent + resend))
             .map(move |(delta, sent)| {
                 *sent = Some(now);
@@ -148,7 +148,7 @@ impl Relay {
     }
 
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
-        let waiting = self.waiting.iter().take(BURST);
+        let waiting = self.waiting.iter().take(IN_FLIGHT_MAX);
         waiting.map(|(_, sent)| sent.map_or(Time::ZERO, |sent| sent + resend)).min()
     }
 

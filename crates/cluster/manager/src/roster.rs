@@ -9,9 +9,9 @@ use hyperscale_wire::{
     AttemptPhase, Message, NodeLoad, NodeState, NodeStatus, Process, SeatLoad, WorkerReport,
 };
 
+use crate::core_pool::CorePool;
 use crate::gap::longest_gaps;
 use crate::placement::Candidate;
-use crate::pool::Pool;
 use crate::state::{Entry, State};
 use crate::{Event, Leadership, Manager};
 
@@ -105,7 +105,7 @@ impl Manager {
                 last_granted: None,
             };
             self.workers.insert(worker, view);
-            self.event(Event::WorkerJoined { worker, incarnation });
+            self.emit(Event::WorkerJoined { worker, incarnation });
         } else if let Some(view) = self.workers.get_mut(&worker) {
             (view.is_connected, view.is_dismissed) = (true, false);
         }
@@ -137,7 +137,7 @@ impl Manager {
     }
 
     /// A worker without a disk restarts with a new ID, and replaces a lost worker of the same name.
-    pub(crate) fn replace_lost(&mut self, name: &str) {
+    pub(crate) fn dismiss_replaced_worker(&mut self, name: &str) {
         let is_namesake = |view: &&mut WorkerView| {
             let report = view.report.as_ref().filter(|report| !report.is_draining);
             !view.is_connected && !view.is_dismissed && report.is_some_and(|it| it.name == name)
@@ -178,13 +178,13 @@ impl Manager {
     }
 
     /// A worker's display name; empty if it has not reported one.
-    pub(crate) fn name_of(&self, worker: NodeId) -> String {
+    pub(crate) fn worker_name(&self, worker: NodeId) -> String {
         let report = self.workers.get(&worker).and_then(|view| view.report.as_ref());
         report.map(|report| report.name.clone()).unwrap_or_default()
     }
 
     /// The workers that have neither a lease nor any load, by their recent reports.
-    pub(crate) fn stranded(&self, now: Time) -> BTreeSet<NodeId> {
+    pub(crate) fn stranded_workers(&self, now: Time) -> BTreeSet<NodeId> {
         let is_stranded = |report: &WorkerReport| {
             let has_load = report.attempts.iter().any(|it| it.phase != AttemptPhase::Ended);
             report.silent_leader.is_some() && !has_load
@@ -250,7 +250,12 @@ impl Manager {
     }
 
     /// Worker statuses for gates. Lost workers come first, because the list may be truncated.
-    pub(crate) fn worker_statuses(&self, now: Time, pool: &Pool, most: usize) -> Vec<NodeStatus> {
+    pub(crate) fn worker_statuses(
+        &self,
+        now: Time,
+        pool: &CorePool,
+        most: usize,
+    ) -> Vec<NodeStatus> {
         let lost = self.roster(now).filter(|(.., is_lost)| *is_lost).take(most / 2);
         let all = lost.chain(self.roster(now).filter(|(.., is_lost)| !is_lost)).take(most);
         // Workers report to the leader alone.
@@ -288,7 +293,7 @@ impl Manager {
     }
 
     /// Adds the attempts of a worker to `load`. Returns the cores that paused jobs would release.
-    fn add_load(&self, load: &mut NodeLoad, worker: NodeId, pool: &Pool) -> u32 {
+    fn add_load(&self, load: &mut NodeLoad, worker: NodeId, pool: &CorePool) -> u32 {
         let seats = self.by_worker.on(worker).filter_map(|id| Some(self.state.attempt(id)?.seat));
         let seats: BTreeSet<AttemptId> = seats.collect();
         let mut idle = 0;

@@ -1,6 +1,6 @@
 //! Leases of unique rows.
 //!
-//! Rows are drawn from the part's stocks (`leader/supply.rs`), or else each shard has a fixed share
+//! Rows are drawn from the part's work pools (`leader/supply.rs`), or else each shard has a fixed share
 //! of them. The rows of a shard are leased to its attempts, one after the other. Each lease is committed
 //! before the worker receives it, so every leader knows which rows were leased. The next attempt
 //! starts after the last row that the lost worker has reported as used or, without a report, after
@@ -29,7 +29,7 @@ const ITERATIONS_SPARE: u64 = 8;
 impl Manager {
     /// Size of the first lease of an attempt that begins at `load_time`. `from` is the number of
     /// rows that its shard has used.
-    pub(crate) fn first_rows(
+    pub(crate) fn first_lease_size(
         &self,
         (part, plan): (&Part, &Plan),
         (workflow, slice): (WorkflowIndex, &Slice),
@@ -51,7 +51,7 @@ impl Manager {
     }
 }
 
-/// Size of a first lease from stocks with `free` draws. `whole` is the slice of the part.
+/// Size of a first lease from work pools with `free` draws. `whole` is the slice of the part.
 fn first_draws(load: &Load, (slice, whole): (&Slice, &Slice), free: u64, at: Duration) -> u64 {
     if load.kind() == LoadKind::Arrivals {
         // Exactly the planned starts: a source may have no row to spare.
@@ -109,7 +109,7 @@ pub(crate) fn rows_used(
             for (attempt, number) in shard.attempts.iter().zip(1..) {
                 let number = hyperscale_model::AttemptNumber(number);
                 let attempt_id = AttemptId { shard: shard_id(id, index, shard_index), number };
-                let live = leading.live.get(&attempt_id);
+                let live = leading.live_attempts.get(&attempt_id);
                 let iterations = live.map_or(0, |live| live.relay.iterations);
                 let (sent, possibly) = attempt.rows_sent(iterations);
                 counts = (counts.0 + sent, counts.1 + possibly);
@@ -136,11 +136,11 @@ impl Manager {
             }
             return;
         }
-        let (leased, is_relieved) = (known.rows.1, known.relieved_at.is_some());
+        let (leased, is_handing_over) = (known.rows.1, known.relieved_at.is_some());
         if reported.rows_until < leased {
             self.send_row_lease(id, known.worker, leased);
         }
-        if reported.rows_wanted <= leased || is_relieved {
+        if reported.rows_wanted <= leased || is_handing_over {
             return;
         }
         let Some(part) = self.state.parts.get(&id.shard.part_id()) else { return };

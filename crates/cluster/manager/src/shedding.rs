@@ -18,21 +18,21 @@ use crate::{Event, Leadership, Manager};
 /// Retry delay for a part that an overloaded manager refuses.
 pub(crate) const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// Factor on the report interval while progress is shed. Gates would treat a longer one as silence.
-const REPORTS_APART: u32 = 3;
+const REPORT_INTERVAL_FACTOR: u32 = 3;
 
 impl Manager {
     /// Whether work of a class is shed now. Counts it if so.
     pub(crate) fn sheds(&mut self, class: Class) -> bool {
         let sheds = is_shed(self.peers.health().overload, class);
         if sheds {
-            self.event(Event::Shed { class });
+            self.emit(Event::Shed { class });
         }
         sheds
     }
 
     /// The time until the next periodic report.
     pub(crate) fn report_interval(&mut self) -> Duration {
-        self.config.report * if self.sheds(Class::Progress) { REPORTS_APART } else { 1 }
+        self.config.report * if self.sheds(Class::Progress) { REPORT_INTERVAL_FACTOR } else { 1 }
     }
 
     /// The attempts that are under backpressure, with its level. Thresholds need timely metrics, so
@@ -44,18 +44,18 @@ impl Manager {
     ) -> Vec<(AttemptId, Pressure)> {
         let own = self.own_pressure();
         let Leadership::Leading(leading) = &mut self.leadership else { return Vec::new() };
-        let of = |id| Some((id, leading.live.get_mut(&id)?.relay.pressure(now).max(own)));
+        let of = |id| Some((id, leading.live_attempts.get_mut(&id)?.relay.pressure(now).max(own)));
         let pressed: Vec<_> =
             attempts.filter_map(of).filter(|(_, it)| *it > Pressure::None).collect();
         if !pressed.is_empty() {
-            self.event(Event::Shed { class: Class::Bulk });
+            self.emit(Event::Shed { class: Class::Bulk });
         }
         pressed
     }
 
     pub(crate) fn highest_pressure(&self) -> Pressure {
         let Leadership::Leading(leading) = &self.leadership else { return Pressure::None };
-        let open = self.state.open_attempts().filter_map(|(id, _)| leading.live.get(&id));
+        let open = self.state.open_attempts().filter_map(|(id, _)| leading.live_attempts.get(&id));
         open.map(|live| live.relay.last_pressure()).fold(self.own_pressure(), Pressure::max)
     }
 

@@ -11,7 +11,7 @@ const SMALL_MAX: u32 = 125;
 const PORTION_MIN: u32 = 25;
 
 /// Cores must be near their limit for this long before their load moves.
-const STRAINED_FOR: Duration = Duration::from_secs(2);
+const SATURATED_FOR: Duration = Duration::from_secs(2);
 /// A load that ends within this time stays where it is.
 const LEFT_MIN: Duration = Duration::from_secs(5);
 /// Duration of a move, excluding the wait for running iterations.
@@ -64,21 +64,21 @@ pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
 
 /// A running attempt whose cores are near their limit.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct StrainFacts {
+pub(crate) struct SaturatedAttempt {
     pub(crate) strain: Saturation,
     pub(crate) kind: LoadKind,
     pub(crate) cores: u32,
     /// More cores than this would have no VU.
     pub(crate) useful: u32,
     /// Whether other attempts run on the same cores.
-    pub(crate) is_crowded: bool,
+    pub(crate) shares_cores: bool,
     /// Remaining duration of the load.
     pub(crate) left: Duration,
     pub(crate) graceful_stop: Duration,
 }
 
 /// The number of dedicated cores to move the load to; `None` if moving costs more than it gains.
-pub(crate) fn cores_after_move(facts: &StrainFacts) -> Option<u32> {
+pub(crate) fn cores_after_move(facts: &SaturatedAttempt) -> Option<u32> {
     let millis = |ms: u32| Duration::from_millis(ms.into());
     let iteration = millis(facts.strain.iteration_ms?);
     let is_cheap = match facts.kind {
@@ -89,13 +89,13 @@ pub(crate) fn cores_after_move(facts: &StrainFacts) -> Option<u32> {
         }
         LoadKind::Iterations => false,
     };
-    let is_lasting = millis(facts.strain.for_ms) >= STRAINED_FOR && facts.left >= LEFT_MIN;
+    let is_lasting = millis(facts.strain.for_ms) >= SATURATED_FOR && facts.left >= LEFT_MIN;
     let demand = u64::from(facts.cores) * u64::from(facts.strain.demand.max(100));
     // On shared cores, this attempt's share of the strain is unknown.
-    let wanted = demand.div_ceil(if facts.is_crowded { 100 } else { BUSY_AFTER });
+    let wanted = demand.div_ceil(if facts.shares_cores { 100 } else { BUSY_AFTER });
     let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
     let wanted = wanted.min(facts.cores.saturating_mul(GROWTH_MAX)).min(facts.useful);
-    (is_cheap && is_lasting && (facts.is_crowded || wanted > facts.cores)).then_some(wanted)
+    (is_cheap && is_lasting && (facts.shares_cores || wanted > facts.cores)).then_some(wanted)
 }
 
 #[cfg(test)]
@@ -106,17 +106,17 @@ mod tests {
     fn a_load_moves_only_if_that_is_cheap_and_helps() {
         let strain = Saturation { for_ms: 2_000, demand: 100, iteration_ms: Some(100) };
         let secs = Duration::from_secs;
-        let rate = StrainFacts {
+        let rate = SaturatedAttempt {
             strain,
             kind: LoadKind::Arrivals,
             cores: 2,
             useful: 100,
-            is_crowded: false,
+            shares_cores: false,
             left: secs(60),
             graceful_stop: secs(30),
         };
-        let vus = StrainFacts { kind: LoadKind::Looping, ..rate };
-        let with = |strain| StrainFacts { strain, ..rate };
+        let vus = SaturatedAttempt { kind: LoadKind::Looping, ..rate };
+        let with = |strain| SaturatedAttempt { strain, ..rate };
         let slow = Saturation { iteration_ms: Some(5_000), ..strain };
         let table = [
             (rate, Some(4)),
@@ -124,13 +124,13 @@ mod tests {
             (with(Saturation { demand: 250, ..strain }), Some(9)),
             (with(Saturation { demand: 9_000, ..strain }), Some(16)),
             (with(slow), Some(4)),
-            (StrainFacts { useful: 3, ..rate }, Some(3)),
-            (StrainFacts { is_crowded: true, ..rate }, Some(2)),
-            (StrainFacts { useful: 2, ..rate }, None),
-            (StrainFacts { strain: slow, ..vus }, None),
-            (StrainFacts { strain: slow, graceful_stop: secs(4), ..rate }, None),
-            (StrainFacts { left: secs(4), ..rate }, None),
-            (StrainFacts { kind: LoadKind::Iterations, ..rate }, None),
+            (SaturatedAttempt { useful: 3, ..rate }, Some(3)),
+            (SaturatedAttempt { shares_cores: true, ..rate }, Some(2)),
+            (SaturatedAttempt { useful: 2, ..rate }, None),
+            (SaturatedAttempt { strain: slow, ..vus }, None),
+            (SaturatedAttempt { strain: slow, graceful_stop: secs(4), ..rate }, None),
+            (SaturatedAttempt { left: secs(4), ..rate }, None),
+            (SaturatedAttempt { kind: LoadKind::Iterations, ..rate }, None),
             (with(Saturation { for_ms: 1_999, ..strain }), None),
             (with(Saturation { iteration_ms: None, ..strain }), None),
         ];

@@ -2,7 +2,7 @@
 
 mod apply;
 mod entry;
-mod stocks;
+mod work_pools;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::apply::Applied;
 pub use self::entry::Entry;
-pub use self::stocks::{Held, Stock};
+pub use self::work_pools::{HeldDraws, WorkPool};
 
 /// A fencing token has the index of its entry in these bits, and the ledger's epoch above them.
 const INDEX_BITS: u32 = 40;
@@ -38,7 +38,8 @@ pub struct Placement {
     /// Number of cores.
     pub cores: u32,
     /// The allocation (`Attempt::seat`) whose cores it shares, if it takes no free ones.
-    pub beside: Option<AttemptId>,
+    #[serde(rename = "beside")]
+    pub shared_allocation: Option<AttemptId>,
     /// Thousandths of its core that it needs, if other jobs may share that core.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portion: Option<u32>,
@@ -52,7 +53,7 @@ pub struct Placement {
 /// The work for which a deadline was extended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
-pub struct Grant {
+pub struct ExtensionGrant {
     pub workflow: WorkflowIndex,
     pub work: SlowWork,
     /// Start of the work, as time since the start of the job.
@@ -175,13 +176,13 @@ pub struct Part {
     pub tenant: Tenant,
     /// Extensions of its deadline, in order.
     #[serde(default)]
-    pub grants: Vec<Grant>,
+    pub grants: Vec<ExtensionGrant>,
     /// The longest extension of the deadline in any datacenter of the job.
     #[serde(default)]
     pub extended_by: Duration,
     /// Empty if counted work has fixed shares.
     #[serde(default)]
-    pub stocks: Vec<Stock>,
+    pub stocks: Vec<WorkPool>,
     /// Maximum time for which a prepared workflow waits for the other datacenters.
     #[serde(default)]
     pub start_wait: Duration,
@@ -247,9 +248,9 @@ pub struct Attempt {
     pub portion: Option<u32>,
     /// Range of leased unique rows, as row numbers within the shard's share.
     pub rows: (u64, u64),
-    /// The numbers behind `rows`, if its workflow draws from stocks.
+    /// The numbers behind `rows`, if its workflow draws from work pools.
     #[serde(default)]
-    pub held: Option<Held>,
+    pub held: Option<HeldDraws>,
     /// Start, as time since the start of the job.
     pub started: Option<Duration>,
     /// Time in the load at which the next attempt takes over, if both were open at once.
@@ -312,7 +313,8 @@ impl Part {
 
 impl Shard {
     fn new(id: ShardId, placement: &Placement, rows_from: u64, origin: Option<Origin>) -> Self {
-        let seat = placement.beside.unwrap_or(AttemptId { shard: id, number: number_of(1) });
+        let seat =
+            placement.shared_allocation.unwrap_or(AttemptId { shard: id, number: number_of(1) });
         let attempts = vec![Attempt::new(placement, seat, rows_from)];
         Self { slice: placement.slice.clone(), attempts, origin, split_at: None }
     }
@@ -508,7 +510,7 @@ mod tests {
             worker_name: "w".to_owned(),
             incarnation,
             cores: 2,
-            beside: None,
+            shared_allocation: None,
             slice,
             rows: 8,
             portion: None,

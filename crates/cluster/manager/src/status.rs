@@ -7,11 +7,11 @@ use hyperscale_wire::{
 };
 
 use crate::Manager;
-use crate::pool::{HeldAllocation, Pool};
+use crate::core_pool::{CorePool, HeldAllocation};
 use crate::state::Part;
 
 /// Maximum number of per-core job entries in a status, so that it fits in a frame with the nodes.
-const SEATS_REPORTED_MAX: usize = 4_000;
+const ALLOCATIONS_REPORTED_MAX: usize = 4_000;
 
 fn count(items: impl Iterator) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
@@ -20,7 +20,7 @@ fn count(items: impl Iterator) -> u32 {
 impl Manager {
     pub(crate) fn datacenter_status(&mut self, now: Time) -> DatacenterStatus {
         self.version = self.version.next();
-        let pool = self.pool(now);
+        let pool = self.core_pool(now);
         let there = || self.roster(now).filter(|(.., is_lost)| !is_lost);
         let workers_lost = count(self.roster(now).filter(|(.., is_lost)| *is_lost));
         let is_reclaimable =
@@ -30,7 +30,7 @@ impl Manager {
             leading: self.leading_at(now),
             version: self.version,
             managers: u32::try_from(self.peers.voters()).unwrap_or(u32::MAX),
-            managers_healthy: self.managers().healthy(),
+            managers_healthy: self.manager_health().healthy(),
             voters: self.peers.electorate().voters.clone(),
             queue: count(self.state.parts.values().filter(|part| is_queued(part))),
             workers: count(there()),
@@ -43,12 +43,13 @@ impl Manager {
                 .map(|(_, _, it, _)| it.revision)
                 .fold(self.peers.revision(), Ord::min),
             chooses_workers: true,
-            stranded: (self.peers.reached() < self.peers.majority()).then(|| self.stranded(now)),
+            stranded: (self.peers.reached() < self.peers.majority())
+                .then(|| self.stranded_workers(now)),
         }
     }
 
     /// Counts the managers by health. Disconnected ones count as unhealthy.
-    pub(crate) fn managers(&self) -> Managers {
+    pub(crate) fn manager_health(&self) -> Managers {
         let own = self.peers.health().overload;
         let mut managers = Managers {
             all: u32::try_from(self.peers.voters()).unwrap_or(u32::MAX),
@@ -68,7 +69,7 @@ impl Manager {
     }
 
     /// This node, the managers that are linked, and the workers.
-    fn node_statuses(&self, now: Time, pool: &Pool) -> Vec<NodeStatus> {
+    fn node_statuses(&self, now: Time, pool: &CorePool) -> Vec<NodeStatus> {
         let own = NodeStatus {
             node: self.config.node,
             role: Role::Manager,
@@ -89,7 +90,7 @@ impl Manager {
         });
         let mut nodes: Vec<NodeStatus> = std::iter::once(own.clone()).chain(others).collect();
         nodes.extend(self.worker_statuses(now, pool, NODES_LISTED_MAX.saturating_sub(nodes.len())));
-        let mut room = SEATS_REPORTED_MAX;
+        let mut room = ALLOCATIONS_REPORTED_MAX;
         for node in &mut nodes {
             node.load.seats.truncate(room);
             room -= node.load.seats.len();

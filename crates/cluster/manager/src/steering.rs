@@ -10,7 +10,7 @@ use hyperscale_model::{AttemptId, NodeId, PartId, Time};
 use hyperscale_plan::{LoadSteering, Plan, Steering};
 use hyperscale_wire::{AttemptEnd, ManagerToWorker, WorkerReport};
 
-use crate::leader::AttemptState;
+use crate::leader::LiveAttempt;
 use crate::state::Entry;
 use crate::{Leadership, Manager};
 
@@ -86,7 +86,8 @@ impl Manager {
         for reported in &report.attempts {
             let elapsed = self.elapsed(now, reported.attempt.shard.part_id());
             let Leadership::Leading(leading) = &mut self.leadership else { return };
-            let (Some(elapsed), Some(live)) = (elapsed, leading.live.get_mut(&reported.attempt))
+            let (Some(elapsed), Some(live)) =
+                (elapsed, leading.live_attempts.get_mut(&reported.attempt))
             else {
                 continue;
             };
@@ -98,7 +99,7 @@ impl Manager {
 
     /// Load time up to which an ended attempt may have started iterations, if it may have run
     /// ahead: it can keep sending from the start of a pause until its worker confirms the pause.
-    pub(crate) fn load_sent(&self, now: Time, attempt: AttemptId, live: &AttemptState) -> Duration {
+    pub(crate) fn load_sent(&self, now: Time, attempt: AttemptId, live: &LiveAttempt) -> Duration {
         let id = attempt.shard;
         // A moved arrival rate has reported every iteration that was due.
         let next_start = || {

@@ -3,7 +3,7 @@
 use hyperscale_model::{PartId, Time, WorkflowIndex};
 use hyperscale_wire::{ManagerToGate, ManagerToWorker};
 
-use super::AttemptState;
+use super::LiveAttempt;
 use crate::relay::Relay;
 use crate::state::{Applied, CloseReason, Entry};
 use crate::{Event, Leadership, Manager};
@@ -15,7 +15,7 @@ impl Manager {
             Entry::PartAccepted { part, fence, gate, .. } => {
                 let is_theirs = self.state.parts.get(part).is_some_and(|p| p.fence == *fence);
                 if is_theirs {
-                    self.event(Event::PartAccepted { part: *part });
+                    self.emit(Event::PartAccepted { part: *part });
                     let accepted = ManagerToGate::PartAccepted { part: *part, fence: *fence };
                     if let Some(gate) = self.gate_for(now, part.job, *gate) {
                         self.send(gate, accepted);
@@ -23,7 +23,7 @@ impl Manager {
                 }
             }
             Entry::WorkflowPlaced { part, workflow, shards, .. } if applied == Applied::Changed => {
-                self.event(Event::WorkflowPlaced {
+                self.emit(Event::WorkflowPlaced {
                     part: *part,
                     workflow: *workflow,
                     shards: shards.len(),
@@ -32,7 +32,7 @@ impl Manager {
             }
             Entry::AttemptOpened { attempt, placement, .. } if applied == Applied::Changed => {
                 let (attempt, worker) = (*attempt, placement.worker);
-                self.event(Event::AttemptOpened { attempt, worker });
+                self.emit(Event::AttemptOpened { attempt, worker });
                 self.track_opened(attempt.shard.part_id(), attempt.shard.workflow);
             }
             Entry::ShardSplit { after, .. } if applied == Applied::Changed => {
@@ -40,7 +40,7 @@ impl Manager {
             }
             Entry::DeadlineExtended { part, earlier, .. } if applied == Applied::Changed => {
                 let by = hyperscale_model::extension_after(*earlier).unwrap_or_default();
-                self.event(Event::DeadlineExtended { part: *part, by });
+                self.emit(Event::DeadlineExtended { part: *part, by });
                 self.report_soon(now);
             }
             Entry::AttemptClosed { attempt, closed } if applied == Applied::Changed => {
@@ -57,7 +57,7 @@ impl Manager {
                         let started = zero.zip(at).map(|(zero, at)| zero + at);
                         let until = at.map(|at| at.max(closed.until));
                         let counted_until = zero.zip(until).map(|(zero, until)| zero + until);
-                        self.event(Event::AttemptLost {
+                        self.emit(Event::AttemptLost {
                             attempt,
                             worker,
                             cause,
@@ -67,7 +67,7 @@ impl Manager {
                     }
                     CloseReason::Refused(why) => {
                         let (attempt, why) = (*attempt, why.clone());
-                        self.event(Event::AttemptRefused { attempt, worker, why });
+                        self.emit(Event::AttemptRefused { attempt, worker, why });
                     }
                 }
                 self.report_soon(now);
@@ -84,10 +84,10 @@ impl Manager {
             Entry::Ceded { part, .. } | Entry::Received { part, .. }
                 if applied == Applied::Changed =>
             {
-                self.report_stocks(now, *part);
+                self.report_work_pools(now, *part);
             }
             Entry::WorkflowEnded { part, workflow, status, .. } if applied == Applied::Changed => {
-                self.event(Event::WorkflowEnded {
+                self.emit(Event::WorkflowEnded {
                     part: *part,
                     workflow: *workflow,
                     status: status.clone(),
@@ -97,7 +97,7 @@ impl Manager {
             Entry::WorkflowSettled { .. } if applied == Applied::Changed => self.report_soon(now),
             Entry::PartEnded { part, status } if applied == Applied::Changed => {
                 let started = self.state.parts.get(part).and_then(|part| part.started);
-                self.event(Event::PartEnded { part: *part, status: status.clone(), started });
+                self.emit(Event::PartEnded { part: *part, status: status.clone(), started });
             }
             Entry::PartSteered { part, .. } | Entry::PartResumed { part, .. }
                 if applied == Applied::Changed =>
@@ -134,7 +134,10 @@ impl Manager {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let open = self.state.open_attempts_of(part);
         for (attempt, _) in open.filter(|(id, _)| id.shard.workflow == workflow) {
-            leading.live.entry(attempt).or_insert_with(|| AttemptState::new(Relay::fresh()));
+            leading
+                .live_attempts
+                .entry(attempt)
+                .or_insert_with(|| LiveAttempt::new(Relay::fresh()));
         }
     }
 }

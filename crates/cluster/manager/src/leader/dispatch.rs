@@ -52,7 +52,7 @@ impl Manager {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let (fence, may_have_moved) =
             (leading.fence, part.may_move && !leading.offered.contains(&part_id));
-        let Some(live) = leading.live.get_mut(&attempt) else { return };
+        let Some(live) = leading.live_attempts.get_mut(&attempt) else { return };
         let message = match dispatch {
             Dispatch::Offer { .. } => {
                 let secrets = self.secrets.get(&part_id).cloned();

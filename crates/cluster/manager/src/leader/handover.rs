@@ -13,11 +13,15 @@ use crate::Manager;
 
 impl Manager {
     /// The open attempts of a draining worker that should end now, because there is room elsewhere.
-    pub(super) fn to_hand_over(&self, now: Time, open: &[AttemptReport]) -> Vec<AttemptId> {
+    pub(super) fn attempts_to_hand_over(
+        &self,
+        now: Time,
+        open: &[AttemptReport],
+    ) -> Vec<AttemptId> {
         if open.is_empty() {
             return Vec::new();
         }
-        let pool = self.pool(now);
+        let pool = self.core_pool(now);
         let has_cores = |id: &AttemptId| {
             let shared = || {
                 let part = self.state.parts.get(&id.shard.part_id())?;
@@ -38,7 +42,7 @@ impl Manager {
     }
 
     /// Whether two attempts of the same shard may be open at once during a handover.
-    pub(super) fn may_relieve(&self, subject: &WorkflowView<'_>, plan: &Plan) -> bool {
+    pub(super) fn may_overlap_attempts(&self, subject: &WorkflowView<'_>, plan: &Plan) -> bool {
         // The VUs of both attempts would have the same rows.
         !plan.vus_own_unique_rows(subject.index) && self.peers.are_current()
     }

@@ -21,7 +21,7 @@ impl Manager {
         sent_at: Time,
         report: WorkerReport,
     ) {
-        self.succeed(now, report.silent_leader);
+        self.replace_lost_ledger(now, report.silent_leader);
         let leader = self.other_leader();
         let Some(view) = self.workers.get_mut(&worker) else { return };
         (view.last_heard, view.is_gone) = (now, false);
@@ -33,7 +33,7 @@ impl Manager {
             self.on_health(worker, said, report.health);
         }
         if is_new {
-            self.replace_lost(&report.name);
+            self.dismiss_replaced_worker(&report.name);
         }
         let Leadership::Leading(leading) = &mut self.leadership else {
             self.send(worker, ManagerToWorker::NotLeader { leader });
@@ -60,7 +60,7 @@ impl Manager {
         let fence = leading.fence;
         if let Some(attempt) = self.ignored_stop(now, &report) {
             // The worker's engine ignores the stop. Letting the lease expire ends all load there.
-            return self.event(Event::StopIgnored { worker, attempt });
+            return self.emit(Event::StopIgnored { worker, attempt });
         }
         let Some(view) = self.workers.get_mut(&worker) else { return };
         view.last_granted = Some(now);
@@ -83,7 +83,7 @@ impl Manager {
                 None => {
                     open.push(*reported);
                     let elapsed = self.elapsed(now, attempt.shard.part_id()).unwrap_or_default();
-                    if let Some(mode) = self.stop_of(attempt, elapsed) {
+                    if let Some(mode) = self.stop_mode_of(attempt, elapsed) {
                         stop.push((attempt, mode));
                     }
                     steer.extend(self.steering_after(attempt, reported.steered));
@@ -96,15 +96,16 @@ impl Manager {
                 Some(closed) => closed_ones.push((attempt, closed.last_delta, reported.phase)),
             }
         }
-        let hand_over = if report.is_draining { self.to_hand_over(now, &open) } else { Vec::new() };
+        let hand_over =
+            if report.is_draining { self.attempts_to_hand_over(now, &open) } else { Vec::new() };
         let ids = || open.iter().map(|reported| reported.attempt);
         let orders = Orders {
             move_on: ids().filter(|id| self.move_of(*id).is_some()).collect(),
-            revoke: self.to_revoke(now, worker, &open),
+            revoke: self.attempts_to_revoke(now, worker, &open),
             pressure: self.pressure_on(now, ids()),
         };
         for &attempt in &orders.revoke {
-            self.event(Event::AttemptSuspected { attempt, worker });
+            self.emit(Event::AttemptSuspected { attempt, worker });
         }
         for reported in &open {
             self.on_rows_reported(reported);
@@ -145,13 +146,13 @@ impl Manager {
             let elapsed = self.elapsed(now, reported.attempt.shard.part_id()).unwrap_or_default();
             let before = elapsed.saturating_sub(grace);
             reported.phase != AttemptPhase::Ended
-                && self.stop_of(reported.attempt, before) == Some(StopMode::Kill)
+                && self.stop_mode_of(reported.attempt, before) == Some(StopMode::Kill)
         };
         report.attempts.iter().find(ignores).map(|reported| reported.attempt)
     }
 
     /// The mode in which an open attempt must stop at the job time `elapsed`, if any.
-    fn stop_of(&self, attempt: AttemptId, elapsed: Duration) -> Option<StopMode> {
+    fn stop_mode_of(&self, attempt: AttemptId, elapsed: Duration) -> Option<StopMode> {
         let id = attempt.shard;
         let part = self.state.parts.get(&id.part_id())?;
         let workflow = part.workflows.get(usize::from(id.workflow.0))?;
@@ -173,7 +174,7 @@ impl Leading {
         (state, by_worker): (&State, &AttemptsByWorker),
     ) {
         for reported in &report.attempts {
-            let Some(live) = self.live.get_mut(&reported.attempt) else { continue };
+            let Some(live) = self.live_attempts.get_mut(&reported.attempt) else { continue };
             let runs_there = state
                 .attempt(reported.attempt)
                 .is_some_and(|known| known.worker == worker && known.closed.is_none());
@@ -189,7 +190,7 @@ impl Leading {
             live.draws.note(*reported);
             if let Some(job) = reported.job_time {
                 let part = reported.attempt.shard.part_id();
-                self.job_times.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);
+                self.job_clocks.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);
             }
             match reported.phase {
                 AttemptPhase::Preparing => {}
@@ -203,7 +204,7 @@ impl Leading {
         for (attempt, known) in by_worker.on(worker).filter_map(|id| Some((id, state.attempt(id)?)))
         {
             let is_reported = report.attempts.iter().any(|reported| reported.attempt == attempt);
-            if let Some(live) = self.live.get_mut(&attempt)
+            if let Some(live) = self.live_attempts.get_mut(&attempt)
                 && !is_reported
                 && (live.is_accepted || known.started.is_some())
             {

@@ -12,8 +12,8 @@ use hyperscale_plan::{Load, Need};
 use hyperscale_wire::{AttemptEnd, Lack, Usage};
 
 use super::queue::{Allocator, CoreDemand};
-use crate::pool::{HeldAllocation, Pool};
-use crate::sizing::{Sizing, StrainFacts, cores_after_move};
+use crate::core_pool::{CorePool, HeldAllocation};
+use crate::sizing::{SaturatedAttempt, Sizing, cores_after_move};
 use crate::state::{CloseReason, Part, Shard};
 use crate::{Event, Leadership, Manager};
 
@@ -35,12 +35,12 @@ pub(super) fn is_released(shard: &Shard) -> bool {
 impl Manager {
     pub(crate) fn usage_of(&self, attempt: AttemptId) -> Usage {
         let Leadership::Leading(leading) = &self.leadership else { return Usage::default() };
-        leading.live.get(&attempt).map(|live| live.usage).unwrap_or_default()
+        leading.live_attempts.get(&attempt).map(|live| live.usage).unwrap_or_default()
     }
 
     pub(super) fn move_of(&self, attempt: AttemptId) -> Option<Move> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
-        leading.live.get(&attempt)?.moving
+        leading.live_attempts.get(&attempt)?.moving
     }
 
     /// Whether a part is paused, and no resumption or stop was requested.
@@ -54,30 +54,34 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return false };
         let planned = || self.plans.get(&part.plan)?.workflow(id.shard.workflow);
         self.stays_paused(id.shard.part_id(), part)
-            && self.is_current(part)
+            && self.supports_elastic_cores(part)
             && planned().is_some_and(|it| !matches!(it.load, Load::Once { .. }))
-            && leading.live.get(&id).is_some_and(|live| live.is_running && live.usage.vus == 0)
+            && leading
+                .live_attempts
+                .get(&id)
+                .is_some_and(|live| live.is_running && live.usage.vus == 0)
     }
 
     pub(super) fn plan_moves(&mut self, now: Time, allocator: &mut Allocator) {
         let Leadership::Leading(leading) = &self.leadership else { return };
-        let is_strained = |id| leading.live.get(&id).is_some_and(|it| it.usage.strain.is_some());
+        let is_strained =
+            |id| leading.live_attempts.get(&id).is_some_and(|it| it.usage.strain.is_some());
         if allocator.unserved.is_empty()
             && !self.state.open_attempts().any(|(id, _)| is_strained(id))
         {
             return;
         }
-        let pool = allocator.pool(self, now);
+        let pool = allocator.core_pool(self, now);
         let (mut moves, unserved) = self.spreads(now, pool);
         allocator.unserved.extend(unserved);
         let unserved = allocator.unserved.clone();
-        let released = self.releases(allocator.pool(self, now), &unserved);
+        let released = self.releases(allocator.core_pool(self, now), &unserved);
         moves.extend(released.into_iter().map(|id| (id, Move::Release)));
         for (attempt, how) in moves {
             let Leadership::Leading(leading) = &mut self.leadership else { return };
-            let Some(live) = leading.live.get_mut(&attempt) else { continue };
+            let Some(live) = leading.live_attempts.get_mut(&attempt) else { continue };
             live.moving = Some(how);
-            self.event(match how {
+            self.emit(match how {
                 Move::Release => Event::CoresReleased { attempt },
                 Move::Spread { cores, .. } => Event::LoadSpreads { attempt, cores },
             });
@@ -85,7 +89,7 @@ impl Manager {
     }
 
     /// The moves to free cores, and the requests for more cores that cannot be satisfied.
-    fn spreads(&self, now: Time, pool: &Pool) -> (Vec<(AttemptId, Move)>, Vec<CoreDemand>) {
+    fn spreads(&self, now: Time, pool: &CorePool) -> (Vec<(AttemptId, Move)>, Vec<CoreDemand>) {
         let (mut moves, mut unserved) = (Vec::new(), Vec::new());
         // Cores that moves are about to take.
         let mut promised: BTreeMap<PartId, u32> = BTreeMap::new();
@@ -108,7 +112,7 @@ impl Manager {
             let own = promised.get(&part_id).copied().unwrap_or(0);
             let allowed =
                 pool.allowance(claimant).saturating_sub(of_client.map(|(_, it)| it).sum());
-            let room = pool.room(claimant).saturating_sub(own).min(allowed);
+            let room = pool.cores_allowed(claimant).saturating_sub(own).min(allowed);
             let wanted = (wanted - kept).min(room).min(self.room_of_workflow(id, own, kept));
             let all: u32 = promised.values().sum();
             let offered = match pool.free() > all && wanted > 0 {
@@ -159,7 +163,7 @@ impl Manager {
         if taken.holders.iter().any(|holder| is_changing(holder.attempt)) {
             return None;
         }
-        let is_crowded = taken.holders.iter().filter(|holder| !holder.is_idle).count() > 1;
+        let shares_cores = taken.holders.iter().filter(|holder| !holder.is_idle).count() > 1;
         let wishes = taken.holders.iter().filter_map(|holder| {
             let (id, usage) = (holder.attempt, self.usage_of(holder.attempt));
             let strain = usage.strain?;
@@ -173,12 +177,12 @@ impl Manager {
                 && part.stop.is_none()
                 && !part.steering.is_paused
                 && slice.split_evenly(2).iter().all(|half| half.within(&part.rows).is_valid());
-            let cores = cores_after_move(&StrainFacts {
+            let cores = cores_after_move(&SaturatedAttempt {
                 strain,
                 kind: planned.load.kind(),
                 cores: taken.allocation.cores,
                 useful: u32::try_from(planned.load.cores_max(slice)).unwrap_or(u32::MAX),
-                is_crowded,
+                shares_cores,
                 left: planned
                     .load
                     .duration()
@@ -189,11 +193,11 @@ impl Manager {
             Some((rank, cores.filter(|_| is_free)?))
         });
         let ((.., id), cores) = wishes.min()?;
-        Some((id, cores, if is_crowded { 0 } else { taken.allocation.cores }))
+        Some((id, cores, if shares_cores { 0 } else { taken.allocation.cores }))
     }
 
     /// The paused attempts that must release their cores for the unmet demand, and no more.
-    fn releases(&self, pool: &Pool, unserved: &[CoreDemand]) -> Vec<AttemptId> {
+    fn releases(&self, pool: &CorePool, unserved: &[CoreDemand]) -> Vec<AttemptId> {
         let idle = pool
             .allocations
             .values()

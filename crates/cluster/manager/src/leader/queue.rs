@@ -12,8 +12,8 @@ use hyperscale_plan::{CoreSpread, Need, Plan, Slice, Workflow};
 use hyperscale_wire::{Demand, Lack, WaitingJob, is_current};
 
 use super::workflows::WorkflowView;
+use crate::core_pool::{Claimant, CorePool, HeldAllocation, Holder, SHARED_MAX};
 use crate::placement::{Allocation, CoreRequest, has_work, place, share};
-use crate::pool::{Claimant, HeldAllocation, Holder, Pool, SHARED_MAX};
 use crate::sizing::{Sizing, cores_at_start, is_small, portion};
 use crate::state::{Entry, Part, Placement, shard_id};
 use crate::{Leadership, Manager};
@@ -37,13 +37,13 @@ pub(crate) struct CoreDemand {
 #[derive(Debug, Default)]
 pub(super) struct Allocator {
     /// Built on first use.
-    pool: Option<Pool>,
+    pool: Option<CorePool>,
     pub(super) unserved: Vec<CoreDemand>,
 }
 
 impl Allocator {
-    pub(super) fn pool(&mut self, manager: &Manager, now: Time) -> &mut Pool {
-        self.pool.get_or_insert_with(|| manager.pool(now))
+    pub(super) fn core_pool(&mut self, manager: &Manager, now: Time) -> &mut CorePool {
+        self.pool.get_or_insert_with(|| manager.core_pool(now))
     }
 }
 
@@ -61,7 +61,7 @@ type Placements = Vec<Vec<Placement>>;
 /// Finds a core for a small load. A load whose need is known prefers a shared core, so that whole
 /// cores stay free. Any other could disturb its neighbors, and shares only if no core is free.
 pub(super) fn place_small(
-    pool: &Pool,
+    pool: &CorePool,
     claimant: Claimant<'_>,
     workflow: &Workflow,
     slice: &Slice,
@@ -72,7 +72,7 @@ pub(super) fn place_small(
             .map(|allocation| allocation.placement(slice.clone()))
     };
     let own = || {
-        let offered = pool.offer(claimant, pool.room(claimant).min(1));
+        let offered = pool.offer(claimant, pool.cores_allowed(claimant).min(1));
         offered.first().map(|free| free.placement(slice.clone()))
     };
     let has_allocation = pool.allocations_of(claimant.part).next().is_some();
@@ -100,22 +100,23 @@ impl Manager {
     }
 
     /// Whether all gates and managers support shared cores, moves, and extensions.
-    pub(super) fn is_current(&self, part: &Part) -> bool {
+    pub(super) fn supports_elastic_cores(&self, part: &Part) -> bool {
         part.tenant.gates_are_current && self.peers.are_current()
     }
 
     /// A load that could not grow later takes all cores at once.
     pub(super) fn sizing(&self, part: &Part) -> Sizing {
-        if self.is_current(part) { self.config.sizing } else { Sizing::All }
+        if self.supports_elastic_cores(part) { self.config.sizing } else { Sizing::All }
     }
 
-    pub(crate) fn pool(&self, now: Time) -> Pool {
+    pub(crate) fn core_pool(&self, now: Time) -> CorePool {
         let capabilities = self
             .roster(now)
             .filter(|(.., is_lost)| !is_lost)
             .map(|(worker, _, report, _)| (worker, report.capabilities.clone()))
             .collect();
-        let mut pool = Pool { candidates: self.candidates(now), capabilities, ..Pool::default() };
+        let mut pool =
+            CorePool { candidates: self.candidates(now), capabilities, ..CorePool::default() };
         for (id, attempt) in self.state.open_attempts() {
             let Some(part) = self.state.parts.get(&id.shard.part_id()) else { continue };
             let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
@@ -125,7 +126,7 @@ impl Manager {
                 client: part.tenant.client.clone(),
                 portion: attempt.portion,
                 is_idle: is_current && self.is_idle(id, part),
-                is_relieved: attempt.relieved_at.is_some(),
+                is_handing_over: attempt.relieved_at.is_some(),
             };
             let (worker, incarnation) = (attempt.worker, attempt.incarnation);
             let allocation = Allocation {
@@ -177,7 +178,7 @@ impl Manager {
         for it in ready {
             queues.entry(it.part.tenant.client.clone()).or_default().1.push_back(it);
         }
-        for taken in allocator.pool(self, now).allocations.values() {
+        for taken in allocator.core_pool(self, now).allocations.values() {
             for holder in taken.holders.iter().filter(|holder| !holder.is_idle) {
                 if let Some((held, _)) = queues.get_mut(&holder.client) {
                     *held += u64::from(holder.portion.unwrap_or(taken.allocation.cores * 1_000));
@@ -196,7 +197,7 @@ impl Manager {
             let mut demand = self.core_demand(&next);
             *held += u64::from(demand.portion.unwrap_or(demand.cores.saturating_mul(1_000)));
             rivals -= 1;
-            match self.place_part(allocator.pool(self, now), &next, &demand, rivals) {
+            match self.place_part(allocator.core_pool(self, now), &next, &demand, rivals) {
                 Ok(placed) => {
                     entries.extend(self.placements(&next, placed));
                     served.extend(next.part.tenant.client.clone());
@@ -204,7 +205,7 @@ impl Manager {
                 Err(_) if next.part.steering.is_paused => {}
                 Err(lack) => {
                     if lack == Lack::Cores && demand.portion.is_none() {
-                        allocator.pool(self, now).close_shared_core();
+                        allocator.core_pool(self, now).close_shared_core();
                     }
                     demand.lack = lack;
                     allocator.unserved.push(demand);
@@ -239,7 +240,7 @@ impl Manager {
     /// shares the cores of its part. `rivals` is the number of parts that wait behind this one.
     fn place_part(
         &self,
-        pool: &mut Pool,
+        pool: &mut CorePool,
         ready: &ReadyPart<'_>,
         demand: &CoreDemand,
         rivals: u32,
@@ -251,10 +252,10 @@ impl Manager {
             Some(_) => vec![Vec::new(); workflows.len()],
             None => self.place_on_own_cores(pool, ready, demand.cores, rivals)?,
         };
-        let give = |pool: &mut Pool, index: WorkflowIndex, shards: &[Placement]| {
+        let give = |pool: &mut CorePool, index: WorkflowIndex, shards: &[Placement]| {
             for (placement, number) in shards.iter().zip(0..) {
                 let shard = shard_id(*id, index, ShardIndex(number));
-                pool.give(claimant, AttemptId { shard, number: AttemptNumber(1) }, placement);
+                pool.reserve(claimant, AttemptId { shard, number: AttemptNumber(1) }, placement);
             }
         };
         workflows.iter().zip(&placed).for_each(|((index, _), shards)| give(pool, *index, shards));
@@ -271,14 +272,14 @@ impl Manager {
                 let cores = workflow.cores.or(uses_all_cores.then_some(u32::MAX));
                 let request = CoreRequest { load: &workflow.load, cores, slice: &part.slice };
                 let users = plan.workflows.iter().map(|it| u64::from(it.load.vus_max())).sum();
-                let beside = share(
+                let shared_allocation = share(
                     &request,
                     users,
                     pool.allocations_of(*id).map(|it| it.allocation).collect(),
                 );
                 let portion = demand.portion.map(|_| portion(workflow, &part.slice));
                 shards.extend(
-                    beside
+                    shared_allocation
                         .into_iter()
                         .map(|it| pool.with_portion(*id, Placement { portion, ..it })),
                 );
@@ -290,14 +291,14 @@ impl Manager {
 
     fn place_on_own_cores(
         &self,
-        pool: &Pool,
+        pool: &CorePool,
         ready: &ReadyPart<'_>,
         needed: u32,
         rivals: u32,
     ) -> Result<Placements, Lack> {
         let ReadyPart { id, part, plan, workflows } = ready;
         let claimant = self.claimant(*id, part, plan);
-        let (room, free) = (pool.room(claimant), pool.free());
+        let (room, free) = (pool.cores_allowed(claimant), pool.free());
         let is_reclaimable =
             |taken: &HeldAllocation| taken.is_idle() && pool.is_candidate(&taken.allocation);
         if free < needed.min(room)
@@ -344,14 +345,16 @@ impl Manager {
         let ReadyPart { id, part, plan, workflows } = ready;
         let mut placed: Vec<_> =
             workflows.iter().zip(placed).filter(|(_, it)| !it.is_empty()).collect();
-        placed.sort_by_key(|(_, shards)| shards.iter().any(|shard| shard.beside.is_some()));
+        placed.sort_by_key(|(_, shards)| {
+            shards.iter().any(|shard| shard.shared_allocation.is_some())
+        });
         let entries = placed.into_iter().map(|(&(workflow, _), mut shards)| {
             let resumes_at =
                 part.workflows.get(usize::from(workflow.0)).and_then(|it| it.resumes_at);
             for shard in &mut shards {
                 let at = resumes_at.unwrap_or(Duration::ZERO);
-                shard.rows = self.first_rows((part, plan), (workflow, &shard.slice), 0, at);
-                shard.worker_name = self.name_of(shard.worker);
+                shard.rows = self.first_lease_size((part, plan), (workflow, &shard.slice), 0, at);
+                shard.worker_name = self.worker_name(shard.worker);
             }
             // Only dependencies: any other workflow that has ended here may still run elsewhere.
             let context = part.context.of(&plan.before(workflow));
@@ -362,7 +365,7 @@ impl Manager {
 
     /// The demand for cores and workers. Jobs at their client's limit are left out of the cores,
     /// because more would not help them.
-    pub(crate) fn demand(&self, pool: &Pool) -> Demand {
+    pub(crate) fn demand(&self, pool: &CorePool) -> Demand {
         let Leadership::Leading(leading) = &self.leadership else { return Demand::default() };
         let mut cores_wanted = pool.cores_where(|taken| !taken.is_idle());
         let mut room: BTreeMap<Option<&ClientId>, u32> = BTreeMap::new();

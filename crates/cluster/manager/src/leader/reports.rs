@@ -12,7 +12,7 @@ use hyperscale_wire::{
 };
 
 use super::workflows::WorkflowView;
-use super::{AttemptState, END_SENDS_WARN};
+use super::{END_SENDS_WARN, LiveAttempt};
 use crate::forecast::{SimulatedPart, Stage, Wait, waits};
 use crate::gap::gaps;
 use crate::relay::Relay;
@@ -38,15 +38,17 @@ impl Manager {
             let (seen, late) = leading.late.entry(attempt).or_default();
             if seen.arrive(delta.seq) == Arrival::New {
                 *late += requests;
-                self.event(Event::LateDelta { attempt, requests });
+                self.emit(Event::LateDelta { attempt, requests });
             }
             return;
         }
         if last.is_none() && leading.is_closing(attempt) {
             return; // The entry excludes it. If the entry is not committed, the worker resends it.
         }
-        let live =
-            leading.live.entry(attempt).or_insert_with(|| AttemptState::new(Relay::inherited()));
+        let live = leading
+            .live_attempts
+            .entry(attempt)
+            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
         if live.relay.is_synced && delta.seq <= live.relay.acknowledged {
             // Already counted: the worker missed the acknowledgment.
             let (through, until) = (live.relay.acknowledged, live.relay.until);
@@ -56,17 +58,17 @@ impl Manager {
             return;
         }
         live.relay.on_delta(delta, window);
-        self.relay(now, attempt, gate);
+        self.relay_deltas(now, attempt, gate);
     }
 
-    fn relay(&mut self, now: Time, attempt: AttemptId, gate: NodeId) {
+    fn relay_deltas(&mut self, now: Time, attempt: AttemptId, gate: NodeId) {
         let Some(gate) = self.gate_for(now, attempt.shard.job, gate) else { return };
         let resend = self.config.resend * 2;
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         if now >= leading.confirmed_until {
             return; // Another leader may already have decided which deltas count.
         }
-        let Some(live) = leading.live.get_mut(&attempt) else { return };
+        let Some(live) = leading.live_attempts.get_mut(&attempt) else { return };
         for delta in live.relay.due(now, resend) {
             let message = Message::Delta(delta);
             self.outputs.push(Output::Send { to: gate, message });
@@ -101,17 +103,19 @@ impl Manager {
         let window = self.state.parts.get(&attempt.shard.part_id())?.window;
         let worker = self.state.attempt(attempt)?.worker;
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
-        let live =
-            leading.live.entry(attempt).or_insert_with(|| AttemptState::new(Relay::inherited()));
+        let live = leading
+            .live_attempts
+            .entry(attempt)
+            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
         live.relay.on_ack(through, iterations, until, window);
         self.workers.get(&worker).filter(|view| view.is_connected).map(|_| worker)
     }
 
-    pub(super) fn send_upward(&mut self, now: Time) {
+    pub(super) fn send_to_gates(&mut self, now: Time) {
         let parts: Vec<(PartId, NodeId, bool)> =
             self.state.parts.iter().map(|(&id, p)| (id, p.gate, p.ended.is_some())).collect();
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let attempts: Vec<AttemptId> = leading.live.keys().copied().collect();
+        let attempts: Vec<AttemptId> = leading.live_attempts.keys().copied().collect();
         let is_report_due = now >= leading.next_report;
         let waits = if is_report_due { self.waits(now) } else { BTreeMap::new() };
         if is_report_due {
@@ -130,7 +134,7 @@ impl Manager {
         for attempt in attempts {
             let gate = self.state.parts.get(&attempt.shard.part_id()).map(|part| part.gate);
             if let Some(gate) = gate {
-                self.relay(now, attempt, gate);
+                self.relay_deltas(now, attempt, gate);
             }
         }
         for (part, owner, is_ended) in parts {
@@ -156,7 +160,7 @@ impl Manager {
         let pause = (self.config.resend * (1 << times.min(5))).min(Duration::from_secs(30));
         leading.end_sends.insert(part, (now + pause, times + 1));
         if times + 1 == END_SENDS_WARN {
-            self.event(Event::EndUnacknowledged { part, times: END_SENDS_WARN });
+            self.emit(Event::EndUnacknowledged { part, times: END_SENDS_WARN });
         }
         let Some(report) = self.part_report(now, part, None) else { return };
         let Some(state) = self.state.parts.get(&part) else { return };
@@ -245,7 +249,7 @@ impl Manager {
         let seats: BTreeMap<AttemptId, (NodeId, u32)> =
             open.map(|attempt| (attempt.seat, (attempt.worker, attempt.cores))).collect();
         let gives_back = self.stays_paused(subject.part_id, part)
-            && self.is_current(part)
+            && self.supports_elastic_cores(part)
             && !matches!(planned.load, Load::Once { .. });
         let length = planned.load.duration();
         let until = match (subject.stop(), workflow.started) {
@@ -314,14 +318,14 @@ impl Manager {
         let settled = indexed().filter(|(_, workflow)| workflow.settled.is_some());
         let settled = settled.map(|(index, _)| index).collect();
         let (stocks, extended_by, may_move) =
-            (self.stock_reports(now, id), part.extended_by, part.may_move);
+            (self.work_pool_reports(now, id), part.extended_by, part.may_move);
         let needs_offer = may_move && part.ended.is_none() && !leading.offered.contains(&id);
         let (steered, pauses) = (part.steering.version, part.pauses.clone());
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
         leading.report_seq = leading.report_seq.next();
         let of_part = |attempt: &AttemptId| attempt.shard.part_id() == id;
         let late = leading.late.iter().filter(|(attempt, _)| of_part(attempt));
-        let inquire = (leading.live.iter())
+        let inquire = (leading.live_attempts.iter())
             .filter(|(attempt, live)| of_part(attempt) && !live.relay.is_certain())
             .map(|(&attempt, _)| attempt)
             .collect();

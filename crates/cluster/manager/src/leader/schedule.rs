@@ -15,14 +15,15 @@ const REVIEW_GAP_EACH: Duration = Duration::from_micros(10);
 const REVIEW_GAP_MIN: Duration = Duration::from_millis(2);
 
 impl Manager {
-    pub(crate) fn next_of_leader(&self) -> Option<Time> {
+    pub(crate) fn next_leader_deadline(&self) -> Option<Time> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
         let next = leading.next_review.min(leading.next_report);
         Some(next.max(leading.reviewed + self.review_gap(leading)))
     }
 
     pub(super) fn review_gap(&self, leading: &Leading) -> Duration {
-        let size = u32::try_from(self.workers.len() + leading.live.len()).unwrap_or(u32::MAX);
+        let size =
+            u32::try_from(self.workers.len() + leading.live_attempts.len()).unwrap_or(u32::MAX);
         let gap = (REVIEW_GAP_EACH * size).min(self.config.report / 2);
         if gap < REVIEW_GAP_MIN { Duration::ZERO } else { gap }
     }
@@ -35,7 +36,7 @@ impl Manager {
         let mut consider = |at: Option<Time>| {
             next = next.min(at.filter(|&at| at > leading.reviewed).unwrap_or(next));
         };
-        for (&attempt, live) in &leading.live {
+        for (&attempt, live) in &leading.live_attempts {
             consider(live.relay.next_resend(resend * 2));
             let Some(known) = self.state.attempt(attempt).filter(|a| a.closed.is_none()) else {
                 continue;
@@ -45,7 +46,7 @@ impl Manager {
                 live.start_sent_at.filter(|_| !live.is_running),
             ];
             resends.into_iter().flatten().for_each(|sent| consider(Some(sent + resend)));
-            consider(self.safe_at(leading, known));
+            consider(self.lease_expired_at(leading, known));
         }
         self.state.parts.keys().for_each(|id| consider(self.next_start(leading.reviewed, *id)));
         consider(self.next_inquiry());
@@ -75,7 +76,7 @@ impl Manager {
         let Input::Message { from, message } = input else { return false };
         let runs = |attempt: &AttemptId| {
             let is_open = self.state.attempt(*attempt).is_some_and(|known| known.closed.is_none());
-            let live = leading.live.get(attempt);
+            let live = leading.live_attempts.get(attempt);
             is_open && live.is_some_and(|live| live.ended.is_none() && live.refusal.is_none())
         };
         if let Message::Delta(delta) = message {

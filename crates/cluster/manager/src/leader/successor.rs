@@ -10,8 +10,8 @@ use super::moves::Move;
 use super::queue::{Allocator, CoreDemand, place_small};
 use super::workflows::WorkflowView;
 use crate::Manager;
+use crate::core_pool::{Claimant, CorePool, HeldAllocation};
 use crate::placement::{Allocation, choose};
-use crate::pool::{Claimant, HeldAllocation, Pool};
 use crate::state::{Attempt, Entry, Placement, Shard, shard_id};
 
 /// A shard that needs its next attempt.
@@ -33,13 +33,13 @@ impl Orphan<'_> {
 
 impl Manager {
     /// The next attempt of a shard, or the shards that it is split into, if there are cores.
-    pub(super) fn reopen(
+    pub(super) fn place_successor(
         &self,
         (now, allocator): (Time, &mut Allocator),
         subject: &WorkflowView<'_>,
         plan: &Plan,
         (index, shard): (ShardIndex, &Shard),
-        relieves_at: Option<Duration>,
+        takes_over_at: Option<Duration>,
     ) -> Option<Entry> {
         let (part, last) = (subject.part_id, shard.attempts.last()?);
         let number = u32::try_from(shard.attempts.len()).ok()?;
@@ -49,9 +49,9 @@ impl Manager {
             Orphan { shard, last_id, last, claimant: self.claimant(part, subject.part, plan) };
         let started = subject.workflow.started.unwrap_or(subject.elapsed);
         let load_time = |at| subject.part.pauses.load_time(started, at);
-        let at = relieves_at.unwrap_or(load_time(subject.elapsed + self.config.start_margin));
+        let at = takes_over_at.unwrap_or(load_time(subject.elapsed + self.config.start_margin));
         let at = at.max(shard.load_sent());
-        let pool = allocator.pool(self, now);
+        let pool = allocator.core_pool(self, now);
         let may_split = !subject.part.steering.is_paused && at < subject.planned.load.duration();
         let mut into = if may_split { self.spread(pool, subject, orphan) } else { Vec::new() };
         if into.is_empty() {
@@ -62,27 +62,31 @@ impl Manager {
                     Lack::Cores
                 };
                 let (cores, portion, is_running) =
-                    (last.cores, last.portion, relieves_at.is_some());
+                    (last.cores, last.portion, takes_over_at.is_some());
                 allocator.unserved.push(CoreDemand { part, cores, portion, lack, is_running });
                 return None;
             };
             into.push(placement);
         }
-        pool.relieve(last.seat, last_id);
+        pool.mark_handing_over(last.seat, last_id);
         for placement in &mut into {
             *placement = pool.with_portion(part, placement.clone());
             let (from, at) = (shard.rows_end_of(&placement.slice), load_time(subject.elapsed));
-            placement.rows =
-                self.first_rows((subject.part, plan), (subject.index, &placement.slice), from, at);
-            placement.worker_name = self.name_of(placement.worker);
+            placement.rows = self.first_lease_size(
+                (subject.part, plan),
+                (subject.index, &placement.slice),
+                from,
+                at,
+            );
+            placement.worker_name = self.worker_name(placement.worker);
         }
         if let [placement] = &into[..] {
             let attempt = AttemptId { shard: id, number: AttemptNumber(number + 1) };
-            pool.give(orphan.claimant, attempt, placement);
+            pool.reserve(orphan.claimant, attempt, placement);
             return Some(Entry::AttemptOpened {
                 attempt,
                 placement: placement.clone(),
-                relieves_at,
+                takes_over_at,
             });
         }
         // Other splits of this review precede it in the ledger.
@@ -93,7 +97,7 @@ impl Manager {
         let first = u16::try_from(subject.workflow.shards.len().max(next.unwrap_or(0))).ok()?;
         for (placement, number) in into.iter().zip(first..=u16::MAX) {
             let shard = shard_id(part, subject.index, ShardIndex(number));
-            pool.give(orphan.claimant, AttemptId { shard, number: AttemptNumber(1) }, placement);
+            pool.reserve(orphan.claimant, AttemptId { shard, number: AttemptNumber(1) }, placement);
         }
         Some(Entry::ShardSplit { after: last_id, at, into })
     }
@@ -101,7 +105,7 @@ impl Manager {
     /// Placements for a load that spreads, with its slice split by cores; empty if no core is free.
     fn spread(
         &self,
-        pool: &Pool,
+        pool: &CorePool,
         subject: &WorkflowView<'_>,
         orphan: Orphan<'_>,
     ) -> Vec<Placement> {
@@ -116,7 +120,7 @@ impl Manager {
             .filter(|_| is_kept)
             .map(|taken| taken.allocation);
         let wanted = if kept.is_some() { new } else { cores };
-        let offered = pool.offer(orphan.claimant, wanted.min(pool.room(orphan.claimant)));
+        let offered = pool.offer(orphan.claimant, wanted.min(pool.cores_allowed(orphan.claimant)));
         if offered.is_empty()
             || subject.workflow.shards.len() + offered.len() >= usize::from(u16::MAX)
         {
@@ -133,15 +137,16 @@ impl Manager {
 }
 
 /// A placement on one worker, with up to as many cores as the last attempt had.
-fn replace(pool: &Pool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Option<Placement> {
+fn replace(pool: &CorePool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Option<Placement> {
     let Orphan { shard, last, claimant, .. } = orphan;
     let slice = shard.slice.clone();
     // The cores of an attempt that hands over are about to be free.
     let is_alone = pool.allocations.get(&last.seat).is_some_and(|taken| taken.holders.len() == 1);
     let leaving = if last.closed.is_none() && is_alone { last.cores } else { 0 };
-    let cores = last.cores.min(pool.room(claimant).saturating_add(leaving));
+    let cores = last.cores.min(pool.cores_allowed(claimant).saturating_add(leaving));
     let free = || {
-        let chosen = choose(&pool.able(claimant), cores, |worker| orphan.has_failed(worker));
+        let chosen =
+            choose(&pool.eligible_workers(claimant), cores, |worker| orphan.has_failed(worker));
         chosen.filter(|_| cores > 0).map(|chosen| chosen.placement(slice.clone()))
     };
     let small = || last.portion.and_then(|_| place_small(pool, claimant, subject.planned, &slice));
@@ -156,14 +161,14 @@ fn replace(pool: &Pool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Optio
     };
     // No core is free, and none may be until the load ends, so share the cores of the same job.
     placement.or_else(|| {
-        let beside = sibling(pool, subject, orphan)?.placement(slice.clone());
-        Some(Placement { portion: last.portion, ..beside })
+        let shared_allocation = sibling(pool, subject, orphan)?.placement(slice.clone());
+        Some(Placement { portion: last.portion, ..shared_allocation })
     })
 }
 
 /// The allocation of the same part that a shard can share at the least cost. In order of
 /// preference: its workflow runs there, the worker has not failed the shard, it is least crowded.
-fn sibling(pool: &Pool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Option<Allocation> {
+fn sibling(pool: &CorePool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Option<Allocation> {
     let own = |taken: &HeldAllocation| {
         let ids = taken.holders.iter().map(|holder| holder.attempt);
         ids.filter(|id| id.shard.part_id() == subject.part_id).collect::<Vec<_>>()
@@ -181,7 +186,12 @@ fn sibling(pool: &Pool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Optio
         // After a pause, all shards of a part continue together.
         let counts = subject.part.steering.is_paused || own.iter().any(has_started);
         counts.then_some((
-            (!runs, orphan.has_failed(allocation.worker), allocation.crowd(), allocation.id),
+            (
+                !runs,
+                orphan.has_failed(allocation.worker),
+                allocation.attempts_per_core(),
+                allocation.id,
+            ),
             allocation,
         ))
     });

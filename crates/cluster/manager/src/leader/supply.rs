@@ -29,24 +29,24 @@ pub(crate) struct DrawState {
     recalled: Option<(Time, u64)>,
 }
 
-/// What a leader knows of the stocks of a part, beyond the ledger.
+/// What a leader knows of the work pools of a part, beyond the ledger.
 #[derive(Debug, Default)]
 pub(crate) struct SupplyState {
     /// The owner's last orders, with the time of their arrival.
     orders: Option<(Time, Vec<StockOrder>)>,
     /// The result of the last review.
-    stocks: Vec<StockFacts>,
+    stocks: Vec<WorkPoolFacts>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct StockFacts {
+struct WorkPoolFacts {
     is_free: bool,
     is_held: bool,
     want: Want,
     supply: Supply,
 }
 
-/// An open attempt that draws from stocks.
+/// An open attempt that draws from work pools.
 struct Holder<'a> {
     id: AttemptId,
     attempt: &'a Attempt,
@@ -60,7 +60,7 @@ struct Holder<'a> {
 
 impl<'a> Holder<'a> {
     fn new(id: AttemptId, attempt: &'a Attempt, leading: &Leading) -> Option<Self> {
-        let (held, live) = (attempt.held.as_ref()?, leading.live.get(&id));
+        let (held, live) = (attempt.held.as_ref()?, leading.live_attempts.get(&id));
         let reported = live.and_then(|live| live.draws.reported);
         let unheard = DrawReport { next: attempt.rows.0, ..DrawReport::default() };
         let draws = reported.and_then(|it| it.draws).unwrap_or(unheard);
@@ -104,30 +104,30 @@ impl Manager {
         leading.end_sends.remove(&part);
     }
 
-    /// What is left for a workflow as of the last review; `Ample` if it has no stocks.
+    /// What is left for a workflow as of the last review; `Ample` if it has no work pools.
     pub(crate) fn supply_of(&self, id: PartId, workflow: WorkflowIndex) -> Supply {
         let known = || {
             let Leadership::Leading(leading) = &self.leadership else { return None };
             let (part, facts) = (self.state.parts.get(&id)?, &leading.supplies.get(&id)?.stocks);
-            part.stocks_of(workflow).filter_map(|(at, _)| Some(facts.get(at)?.supply)).min()
+            part.work_pools_of(workflow).filter_map(|(at, _)| Some(facts.get(at)?.supply)).min()
         };
         known().unwrap_or_default()
     }
 
     pub(crate) fn last_supply(&self, attempt: AttemptId) -> Option<Supply> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
-        leading.live.get(&attempt)?.draws.supply
+        leading.live_attempts.get(&attempt)?.draws.supply
     }
 
-    pub(super) fn stock_reports(&self, now: Time, id: PartId) -> Vec<StockReport> {
+    pub(super) fn work_pool_reports(&self, now: Time, id: PartId) -> Vec<StockReport> {
         let Leadership::Leading(leading) = &self.leadership else { return Vec::new() };
         let Some(part) = self.state.parts.get(&id) else { return Vec::new() };
-        let facts = self.stock_facts(now, id, part, &self.holders(leading, id));
-        let reports = part.stocks.iter().zip(facts).map(|(stock, facts)| StockReport {
-            free: stock.free.count(),
+        let facts = self.work_pool_facts(now, id, part, &self.holders(leading, id));
+        let reports = part.stocks.iter().zip(facts).map(|(work_pool, facts)| StockReport {
+            free: work_pool.free.count(),
             is_held: facts.is_held,
             want: facts.want,
-            transfers: stock.transfers.clone(),
+            transfers: work_pool.transfers.clone(),
         });
         reports.collect()
     }
@@ -138,7 +138,7 @@ impl Manager {
         let Some(attempt) = self.state.attempt(id) else { return };
         let (Some(held), worker) = (&attempt.held, attempt.worker) else { return };
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        leading.live.entry(id).and_modify(|live| live.draws.supply = Some(supply));
+        leading.live_attempts.entry(id).and_modify(|live| live.draws.supply = Some(supply));
         let (fence, order) =
             (leading.fence, DrawOrder { batches: held.batches.clone(), supply, recall });
         if self.workers.get(&worker).is_some_and(|view| view.is_connected) {
@@ -152,10 +152,11 @@ impl Manager {
             return;
         };
         let (holders, orders) = (self.holders(leading, id), self.orders(now, id));
-        let facts = self.stock_facts(now, id, part, &holders);
-        let is_awaited = |(at, stock): (usize, &crate::state::Stock)| {
-            let waits =
-                |it: &Holder<'_>| it.want == Want::Now && stock.readers.contains(&it.workflow());
+        let facts = self.work_pool_facts(now, id, part, &holders);
+        let is_awaited = |(at, work_pool): (usize, &crate::state::WorkPool)| {
+            let waits = |it: &Holder<'_>| {
+                it.want == Want::Now && work_pool.readers.contains(&it.workflow())
+            };
             let cession = orders.get(at).and_then(|order| order.cede);
             holders.iter().any(waits) || cession.is_some_and(|it| it.want == Want::Now)
         };
@@ -163,7 +164,7 @@ impl Manager {
         let mut entries = transfers(id, part, orders);
         entries.extend(leases(part, &holders, &awaited));
         let is_recalled = |holder: &Holder<'_>| {
-            let mut own = part.stocks_of(holder.workflow());
+            let mut own = part.work_pools_of(holder.workflow());
             holder.has_unused()
                 && holder.gave_back.is_none()
                 && own.any(|(at, _)| awaited[at] && !facts[at].is_free)
@@ -173,18 +174,18 @@ impl Manager {
             (holder.id, after.filter(|_| is_recalled(holder)))
         });
         let attempts: Vec<(AttemptId, Option<u64>)> = attempts.collect();
-        let is_shared = part.stocks.iter().any(|stock| stock.is_shared);
+        let is_shared = part.stocks.iter().any(|work_pool| work_pool.is_shared);
 
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let known = &mut leading.supplies.entry(id).or_default().stocks;
         if std::mem::replace(known, facts) != *known && is_shared {
-            self.report_stocks(now, id);
+            self.report_work_pools(now, id);
         }
         entries.into_iter().for_each(|entry| self.propose(entry));
         attempts.into_iter().for_each(|(attempt, recall)| self.instruct(now, attempt, recall));
     }
 
-    pub(super) fn report_stocks(&mut self, now: Time, part: PartId) {
+    pub(super) fn report_work_pools(&mut self, now: Time, part: PartId) {
         self.report_soon(now);
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.end_sends.remove(&part);
@@ -195,7 +196,9 @@ impl Manager {
     fn instruct(&mut self, now: Time, id: AttemptId, recall: Option<u64>) {
         let supply = self.supply_of(id.shard.part_id(), id.shard.workflow);
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let Some(live) = leading.live.get_mut(&id).filter(|live| live.is_accepted) else { return };
+        let Some(live) = leading.live_attempts.get_mut(&id).filter(|live| live.is_accepted) else {
+            return;
+        };
         let recall = recall.filter(|after| {
             live.draws.recalled.is_none_or(|(at, last)| last != *after || now >= at + RECALL_AGAIN)
         });
@@ -217,36 +220,37 @@ impl Manager {
         last.filter(|(at, _)| now < *at + self.config.stale_after).map_or(&[], |(_, all)| all)
     }
 
-    fn stock_facts(
+    fn work_pool_facts(
         &self,
         now: Time,
         id: PartId,
         part: &Part,
         holders: &[Holder<'_>],
-    ) -> Vec<StockFacts> {
+    ) -> Vec<WorkPoolFacts> {
         let orders = self.orders(now, id);
-        let facts = part.stocks.iter().enumerate().map(|(at, stock)| {
-            let readers = || holders.iter().filter(|it| stock.readers.contains(&it.workflow()));
+        let facts = part.stocks.iter().enumerate().map(|(at, work_pool)| {
+            let readers = || holders.iter().filter(|it| work_pool.readers.contains(&it.workflow()));
             let unmet = readers().filter(|it| part.free_draws(it.workflow()) == Some(0));
-            let (is_free, is_held) = (stock.free.count() > 0, readers().any(Holder::has_unused));
+            let (is_free, is_held) =
+                (work_pool.free.count() > 0, readers().any(Holder::has_unused));
             let here = match (is_free, is_held) {
                 (true, _) => Supply::Ample,
                 (false, true) => Supply::Scarce,
                 (false, false) => Supply::UsedUp,
             };
             let elsewhere = orders.get(at).map_or(Supply::Ample, |order| order.elsewhere);
-            StockFacts {
+            WorkPoolFacts {
                 is_free,
                 is_held,
                 want: unmet.map(|it| it.want).max().unwrap_or_default(),
-                supply: if stock.is_shared { here.max(elsewhere) } else { here },
+                supply: if work_pool.is_shared { here.max(elsewhere) } else { here },
             }
         });
         facts.collect()
     }
 }
 
-/// The entries that take draws back, and lease more. While a VU waits for a stock (`awaited`), no
+/// The entries that take draws back, and lease more. While a VU waits for a work pool (`awaited`), no
 /// attempt gets numbers of it ahead of time.
 fn leases(part: &Part, holders: &[Holder<'_>], awaited: &[bool]) -> Vec<Entry> {
     let rivals = holders.iter().filter(|it| it.want == Want::Now).count().max(1) as u64;
@@ -257,7 +261,7 @@ fn leases(part: &Part, holders: &[Holder<'_>], awaited: &[bool]) -> Vec<Entry> {
         let free = part.free_draws(holder.workflow())?;
         let count = holder.lacks.min(match holder.want {
             Want::Now => free.div_ceil(rivals),
-            Want::Soon if !part.stocks_of(holder.workflow()).any(|(at, _)| awaited[at]) => free,
+            Want::Soon if !part.work_pools_of(holder.workflow()).any(|(at, _)| awaited[at]) => free,
             Want::Soon | Want::Nothing => 0,
         });
         (count > 0).then_some(Entry::Drawn { attempt: holder.id, used: holder.next, count })
@@ -269,19 +273,20 @@ fn leases(part: &Part, holders: &[Holder<'_>], awaited: &[bool]) -> Vec<Entry> {
 /// ones, or all if no workflow here can use them any more.
 fn transfers(id: PartId, part: &Part, orders: &[StockOrder]) -> Vec<Entry> {
     let mut entries = Vec::new();
-    for (at, (stock, order)) in part.stocks.iter().zip(orders).enumerate() {
-        let mut new = order.arriving.iter().filter(|transfer| !stock.has_received(transfer));
-        let received = |it| Entry::Received { part: id, stock: at, transfer: Clone::clone(it) };
+    for (at, (work_pool, order)) in part.stocks.iter().zip(orders).enumerate() {
+        let mut new = order.arriving.iter().filter(|transfer| !work_pool.has_received(transfer));
+        let received = |it| Entry::Received { part: id, work_pool: at, transfer: Clone::clone(it) };
         entries.extend(new.next().map(received));
         let is_open = |index: &WorkflowIndex| {
             part.workflows.get(usize::from(index.0)).is_some_and(|it| it.ended.is_none())
         };
-        let free = stock.free.count();
-        let count = if stock.readers.iter().any(is_open) { free.div_ceil(2) } else { free };
-        let cession = order.cede.filter(|it| it.number == stock.next_transfer(id.part) && free > 0);
+        let free = work_pool.free.count();
+        let count = if work_pool.readers.iter().any(is_open) { free.div_ceil(2) } else { free };
+        let cession =
+            order.cede.filter(|it| it.number == work_pool.next_transfer(id.part) && free > 0);
         entries.extend(cession.map(|it| Entry::Ceded {
             part: id,
-            stock: at,
+            work_pool: at,
             to: it.to,
             number: it.number,
             count,

@@ -110,9 +110,12 @@ impl WorkflowView<'_> {
             )
             | CloseReason::Refused(_)
             | CloseReason::Lost(_) => {
-                let is_counted_out =
-                    manager.is_counted_out((self.part_id, self.index), shard, &self.planned.load);
-                self.stop().is_some() || has_failed || self.is_over() || is_counted_out
+                let has_no_iterations_left = manager.has_no_iterations_left(
+                    (self.part_id, self.index),
+                    shard,
+                    &self.planned.load,
+                );
+                self.stop().is_some() || has_failed || self.is_over() || has_no_iterations_left
             }
         }
     }
@@ -224,13 +227,13 @@ impl Manager {
             None if stop.is_some() => Arc::new(Plan::lost("", workflows)),
             None => return, // A gate may still send it. If not, the gate stops the part.
         };
-        self.settle_time(now, part_id);
+        self.ensure_job_clock(now, part_id);
         let elapsed = self.elapsed(now, part_id);
         let is_over = (elapsed.zip(self.state.parts.get(&part_id)))
             .is_some_and(|(elapsed, part)| elapsed >= part.deadline(&plan, elapsed));
-        if let Some(extension) = self.extension(now, part_id, &plan) {
+        if let Some(extension) = self.next_extension(now, part_id, &plan) {
             self.propose(extension);
-        } else if stop.is_none() && is_over && !self.awaits_time(part_id) {
+        } else if stop.is_none() && is_over && !self.awaits_job_clock(part_id) {
             let (reason, mode) = (StopReason::TimedOut, StopMode::Graceful);
             self.stop_part(now, part_id, reason, mode);
         }
@@ -272,7 +275,7 @@ impl Manager {
             };
             entries.push(Entry::PartEnded { part: part_id, status });
         }
-        self.hold_back(now, part_id, &plan, &mut entries);
+        self.delay_unsynchronized_starts(now, part_id, &plan, &mut entries);
         entries.into_iter().for_each(|entry| self.propose(entry));
         dispatches.into_iter().for_each(|dispatch| self.dispatch(now, dispatch));
     }
@@ -341,9 +344,15 @@ impl Manager {
         let mut all_accepted = true;
         let stays_paused = self.stays_paused(part, subject.part);
         for (shard_index, shard) in shards() {
-            let mut reopen = |relieves_at| {
+            let mut reopen = |takes_over_at| {
                 let allocator = allocator.as_deref_mut()?;
-                self.reopen((now, allocator), subject, plan, (shard_index, shard), relieves_at)
+                self.place_successor(
+                    (now, allocator),
+                    subject,
+                    plan,
+                    (shard_index, shard),
+                    takes_over_at,
+                )
             };
             let Some((number, attempt)) = shard.open() else {
                 all_accepted = false;
@@ -354,7 +363,7 @@ impl Manager {
                 continue;
             };
             let id = AttemptId { shard: shard_id(part, workflow, shard_index), number };
-            let Some(live) = leading.live.get(&id) else { continue };
+            let Some(live) = leading.live_attempts.get(&id) else { continue };
             all_accepted &= live.is_accepted;
             let aborted = live.ended.as_ref().and_then(|ended| match &ended.end {
                 AttemptEnd::Aborted { message, abort } => Some((message, *abort)),
@@ -389,7 +398,10 @@ impl Manager {
                 continue;
             }
             let is_continued = shard.split_at.is_some() || live.moving == Some(Move::Release);
-            if live.hands_over_at.is_some() && !is_continued && self.may_relieve(subject, plan) {
+            if live.hands_over_at.is_some()
+                && !is_continued
+                && self.may_overlap_attempts(subject, plan)
+            {
                 entries.extend(reopen(live.hands_over_at));
             }
             if !live.is_accepted {
@@ -432,7 +444,8 @@ impl Manager {
                 })
             });
             is_being_placed
-                || open.any(|id| leading.live.get(&id).is_some_and(|live| !live.is_accepted))
+                || open
+                    .any(|id| leading.live_attempts.get(&id).is_some_and(|live| !live.is_accepted))
         })
     }
 
@@ -444,13 +457,13 @@ impl Manager {
         let mut live = all.filter(|((it, _), _)| it.ended.is_none());
         let is_leaving = |(attempt, _)| self.move_of(attempt) == Some(Move::Release);
         live.any(|((workflow, planned), index)| {
-            let has_load = |shard| !self.is_counted_out((id, index), shard, &planned.load);
+            let has_load = |shard| !self.has_no_iterations_left((id, index), shard, &planned.load);
             workflow.shards.iter().any(|shard| is_released(shard) && has_load(shard))
         }) || self.state.open_attempts_of(id).any(is_leaving)
     }
 
     /// Whether a load has a fixed number of iterations, of which none is left for a shard.
-    fn is_counted_out(
+    fn has_no_iterations_left(
         &self,
         (id, index): (PartId, WorkflowIndex),
         shard: &Shard,

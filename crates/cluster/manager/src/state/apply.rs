@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{
-    Attempt, Entry, Origin, Part, Placement, Shard, State, Stock, Workflow, number_of, shard_id,
+    Attempt, Entry, Origin, Part, Placement, Shard, State, WorkPool, Workflow, number_of, shard_id,
 };
 use hyperscale_model::{
     AttemptId, PartId, ShardId, ShardIndex, WallTime, WorkflowIndex, extension_after,
@@ -86,7 +86,7 @@ impl State {
                     tenant: tenant.clone(),
                     grants: Vec::new(),
                     extended_by: Duration::ZERO,
-                    stocks: terms.stocks.iter().map(Stock::from).collect(),
+                    stocks: terms.stocks.iter().map(WorkPool::from).collect(),
                     start_wait: terms.start_wait,
                     may_move: terms.may_move,
                 });
@@ -110,7 +110,10 @@ impl State {
                 (!is_returned).then_some(())?;
                 let workflow = self.live_workflow(*part, index)?;
                 workflow.shards.is_empty().then_some(())?;
-                shards.iter().all(|placement| self.has_seat(*part, placement)).then_some(())?;
+                shards
+                    .iter()
+                    .all(|placement| self.may_use_allocation(*part, placement))
+                    .then_some(())?;
                 let workflow = self.live_workflow(*part, index)?;
                 workflow.context = context.clone();
                 let forerunners = u32::from(part.part.0) * ATTEMPTS_PER_PART;
@@ -119,7 +122,7 @@ impl State {
                 let new = shards.iter().zip(ids()).map(|(it, id)| Shard::new(id, it, 0, origin));
                 workflow.shards = new.collect();
                 for shard in ids().take(shards.len()) {
-                    self.stock_up(AttemptId { shard, number: number_of(1) });
+                    self.lease_first_draws(AttemptId { shard, number: number_of(1) });
                 }
             }
             Entry::WorkflowStarted { part, workflow, at } => {
@@ -133,20 +136,20 @@ impl State {
                     }
                 }
             }
-            Entry::AttemptOpened { attempt, placement, relieves_at } => {
+            Entry::AttemptOpened { attempt, placement, takes_over_at } => {
                 let shard = self.live_shard(attempt.shard)?;
                 let is_next = number_of(shard.attempts.len() + 1) == attempt.number;
-                let is_free = shard.open().is_none() || relieves_at.is_some();
+                let is_free = shard.open().is_none() || takes_over_at.is_some();
                 (is_next && is_free && shard.split_at.is_none()).then_some(())?;
-                self.has_seat(attempt.shard.part_id(), placement).then_some(())?;
-                let seat = placement.beside.unwrap_or(*attempt);
+                self.may_use_allocation(attempt.shard.part_id(), placement).then_some(())?;
+                let seat = placement.shared_allocation.unwrap_or(*attempt);
                 let shard = self.live_shard(attempt.shard)?;
                 let rows_from = shard.rows_end();
                 if let Some(previous) = shard.attempts.last_mut() {
-                    previous.relieved_at = *relieves_at;
+                    previous.relieved_at = *takes_over_at;
                 }
                 shard.attempts.push(Attempt::new(placement, seat, rows_from));
-                self.stock_up(*attempt);
+                self.lease_first_draws(*attempt);
             }
             Entry::ShardSplit { after, at, into } => self.split(*after, *at, into)?,
             Entry::DeadlineExtended { part, earlier, grant } => {
@@ -167,16 +170,18 @@ impl State {
             }
             Entry::Drawn { attempt, used, count } => self.draw(*attempt, *used, *count)?,
             Entry::TakenBack { attempt, draws } => self.take_back(*attempt, *draws)?,
-            Entry::Ceded { part, stock, to, number, count } => {
-                self.cede((*part, *stock), (*to, *number), *count)?;
+            Entry::Ceded { part, work_pool, to, number, count } => {
+                self.cede((*part, *work_pool), (*to, *number), *count)?;
             }
-            Entry::Received { part, stock, transfer } => self.receive(*part, *stock, transfer)?,
+            Entry::Received { part, work_pool, transfer } => {
+                self.receive(*part, *work_pool, transfer)?
+            }
             Entry::DeadlineAligned { part, by } => {
                 self.live(*part).filter(|part| part.extended_by < *by)?.extended_by = *by;
             }
             Entry::AttemptClosed { attempt, closed } => {
                 self.open_attempt(*attempt)?.closed = Some(closed.clone());
-                self.clear_out(*attempt);
+                self.free_unused_draws(*attempt);
             }
             Entry::StopAsked { part, reason, mode, ends_by } => {
                 let part = self.live(*part)?;
@@ -256,7 +261,7 @@ impl State {
 
     fn split(&mut self, after: AttemptId, at: Duration, into: &[Placement]) -> Option<()> {
         let (part, index) = (after.shard.part_id(), after.shard.workflow);
-        into.iter().all(|placement| self.has_seat(part, placement)).then_some(())?;
+        into.iter().all(|placement| self.may_use_allocation(part, placement)).then_some(())?;
         let known = self.live_workflow(part, index)?.shards.len();
         let numbers = u16::try_from(known).ok()?..u16::try_from(known + into.len()).ok()?;
         let shard = self.live_shard(after.shard)?;
@@ -275,15 +280,15 @@ impl State {
         let new: Vec<Shard> = new.collect();
         self.live_workflow(part, index)?.shards.extend(new);
         for shard in numbers.map(|number| shard_id(part, index, ShardIndex(number))) {
-            self.stock_up(AttemptId { shard, number: number_of(1) });
+            self.lease_first_draws(AttemptId { shard, number: number_of(1) });
         }
         Some(())
     }
 
     /// Whether a placement takes free cores, or may share those that it refers to: with its own
     /// part, or with other jobs if all of them allow that.
-    fn has_seat(&self, part: PartId, placement: &Placement) -> bool {
-        let Some(seat) = placement.beside else { return true };
+    fn may_use_allocation(&self, part: PartId, placement: &Placement) -> bool {
+        let Some(seat) = placement.shared_allocation else { return true };
         let place = (seat, placement.worker, placement.incarnation, placement.cores);
         let holders = || {
             let all = self.open_attempts();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Closed, Grant, Placement};
+use super::{Closed, ExtensionGrant, Placement};
 use hyperscale_model::{
     AttemptId, BlobHash, EndStatus, Fence, NodeId, PartId, PartIndex, WallTime, WorkflowIndex,
 };
@@ -74,8 +74,8 @@ pub enum Entry {
         placement: Placement,
         /// Time in the load at which it relieves the previous attempt, which may still be open.
         /// Only proposed if all managers know this field.
-        #[serde(default)]
-        relieves_at: Option<Duration>,
+        #[serde(default, rename = "relieves_at")]
+        takes_over_at: Option<Duration>,
     },
     /// New shards divide the rest of a shard's load. Only proposed if all managers know this entry.
     ShardSplit {
@@ -90,7 +90,7 @@ pub enum Entry {
         part: PartId,
         /// Number of earlier extensions.
         earlier: u32,
-        grant: Grant,
+        grant: ExtensionGrant,
     },
     /// An attempt starts that is not the first one of its shard.
     AttemptStarted {
@@ -104,7 +104,7 @@ pub enum Entry {
         /// End of the lease, as a row number within the shard's share.
         until: u64,
     },
-    /// An attempt gets up to `count` more draws from its stocks.
+    /// An attempt gets up to `count` more draws from its work pools.
     Drawn {
         attempt: AttemptId,
         /// Its batches before this draw are no longer needed.
@@ -113,10 +113,24 @@ pub enum Entry {
     },
     /// An attempt has skipped these draws, so their numbers are free again.
     TakenBack { attempt: AttemptId, draws: (u64, u64) },
-    /// Up to `count` free numbers of a stock now belong to another datacenter.
-    Ceded { part: PartId, stock: usize, to: PartIndex, number: u32, count: u64 },
-    /// Numbers of a stock have arrived from another datacenter.
-    Received { part: PartId, stock: usize, transfer: Transfer },
+    /// Up to `count` free numbers of a work pool now belong to another datacenter.
+    Ceded {
+        part: PartId,
+        /// Index into the part's work pools.
+        #[serde(rename = "stock")]
+        work_pool: usize,
+        to: PartIndex,
+        number: u32,
+        count: u64,
+    },
+    /// Numbers of a work pool have arrived from another datacenter.
+    Received {
+        part: PartId,
+        /// Index into the part's work pools.
+        #[serde(rename = "stock")]
+        work_pool: usize,
+        transfer: Transfer,
+    },
     /// Another datacenter has extended the job's deadline by this much in all.
     DeadlineAligned { part: PartId, by: Duration },
     /// An attempt was closed. Later metrics do not count.

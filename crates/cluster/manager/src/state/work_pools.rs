@@ -1,4 +1,4 @@
-//! The committed stocks of a part: which numbers are free, and which each attempt holds.
+//! The committed work pools of a part: which numbers are free, and which each attempt holds.
 
 use std::ops::Range;
 
@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Attempt, Part, State};
 
-/// A datacenter's numbers of one stock.
+/// A datacenter's numbers of one work pool.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Stock {
+pub struct WorkPool {
     /// The workflows that draw from it.
     pub readers: Vec<WorkflowIndex>,
     /// Set if other datacenters have numbers of it too.
@@ -24,7 +24,7 @@ pub struct Stock {
 
 /// The numbers that an attempt has got.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct Held {
+pub struct HeldDraws {
     /// Batches that may have unused draws.
     pub batches: Vec<Batch>,
     /// Number of draws that have come back.
@@ -33,7 +33,7 @@ pub struct Held {
     pub returned_until: u64,
 }
 
-impl From<&StockShare> for Stock {
+impl From<&StockShare> for WorkPool {
     fn from(share: &StockShare) -> Self {
         Self {
             readers: share.readers.clone(),
@@ -44,7 +44,7 @@ impl From<&StockShare> for Stock {
     }
 }
 
-impl Stock {
+impl WorkPool {
     /// The number of the next transfer from this datacenter.
     pub(crate) fn next_transfer(&self, own: PartIndex) -> u32 {
         let ceded = self.transfers.iter().filter(|it| it.from == own);
@@ -57,15 +57,18 @@ impl Stock {
 }
 
 impl Part {
-    /// The stocks that a workflow draws from, with their indexes.
-    pub fn stocks_of(&self, workflow: WorkflowIndex) -> impl Iterator<Item = (usize, &Stock)> {
+    /// The work pools that a workflow draws from, with their indexes.
+    pub fn work_pools_of(
+        &self,
+        workflow: WorkflowIndex,
+    ) -> impl Iterator<Item = (usize, &WorkPool)> {
         self.stocks.iter().enumerate().filter(move |(_, it)| it.readers.contains(&workflow))
     }
 
-    /// The number of draws that a workflow could get now; `None` if it has no stocks.
+    /// The number of draws that a workflow could get now; `None` if it has no work pools.
     #[must_use]
     pub fn free_draws(&self, workflow: WorkflowIndex) -> Option<u64> {
-        self.stocks_of(workflow).map(|(_, stock)| stock.free.count()).min()
+        self.work_pools_of(workflow).map(|(_, work_pool)| work_pool.free.count()).min()
     }
 }
 
@@ -78,11 +81,11 @@ impl Attempt {
 }
 
 impl State {
-    /// An attempt, and the stocks of its workflow if it has any.
+    /// An attempt, and the work pools of its workflow if it has any.
     fn holder(&mut self, id: AttemptId) -> Option<(&mut Attempt, Vec<&mut Numbers>)> {
         let Part { workflows, stocks, .. } = self.parts.get_mut(&id.shard.part_id())?;
         let own = stocks.iter_mut().filter(|it| it.readers.contains(&id.shard.workflow));
-        let free: Vec<&mut Numbers> = own.map(|stock| &mut stock.free).collect();
+        let free: Vec<&mut Numbers> = own.map(|work_pool| &mut work_pool.free).collect();
         let shards = &mut workflows.get_mut(usize::from(id.shard.workflow.0))?.shards;
         let attempts = &mut shards.get_mut(usize::from(id.shard.shard.0))?.attempts;
         let attempt = attempts.get_mut(usize::try_from(id.number.0.checked_sub(1)?).ok()?)?;
@@ -90,10 +93,10 @@ impl State {
     }
 
     /// Backs the first lease of a new attempt with numbers, or shortens it to those that are free.
-    pub(super) fn stock_up(&mut self, id: AttemptId) {
+    pub(super) fn lease_first_draws(&mut self, id: AttemptId) {
         if let Some((attempt, mut free)) = self.holder(id) {
             let wanted = std::mem::replace(&mut attempt.rows.1, attempt.rows.0) - attempt.rows.0;
-            attempt.held = Some(Held::default());
+            attempt.held = Some(HeldDraws::default());
             take(attempt, &mut free, wanted);
         }
     }
@@ -114,7 +117,7 @@ impl State {
     }
 
     /// Frees the numbers that a closed attempt has certainly not used. The others are spent.
-    pub(super) fn clear_out(&mut self, id: AttemptId) -> Option<()> {
+    pub(super) fn free_unused_draws(&mut self, id: AttemptId) -> Option<()> {
         let (attempt, mut free) = self.holder(id)?;
         let unused = attempt.rows_end()..attempt.rows.1;
         let gave_back = attempt.closed.as_ref()?.gave_back.filter(|_| attempt.started.is_some());
@@ -128,28 +131,28 @@ impl State {
     /// Passes free numbers to another datacenter. This also works after the part has ended.
     pub(super) fn cede(
         &mut self,
-        (part, stock): (PartId, usize),
+        (part, work_pool): (PartId, usize),
         (to, number): (PartIndex, u32),
         count: u64,
     ) -> Option<()> {
-        let stock = self.parts.get_mut(&part)?.stocks.get_mut(stock)?;
-        let is_next = stock.next_transfer(part.part) == number;
-        (is_next && count > 0 && stock.free.count() > 0).then_some(())?;
-        let numbers = stock.free.take_last(count);
-        stock.transfers.push(Transfer { from: part.part, number, to, numbers });
+        let work_pool = self.parts.get_mut(&part)?.stocks.get_mut(work_pool)?;
+        let is_next = work_pool.next_transfer(part.part) == number;
+        (is_next && count > 0 && work_pool.free.count() > 0).then_some(())?;
+        let numbers = work_pool.free.take_last(count);
+        work_pool.transfers.push(Transfer { from: part.part, number, to, numbers });
         Some(())
     }
 
-    pub(super) fn receive(&mut self, part: PartId, stock: usize, it: &Transfer) -> Option<()> {
-        let stock = self.parts.get_mut(&part)?.stocks.get_mut(stock)?;
-        (it.to == part.part && !stock.has_received(it)).then_some(())?;
-        stock.free.extend(&it.numbers);
-        stock.transfers.push(it.clone());
+    pub(super) fn receive(&mut self, part: PartId, work_pool: usize, it: &Transfer) -> Option<()> {
+        let work_pool = self.parts.get_mut(&part)?.stocks.get_mut(work_pool)?;
+        (it.to == part.part && !work_pool.has_received(it)).then_some(())?;
+        work_pool.free.extend(&it.numbers);
+        work_pool.transfers.push(it.clone());
         Some(())
     }
 }
 
-/// Moves up to `count` numbers of each stock to an attempt. Returns how many.
+/// Moves up to `count` numbers of each work pool to an attempt. Returns how many.
 fn take(attempt: &mut Attempt, free: &mut [&mut Numbers], count: u64) -> u64 {
     let mut taken = 0;
     while taken < count
@@ -165,7 +168,7 @@ fn take(attempt: &mut Attempt, free: &mut [&mut Numbers], count: u64) -> u64 {
     taken
 }
 
-fn give_back(held: &mut Held, free: &mut [&mut Numbers], draws: Range<u64>) {
+fn give_back(held: &mut HeldDraws, free: &mut [&mut Numbers], draws: Range<u64>) {
     for Batch { draws: own, firsts } in &held.batches {
         let from = draws.start.max(own.start).max(held.returned_until);
         let to = draws.end.min(own.end);

@@ -13,7 +13,7 @@ use crate::{Leadership, Manager};
 
 /// A workflow that has been prepared, and has not started.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Rendezvous {
+pub(crate) struct PendingStart {
     since: Time,
     /// Unset while it replaces a worker.
     is_prepared: bool,
@@ -30,7 +30,7 @@ impl Manager {
     ) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         for workflow in start {
-            let known = leading.rendezvous.entry((part, workflow));
+            let known = leading.pending_starts.entry((part, workflow));
             known.and_modify(|it| it.start_in = Some(start_in));
         }
         if self.state.parts.get(&part).is_some_and(|it| it.extended_by < extended_by) {
@@ -40,11 +40,17 @@ impl Manager {
 
     pub(super) fn is_prepared(&self, part: PartId, workflow: WorkflowIndex) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
-        leading.rendezvous.get(&(part, workflow)).is_some_and(|it| it.is_prepared)
+        leading.pending_starts.get(&(part, workflow)).is_some_and(|it| it.is_prepared)
     }
 
     /// Removes the starts of workflows that must wait from the entries of a review.
-    pub(super) fn hold_back(&mut self, now: Time, id: PartId, plan: &Plan, all: &mut Vec<Entry>) {
+    pub(super) fn delay_unsynchronized_starts(
+        &mut self,
+        now: Time,
+        id: PartId,
+        plan: &Plan,
+        all: &mut Vec<Entry>,
+    ) {
         let limit = self.state.parts.get(&id).map_or(Duration::ZERO, |part| part.start_wait);
         let is_alone = self.gates.values().all(|heard| now >= *heard + self.config.stale_after);
         let Leadership::Leading(leading) = &mut self.leadership else { return };
@@ -57,11 +63,11 @@ impl Manager {
             let position = all.iter().position(starts);
             let Some(position) = position.filter(|_| !matches!(planned.load, Load::Once { .. }))
             else {
-                leading.rendezvous.entry((id, index)).and_modify(|it| it.is_prepared = false);
+                leading.pending_starts.entry((id, index)).and_modify(|it| it.is_prepared = false);
                 continue;
             };
-            let new = Rendezvous { since: now, is_prepared: false, start_in: None };
-            let known = leading.rendezvous.entry((id, index)).or_insert(new);
+            let new = PendingStart { since: now, is_prepared: false, start_in: None };
+            let known = leading.pending_starts.entry((id, index)).or_insert(new);
             is_news |= !std::mem::replace(&mut known.is_prepared, true);
             match (known.start_in, &mut all[position]) {
                 (Some(delay), Entry::WorkflowStarted { at, .. }) => *at += delay,

@@ -11,12 +11,12 @@ use hyperscale_wire::{Process, Revision, Witness};
 use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
 
-/// Interval of the inquiries while the proof is likely to come, which is for `EAGER_FOR`.
-const EAGERLY: Duration = Duration::from_millis(100);
-const EAGER_FOR: Duration = Duration::from_secs(3);
+/// Interval of the inquiries while the proof is likely to come, which is for `FAST_INQUIRIES_FOR`.
+const FAST_INQUIRY_INTERVAL: Duration = Duration::from_millis(100);
+const FAST_INQUIRIES_FOR: Duration = Duration::from_secs(3);
 
 impl Manager {
-    pub(crate) fn on_witness(&mut self, from: NodeId, message: Witness) {
+    pub(crate) fn on_exit_message(&mut self, from: NodeId, message: Witness) {
         match message {
             Witness::ProcessSought { process } => {
                 self.outputs.push(Output::Examine { process, asked_by: from });
@@ -27,14 +27,14 @@ impl Manager {
                     self.workers.iter_mut().find(|(_, view)| !view.has_ended && is_it(view));
                 if let Some((&worker, view)) = found {
                     view.has_ended = true;
-                    self.event(Event::WorkerEnded { worker, witness: from });
+                    self.emit(Event::WorkerEnded { worker, witness: from });
                 }
             }
         }
     }
 
     /// The workers with open attempts that may be dead.
-    fn missed(&self) -> impl Iterator<Item = (&WorkerView, &Process)> {
+    fn possibly_dead_workers(&self) -> impl Iterator<Item = (&WorkerView, &Process)> {
         let unlinked = self.workers.iter().filter(|(_, it)| !it.is_connected && !it.has_ended);
         let busy = unlinked.filter(|(worker, _)| self.by_worker.on(**worker).next().is_some());
         busy.filter_map(|(_, view)| Some((view, view.process()?)))
@@ -42,20 +42,22 @@ impl Manager {
 
     pub(super) fn next_inquiry(&self) -> Option<Time> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
-        let next = self.missed().map(|(view, _)| match leading.inquired.since(view.unlinked_at) {
-            _ if leading.inquired <= view.unlinked_at => view.unlinked_at,
-            waited if waited < EAGER_FOR => leading.inquired + EAGERLY,
-            _ => leading.inquired + self.config.resend,
+        let next = self.possibly_dead_workers().map(|(view, _)| {
+            match leading.inquired.since(view.unlinked_at) {
+                _ if leading.inquired <= view.unlinked_at => view.unlinked_at,
+                waited if waited < FAST_INQUIRIES_FOR => leading.inquired + FAST_INQUIRY_INTERVAL,
+                _ => leading.inquired + self.config.resend,
+            }
         });
         next.min()
     }
 
-    pub(super) fn inquire(&mut self, now: Time) {
+    pub(super) fn inquire_about_exits(&mut self, now: Time) {
         if self.next_inquiry().is_none_or(|at| now < at) {
             return;
         }
         let mut outputs = Vec::new();
-        for (_, process) in self.missed() {
+        for (_, process) in self.possibly_dead_workers() {
             let is_near = |view: &WorkerView| {
                 view.is_connected && view.process().is_some_and(|it| it.host == process.host)
             };

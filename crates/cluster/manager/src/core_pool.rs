@@ -26,7 +26,7 @@ pub(crate) struct Holder {
     /// Set if its job is paused, and it would release its cores to another job.
     pub(crate) is_idle: bool,
     /// Set if its successor is placed, and it only finishes its iterations.
-    pub(crate) is_relieved: bool,
+    pub(crate) is_handing_over: bool,
 }
 
 /// An allocation with the attempts that hold it.
@@ -46,7 +46,7 @@ impl HeldAllocation {
     /// Whether its cores are about to be free. Its client may already hold others in their place,
     /// so new load must not keep them.
     fn is_vacated(&self) -> bool {
-        self.holders.iter().all(|holder| holder.is_relieved)
+        self.holders.iter().all(|holder| holder.is_handing_over)
     }
 
     fn has_part(&self, part: PartId) -> bool {
@@ -81,7 +81,7 @@ pub(crate) struct Claimant<'a> {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Pool {
+pub(crate) struct CorePool {
     /// Sorted by worker.
     pub(crate) candidates: Vec<Candidate>,
     /// What each worker has advertised, including the workers that take no load at the moment.
@@ -89,7 +89,7 @@ pub(crate) struct Pool {
     pub(crate) allocations: BTreeMap<AttemptId, HeldAllocation>,
 }
 
-impl Pool {
+impl CorePool {
     pub(crate) fn free(&self) -> u32 {
         self.candidates.iter().map(|candidate| candidate.free).sum()
     }
@@ -128,14 +128,14 @@ impl Pool {
     }
 
     /// Additional cores that the limits of both the job and the client allow.
-    pub(crate) fn room(&self, claimant: Claimant<'_>) -> u32 {
+    pub(crate) fn cores_allowed(&self, claimant: Claimant<'_>) -> u32 {
         let held = || self.cores_where(|taken| taken.has_part(claimant.part));
         let of_job = claimant.cores_max.map_or(u32::MAX, |max| max.saturating_sub(held()));
         of_job.min(self.allowance(claimant))
     }
 
     /// The workers with free cores that can run the load of a part.
-    pub(crate) fn able(&self, claimant: Claimant<'_>) -> Vec<Candidate> {
+    pub(crate) fn eligible_workers(&self, claimant: Claimant<'_>) -> Vec<Candidate> {
         let can_run = self.worker_filter(claimant);
         self.candidates
             .iter()
@@ -165,7 +165,7 @@ impl Pool {
     /// Selects up to `cores` free cores without taking them. If the job limits its workers, the
     /// cores are spread over as many workers as the limit allows.
     pub(crate) fn offer(&self, claimant: Claimant<'_>, cores: u32) -> Vec<Candidate> {
-        let mut free = self.able(claimant);
+        let mut free = self.eligible_workers(claimant);
         let Some(workers) = claimant.workers_max else { return take(cores, &mut free, 0) };
         let own = self.workers_of(claimant.part);
         let further = usize::try_from(workers).unwrap_or(usize::MAX).saturating_sub(own.len());
@@ -213,7 +213,7 @@ impl Pool {
     /// shares.
     pub(crate) fn with_portion(&self, part: PartId, placement: Placement) -> Placement {
         let mut holders = placement
-            .beside
+            .shared_allocation
             .iter()
             .filter_map(|it| self.allocations.get(it))
             .flat_map(|it| &it.holders);
@@ -222,24 +222,24 @@ impl Pool {
     }
 
     /// Reserves the cores of a placement that is about to be proposed.
-    pub(crate) fn give(&mut self, claimant: Claimant<'_>, attempt: AttemptId, to: &Placement) {
+    pub(crate) fn reserve(&mut self, claimant: Claimant<'_>, attempt: AttemptId, to: &Placement) {
         let Placement { worker, incarnation, cores, portion, .. } = *to;
-        if to.beside.is_none()
+        if to.shared_allocation.is_none()
             && let Ok(at) = self.candidates.binary_search_by_key(&worker, |it| it.worker)
         {
             self.candidates[at].free = self.candidates[at].free.saturating_sub(cores);
         }
         let client = claimant.client.cloned();
-        let id = to.beside.unwrap_or(attempt);
+        let id = to.shared_allocation.unwrap_or(attempt);
         let allocation = Allocation { id, worker, incarnation, cores, attempts: 0 };
-        let holder = Holder { attempt, client, portion, is_idle: false, is_relieved: false };
+        let holder = Holder { attempt, client, portion, is_idle: false, is_handing_over: false };
         self.hold(allocation, holder, true);
     }
 
     /// Notes that the successor of an attempt is about to be proposed.
-    pub(crate) fn relieve(&mut self, seat: AttemptId, attempt: AttemptId) {
+    pub(crate) fn mark_handing_over(&mut self, seat: AttemptId, attempt: AttemptId) {
         let holders = self.allocations.get_mut(&seat).into_iter().flat_map(|it| &mut it.holders);
-        holders.filter(|it| it.attempt == attempt).for_each(|it| it.is_relieved = true);
+        holders.filter(|it| it.attempt == attempt).for_each(|it| it.is_handing_over = true);
     }
 
     pub(crate) fn hold(&mut self, allocation: Allocation, holder: Holder, has_headroom: bool) {
