@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hyperscale_model::{BlobHash, NodeId, PartId, Time, WantedVoters};
-use hyperscale_wire::{BetweenPeers, ManagerToGate, ManagerToWorker, PeerStatus};
+use hyperscale_model::{NodeId, Time, WantedVoters};
+use hyperscale_wire::{ManagerToGate, ManagerToWorker, PeerStatus};
 
 use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
@@ -37,15 +37,6 @@ impl Manager {
         if self.peers.is_out(self.config.node) {
             self.outputs.push(Output::Removed);
         }
-    }
-
-    /// Whether this manager holds the plans and data of all parts.
-    fn holds_all_blobs(&mut self) -> bool {
-        let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
-        plans.into_iter().all(|plan| {
-            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
-            named.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
-        })
     }
 
     /// Creates the datacenter's ledger if this manager is the designated founder.
@@ -125,86 +116,5 @@ impl Manager {
         if let Some(change) = self.peers.review_electorate(now, std::iter::empty()) {
             self.outputs.push(Output::ChangeElectorate(change));
         }
-    }
-
-    pub(crate) fn on_keep_blob(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Some(answer) = self.peers.on_keep(now, from, hash, &mut self.blobs) {
-            self.send(from, answer);
-        }
-    }
-
-    pub(crate) fn on_blob_stored(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Some(answer) = self.peers.on_stored(from, hash) {
-            self.send(from, answer);
-        }
-        self.fetch_missing_blobs(now); // A plan refers to further blobs.
-    }
-
-    pub(crate) fn on_blob_kept(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Leadership::Leading(leading) = &mut self.leadership {
-            leading.blob_holders.entry(hash).or_default().insert(from);
-            self.accept_fetched_offers(now);
-        }
-    }
-
-    pub(crate) fn on_blob_missing(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        self.peers.on_missing(from, hash);
-        self.fetch_missing_blobs(now);
-    }
-
-    /// Whether a majority of managers, including this one, has stored these blobs. If not, asks
-    /// them to.
-    pub(crate) fn is_stored_by_majority(
-        &mut self,
-        now: Time,
-        part: PartId,
-        hashes: &BTreeSet<BlobHash>,
-    ) -> bool {
-        let Leadership::Leading(leading) = &self.leadership else { return false };
-        // The blobs must not be dropped while the entry is pending.
-        hashes.iter().for_each(|&hash| self.peers.keep(now, hash));
-        let needed = self.peers.others_needed();
-        let holders = |hash| {
-            let others = leading.blob_holders.get(hash).into_iter().flatten();
-            others.filter(|manager| self.peers.votes(**manager)).count()
-        };
-        if hashes.iter().all(|hash| holders(hash) >= needed) {
-            return true;
-        }
-        let Some(offered) = self.offers.get_mut(&part) else { return false };
-        if offered.asked_at.is_none_or(|asked| now >= asked + self.config.resend) {
-            offered.asked_at = Some(now);
-            let peers: Vec<NodeId> = self.peers.linked_voters().collect();
-            for (&hash, peer) in
-                hashes.iter().flat_map(|hash| peers.iter().map(move |p| (hash, *p)))
-            {
-                self.send(peer, BetweenPeers::KeepBlob { hash });
-            }
-        }
-        false
-    }
-
-    /// Fetches missing blobs that the state refers to, from the leader, a peer, or the gate.
-    pub(crate) fn fetch_missing_blobs(&mut self, now: Time) {
-        let parts: Vec<(BlobHash, NodeId)> =
-            self.state.parts.values().map(|part| (part.plan, part.gate)).collect();
-        for (plan, gate) in parts {
-            if self.blobs.get(plan).is_none() {
-                self.fetch_from_any(now, plan, gate);
-                continue;
-            }
-            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
-            for hash in named {
-                self.fetch_from_any(now, hash, gate);
-            }
-        }
-    }
-
-    fn fetch_from_any(&mut self, now: Time, hash: BlobHash, gate: NodeId) {
-        let leader = self.other_leader().filter(|leader| self.peers.is_linked(*leader));
-        let gate = Some(gate).filter(|gate| self.gates.contains_key(gate));
-        let sources: Vec<NodeId> =
-            leader.into_iter().chain(self.peers.linked()).chain(gate).collect();
-        self.peers.fetch(now, hash, &sources, &mut self.blobs);
     }
 }

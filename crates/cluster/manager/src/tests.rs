@@ -1,20 +1,31 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "tests look at a few messages of many")]
 
+use std::collections::BTreeSet;
+
+use std::time::Duration;
+
 use bytes::Bytes;
-use hyperscale_model::{DeltaSeq, JobId, OverloadState, PartIndex, Pressure};
+use hyperscale_model::{
+    AttemptId, DatacenterId, DeltaSeq, EndStatus, Incarnation, JobId, OverloadState, OwnHealth,
+    PartIndex, Pressure, WallTime, WorkflowIndex,
+};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
     Action, After, Capabilities, DataIndex, DataSource, Load, LoadSteering, OnEnd, Pause, Pick,
     RunSettings, Slice, Step, Workflow,
 };
+use hyperscale_replication::blobs::TransferError;
+use hyperscale_resilience::{Crossing, ManagersAlert};
 pub(crate) use hyperscale_testkit::plan;
 use hyperscale_wire::{
-    AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BetweenPeers, GateToManager,
-    ManagerToGate, ManagerToWorker, Message, PeerStatus, RefuseAttempt, StopMode, StopReason,
-    WorkerReport, WorkerToManager,
+    AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BetweenPeers, BlobTransfer,
+    GateToManager, ManagerToGate, ManagerToWorker, Message, PartOffer, PeerStatus, RefuseAttempt,
+    RefusePart, Revision, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
+    decode_value, encode_value,
 };
 
 use super::*;
+use crate::state::{Applied, Entry};
 
 mod dependencies;
 mod handover;

@@ -1,6 +1,6 @@
 //! What a leader does when an entry is committed: events, messages, and its own bookkeeping.
 
-use hyperscale_model::{PartId, Time, WorkflowIndex};
+use hyperscale_model::{PartId, Time, WorkflowIndex, extension_after};
 use hyperscale_wire::{ManagerToGate, ManagerToWorker};
 
 use super::LiveAttempt;

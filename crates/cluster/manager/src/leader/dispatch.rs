@@ -6,7 +6,6 @@ use hyperscale_model::{AttemptId, NodeId, Time};
 use hyperscale_plan::{Load, RowLease};
 use hyperscale_wire::{Assignment, ManagerToWorker, Message, StopMode};
 
-use crate::state::{Entry, Placement};
 use crate::{Leadership, Manager};
 
 /// A message to a worker that is due.
@@ -109,34 +108,5 @@ impl Manager {
             }
         };
         self.send(worker, message);
-    }
-}
-
-/// The attempts that an entry places.
-pub(super) fn placed_by(entry: &Entry) -> &[Placement] {
-    match entry {
-        Entry::WorkflowPlaced { shards, .. } | Entry::ShardSplit { into: shards, .. } => shards,
-        Entry::AttemptOpened { placement, .. } => std::slice::from_ref(placement),
-        Entry::LeaderStarted { .. }
-        | Entry::DeadlineExtended { .. }
-        | Entry::PartAccepted { .. }
-        | Entry::PartStarted { .. }
-        | Entry::WorkflowStarted { .. }
-        | Entry::AttemptStarted { .. }
-        | Entry::RowsLeased { .. }
-        | Entry::Drawn { .. }
-        | Entry::TakenBack { .. }
-        | Entry::Ceded { .. }
-        | Entry::Received { .. }
-        | Entry::DeadlineAligned { .. }
-        | Entry::AttemptClosed { .. }
-        | Entry::StopAsked { .. }
-        | Entry::WorkflowStopAsked { .. }
-        | Entry::PartSteered { .. }
-        | Entry::PartResumed { .. }
-        | Entry::WorkflowEnded { .. }
-        | Entry::WorkflowSettled { .. }
-        | Entry::PartEnded { .. }
-        | Entry::PartForgotten { .. } => &[],
     }
 }

@@ -8,7 +8,7 @@ use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::{Load, Plan};
 use hyperscale_wire::{AttemptPhase, AttemptReport};
 
-use super::workflows::WorkflowView;
+use super::workflow_view::WorkflowView;
 use crate::Manager;
 
 impl Manager {

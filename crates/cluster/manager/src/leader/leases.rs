@@ -8,7 +8,7 @@ use hyperscale_wire::{
 };
 
 use super::Leading;
-use super::workflows::WorkflowView;
+use super::workflow_view::WorkflowView;
 use crate::roster::AttemptsByWorker;
 use crate::state::{CloseReason, Closed, State};
 use crate::{Event, Leadership, Manager};

@@ -11,7 +11,7 @@ use hyperscale_model::{AttemptId, PartId, Time};
 use hyperscale_plan::{Load, Need};
 use hyperscale_wire::{AttemptEnd, Lack, Usage};
 
-use super::queue::{Allocator, CoreDemand};
+use super::allocator::{Allocator, CoreDemand};
 use crate::core_pool::{CorePool, HeldAllocation};
 use crate::sizing::{SaturatedAttempt, Sizing, cores_after_move};
 use crate::state::{CloseReason, Part, Shard};

@@ -4,77 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Arrival, Delta};
-use hyperscale_model::{AttemptId, DeltaSeq, JobId, NodeId, PartId, Pressure, Time, WorkflowIndex};
-use hyperscale_plan::{Context, Load, Plan};
+use hyperscale_model::{AttemptId, JobId, NodeId, PartId, Time, WorkflowIndex};
+use hyperscale_plan::{Context, Plan};
 use hyperscale_wire::{
-    Lack, ManagerToGate, Message, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
+    ManagerToGate, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
 };
 
-use super::workflows::WorkflowView;
-use super::{END_SENDS_WARN, LiveAttempt};
-use crate::forecast::{SimulatedPart, Stage, Wait, waits};
+use super::workflow_view::WorkflowView;
 use crate::gap::gaps;
-use crate::relay::Relay;
 use crate::rows::rows_used;
-use crate::sizing::{Sizing, cores_at_start};
-use crate::state::{Part, shard_id};
-use crate::{Event, Leadership, Manager, Output};
+use crate::state::shard_id;
+use crate::{Event, Leadership, Manager};
 
 /// Time for which one fallback gate is tried as the route to a job's owner.
 const ROUTE_TRIED_FOR: Duration = Duration::from_secs(4);
+/// Number of unacknowledged `PartEnded` messages after which a warning event is emitted.
+const END_SENDS_WARN: u32 = 10;
 
 impl Manager {
-    pub(crate) fn on_delta(&mut self, now: Time, delta: Box<Delta>) {
-        let attempt = delta.attempt;
-        let Some(part) = self.state.parts.get(&attempt.shard.part_id()) else { return };
-        let (gate, window) = (part.gate, part.window);
-        let Some(known) = self.state.attempt(attempt) else { return };
-        let last = known.closed.as_ref().map(|closed| closed.last_delta);
-        let worker = known.worker;
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if last.is_some_and(|last| delta.seq > last) {
-            let requests = delta.figures.figures.requests();
-            let (seen, late) = leading.late.entry(attempt).or_default();
-            if seen.arrive(delta.seq) == Arrival::New {
-                *late += requests;
-                self.emit(Event::LateDelta { attempt, requests });
-            }
-            return;
-        }
-        if last.is_none() && leading.is_closing(attempt) {
-            return; // The entry excludes it. If the entry is not committed, the worker resends it.
-        }
-        let live = leading
-            .live_attempts
-            .entry(attempt)
-            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
-        if live.relay.is_synced && delta.seq <= live.relay.acknowledged {
-            // Already counted: the worker missed the acknowledgment.
-            let (through, until) = (live.relay.acknowledged, live.relay.until);
-            let (iterations, pressure) = (live.relay.iterations, Pressure::None);
-            let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
-            self.send(worker, ack);
-            return;
-        }
-        live.relay.on_delta(delta, window);
-        self.relay_deltas(now, attempt, gate);
-    }
-
-    fn relay_deltas(&mut self, now: Time, attempt: AttemptId, gate: NodeId) {
-        let Some(gate) = self.gate_for(now, attempt.shard.job, gate) else { return };
-        let resend = self.config.resend * 2;
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if now >= leading.confirmed_until {
-            return; // Another leader may already have decided which deltas count.
-        }
-        let Some(live) = leading.live_attempts.get_mut(&attempt) else { return };
-        for delta in live.relay.due(now, resend) {
-            let message = Message::Delta(delta);
-            self.outputs.push(Output::Send { to: gate, message });
-        }
-    }
-
     /// The gate through which to reach a job's owner: the one that forwarded its last command, else
     /// the owner itself, else each other gate in turn, since any of them may be cut off from the
     /// owner too.
@@ -90,25 +37,6 @@ impl Manager {
             let count = self.gates.len().max(1);
             self.gates.keys().nth(turn.unwrap_or(0) % count).copied()
         })
-    }
-
-    /// Returns the worker to forward the acknowledgment to.
-    pub(crate) fn on_delta_ack(
-        &mut self,
-        attempt: AttemptId,
-        through: DeltaSeq,
-        iterations: u64,
-        until: Duration,
-    ) -> Option<NodeId> {
-        let window = self.state.parts.get(&attempt.shard.part_id())?.window;
-        let worker = self.state.attempt(attempt)?.worker;
-        let Leadership::Leading(leading) = &mut self.leadership else { return None };
-        let live = leading
-            .live_attempts
-            .entry(attempt)
-            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
-        live.relay.on_ack(through, iterations, until, window);
-        self.workers.get(&worker).filter(|view| view.is_connected).map(|_| worker)
     }
 
     pub(super) fn send_to_gates(&mut self, now: Time) {
@@ -180,85 +108,6 @@ impl Manager {
             .collect();
         let result = PartResult { report, status, attempts };
         self.send(gate, ManagerToGate::PartEnded(Box::new(result)));
-    }
-
-    /// Estimates the wait of each part that is ready to run and has no cores yet.
-    fn waits(&self, now: Time) -> BTreeMap<PartId, Wait> {
-        let open = || self.state.parts.iter().filter(|(_, part)| part.ended.is_none());
-        let started = || open().filter(|(_, part)| part.started.is_some());
-        let has_begun = |part: &Part| part.workflows.iter().any(|w| !w.shards.is_empty());
-        if started().all(|(_, part)| has_begun(part)) {
-            return BTreeMap::new();
-        }
-        let Leadership::Leading(leading) = &self.leadership else { return BTreeMap::new() };
-        let turns: BTreeMap<PartId, usize> =
-            leading.unserved.iter().map(|it| it.part).zip(0..).collect();
-        // The forecast knows neither a client's limit nor when workers will join.
-        let lacks_more =
-            |id| leading.unserved.iter().any(|it| it.part == id && it.lack != Lack::Cores);
-        let ahead = started().filter_map(|(&id, part)| {
-            let plan = self.plans.get(&part.plan)?;
-            let (elapsed, clock) = (self.elapsed(now, id)?, &part.clock(plan));
-            let subjects = (part.workflows.iter().zip(&plan.workflows).zip(0..))
-                .map(|((workflow, planned), index)| WorkflowView {
-                    part_id: id,
-                    part,
-                    index: WorkflowIndex(index),
-                    workflow,
-                    planned,
-                    elapsed,
-                })
-                .collect::<Vec<_>>();
-            let is_ready = |subject: &WorkflowView<'_>| {
-                subject.workflow.ended.is_none()
-                    && subject.stop().is_none()
-                    && subject.is_ready(clock)
-            };
-            Some(SimulatedPart {
-                part: id,
-                plan,
-                slice: &part.slice,
-                elapsed,
-                cores: (plan.workflows.iter())
-                    .map(|workflow| match self.sizing(part) {
-                        Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).0),
-                        Sizing::All => None,
-                    })
-                    .map(|cores| plan.run.cores.or(cores))
-                    .collect(),
-                turn: turns.get(&id).copied().unwrap_or(0),
-                needs_estimate: !has_begun(part)
-                    && !lacks_more(id)
-                    && subjects.iter().any(is_ready),
-                stages: subjects.iter().map(|subject| self.stage(subject)).collect(),
-            })
-        });
-        waits(&self.candidates(now), ahead.collect(), self.config.start_margin)
-    }
-
-    /// The state of a workflow as input for the forecast.
-    fn stage(&self, subject: &WorkflowView<'_>) -> Stage {
-        let WorkflowView { part, index, workflow, planned, elapsed, .. } = *subject;
-        if let Some((_, at)) = part.end_of(index).or(workflow.ended.as_ref()) {
-            return Stage::Over(*at);
-        }
-        if workflow.shards.is_empty() {
-            return if subject.stop().is_some() { Stage::Over(elapsed) } else { Stage::Waits };
-        }
-        let open = workflow.shards.iter().filter_map(|shard| Some(shard.open()?.1));
-        let seats: BTreeMap<AttemptId, (NodeId, u32)> =
-            open.map(|attempt| (attempt.seat, (attempt.worker, attempt.cores))).collect();
-        let gives_back = self.stays_paused(subject.part_id, part)
-            && self.supports_elastic_cores(part)
-            && !matches!(planned.load, Load::Once { .. });
-        let length = planned.load.duration();
-        let until = match (subject.stop(), workflow.started) {
-            (Some(_), _) => Some(elapsed),
-            (None, Some(_)) if gives_back => Some(elapsed),
-            (None, Some(started)) => part.pauses.job_time(started, length),
-            (None, None) => Some(elapsed + self.config.start_margin + length),
-        };
-        Stage::Holds { cores: seats.into_values().collect(), until }
     }
 
     fn part_report(&mut self, now: Time, id: PartId, wait: Option<Duration>) -> Option<PartReport> {

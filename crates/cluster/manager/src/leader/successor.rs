@@ -6,9 +6,10 @@ use hyperscale_model::{AttemptId, AttemptNumber, NodeId, ShardIndex, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::{Lack, LoadCause};
 
+use super::allocator::{Allocator, CoreDemand};
 use super::moves::Move;
-use super::queue::{Allocator, CoreDemand, place_small};
-use super::workflows::WorkflowView;
+use super::part_placement::place_small;
+use super::workflow_view::WorkflowView;
 use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, HeldAllocation};
 use crate::placement::{Allocation, choose};

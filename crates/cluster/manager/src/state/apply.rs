@@ -6,15 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{
-    Attempt, Entry, Origin, Part, Placement, Shard, State, WorkPool, Workflow, number_of, shard_id,
-};
 use hyperscale_model::{
     AttemptId, PartId, ShardId, ShardIndex, WallTime, WorkflowIndex, extension_after,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Pauses, Steering};
 use hyperscale_wire::{Inherited, StopReason};
+
+use super::{
+    Attempt, Entry, Origin, Part, Placement, Shard, State, WorkPool, Workflow, number_of, shard_id,
+};
 
 /// Forgotten parts that are remembered, so that a late offer does not bring one back.
 const TOMBSTONES_MAX: usize = 10_000;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Closed, ExtensionGrant, Placement};
 use hyperscale_model::{
     AttemptId, BlobHash, EndStatus, Fence, NodeId, PartId, PartIndex, WallTime, WorkflowIndex,
 };
@@ -11,6 +10,8 @@ use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Slice, Steering};
 use hyperscale_wire::{Inherited, PartTerms, StopMode, StopReason, Tenant, Transfer};
 use serde::{Deserialize, Serialize};
+
+use super::{Closed, ExtensionGrant, Placement};
 
 /// An entry of the datacenter's ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

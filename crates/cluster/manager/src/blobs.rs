@@ -1,0 +1,134 @@
+//! Fetches, stores, and drops blobs: the plans of parts, and the data files that those name.
+//!
+//! Ledger entries contain only the hashes of blobs. Every manager fetches the contents itself, so
+//! that it can run the parts if it becomes the leader.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyperscale_migrate::WorkerRelease;
+use hyperscale_model::{BlobHash, NodeId, Time};
+use hyperscale_plan::Plan;
+use hyperscale_wire::BlobTransfer;
+
+use crate::{Event, Leadership, Manager, Output};
+
+impl Manager {
+    /// Parses and caches a plan; `None` if the blob is missing or invalid.
+    pub(crate) fn plan(&mut self, hash: BlobHash) -> Option<Arc<Plan>> {
+        if let Some(plan) = self.plans.get(&hash) {
+            return Some(Arc::clone(plan));
+        }
+        let plan = Arc::new(Plan::from_bytes(self.blobs.get(hash)?).ok()?);
+        self.releases.insert(hash, WorkerRelease::for_plan(&plan));
+        self.plans.insert(hash, Arc::clone(&plan));
+        Some(plan)
+    }
+
+    pub(crate) fn on_blob_message(&mut self, now: Time, from: NodeId, message: BlobTransfer) {
+        match message {
+            BlobTransfer::BlobRequest { hash, offset } => {
+                let answer = self.blobs.serve(hash, offset);
+                self.send(from, answer);
+            }
+            BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
+                match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
+                    Ok(Some(bytes)) => self.on_blob(now, from, hash, bytes),
+                    Ok(None) => {}
+                    Err(error) => self.on_transfer_failed(from, hash, error),
+                }
+            }
+            BlobTransfer::BlobMissing { hash } => {
+                self.emit(Event::Malformed {
+                    what: "blob",
+                    error: format!("the data file {hash} is missing"),
+                });
+                self.on_blob_missing(now, from, hash);
+            }
+        }
+    }
+
+    pub(crate) fn on_blob(&mut self, now: Time, from: NodeId, hash: BlobHash, bytes: Bytes) {
+        self.outputs.push(Output::StoreBlob { hash, bytes });
+        self.on_blob_stored(now, from, hash);
+        self.accept_fetched_offers(now);
+    }
+
+    pub(crate) fn on_keep_blob(&mut self, now: Time, from: NodeId, hash: BlobHash) {
+        if let Some(answer) = self.peers.on_keep(now, from, hash, &mut self.blobs) {
+            self.send(from, answer);
+        }
+    }
+
+    pub(crate) fn on_blob_stored(&mut self, now: Time, from: NodeId, hash: BlobHash) {
+        if let Some(answer) = self.peers.on_stored(from, hash) {
+            self.send(from, answer);
+        }
+        self.fetch_missing_blobs(now); // A plan refers to further blobs.
+    }
+
+    pub(crate) fn on_blob_kept(&mut self, now: Time, from: NodeId, hash: BlobHash) {
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.blob_holders.entry(hash).or_default().insert(from);
+            self.accept_fetched_offers(now);
+        }
+    }
+
+    pub(crate) fn on_blob_missing(&mut self, now: Time, from: NodeId, hash: BlobHash) {
+        self.peers.on_missing(from, hash);
+        self.fetch_missing_blobs(now);
+    }
+
+    /// Whether this manager holds the plans and data of all parts.
+    pub(crate) fn holds_all_blobs(&mut self) -> bool {
+        let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
+        plans.into_iter().all(|plan| {
+            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
+            named.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
+        })
+    }
+
+    /// Fetches missing blobs that the state refers to, from the leader, a peer, or the gate.
+    pub(crate) fn fetch_missing_blobs(&mut self, now: Time) {
+        let parts: Vec<(BlobHash, NodeId)> =
+            self.state.parts.values().map(|part| (part.plan, part.gate)).collect();
+        for (plan, gate) in parts {
+            if self.blobs.get(plan).is_none() {
+                self.fetch_from_any(now, plan, gate);
+                continue;
+            }
+            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
+            for hash in named {
+                self.fetch_from_any(now, hash, gate);
+            }
+        }
+    }
+
+    fn fetch_from_any(&mut self, now: Time, hash: BlobHash, gate: NodeId) {
+        let leader = self.other_leader().filter(|leader| self.peers.is_linked(*leader));
+        let gate = Some(gate).filter(|gate| self.gates.contains_key(gate));
+        let sources: Vec<NodeId> =
+            leader.into_iter().chain(self.peers.linked()).chain(gate).collect();
+        self.peers.fetch(now, hash, &sources, &mut self.blobs);
+    }
+
+    /// Drops plans and data that no part needs and no other manager relies on.
+    pub(crate) fn drop_blobs(&mut self, now: Time) {
+        let mut needed: BTreeSet<_> = self.state.parts.values().map(|part| part.plan).collect();
+        self.plans.retain(|hash, _| needed.contains(hash));
+        self.releases.retain(|hash, _| needed.contains(hash));
+        let plans: Vec<BlobHash> = needed.iter().copied().collect();
+        // A plan that has not arrived yet may need any blob.
+        let are_known = plans.into_iter().all(|plan| self.plan(plan).is_some());
+        needed.extend(self.plans.values().flat_map(|plan| plan.blobs()));
+        needed.extend(self.peers.kept(now));
+        if self.offers.is_empty() && are_known {
+            if let Leadership::Leading(leading) = &mut self.leadership {
+                leading.blob_holders.retain(|hash, _| needed.contains(hash));
+            }
+            self.blobs.retain(|hash| needed.contains(&hash));
+            self.outputs.push(Output::DropBlobs { needed });
+        }
+    }
+}

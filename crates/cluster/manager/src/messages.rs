@@ -1,0 +1,162 @@
+//! Routes each message from another node to its handler, and checks the fencing tokens of gates.
+
+use hyperscale_model::{Fence, NodeId, PartId, Time};
+use hyperscale_wire::{
+    BetweenPeers, GateToManager, ManagerToGate, Message, RefuseAttempt, Subject, WorkerToManager,
+};
+
+use crate::state::Entry;
+use crate::{Event, Leadership, Manager, Output};
+
+impl Manager {
+    pub(crate) fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
+        if let Some(heard) = self.gates.get_mut(&from) {
+            *heard = now;
+            if let Some(job) = message.job() {
+                self.routes.insert(job, (from, now));
+            }
+        }
+        match message {
+            Message::GateToManager(message) => self.on_gate_message(now, from, message),
+            Message::WorkerToManager(message) => self.on_worker_message(now, from, message),
+            Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
+            Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
+            Message::Witness(message) => self.on_exit_message(from, message),
+            Message::Delta(delta) => self.on_delta(now, delta),
+            Message::DeltaAck { attempt, through, iterations, until, pressure } => {
+                let worker = self.on_delta_ack(attempt, through, iterations, until);
+                if let Some(worker) = worker {
+                    let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
+                    self.send(worker, ack);
+                }
+            }
+            Message::Drain { node } => {
+                if node == self.config.node {
+                    self.outputs.push(Output::Leave);
+                } else {
+                    self.forward_drain(from, node);
+                }
+            }
+            // A worker knows a newer leader. The ledger will report that too.
+            Message::StaleFence { .. } => {}
+            // Not for this role; the link has already rejected them.
+            Message::ManagerToGate(_)
+            | Message::ManagerToWorker(_)
+            | Message::GateToGate(_)
+            | Message::Managers { .. }
+            | Message::Letter(_) => {}
+        }
+    }
+
+    fn on_gate_message(&mut self, now: Time, from: NodeId, message: GateToManager) {
+        match message {
+            GateToManager::OfferPart(offer) => self.on_offer(now, from, *offer),
+            GateToManager::StartPart { part, fence, start_in } => {
+                if self.accepts_command(from, part, fence) {
+                    let at = self.wall_time(now + start_in);
+                    self.propose(Entry::PartStarted { part, at });
+                }
+            }
+            GateToManager::StopPart { part, fence, reason, mode } => {
+                if self.accepts_command(from, part, fence) {
+                    self.stop_part(now, part, reason, mode);
+                }
+            }
+            GateToManager::StopWorkflow { part, fence, workflow, by } => {
+                if self.accepts_command(from, part, fence) {
+                    let ends_by = self.stop_ends_by(now, part);
+                    self.propose(Entry::WorkflowStopAsked { part, workflow, by, ends_by });
+                }
+            }
+            GateToManager::SettleWorkflow { part, fence, workflow, status, published } => {
+                if self.accepts_command(from, part, fence) {
+                    self.settle_workflow(now, part, workflow, status, published);
+                }
+            }
+            GateToManager::OrphanPart { part } => self.on_orphan(now, part),
+            GateToManager::SteerPart { part, fence, steering } => {
+                if self.accepts_command(from, part, fence) {
+                    self.on_steer_part(now, part, steering);
+                }
+            }
+            GateToManager::SupplyPart { part, fence, orders } => {
+                if self.accepts_command(from, part, fence) {
+                    self.on_supply_part(now, part, orders);
+                }
+            }
+            GateToManager::AlignPart { part, fence, start, start_in, extended_by } => {
+                if self.accepts_command(from, part, fence) {
+                    self.on_align_part(part, (start, start_in), extended_by);
+                }
+            }
+            GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
+            GateToManager::Probe { number, removed, wanted, silent_leader } => {
+                self.replace_lost_ledger(now, silent_leader);
+                self.on_voter_settings(now, removed, wanted);
+                let status = self.datacenter_status(now);
+                self.send(from, ManagerToGate::ProbeAck { number, status });
+            }
+        }
+    }
+
+    /// Whether this manager should execute a gate's command. Rejects a stale fencing token.
+    fn accepts_command(&mut self, from: NodeId, part: PartId, fence: Fence) -> bool {
+        if self.leading().is_none() {
+            return false; // The gate will resend it to the leader.
+        }
+        let Some(held) = self.state.parts.get(&part).map(|part| part.fence) else { return false };
+        if fence < held {
+            self.emit(Event::StaleFence { from, fence, held });
+            self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
+            return false;
+        }
+        true
+    }
+
+    fn on_worker_message(&mut self, now: Time, from: NodeId, message: WorkerToManager) {
+        match message {
+            WorkerToManager::RenewLease { sent_at, report } => {
+                self.on_renewal(now, from, sent_at, report)
+            }
+            WorkerToManager::AttemptAccepted { attempt, .. } => {
+                if let Some(live) = self.live_attempt(from, attempt) {
+                    live.is_accepted = true;
+                    self.record_offer_response(now, from, true);
+                }
+            }
+            WorkerToManager::AttemptRefused { attempt, why, .. } => {
+                // An invalid or oversized job must not keep other jobs from the worker.
+                let is_worker_fault =
+                    !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. });
+                if let Some(live) = self.live_attempt(from, attempt)
+                    && live.refusal.is_none()
+                {
+                    live.refusal = Some(why);
+                    if is_worker_fault {
+                        self.record_offer_response(now, from, false);
+                    }
+                }
+            }
+            WorkerToManager::AttemptEnded { attempt, end } => {
+                self.on_attempt_ended(from, attempt, end)
+            }
+        }
+    }
+
+    /// Records in a worker's circuit breaker whether it accepted an offer.
+    fn record_offer_response(&mut self, now: Time, worker: NodeId, has_accepted: bool) {
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.breakers.observe(now, &worker, has_accepted);
+        }
+    }
+
+    fn on_peer_message(&mut self, now: Time, from: NodeId, message: BetweenPeers) {
+        match message {
+            BetweenPeers::PeerStatus(status) => self.on_peer_status(from, status),
+            BetweenPeers::KeepBlob { hash } => self.on_keep_blob(now, from, hash),
+            BetweenPeers::BlobKept { hash } => self.on_blob_kept(now, from, hash),
+            // The driver handles these itself.
+            BetweenPeers::Ledger { .. } | BetweenPeers::Links { .. } => {}
+        }
+    }
+}
