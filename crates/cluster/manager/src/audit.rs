@@ -5,41 +5,47 @@ use hyperscale_model::Decision;
 use crate::state::{CloseReason, Entry};
 
 /// The audit record for an applied entry; `None` for frequent ones, such as leases and starts.
-pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
-    let new = |what: &str| Decision::new(index, what);
+pub(crate) fn audit_record(index: u64, entry: &Entry) -> Option<Decision> {
+    let record = |what: &str| Decision::new(index, what);
+
     Some(match entry {
         Entry::LeaderStarted { node, .. } => {
-            Decision { node: Some(*node), ..new("leader_started") }
+            Decision { node: Some(*node), ..record("leader_started") }
         }
         Entry::PartAccepted { part, gate, .. } => {
-            Decision { job: Some(part.job), node: Some(*gate), ..new("part_accepted") }
+            Decision { job: Some(part.job), node: Some(*gate), ..record("part_accepted") }
         }
-        Entry::PartStarted { part, .. } => Decision { job: Some(part.job), ..new("part_started") },
+        Entry::PartStarted { part, .. } => {
+            Decision { job: Some(part.job), ..record("part_started") }
+        }
         Entry::AttemptOpened { attempt, placement, .. } => {
-            let (job, node) = (Some(attempt.shard.job), Some(placement.worker));
-            Decision { job, node, detail: attempt.to_string(), ..new("attempt_opened") }
+            let job = Some(attempt.shard.job);
+            let node = Some(placement.worker);
+            Decision { job, node, detail: attempt.to_string(), ..record("attempt_opened") }
         }
         Entry::AttemptClosed { attempt, closed } => {
             let CloseReason::Lost(cause) = &closed.why else { return None };
             let detail = format!("{attempt}: {cause:?}");
-            Decision { job: Some(attempt.shard.job), detail, ..new("attempt_lost") }
+            Decision { job: Some(attempt.shard.job), detail, ..record("attempt_lost") }
         }
+
         Entry::StopAsked { part, reason, .. } => {
             let detail = format!("{reason:?}");
-            Decision { job: Some(part.job), detail, ..new("stop_asked") }
+            Decision { job: Some(part.job), detail, ..record("stop_asked") }
         }
         Entry::PartEnded { part, status } => {
             let detail = status.as_str().to_owned();
-            Decision { job: Some(part.job), detail, ..new("part_ended") }
+            Decision { job: Some(part.job), detail, ..record("part_ended") }
         }
         Entry::ShardSplit { after, into, .. } => {
             let detail = format!("after {after}, into {} shards", into.len());
-            Decision { job: Some(after.shard.job), detail, ..new("shard_split") }
+            Decision { job: Some(after.shard.job), detail, ..record("shard_split") }
         }
         Entry::DeadlineExtended { part, grant, .. } => {
             let detail = format!("{:?} of workflow {}", grant.work, grant.workflow);
-            Decision { job: Some(part.job), detail, ..new("deadline_extended") }
+            Decision { job: Some(part.job), detail, ..record("deadline_extended") }
         }
+
         Entry::WorkflowPlaced { .. }
         | Entry::WorkflowStarted { .. }
         | Entry::AttemptStarted { .. }

@@ -1,4 +1,30 @@
 //! The replicated state of the datacenter's ledger.
+//!
+//! A [`Part`] has one [`Workflow`] for each workflow of its plan. A placed workflow is divided into
+//! [`Shard`]s, and each [`Attempt`] is one execution of a shard on a worker. Their states follow
+//! from the optional fields that an [`Entry`] has set:
+//!
+//! | subject | state | entered by | sign in the state |
+//! |---|---|---|---|
+//! | part | accepted | `PartAccepted` | It is in `parts` |
+//! | | started | `PartStarted` | `started` |
+//! | | stopping | `StopAsked` | `stop` |
+//! | | ended | `PartEnded`, after all its workflows | `ended` |
+//! | | forgotten | `PartForgotten` | Only its ID remains |
+//! | workflow | waiting | `PartAccepted` | It has no `shards` |
+//! | | placed | `WorkflowPlaced` | `shards` |
+//! | | running | `WorkflowStarted` | `started` |
+//! | | ended | `WorkflowEnded`, after all its attempts | `ended` |
+//! | | ended in all datacenters | `WorkflowSettled` | `settled` |
+//! | attempt | open | `WorkflowPlaced`, `AttemptOpened`, `ShardSplit` | It is in `attempts` |
+//! | | started | `WorkflowStarted`, `AttemptStarted` | `started` |
+//! | | handing over | `AttemptOpened` or `ShardSplit` for its successor | `handed_over_at` |
+//! | | closed | `AttemptClosed` | `closed` |
+//!
+//! States can be skipped; for example, a workflow can end without being placed.
+//!
+//! *Job time* counts from the start of the job. *Load time* counts from the start of a workflow,
+//! and does not advance during pauses.
 
 mod apply;
 mod entry;
@@ -37,7 +63,7 @@ pub struct Placement {
     pub incarnation: Incarnation,
     /// Number of cores.
     pub cores: u32,
-    /// The allocation (`Attempt::seat`) whose cores it shares, if it takes no free ones.
+    /// The allocation (`Attempt::allocation`) whose cores it shares, if it takes no free ones.
     #[serde(rename = "beside")]
     pub shared_allocation: Option<AttemptId>,
     /// Thousandths of its core that it needs, if other jobs may share that core.
@@ -63,9 +89,11 @@ pub struct ExtensionGrant {
 /// Starting point of a shard that continues the load of others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Time in the load.
+    /// Load time.
     pub at: Duration,
     /// Number of attempts of the shards that it descends from.
+    #[serde(rename = "forerunners")]
+    // RENAME: earlier_attempts
     pub forerunners: u32,
 }
 
@@ -80,7 +108,7 @@ pub struct Closed {
     pub until: Duration,
     /// Number of iterations in the counted metrics.
     pub iterations: u64,
-    /// Time in the load up to which iterations may have started, if the worker may have missed a
+    /// Load time up to which iterations may have started, if the worker may have missed a
     /// pause and be ahead of the plan.
     pub load_sent: Duration,
     /// Number of unique rows used, if the worker has reported it.
@@ -129,7 +157,7 @@ pub struct State {
     pub parts: BTreeMap<PartId, Part>,
     /// Parts whose end a gate has committed.
     forgotten: BTreeSet<PartId>,
-    /// Raised when this ledger succeeds a lost one, so that its fencing tokens are the higher ones.
+    /// Raised when this ledger replaces a lost one, so that its fencing tokens are the higher ones.
     #[serde(default)]
     epoch: u64,
     /// The longest execution lease that any leader has granted.
@@ -164,7 +192,9 @@ pub struct Part {
     pub steering: Steering,
     /// Pauses of the load.
     pub pauses: Pauses,
-    /// Version of the pauses. Workers apply the highest one that they receive.
+    /// Version of the pauses and the scale. Workers apply the highest one that they receive.
+    #[serde(rename = "turn")]
+    // RENAME: load_version
     pub turn: u64,
     /// Workflows in the order of the plan.
     pub workflows: Vec<Workflow>,
@@ -180,8 +210,9 @@ pub struct Part {
     /// The longest extension of the deadline in any datacenter of the job.
     #[serde(default)]
     pub extended_by: Duration,
-    /// Empty if counted work has fixed shares.
-    #[serde(default)]
+    /// The pools of shared iterations and unique rows; empty if each shard has a fixed share.
+    #[serde(default, rename = "stocks")]
+    // RENAME: work_pools
     pub stocks: Vec<WorkPool>,
     /// Maximum time for which a prepared workflow waits for the other datacenters.
     #[serde(default)]
@@ -226,7 +257,7 @@ pub struct Shard {
     /// Set if it was split from another shard, or continues the load of another datacenter.
     #[serde(default)]
     pub origin: Option<Origin>,
-    /// Time in the load from which other shards send its share.
+    /// Load time from which other shards send its share.
     #[serde(default)]
     pub split_at: Option<Duration>,
 }
@@ -241,7 +272,9 @@ pub struct Attempt {
     pub incarnation: Incarnation,
     /// Number of cores.
     pub cores: u32,
-    /// Attempt that the cores were first assigned to: itself, unless it shares them.
+    /// Identifies its cores by the attempt that first got them: itself, unless it shares them.
+    #[serde(rename = "seat")]
+    // RENAME: allocation
     pub seat: AttemptId,
     /// Thousandths of its core that it needs, if other jobs may share that core.
     #[serde(default)]
@@ -253,19 +286,35 @@ pub struct Attempt {
     pub held: Option<HeldDraws>,
     /// Start, as time since the start of the job.
     pub started: Option<Duration>,
-    /// Time in the load at which the next attempt takes over, if both were open at once.
-    #[serde(default)]
+    /// Load time at which the next attempt takes over, if both were open at once.
+    #[serde(default, rename = "relieved_at")]
+    // RENAME: handed_over_at
     pub relieved_at: Option<Duration>,
     /// Set once it is closed.
     pub closed: Option<Closed>,
 }
 
 impl Part {
+    pub(crate) fn workflow(&self, index: WorkflowIndex) -> Option<&Workflow> {
+        self.workflows.get(usize::from(index.0))
+    }
+
+    pub(crate) fn indexed_workflows(&self) -> impl Iterator<Item = (WorkflowIndex, &Workflow)> {
+        self.workflows.iter().zip(0..).map(|(workflow, index)| (WorkflowIndex(index), workflow))
+    }
+
+    /// Whether any workflow of the part has ever been given cores.
+    pub(crate) fn has_placed_workflows(&self) -> bool {
+        self.workflows.iter().any(Workflow::is_placed)
+    }
+
     fn open_attempts(&self, id: PartId) -> impl Iterator<Item = (AttemptId, &Attempt)> + '_ {
-        self.workflows.iter().zip(0..).flat_map(move |(workflow, index)| {
+        self.indexed_workflows().flat_map(move |(index, workflow)| {
             workflow.shards().flat_map(move |(shard_index, shard)| {
-                let id = shard_id(id, WorkflowIndex(index), shard_index);
-                shard.unclosed().map(move |(number, it)| (AttemptId { shard: id, number }, it))
+                let id = shard_id(id, index, shard_index);
+                shard
+                    .unclosed()
+                    .map(move |(number, attempt)| (AttemptId { shard: id, number }, attempt))
             })
         })
     }
@@ -274,16 +323,16 @@ impl Part {
     /// wait ends.
     #[must_use]
     pub fn end_of(&self, workflow: WorkflowIndex) -> Option<&(EndStatus, Duration)> {
-        let workflow = self.workflows.get(usize::from(workflow.0))?;
+        let workflow = self.workflow(workflow)?;
         if self.is_shared { workflow.settled.as_ref() } else { workflow.ended.as_ref() }
     }
 
     /// The test clock, which excludes pauses and waits.
     pub(crate) fn clock(&self, plan: &Plan) -> TestClock {
-        let times = self.workflows.iter().zip(0..).map(|(workflow, index)| WorkflowTimes {
+        let times = self.indexed_workflows().map(|(index, workflow)| WorkflowTimes {
             started: workflow.started,
-            ended: workflow.ended.as_ref().map(|(_, at)| *at),
-            settled: self.end_of(WorkflowIndex(index)).map(|(_, at)| *at),
+            ended: workflow.ended_at(),
+            settled: self.end_of(index).map(|(_, at)| *at),
         });
         TestClock::of(plan, &times.collect::<Vec<_>>(), &self.pauses)
     }
@@ -295,8 +344,11 @@ impl Part {
         if self.is_shared || plan.thresholds.iter().all(|threshold| threshold.during.is_none()) {
             return at;
         }
+
+        // The load has waited if the test clock has not advanced for a whole window.
         let clock = self.clock(plan);
-        let has_waited = at.checked_sub(self.window).is_some_and(|it| clock.at(it) == clock.at(at));
+        let has_waited =
+            at.checked_sub(self.window).is_some_and(|earlier| clock.at(earlier) == clock.at(at));
         if has_waited { clock.next_in_step(at, self.window) } else { at }
     }
 
@@ -313,9 +365,8 @@ impl Part {
 
 impl Shard {
     fn new(id: ShardId, placement: &Placement, rows_from: u64, origin: Option<Origin>) -> Self {
-        let seat =
-            placement.shared_allocation.unwrap_or(AttemptId { shard: id, number: number_of(1) });
-        let attempts = vec![Attempt::new(placement, seat, rows_from)];
+        let allocation = placement.shared_allocation.unwrap_or(first_attempt(id));
+        let attempts = vec![Attempt::new(placement, allocation, rows_from)];
         Self { slice: placement.slice.clone(), attempts, origin, split_at: None }
     }
 
@@ -326,10 +377,26 @@ impl Shard {
         Some((number_of(self.attempts.len()), newest))
     }
 
-    /// All open attempts: the newest, and those that were relieved and finish their iterations.
+    /// All open attempts: the newest, and those that have handed over and finish their iterations.
     pub fn unclosed(&self) -> impl Iterator<Item = (AttemptNumber, &Attempt)> {
-        let numbered = (1..).map(AttemptNumber).zip(&self.attempts);
-        numbered.filter(|(_, attempt)| attempt.closed.is_none())
+        self.numbered_attempts().filter(|(_, attempt)| attempt.closed.is_none())
+    }
+
+    pub(crate) fn has_open_attempts(&self) -> bool {
+        self.unclosed().next().is_some()
+    }
+
+    pub(crate) fn numbered_attempts(&self) -> impl Iterator<Item = (AttemptNumber, &Attempt)> {
+        (1..).map(AttemptNumber).zip(&self.attempts)
+    }
+
+    /// Whether the shard has given up its cores in a move, and no later attempt has started.
+    pub(crate) fn has_released_cores(&self) -> bool {
+        let last_started = self.attempts.iter().rfind(|attempt| attempt.started.is_some());
+        let closed = last_started.and_then(|attempt| attempt.closed.as_ref());
+        let was_moved =
+            closed.is_some_and(|closed| closed.why == CloseReason::Ended(AttemptEnd::Moved));
+        was_moved && self.split_at.is_none()
     }
 
     /// For a fixed number of iterations, the number that later attempts must not run again.
@@ -338,24 +405,39 @@ impl Shard {
         Self::iterations_used_by(&self.attempts, load)
     }
 
-    /// Iterations that the closed ones among these attempts have started, or may have. A load that
-    /// runs once is run again unless it has finished: other workflows need what it publishes.
+    /// Iterations that the closed ones among these attempts have started, or may have.
     pub(crate) fn iterations_used_by(attempts: &[Attempt], load: &Load) -> u64 {
+        // A load that runs once is run again unless it has finished, because other workflows need
+        // what it publishes.
         let is_leased = load.kind() == LoadKind::Iterations && !matches!(load, Load::Once { .. });
-        attempts.iter().fold(0, |used, attempt| {
-            let Some(closed) = &attempt.closed else { return used };
-            (used + closed.iterations).max(match attempt.held {
-                _ if !is_leased => 0,
-                Some(_) => used + attempt.draws_kept(),
-                None => attempt.rows_end(),
-            })
-        })
+
+        let mut used = 0;
+        for attempt in attempts {
+            let Some(closed) = &attempt.closed else { continue };
+
+            // A lost worker may have used more of its lease than its metrics show.
+            let by_metrics = used + closed.iterations;
+            let by_lease = if !is_leased {
+                0
+            } else if attempt.held.is_some() {
+                used + attempt.draws_kept()
+            } else {
+                attempt.rows_end()
+            };
+            used = by_metrics.max(by_lease);
+        }
+        used
     }
 
     /// Load time up to which earlier attempts have started iterations, or still may.
     #[must_use]
     pub fn load_sent(&self) -> Duration {
-        Self::load_sent_by(&self.attempts).max(self.origin.map_or(Duration::ZERO, |it| it.at))
+        Self::load_sent_by(&self.attempts).max(self.begins_at())
+    }
+
+    /// The load time from which this shard is responsible for its slice.
+    pub(crate) fn begins_at(&self) -> Duration {
+        self.origin.map_or(Duration::ZERO, |origin| origin.at)
     }
 
     pub(crate) fn load_sent_by(attempts: &[Attempt]) -> Duration {
@@ -381,17 +463,23 @@ impl Shard {
     /// `harmless_after` before its worker died clears the shard of all earlier deaths.
     #[must_use]
     pub fn losses(&self, harmless_after: Duration) -> usize {
-        let (mut deaths, mut others) = (0, 0);
+        let mut worker_deaths = 0;
+        let mut other_failures = 0;
+
         for attempt in &self.attempts {
             let Some(closed) = &attempt.closed else { continue };
-            let has_lasted = attempt.started.is_some_and(|at| closed.until >= at + harmless_after);
-            match (&closed.why, closed.why.gap_cause()) {
-                (CloseReason::Lost(_), _) => deaths = if has_lasted { 0 } else { deaths + 1 },
-                (_, None | Some(LoadCause::WorkerDrained | LoadCause::Moved)) => {}
-                (_, Some(_)) => others += 1,
+            if matches!(closed.why, CloseReason::Lost(_)) {
+                let has_lasted =
+                    attempt.started.is_some_and(|at| closed.until >= at + harmless_after);
+                worker_deaths = if has_lasted { 0 } else { worker_deaths + 1 };
+            } else if let Some(cause) = closed.why.gap_cause()
+                && !matches!(cause, LoadCause::WorkerDrained | LoadCause::Moved)
+            {
+                other_failures += 1;
             }
         }
-        deaths + others
+
+        worker_deaths + other_failures
     }
 
     /// The reasons for which workers refused it.
@@ -407,11 +495,22 @@ impl Shard {
     }
 }
 
+/// The number of the newest attempt of a shard that has `count` attempts.
 fn number_of(count: usize) -> AttemptNumber {
     AttemptNumber(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
 impl Workflow {
+    /// Whether the workflow has been given cores.
+    pub(crate) const fn is_placed(&self) -> bool {
+        !self.shards.is_empty()
+    }
+
+    /// The job time at which the workflow ended in this datacenter.
+    pub(crate) fn ended_at(&self) -> Option<Duration> {
+        self.ended.as_ref().map(|(_, at)| *at)
+    }
+
     /// Each shard with its index.
     pub fn shards(&self) -> impl Iterator<Item = (ShardIndex, &Shard)> {
         self.shards.iter().zip(0..).map(|(shard, index)| (ShardIndex(index), shard))
@@ -442,11 +541,15 @@ impl State {
         self.forgotten.contains(&part)
     }
 
+    pub(crate) fn part_of(&self, attempt: AttemptId) -> Option<&Part> {
+        self.parts.get(&attempt.shard.part_id())
+    }
+
     /// The shard, if its part is known.
     #[must_use]
     pub fn shard(&self, id: ShardId) -> Option<&Shard> {
         let part = self.parts.get(&id.part_id())?;
-        let workflow = part.workflows.get(usize::from(id.workflow.0))?;
+        let workflow = part.workflow(id.workflow)?;
         workflow.shards.get(usize::from(id.shard.0))
     }
 
@@ -469,13 +572,13 @@ impl State {
 }
 
 impl Attempt {
-    fn new(placement: &Placement, seat: AttemptId, rows_from: u64) -> Self {
+    fn new(placement: &Placement, allocation: AttemptId, rows_from: u64) -> Self {
         Self {
             worker: placement.worker,
             worker_name: placement.worker_name.clone(),
             incarnation: placement.incarnation,
             cores: placement.cores,
-            seat,
+            seat: allocation,
             portion: placement.portion,
             relieved_at: None,
             rows: (rows_from, rows_from.saturating_add(placement.rows)),
@@ -484,12 +587,42 @@ impl Attempt {
             closed: None,
         }
     }
+
+    /// The first row of the attempt's lease.
+    pub(crate) const fn lease_start(&self) -> u64 {
+        self.rows.0
+    }
+
+    /// The exclusive end of the attempt's lease of rows.
+    pub(crate) const fn lease_end(&self) -> u64 {
+        self.rows.1
+    }
+
+    const fn set_lease_end(&mut self, end: u64) {
+        self.rows.1 = end;
+    }
+
+    /// The cause of the gap that the attempt has left, if it was closed early.
+    pub(crate) fn gap_cause(&self) -> Option<LoadCause> {
+        self.closed.as_ref()?.why.gap_cause()
+    }
 }
 
 /// Builds the ID of a shard within a part.
 #[must_use]
 pub const fn shard_id(part: PartId, workflow: WorkflowIndex, shard: ShardIndex) -> ShardId {
     ShardId { job: part.job, part: part.part, workflow, shard }
+}
+
+pub(crate) const fn first_attempt(shard: ShardId) -> AttemptId {
+    AttemptId { shard, number: AttemptNumber(1) }
+}
+
+/// The number of cores that these attempts hold. Shared cores count once.
+pub(crate) fn cores_held_by<'a>(attempts: impl Iterator<Item = &'a Attempt>) -> u32 {
+    let by_allocation: BTreeMap<AttemptId, u32> =
+        attempts.map(|attempt| (attempt.seat, attempt.cores)).collect();
+    by_allocation.values().sum()
 }
 
 #[cfg(test)]

@@ -2,19 +2,23 @@
 //!
 //! `apply` is total and deterministic: an entry that no longer fits is committed without effect. It
 //! does not depend on the time or on workers; leaders use both to decide what to propose.
+//!
+//! The functions for single entries return `None` if the entry no longer fits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{
-    AttemptId, PartId, ShardId, ShardIndex, WallTime, WorkflowIndex, extension_after,
+    AttemptId, EndStatus, Fence, NodeId, PartId, ShardId, ShardIndex, WallTime, WorkflowIndex,
+    extension_after,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Pauses, Steering};
-use hyperscale_wire::{Inherited, StopReason};
+use hyperscale_wire::{Inherited, StopMode, StopReason, Tenant};
 
 use super::{
-    Attempt, Entry, Origin, Part, Placement, Shard, State, WorkPool, Workflow, number_of, shard_id,
+    Attempt, Entry, ExtensionGrant, Origin, Part, Placement, Shard, State, WorkPool, Workflow,
+    first_attempt, number_of, shard_id,
 };
 
 /// Forgotten parts that are remembered, so that a late offer does not bring one back.
@@ -48,240 +52,187 @@ impl State {
             Entry::LeaderStarted { epoch, lease, .. } => {
                 self.epoch = self.epoch.max(*epoch);
                 self.lease_max = self.lease_max.max(*lease);
+                Some(())
             }
-            Entry::PartAccepted {
-                part,
-                fence,
-                gate,
-                plan,
-                workflows,
-                slice,
-                rows,
-                is_shared,
-                window,
-                tenant,
-                terms,
-                resumes,
-            } => {
-                if self.forgotten.contains(part) {
-                    return None;
+
+            // Parts.
+            Entry::PartAccepted { part, fence, gate, tenant, .. } => {
+                require(!self.forgotten.contains(part))?;
+                if let Some(known) = self.parts.get_mut(part) {
+                    return known.change_owner(*fence, *gate, tenant);
                 }
-                let is_new = !self.parts.contains_key(part);
-                let known = self.parts.entry(*part).or_insert_with(|| Part {
-                    fence: *fence,
-                    gate: *gate,
-                    plan: *plan,
-                    slice: slice.clone(),
-                    rows: rows.clone(),
-                    is_shared: *is_shared,
-                    window: *window,
-                    started: None,
-                    stop: None,
-                    ends_by: None,
-                    steering: Steering::default(),
-                    pauses: Pauses::default(),
-                    turn: 0,
-                    workflows: vec![Workflow::default(); usize::from(*workflows)],
-                    context: Context::default(),
-                    ended: None,
-                    tenant: tenant.clone(),
-                    grants: Vec::new(),
-                    extended_by: Duration::ZERO,
-                    stocks: terms.stocks.iter().map(WorkPool::from).collect(),
-                    start_wait: terms.start_wait,
-                    may_move: terms.may_move,
-                });
-                if let Some((started, workflows)) = resumes.as_ref().filter(|_| is_new) {
-                    known.inherit(*started, workflows);
-                }
-                if *fence < known.fence {
-                    return None;
-                }
-                (known.fence, known.gate, known.tenant) = (*fence, *gate, tenant.clone());
+                self.parts.insert(*part, Part::from_acceptance(entry)?);
+                Some(())
             }
-            Entry::PartStarted { part, at } => {
-                let part = self.live(*part)?;
-                part.started.is_none().then_some(())?;
-                part.started = Some(*at);
+            Entry::PartStarted { part, at } => set_once(&mut self.live_part(*part)?.started, *at),
+            Entry::PartSteered { part, steering, at } => {
+                self.live_part(*part)?.steer(steering, *at)
             }
+            Entry::PartResumed { part, at } => self.live_part(*part)?.resume_for_cleanup(*at),
+            Entry::DeadlineExtended { part, earlier, grant } => {
+                self.live_part(*part)?.extend_deadline(*earlier, *grant)
+            }
+            Entry::DeadlineAligned { part, by } => self.live_part(*part)?.align_deadline(*by),
+            Entry::StopAsked { part, reason, mode, ends_by } => {
+                self.live_part(*part)?.request_stop(reason, *mode, *ends_by)
+            }
+            Entry::PartEnded { part, status } => self.live_part(*part)?.end(status),
+            Entry::PartForgotten { part } => self.forget_part(*part),
+
+            // Workflows.
             Entry::WorkflowPlaced { part, workflow, shards, context } => {
-                let index = *workflow;
-                let part_state = self.live(*part)?;
-                let is_returned = matches!(part_state.stop, Some((StopReason::Returned, _)));
-                (!is_returned).then_some(())?;
-                let workflow = self.live_workflow(*part, index)?;
-                workflow.shards.is_empty().then_some(())?;
-                shards
-                    .iter()
-                    .all(|placement| self.may_use_allocation(*part, placement))
-                    .then_some(())?;
-                let workflow = self.live_workflow(*part, index)?;
-                workflow.context = context.clone();
-                let forerunners = u32::from(part.part.0) * ATTEMPTS_PER_PART;
-                let origin = workflow.resumes_at.map(|at| Origin { at, forerunners });
-                let ids = || (0..).map(|shard| shard_id(*part, index, ShardIndex(shard)));
-                let new = shards.iter().zip(ids()).map(|(it, id)| Shard::new(id, it, 0, origin));
-                workflow.shards = new.collect();
-                for shard in ids().take(shards.len()) {
-                    self.lease_first_draws(AttemptId { shard, number: number_of(1) });
-                }
+                self.place_workflow(*part, *workflow, shards, context)
             }
             Entry::WorkflowStarted { part, workflow, at } => {
-                let workflow = self.live_workflow(*part, *workflow)?;
-                workflow.started.is_none().then_some(())?;
-                workflow.started = Some(*at);
-                for shard in &mut workflow.shards {
-                    let newest = shard.attempts.last_mut().filter(|a| a.closed.is_none());
-                    if let Some(attempt) = newest {
-                        attempt.started = Some(*at);
-                    }
-                }
+                self.live_workflow(*part, *workflow)?.start(*at)
             }
+            Entry::WorkflowStopAsked { part, workflow, by, ends_by } => {
+                self.live_workflow(*part, *workflow)?.request_stop(by, *ends_by)
+            }
+            Entry::WorkflowEnded { part, workflow, status, at, published } => {
+                self.live_workflow(*part, *workflow)?.end(status, *at)?;
+                self.live_part(*part)?.publish(*workflow, published);
+                Some(())
+            }
+            Entry::WorkflowSettled { part, workflow, status, at, published } => {
+                self.live_part(*part)?.settle_workflow(*workflow, status, *at, published)
+            }
+
+            // Attempts.
             Entry::AttemptOpened { attempt, placement, takes_over_at } => {
-                let shard = self.live_shard(attempt.shard)?;
-                let is_next = number_of(shard.attempts.len() + 1) == attempt.number;
-                let is_free = shard.open().is_none() || takes_over_at.is_some();
-                (is_next && is_free && shard.split_at.is_none()).then_some(())?;
-                self.may_use_allocation(attempt.shard.part_id(), placement).then_some(())?;
-                let seat = placement.shared_allocation.unwrap_or(*attempt);
-                let shard = self.live_shard(attempt.shard)?;
-                let rows_from = shard.rows_end();
-                if let Some(previous) = shard.attempts.last_mut() {
-                    previous.relieved_at = *takes_over_at;
-                }
-                shard.attempts.push(Attempt::new(placement, seat, rows_from));
-                self.lease_first_draws(*attempt);
+                self.add_attempt(*attempt, placement, *takes_over_at)
             }
-            Entry::ShardSplit { after, at, into } => self.split(*after, *at, into)?,
-            Entry::DeadlineExtended { part, earlier, grant } => {
-                let part = self.live(*part).filter(|part| part.stop.is_none())?;
-                extension_after(*earlier)?;
-                (u32::try_from(part.grants.len()) == Ok(*earlier)).then_some(())?;
-                part.grants.push(*grant);
-            }
+            Entry::ShardSplit { after, at, into } => self.split_shard(*after, *at, into),
             Entry::AttemptStarted { attempt, at } => {
-                let attempt = self.open_attempt(*attempt)?;
-                attempt.started.is_none().then_some(())?;
-                attempt.started = Some(*at);
-            }
-            Entry::RowsLeased { attempt, until } => {
-                let attempt = self.open_attempt(*attempt)?;
-                (*until > attempt.rows.1 && attempt.relieved_at.is_none()).then_some(())?;
-                attempt.rows.1 = *until;
-            }
-            Entry::Drawn { attempt, used, count } => self.draw(*attempt, *used, *count)?,
-            Entry::TakenBack { attempt, draws } => self.take_back(*attempt, *draws)?,
-            Entry::Ceded { part, work_pool, to, number, count } => {
-                self.cede((*part, *work_pool), (*to, *number), *count)?;
-            }
-            Entry::Received { part, work_pool, transfer } => {
-                self.receive(*part, *work_pool, transfer)?
-            }
-            Entry::DeadlineAligned { part, by } => {
-                self.live(*part).filter(|part| part.extended_by < *by)?.extended_by = *by;
+                set_once(&mut self.open_attempt(*attempt)?.started, *at)
             }
             Entry::AttemptClosed { attempt, closed } => {
                 self.open_attempt(*attempt)?.closed = Some(closed.clone());
                 self.free_unused_draws(*attempt);
+                Some(())
             }
-            Entry::StopAsked { part, reason, mode, ends_by } => {
-                let part = self.live(*part)?;
-                if *reason == StopReason::Returned {
-                    let has_begun = part.workflows.iter().any(|w| !w.shards.is_empty());
-                    (!has_begun && part.stop.is_none()).then_some(())?;
-                }
-                part.ends_by.get_or_insert(*ends_by);
-                match &mut part.stop {
-                    // The first reason stays; the stricter mode wins.
-                    Some((_, known)) if *known >= *mode => return None,
-                    Some((_, known)) => *known = *mode,
-                    None => part.stop = Some((reason.clone(), *mode)),
-                }
+
+            // Unique rows and shared iterations.
+            Entry::RowsLeased { attempt, until } => self.extend_row_lease(*attempt, *until),
+            Entry::Drawn { attempt, used, count } => self.draw(*attempt, *used, *count),
+            Entry::TakenBack { attempt, draws: (from, to) } => self.take_back(*attempt, *from..*to),
+            Entry::Ceded { part, work_pool, to, number, count } => {
+                self.work_pool_mut(*part, *work_pool)?.cede(part.part, *to, *number, *count)
             }
-            Entry::WorkflowStopAsked { part, workflow, by, ends_by } => {
-                let workflow = self.live_workflow(*part, *workflow)?;
-                workflow.stopped_by.is_none().then_some(())?;
-                (workflow.stopped_by, workflow.ends_by) = (Some(by.clone()), Some(*ends_by));
+            Entry::Received { part, work_pool, transfer } => {
+                self.work_pool_mut(*part, *work_pool)?.receive(part.part, transfer)
             }
-            Entry::PartSteered { part, steering, at } => {
-                let part = self.live(*part)?;
-                let is_newer = steering.version > part.steering.version;
-                (is_newer && part.stop.is_none()).then_some(())?;
-                part.turn += 1;
-                match (part.steering.is_paused, steering.is_paused) {
-                    (false, true) => part.pauses.pause(*at),
-                    (true, false) => part.pauses.resume(*at),
-                    (false, false) | (true, true) => {}
-                }
-                part.steering = steering.clone();
-            }
-            Entry::PartResumed { part, at } => {
-                let part = self.live(*part)?;
-                (part.stop.is_some() && part.steering.is_paused).then_some(())?;
-                part.turn += 1;
-                part.steering.is_paused = false;
-                part.pauses.resume(*at);
-            }
-            Entry::WorkflowEnded { part, workflow, status, at, published } => {
-                let index = *workflow;
-                let workflow = self.live_workflow(*part, index)?;
-                workflow
-                    .shards
-                    .iter()
-                    .all(|shard| shard.unclosed().next().is_none())
-                    .then_some(())?;
-                workflow.ended = Some((status.clone(), *at));
-                self.live(*part)?.publish(index, published);
-            }
-            Entry::WorkflowSettled { part, workflow, status, at, published } => {
-                let part = self.live(*part).filter(|part| part.is_shared)?;
-                let index = *workflow;
-                let workflow = part.workflows.get_mut(usize::from(index.0))?;
-                (workflow.ended.is_some() && workflow.settled.is_none()).then_some(())?;
-                workflow.settled = Some((status.clone(), *at));
-                if !published.is_empty() {
-                    part.context.layers.insert(index, published.clone());
-                }
-            }
-            Entry::PartEnded { part, status } => {
-                let part = self.live(*part)?;
-                part.workflows.iter().all(|w| w.ended.is_some()).then_some(())?;
-                part.ended = Some(status.clone());
-            }
-            Entry::PartForgotten { part } => {
-                self.parts.get(part).filter(|part| part.ended.is_some())?;
-                self.parts.remove(part);
-                self.forgotten.insert(*part);
-                if self.forgotten.len() > TOMBSTONES_MAX {
-                    self.forgotten.pop_first(); // The oldest job: IDs increase with time.
-                }
-            }
+        }
+    }
+
+    /// Replaces a part that has ended with a tombstone.
+    fn forget_part(&mut self, part: PartId) -> Option<()> {
+        require(self.parts.get(&part)?.ended.is_some())?;
+
+        self.parts.remove(&part);
+        self.forgotten.insert(part);
+        if self.forgotten.len() > TOMBSTONES_MAX {
+            self.forgotten.pop_first(); // The oldest job: IDs increase with time.
         }
         Some(())
     }
 
-    fn split(&mut self, after: AttemptId, at: Duration, into: &[Placement]) -> Option<()> {
-        let (part, index) = (after.shard.part_id(), after.shard.workflow);
-        into.iter().all(|placement| self.may_use_allocation(part, placement)).then_some(())?;
-        let known = self.live_workflow(part, index)?.shards.len();
-        let numbers = u16::try_from(known).ok()?..u16::try_from(known + into.len()).ok()?;
-        let shard = self.live_shard(after.shard)?;
-        (number_of(shard.attempts.len()) == after.number && shard.split_at.is_none())
-            .then_some(())?;
-        shard.split_at = Some(at);
-        if let Some(open) = shard.attempts.last_mut().filter(|last| last.closed.is_none()) {
+    /// Creates the shards of a workflow, each with its first attempt.
+    fn place_workflow(
+        &mut self,
+        part: PartId,
+        index: WorkflowIndex,
+        placements: &[Placement],
+        context: &Context,
+    ) -> Option<()> {
+        // A returned part is offered to another datacenter, so none of it may run here.
+        let is_returned = matches!(self.live_part(part)?.stop, Some((StopReason::Returned, _)));
+        require(!is_returned)?;
+        require(!self.live_workflow(part, index)?.is_placed())?;
+        require(placements.iter().all(|placement| self.may_use_allocation(part, placement)))?;
+
+        let workflow = self.live_workflow(part, index)?;
+        let earlier_attempts = u32::from(part.part.0) * ATTEMPTS_PER_PART;
+        let origin = workflow.resumes_at.map(|at| Origin { at, forerunners: earlier_attempts });
+        let ids = (0..).map(|shard| shard_id(part, index, ShardIndex(shard)));
+        workflow.context = context.clone();
+        for (placement, id) in placements.iter().zip(ids.clone()) {
+            workflow.shards.push(Shard::new(id, placement, 0, origin));
+        }
+
+        for id in ids.take(placements.len()) {
+            self.lease_first_draws(first_attempt(id));
+        }
+        Some(())
+    }
+
+    /// Opens the next attempt of a shard. The previous one may only be open still if it hands its
+    /// load over, at the load time `takes_over_at`.
+    fn add_attempt(
+        &mut self,
+        id: AttemptId,
+        placement: &Placement,
+        takes_over_at: Option<Duration>,
+    ) -> Option<()> {
+        let shard = self.live_shard(id.shard)?;
+        require(number_of(shard.attempts.len() + 1) == id.number)?;
+        require(shard.open().is_none() || takes_over_at.is_some())?;
+        require(shard.split_at.is_none())?;
+        require(self.may_use_allocation(id.shard.part_id(), placement))?;
+
+        let shard = self.live_shard(id.shard)?;
+        let allocation = placement.shared_allocation.unwrap_or(id);
+        let rows_from = shard.rows_end();
+        if let Some(previous) = shard.attempts.last_mut() {
+            previous.relieved_at = takes_over_at;
+        }
+        shard.attempts.push(Attempt::new(placement, allocation, rows_from));
+        self.lease_first_draws(id);
+        Some(())
+    }
+
+    fn extend_row_lease(&mut self, id: AttemptId, until: u64) -> Option<()> {
+        let attempt = self.open_attempt(id)?;
+        require(until > attempt.lease_end())?;
+        // After a handover, the following rows belong to the next attempt.
+        require(attempt.relieved_at.is_none())?;
+
+        attempt.set_lease_end(until);
+        Some(())
+    }
+
+    /// Ends the shard of the attempt `after` at the load time `at`, and appends new shards to its
+    /// workflow that divide the rest of its load.
+    fn split_shard(&mut self, after: AttemptId, at: Duration, into: &[Placement]) -> Option<()> {
+        let part = after.shard.part_id();
+        let index = after.shard.workflow;
+        require(into.iter().all(|placement| self.may_use_allocation(part, placement)))?;
+
+        let shard_count = self.live_workflow(part, index)?.shards.len();
+        let first_index = u16::try_from(shard_count).ok()?;
+        let end_index = u16::try_from(shard_count + into.len()).ok()?;
+        let new_ids =
+            (first_index..end_index).map(|shard| shard_id(part, index, ShardIndex(shard)));
+
+        let parent = self.live_shard(after.shard)?;
+        require(number_of(parent.attempts.len()) == after.number && parent.split_at.is_none())?;
+        parent.split_at = Some(at);
+        if let Some(open) = parent.attempts.last_mut().filter(|last| last.closed.is_none()) {
             open.relieved_at = Some(at);
         }
-        let forerunners = shard.origin.map_or(0, |it| it.forerunners) + after.number.0;
-        let new = into.iter().zip(numbers.clone()).map(|(placement, number)| {
-            let (id, origin) =
-                (shard_id(part, index, ShardIndex(number)), Origin { at, forerunners });
-            Shard::new(id, placement, shard.rows_end_of(&placement.slice), Some(origin))
-        });
-        let new: Vec<Shard> = new.collect();
-        self.live_workflow(part, index)?.shards.extend(new);
-        for shard in numbers.map(|number| shard_id(part, index, ShardIndex(number))) {
-            self.lease_first_draws(AttemptId { shard, number: number_of(1) });
+
+        let earlier_attempts =
+            parent.origin.map_or(0, |origin| origin.forerunners) + after.number.0;
+        let origin = Origin { at, forerunners: earlier_attempts };
+        let mut new_shards = Vec::new();
+        for (placement, id) in into.iter().zip(new_ids.clone()) {
+            let rows_from = parent.rows_end_of(&placement.slice);
+            new_shards.push(Shard::new(id, placement, rows_from, Some(origin)));
+        }
+
+        self.live_workflow(part, index)?.shards.extend(new_shards);
+        for id in new_ids {
+            self.lease_first_draws(first_attempt(id));
         }
         Some(())
     }
@@ -289,23 +240,29 @@ impl State {
     /// Whether a placement takes free cores, or may share those that it refers to: with its own
     /// part, or with other jobs if all of them allow that.
     fn may_use_allocation(&self, part: PartId, placement: &Placement) -> bool {
-        let Some(seat) = placement.shared_allocation else { return true };
-        let place = (seat, placement.worker, placement.incarnation, placement.cores);
+        let Some(allocation) = placement.shared_allocation else { return true };
         let holders = || {
-            let all = self.open_attempts();
-            all.filter(move |(_, it)| (it.seat, it.worker, it.incarnation, it.cores) == place)
+            self.open_attempts().filter(move |(_, attempt)| {
+                attempt.seat == allocation
+                    && attempt.worker == placement.worker
+                    && attempt.incarnation == placement.incarnation
+                    && attempt.cores == placement.cores
+            })
         };
-        let is_shared =
-            placement.portion.is_some() && holders().all(|(_, it)| it.portion.is_some());
-        holders().any(|(id, _)| is_shared || id.shard.part_id() == part)
+
+        // An allocation without holders no longer exists, and its cores may belong to others.
+        let all_allow_sharing =
+            placement.portion.is_some() && holders().all(|(_, holder)| holder.portion.is_some());
+        holders().any(|(id, _)| all_allow_sharing || id.shard.part_id() == part)
     }
 
-    fn live(&mut self, part: PartId) -> Option<&mut Part> {
+    /// The part, unless it has ended. The following lookups likewise skip all that has ended.
+    fn live_part(&mut self, part: PartId) -> Option<&mut Part> {
         self.parts.get_mut(&part).filter(|part| part.ended.is_none())
     }
 
     fn live_workflow(&mut self, part: PartId, workflow: WorkflowIndex) -> Option<&mut Workflow> {
-        let workflows = &mut self.live(part)?.workflows;
+        let workflows = &mut self.live_part(part)?.workflows;
         workflows.get_mut(usize::from(workflow.0)).filter(|workflow| workflow.ended.is_none())
     }
 
@@ -324,13 +281,160 @@ impl State {
 }
 
 impl Part {
+    /// Creates the part that an [`Entry::PartAccepted`] describes; `None` for any other entry.
+    fn from_acceptance(entry: &Entry) -> Option<Self> {
+        let Entry::PartAccepted {
+            part: _,
+            fence,
+            gate,
+            plan,
+            workflows,
+            slice,
+            rows,
+            is_shared,
+            window,
+            tenant,
+            terms,
+            resumes,
+        } = entry
+        else {
+            return None;
+        };
+
+        let mut part = Self {
+            fence: *fence,
+            gate: *gate,
+            plan: *plan,
+            slice: slice.clone(),
+            rows: rows.clone(),
+            is_shared: *is_shared,
+            window: *window,
+            started: None,
+            stop: None,
+            ends_by: None,
+            steering: Steering::default(),
+            pauses: Pauses::default(),
+            turn: 0,
+            workflows: vec![Workflow::default(); usize::from(*workflows)],
+            context: Context::default(),
+            ended: None,
+            tenant: tenant.clone(),
+            grants: Vec::new(),
+            extended_by: Duration::ZERO,
+            stocks: terms.stocks.iter().map(WorkPool::from).collect(),
+            start_wait: terms.start_wait,
+            may_move: terms.may_move,
+        };
+
+        if let Some((started, progress)) = resumes {
+            part.inherit(*started, progress);
+        }
+        Some(part)
+    }
+
+    fn change_owner(&mut self, fence: Fence, gate: NodeId, tenant: &Tenant) -> Option<()> {
+        require(fence >= self.fence)?;
+
+        self.fence = fence;
+        self.gate = gate;
+        self.tenant = tenant.clone();
+        Some(())
+    }
+
+    fn steer(&mut self, steering: &Steering, at: Duration) -> Option<()> {
+        require(steering.version > self.steering.version && self.stop.is_none())?;
+
+        self.turn += 1;
+        if steering.is_paused && !self.steering.is_paused {
+            self.pauses.pause(at);
+        } else if !steering.is_paused && self.steering.is_paused {
+            self.pauses.resume(at);
+        }
+        self.steering = steering.clone();
+        Some(())
+    }
+
+    fn resume_for_cleanup(&mut self, at: Duration) -> Option<()> {
+        require(self.stop.is_some() && self.steering.is_paused)?;
+
+        self.turn += 1;
+        self.steering.is_paused = false;
+        self.pauses.resume(at);
+        Some(())
+    }
+
+    /// Adds an extension after `earlier` ones. That number makes a duplicate entry harmless.
+    fn extend_deadline(&mut self, earlier: u32, grant: ExtensionGrant) -> Option<()> {
+        let has_extension_left = extension_after(earlier).is_some();
+        require(self.stop.is_none() && has_extension_left)?;
+        require(u32::try_from(self.grants.len()) == Ok(earlier))?;
+
+        self.grants.push(grant);
+        Some(())
+    }
+
+    fn align_deadline(&mut self, extended_by: Duration) -> Option<()> {
+        require(extended_by > self.extended_by)?;
+
+        self.extended_by = extended_by;
+        Some(())
+    }
+
+    /// Records a stop. The first reason and deadline stay, and the strictest mode wins.
+    fn request_stop(
+        &mut self,
+        reason: &StopReason,
+        mode: StopMode,
+        ends_by: Duration,
+    ) -> Option<()> {
+        // A part can move to another datacenter only if none of its load has run here.
+        if *reason == StopReason::Returned {
+            require(!self.has_placed_workflows() && self.stop.is_none())?;
+        }
+
+        self.ends_by.get_or_insert(ends_by);
+        match &mut self.stop {
+            Some((_, current_mode)) if *current_mode >= mode => return None,
+            Some((_, current_mode)) => *current_mode = mode,
+            None => self.stop = Some((reason.clone(), mode)),
+        }
+        Some(())
+    }
+
+    fn end(&mut self, status: &EndStatus) -> Option<()> {
+        require(self.workflows.iter().all(|workflow| workflow.ended.is_some()))?;
+
+        self.ended = Some(status.clone());
+        Some(())
+    }
+
+    /// Records the status and the values of a workflow over all datacenters that share its load.
+    fn settle_workflow(
+        &mut self,
+        index: WorkflowIndex,
+        status: &EndStatus,
+        at: Duration,
+        published: &BTreeMap<String, Value>,
+    ) -> Option<()> {
+        let workflow = self.workflows.get_mut(usize::from(index.0))?;
+        require(self.is_shared && workflow.ended.is_some() && workflow.settled.is_none())?;
+
+        workflow.settled = Some((status.clone(), at));
+        if !published.is_empty() {
+            self.context.layers.insert(index, published.clone());
+        }
+        Some(())
+    }
+
     /// Stores the values of a workflow that has ended here.
     fn publish(&mut self, index: WorkflowIndex, published: &BTreeMap<String, Value>) {
+        // The gate needs the values if another datacenter may run the workflow's dependents.
         let is_reported = self.is_shared || self.may_move;
-        if let Some(workflow) = self.workflows.get_mut(usize::from(index.0)).filter(|_| is_reported)
-        {
+        if is_reported && let Some(workflow) = self.workflows.get_mut(usize::from(index.0)) {
             workflow.published.clone_from(published);
         }
+
+        // In a shared part, dependents get the values of all datacenters from `settle_workflow`.
         if !self.is_shared && !published.is_empty() {
             self.context.layers.insert(index, published.clone());
         }
@@ -344,13 +448,59 @@ impl Part {
             match inherited {
                 Inherited::Waiting => {}
                 Inherited::Running { started, at } => {
-                    (workflow.started, workflow.resumes_at) = (Some(*started), Some(*at));
+                    workflow.started = Some(*started);
+                    workflow.resumes_at = Some(*at);
                 }
                 Inherited::Ended { started, status, at, published } => {
-                    (workflow.started, workflow.ended) = (*started, Some((status.clone(), *at)));
+                    workflow.started = *started;
+                    workflow.ended = Some((status.clone(), *at));
                     self.publish(index, published);
                 }
             }
         }
     }
+}
+
+impl Workflow {
+    /// Starts the workflow together with the open attempt of each shard.
+    fn start(&mut self, at: Duration) -> Option<()> {
+        set_once(&mut self.started, at)?;
+
+        for shard in &mut self.shards {
+            if let Some(attempt) = shard.attempts.last_mut()
+                && attempt.closed.is_none()
+            {
+                attempt.started = Some(at);
+            }
+        }
+        Some(())
+    }
+
+    fn request_stop(&mut self, client: &str, ends_by: Duration) -> Option<()> {
+        require(self.stopped_by.is_none())?;
+
+        self.stopped_by = Some(client.to_owned());
+        self.ends_by = Some(ends_by);
+        Some(())
+    }
+
+    fn end(&mut self, status: &EndStatus, at: Duration) -> Option<()> {
+        require(!self.shards.iter().any(Shard::has_open_attempts))?;
+
+        self.ended = Some((status.clone(), at));
+        Some(())
+    }
+}
+
+/// States a precondition of an entry: `require(condition)?` ignores the entry if it is false.
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+/// Sets a field, or ignores the entry if an earlier entry has set it.
+fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
+    require(field.is_none())?;
+
+    *field = Some(value);
+    Some(())
 }

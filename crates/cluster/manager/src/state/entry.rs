@@ -73,7 +73,7 @@ pub enum Entry {
     AttemptOpened {
         attempt: AttemptId,
         placement: Placement,
-        /// Time in the load at which it relieves the previous attempt, which may still be open.
+        /// Load time at which it takes over from the previous attempt, which may still be open.
         /// Only proposed if all managers know this field.
         #[serde(default, rename = "relieves_at")]
         takes_over_at: Option<Duration>,
@@ -82,7 +82,7 @@ pub enum Entry {
     ShardSplit {
         /// The shard's last attempt, which may still be open.
         after: AttemptId,
-        /// Time in the load from which the new shards send it.
+        /// Load time from which the new shards send it.
         at: Duration,
         into: Vec<Placement>,
     },
@@ -93,7 +93,7 @@ pub enum Entry {
         earlier: u32,
         grant: ExtensionGrant,
     },
-    /// An attempt starts that is not the first one of its shard.
+    /// An attempt starts while its workflow is already running.
     AttemptStarted {
         attempt: AttemptId,
         /// Time since the start of the job.

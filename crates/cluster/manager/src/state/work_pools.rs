@@ -1,4 +1,18 @@
 //! The committed work pools of a part: which numbers are free, and which each attempt holds.
+//!
+//! A work pool numbers the shared iterations of a workflow, or the unique rows of a data source. A
+//! *draw* takes one number from each pool that the workflow reads. The lease of an attempt is a
+//! range of draws, and its batches map those to numbers: a batch with the draws `10..13` and the
+//! first number 500 gives draw 11 the number 501.
+//!
+//! ```text
+//!              receive              draw                 used, or lost with the worker
+//! another    ───────────►  free  ───────────►  held by   ───────────►  spent
+//! datacenter ◄───────────        ◄───────────  an attempt
+//!               cede              take back
+//! ```
+//!
+//! The functions that apply an entry return `None` if it no longer fits.
 
 use std::ops::Range;
 
@@ -47,12 +61,43 @@ impl From<&StockShare> for WorkPool {
 impl WorkPool {
     /// The number of the next transfer from this datacenter.
     pub(crate) fn next_transfer(&self, own: PartIndex) -> u32 {
-        let ceded = self.transfers.iter().filter(|it| it.from == own);
+        let ceded = self.transfers.iter().filter(|transfer| transfer.from == own);
         u32::try_from(ceded.count()).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn has_received(&self, transfer: &Transfer) -> bool {
-        self.transfers.iter().any(|it| (it.from, it.number) == (transfer.from, transfer.number))
+        self.transfers
+            .iter()
+            .any(|known| known.from == transfer.from && known.number == transfer.number)
+    }
+
+    /// Passes up to `count` free numbers to another datacenter. Transfers are numbered, so that a
+    /// duplicate entry has no effect.
+    pub(super) fn cede(
+        &mut self,
+        own: PartIndex,
+        to: PartIndex,
+        transfer_number: u32,
+        count: u64,
+    ) -> Option<()> {
+        if self.next_transfer(own) != transfer_number || count == 0 || self.free.count() == 0 {
+            return None;
+        }
+
+        let numbers = self.free.take_last(count);
+        self.transfers.push(Transfer { from: own, number: transfer_number, to, numbers });
+        Some(())
+    }
+
+    /// Adds the numbers of a transfer from another datacenter, exactly once.
+    pub(super) fn receive(&mut self, own: PartIndex, transfer: &Transfer) -> Option<()> {
+        if transfer.to != own || self.has_received(transfer) {
+            return None;
+        }
+
+        self.free.extend(&transfer.numbers);
+        self.transfers.push(transfer.clone());
+        Some(())
     }
 }
 
@@ -62,7 +107,7 @@ impl Part {
         &self,
         workflow: WorkflowIndex,
     ) -> impl Iterator<Item = (usize, &WorkPool)> {
-        self.stocks.iter().enumerate().filter(move |(_, it)| it.readers.contains(&workflow))
+        self.stocks.iter().enumerate().filter(move |(_, pool)| pool.readers.contains(&workflow))
     }
 
     /// The number of draws that a workflow could get now; `None` if it has no work pools.
@@ -76,108 +121,134 @@ impl Attempt {
     /// The draws that it has not given back. It has made them, or may have.
     #[must_use]
     pub fn draws_kept(&self) -> u64 {
-        self.rows.1 - self.rows.0 - self.held.as_ref().map_or(0, |held| held.returned)
+        let leased = self.lease_end() - self.lease_start();
+        leased - self.held.as_ref().map_or(0, |held| held.returned)
     }
 }
 
 impl State {
-    /// An attempt, and the work pools of its workflow if it has any.
-    fn holder(&mut self, id: AttemptId) -> Option<(&mut Attempt, Vec<&mut Numbers>)> {
-        let Part { workflows, stocks, .. } = self.parts.get_mut(&id.shard.part_id())?;
-        let own = stocks.iter_mut().filter(|it| it.readers.contains(&id.shard.workflow));
-        let free: Vec<&mut Numbers> = own.map(|work_pool| &mut work_pool.free).collect();
-        let shards = &mut workflows.get_mut(usize::from(id.shard.workflow.0))?.shards;
-        let attempts = &mut shards.get_mut(usize::from(id.shard.shard.0))?.attempts;
-        let attempt = attempts.get_mut(usize::try_from(id.number.0.checked_sub(1)?).ok()?)?;
-        (!free.is_empty()).then_some((attempt, free))
+    /// An attempt, and the free numbers of each pool that it draws from; `None` if it has no pools.
+    fn attempt_with_pools(&mut self, id: AttemptId) -> Option<(&mut Attempt, Vec<&mut Numbers>)> {
+        let part = self.parts.get_mut(&id.shard.part_id())?;
+        let pools = part.stocks.iter_mut().filter(|pool| pool.readers.contains(&id.shard.workflow));
+        let free: Vec<&mut Numbers> = pools.map(|pool| &mut pool.free).collect();
+        if free.is_empty() {
+            return None;
+        }
+
+        let workflow = part.workflows.get_mut(usize::from(id.shard.workflow.0))?;
+        let shard = workflow.shards.get_mut(usize::from(id.shard.shard.0))?;
+        let index = usize::try_from(id.number.0.checked_sub(1)?).ok()?;
+        Some((shard.attempts.get_mut(index)?, free))
     }
 
     /// Backs the first lease of a new attempt with numbers, or shortens it to those that are free.
     pub(super) fn lease_first_draws(&mut self, id: AttemptId) {
-        if let Some((attempt, mut free)) = self.holder(id) {
-            let wanted = std::mem::replace(&mut attempt.rows.1, attempt.rows.0) - attempt.rows.0;
-            attempt.held = Some(HeldDraws::default());
-            take(attempt, &mut free, wanted);
-        }
+        let Some((attempt, mut free)) = self.attempt_with_pools(id) else { return };
+
+        let wanted = attempt.lease_end() - attempt.lease_start();
+        attempt.set_lease_end(attempt.lease_start());
+        attempt.held = Some(HeldDraws::default());
+        extend_lease(attempt, &mut free, wanted);
     }
 
     /// Leases up to `count` more draws to an open attempt that has made all before `used`.
     pub(super) fn draw(&mut self, id: AttemptId, used: u64, count: u64) -> Option<()> {
-        let (attempt, mut free) = self.holder(id)?;
-        (attempt.closed.is_none() && take(attempt, &mut free, count) > 0).then_some(())?;
+        let (attempt, mut free) = self.attempt_with_pools(id)?;
+        if attempt.closed.is_some() {
+            return None;
+        }
+
+        let leased = extend_lease(attempt, &mut free, count);
+        if leased == 0 {
+            return None;
+        }
         attempt.held.as_mut()?.batches.retain(|batch| batch.draws.end > used);
         Some(())
     }
 
     /// Frees the numbers of draws that an open attempt has skipped.
-    pub(super) fn take_back(&mut self, id: AttemptId, (from, to): (u64, u64)) -> Option<()> {
-        let (attempt, mut free) = self.holder(id)?;
-        let held = attempt.held.as_mut().filter(|_| attempt.closed.is_none())?;
-        (from >= held.returned_until).then(|| give_back(held, &mut free, from..to))
+    pub(super) fn take_back(&mut self, id: AttemptId, draws: Range<u64>) -> Option<()> {
+        let (attempt, mut free) = self.attempt_with_pools(id)?;
+        let held = attempt.held.as_mut()?;
+        if attempt.closed.is_some() || draws.start < held.returned_until {
+            return None;
+        }
+
+        give_back(held, &mut free, draws);
+        Some(())
     }
 
     /// Frees the numbers that a closed attempt has certainly not used. The others are spent.
-    pub(super) fn free_unused_draws(&mut self, id: AttemptId) -> Option<()> {
-        let (attempt, mut free) = self.holder(id)?;
-        let unused = attempt.rows_end()..attempt.rows.1;
-        let gave_back = attempt.closed.as_ref()?.gave_back.filter(|_| attempt.started.is_some());
-        let held = attempt.held.as_mut()?;
-        gave_back.into_iter().for_each(|(from, to)| give_back(held, &mut free, from..to));
+    pub(super) fn free_unused_draws(&mut self, id: AttemptId) {
+        let Some((attempt, mut free)) = self.attempt_with_pools(id) else { return };
+        let unused = attempt.rows_end()..attempt.lease_end();
+        let Some(closed) = &attempt.closed else { return };
+        let Some(held) = &mut attempt.held else { return };
+
+        // If the attempt never started, `unused` covers its whole lease already.
+        if attempt.started.is_some()
+            && let Some((from, to)) = closed.gave_back
+        {
+            give_back(held, &mut free, from..to);
+        }
         give_back(held, &mut free, unused);
         held.batches.clear();
-        Some(())
     }
 
-    /// Passes free numbers to another datacenter. This also works after the part has ended.
-    pub(super) fn cede(
-        &mut self,
-        (part, work_pool): (PartId, usize),
-        (to, number): (PartIndex, u32),
-        count: u64,
-    ) -> Option<()> {
-        let work_pool = self.parts.get_mut(&part)?.stocks.get_mut(work_pool)?;
-        let is_next = work_pool.next_transfer(part.part) == number;
-        (is_next && count > 0 && work_pool.free.count() > 0).then_some(())?;
-        let numbers = work_pool.free.take_last(count);
-        work_pool.transfers.push(Transfer { from: part.part, number, to, numbers });
-        Some(())
-    }
-
-    pub(super) fn receive(&mut self, part: PartId, work_pool: usize, it: &Transfer) -> Option<()> {
-        let work_pool = self.parts.get_mut(&part)?.stocks.get_mut(work_pool)?;
-        (it.to == part.part && !work_pool.has_received(it)).then_some(())?;
-        work_pool.free.extend(&it.numbers);
-        work_pool.transfers.push(it.clone());
-        Some(())
+    /// A work pool, even of a part that has ended: other datacenters can still use its numbers.
+    pub(super) fn work_pool_mut(&mut self, part: PartId, index: usize) -> Option<&mut WorkPool> {
+        self.parts.get_mut(&part)?.stocks.get_mut(index)
     }
 }
 
 /// Moves up to `count` numbers of each work pool to an attempt. Returns how many.
-fn take(attempt: &mut Attempt, free: &mut [&mut Numbers], count: u64) -> u64 {
-    let mut taken = 0;
-    while taken < count
-        && let Some(held) = &mut attempt.held
-        && let Some(ranges) = free.iter().map(|it| it.first_range()).collect::<Option<Vec<_>>>()
-    {
-        let length = ranges.iter().map(|it| it.end - it.start).fold(count - taken, u64::min);
-        free.iter_mut().for_each(|numbers| numbers.remove_first(length));
-        let draws = attempt.rows.1..attempt.rows.1 + length;
-        (attempt.rows.1, taken) = (draws.end, taken + length);
-        held.batches.push(Batch { draws, firsts: ranges.iter().map(|it| it.start).collect() });
+fn extend_lease(attempt: &mut Attempt, free: &mut [&mut Numbers], count: u64) -> u64 {
+    let start = attempt.lease_end();
+    let Some(held) = &mut attempt.held else { return 0 };
+
+    let mut leased = 0;
+    while leased < count {
+        let ranges: Option<Vec<_>> = free.iter().map(|numbers| numbers.first_range()).collect();
+        let Some(ranges) = ranges else {
+            break; // One of the pools is empty.
+        };
+
+        // A batch has consecutive numbers in every pool, so the shortest range limits it.
+        let length =
+            ranges.iter().map(|range| range.end - range.start).fold(count - leased, u64::min);
+        for numbers in free.iter_mut() {
+            numbers.remove_first(length);
+        }
+
+        let first_draw = start + leased;
+        held.batches.push(Batch {
+            draws: first_draw..first_draw + length,
+            firsts: ranges.iter().map(|range| range.start).collect(),
+        });
+        leased += length;
     }
-    taken
+
+    attempt.set_lease_end(start + leased);
+    leased
 }
 
+/// Returns the numbers of `draws` to their pools. Draws come back in ascending order, and those
+/// before `returned_until` are skipped, so that no number is freed twice.
 fn give_back(held: &mut HeldDraws, free: &mut [&mut Numbers], draws: Range<u64>) {
-    for Batch { draws: own, firsts } in &held.batches {
-        let from = draws.start.max(own.start).max(held.returned_until);
-        let to = draws.end.min(own.end);
-        if from < to {
-            held.returned += to - from;
-            for (numbers, first) in free.iter_mut().zip(firsts) {
-                numbers.insert(first + (from - own.start)..first + (to - own.start));
-            }
+    for batch in &held.batches {
+        let from = draws.start.max(batch.draws.start).max(held.returned_until);
+        let to = draws.end.min(batch.draws.end);
+        if from >= to {
+            continue;
+        }
+
+        held.returned += to - from;
+        let offsets = from - batch.draws.start..to - batch.draws.start;
+        for (numbers, first) in free.iter_mut().zip(&batch.firsts) {
+            numbers.insert(first + offsets.start..first + offsets.end);
         }
     }
+
     held.returned_until = held.returned_until.max(draws.end);
 }
