@@ -1,96 +1,46 @@
 //! Computes gaps, the interruptions of shards, from the state of the ledger.
+//!
+//! ```text
+//! attempt 1 ──────────┤ . . . . gap . . . . ├────────── attempt 2
+//!          end of its counted metrics     start
+//! ```
+//!
+//! A gap is reported in *job time*, which counts from the start of the job. Its missing load is
+//! computed in *load time*, which counts from the start of the workflow and excludes pauses.
+//! Amounts of load are VU-microseconds for looping VUs, and iterations for all other loads.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_model::{AttemptNumber, NodeId, PartId, WorkflowIndex};
-use hyperscale_plan::{Amount, Load, LoadKind, Plan};
+use hyperscale_model::{AttemptNumber, NodeId, PartId, ShardId};
+use hyperscale_plan::{Amount, Load, LoadKind, Pauses, Plan};
 use hyperscale_wire::{Gap, GapRange, LoadCause};
 
 use crate::state::{Attempt, CloseReason, Part, Shard, State, shard_id};
 
 /// The gaps of a part up to the job time `elapsed`: one for each attempt that was closed early,
 /// even if no load is missing because of it.
-#[expect(clippy::cast_precision_loss, reason = "VU-seconds are shown with one decimal")]
 pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> Vec<Gap> {
     let mut gaps = Vec::new();
-    for ((workflow, planned), index) in part.workflows.iter().zip(&plan.workflows).zip(0..) {
+    for ((index, workflow), planned) in part.indexed_workflows().zip(&plan.workflows) {
         let Some(started) = workflow.started else { continue };
-        let (load, pauses) = (&planned.load, &part.pauses);
-        let load_end = pauses.job_time(started, load.duration()).unwrap_or(elapsed);
-        let end = workflow.ended.as_ref().map_or(elapsed, |(_, at)| *at).min(load_end);
-        let amount = part.steering.amounts.get(&WorkflowIndex(index)).copied();
+        let load_end = part.pauses.job_time(started, planned.load.duration()).unwrap_or(elapsed);
+        let end = workflow.ended_at().unwrap_or(elapsed).min(load_end);
+
         for (shard_index, shard) in workflow.shards() {
-            let id = shard_id(id, WorkflowIndex(index), shard_index);
-            let job_time = |at| pauses.job_time(started, at).unwrap_or(end).min(end);
-            let begins = shard.origin.map_or(Duration::ZERO, |origin| origin.at);
-            let mut begins_at = load.due_before(&shard.slice, begins);
-            let mut push =
-                |(from, to), (until, missing): (u64, u64), (number, cause), at: &Attempt| {
-                    let stretch = (pauses.load_time(started, from), pauses.load_time(started, to));
-                    let scale = scale(load, stretch, amount);
-                    let missing = missing as f64 * scale;
-                    let is_time = load.kind() == LoadKind::Looping;
-                    gaps.push(Gap {
-                        shard: id,
-                        from,
-                        to,
-                        starts: if is_time { 0 } else { whole(missing) },
-                        vu_seconds: if is_time { missing / 1e6 } else { 0.0 },
-                        cause,
-                        worker: at.worker,
-                        worker_name: at.worker_name.clone(),
-                        stretch: Some(GapRange {
-                            attempt: AttemptNumber(number),
-                            begins_at,
-                            until,
-                            scale,
-                            vus: (load.kind() == LoadKind::Iterations)
-                                .then(|| load.cores_max(&shard.slice)),
-                        }),
-                    });
-                    begins_at = until;
-                };
-            // The next attempt of the shard, or the shards that it was split into.
-            let resumed = |after: usize| {
-                let next = shard.attempts[after..].iter().find_map(|next| next.started);
-                match (next, shard.split_at) {
-                    (None, Some(at)) => {
-                        Some((job_time(at), at.min(pauses.load_time(started, end))))
-                    }
-                    (next, _) => next.map(|at| (at.min(end), pauses.load_time(started, at))),
-                }
+            let timeline = ShardTimeline {
+                id: shard_id(id, index, shard_index),
+                shard,
+                load: &planned.load,
+                pauses: &part.pauses,
+                scaled_to: part.steering.amounts.get(&index).copied(),
+                inherited_at: workflow.resumes_at,
+                started,
+                end,
+                load_end,
             };
-            let at_end = (end, pauses.load_time(started, end));
-            if let (Some(_), Some(first)) = (shard.origin, shard.attempts.first()) {
-                // The gap before the first attempt of a split shard has attempt number 0.
-                let (from, (to, resumes)) = (job_time(begins), resumed(0).unwrap_or(at_end));
-                let amounts = (
-                    load.due_before(&shard.slice, resumes.max(begins)),
-                    load.due_between(&shard.slice, begins, resumes),
-                );
-                let is_inherited = workflow.resumes_at == Some(begins);
-                let cause = if is_inherited { LoadCause::DatacenterLost } else { LoadCause::Moved };
-                push((from, to.max(from)), amounts, (0, cause), first);
-            }
-            for ((at, attempt), number) in shard.attempts.iter().enumerate().zip(1..) {
-                let Some(closed) = &attempt.closed else { continue };
-                // A refusal costs nothing if another attempt starts together with the workflow.
-                let is_unplaced = matches!(closed.why, CloseReason::Refused(_))
-                    && shard.attempts[at + 1..].iter().all(|next| next.started != Some(started));
-                let unplaced = is_unplaced.then_some(LoadCause::NotPlaced);
-                let Some(cause) = closed.why.gap_cause().or(unplaced) else { continue };
-                // An attempt that never started only prolongs the previous gap, if there is one.
-                let is_first = at == 0 && shard.origin.is_none();
-                let Some(began) = attempt.started.or(is_first.then_some(started)) else { continue };
-                let from = closed.until.max(began).min(end);
-                let next = resumed(at + 1);
-                let (to, resumes) = next.unwrap_or(at_end);
-                let stretch = (pauses.load_time(started, from).max(begins), resumes.max(begins));
-                let is_final = next.is_none() && end == load_end;
-                let amounts = missing(load, shard, at, stretch, is_final);
-                push((from, to.max(from)), amounts, (number, cause), attempt);
-            }
+            timeline.append_gaps(&mut gaps);
         }
     }
     gaps
@@ -99,59 +49,247 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
 /// For each worker that lost load, the longest time until another worker resumed it; `None` while
 /// some of it has not resumed.
 pub(crate) fn longest_gaps(state: &State) -> BTreeMap<NodeId, Option<Duration>> {
-    let mut longest = BTreeMap::new();
+    let mut by_worker = BTreeMap::new();
     let workflows = state.parts.values().flat_map(|part| &part.workflows);
+
     for shard in workflows.flat_map(|workflow| &workflow.shards) {
-        for (at, attempt) in shard.attempts.iter().enumerate() {
-            let (Some(closed), Some(began)) = (&attempt.closed, attempt.started) else { continue };
-            if matches!(closed.why, CloseReason::Lost(_)) {
-                let resumed = shard.attempts[at + 1..].iter().find_map(|next| next.started);
-                let gap = resumed.map(|resumed| resumed.saturating_sub(closed.until.max(began)));
-                let known = longest.entry(attempt.worker).or_insert(gap);
-                *known = known.zip(gap).map(|(known, gap)| gap.max(known));
+        for (index, attempt) in shard.attempts.iter().enumerate() {
+            let Some(closed) = &attempt.closed else { continue };
+            let Some(started) = attempt.started else { continue };
+            if !matches!(closed.why, CloseReason::Lost(_)) {
+                continue;
             }
+
+            let resumed = shard.attempts[index + 1..].iter().find_map(|next| next.started);
+            let gap = resumed.map(|resumed| resumed.saturating_sub(closed.until.max(started)));
+            let longest = by_worker.entry(attempt.worker).or_insert(gap);
+            *longest = longest.zip(gap).map(|(longest, gap)| gap.max(longest));
         }
     }
-    longest
+    by_worker
 }
 
-/// The planned load of a shard before the end of the gap after its attempt at index `at`, and an
-/// estimate of the load within the gap. `is_final` is set if the load's duration ended in the gap.
-fn missing(
-    load: &Load,
-    shard: &Shard,
-    at: usize,
-    (from, to): (Duration, Duration),
-    is_final: bool,
-) -> (u64, u64) {
-    let (slice, attempts) = (&shard.slice, &shard.attempts[..=at]);
-    let Some(all) = load.iterations_of(slice) else {
-        // The next attempt leaves out what this one may have sent.
-        let is_followed = load.kind() == LoadKind::Arrivals && at + 1 < shard.attempts.len();
-        let to = if is_followed { to.max(Shard::load_sent_by(attempts)) } else { to };
-        return (load.due_before(slice, to), load.due_between(slice, from, to));
-    };
-    // Drawn iterations have no share: only those that the attempt has kept are lost with it.
-    let is_drawn = attempts[at].held.is_some() && matches!(load, Load::SharedIterations { .. });
-    let all = if is_drawn { u64::MAX } else { all };
-    let used = |attempts| Shard::iterations_used_by(attempts, load).min(all);
-    let until = if is_final && !is_drawn { all } else { used(attempts) };
-    let counted = attempts[at].closed.as_ref().map_or(0, |closed| closed.iterations);
-    (until, until.saturating_sub(used(&attempts[..at]) + counted))
+/// A shard of a started workflow, with the times that bound its gaps.
+struct ShardTimeline<'a> {
+    id: ShardId,
+    shard: &'a Shard,
+    load: &'a Load,
+    pauses: &'a Pauses,
+    /// Set if the user has scaled the workflow.
+    scaled_to: Option<Amount>,
+    /// Load time from which the workflow continues the load of a lost datacenter.
+    inherited_at: Option<Duration>,
+    /// Job time at which the workflow started.
+    started: Duration,
+    /// Job time at which the workflow or its load ended, or the present if neither has.
+    end: Duration,
+    /// Job time at which the load's duration ends, or the present while a pause leaves that open.
+    load_end: Duration,
 }
 
-/// The ratio of scaled to planned load between two load times.
-fn scale(load: &Load, (from, to): (Duration, Duration), amount: Option<Amount>) -> f64 {
-    let Some(amount) = amount else { return 1.0 };
-    let middle = from + to.saturating_sub(from) / 2;
-    let vus = |amount| load.scaled_vus_at(middle, amount).unwrap_or(0);
-    match vus(None) {
-        0 => amount.share(),
-        planned => f64::from(vus(Some(amount))) / f64::from(planned),
+/// The end of a gap, on both clocks.
+#[derive(Clone, Copy)]
+struct GapEnd {
+    job_time: Duration,
+    load_time: Duration,
+}
+
+/// A gap, before its missing load is scaled and converted for the report.
+struct Interruption<'a> {
+    /// The attempt that the gap follows; 0 if the gap precedes the first attempt.
+    after: AttemptNumber,
+    /// The attempt whose worker the report names.
+    attempt: &'a Attempt,
+    cause: LoadCause,
+    job_times: Range<Duration>,
+    missing: MissingLoad,
+}
+
+/// The size of a gap, and its position in the shard's planned load.
+#[derive(Clone, Copy)]
+struct MissingLoad {
+    /// Estimate of the planned load within the gap.
+    amount: u64,
+    /// Planned load before the end of the gap.
+    until: u64,
+}
+
+impl ShardTimeline<'_> {
+    fn append_gaps(&self, gaps: &mut Vec<Gap>) {
+        // The load of each attempt begins where the previous gap ends.
+        let mut begins_at = self.load.due_before(&self.shard.slice, self.shard.begins_at());
+
+        let after_attempts = self
+            .shard
+            .numbered_attempts()
+            .enumerate()
+            .filter_map(|(index, (number, _))| self.gap_after_attempt(index, number));
+        for interruption in self.gap_before_first_attempt().into_iter().chain(after_attempts) {
+            gaps.push(self.to_gap(&interruption, begins_at));
+            begins_at = interruption.missing.until;
+        }
+    }
+
+    /// The gap with which a shard begins if it continues a split shard or a lost datacenter.
+    fn gap_before_first_attempt(&self) -> Option<Interruption<'_>> {
+        let begins = self.shard.origin?.at;
+        let attempt = self.shard.attempts.first()?;
+        let from = self.job_time(begins);
+        let end = self.resumption(0).unwrap_or_else(|| self.end_of_timeline());
+        let is_inherited = self.inherited_at == Some(begins);
+
+        Some(Interruption {
+            after: AttemptNumber(0),
+            attempt,
+            cause: if is_inherited { LoadCause::DatacenterLost } else { LoadCause::Moved },
+            job_times: from..end.job_time.max(from),
+            missing: MissingLoad {
+                until: self.load.due_before(&self.shard.slice, end.load_time.max(begins)),
+                amount: self.load.due_between(&self.shard.slice, begins, end.load_time),
+            },
+        })
+    }
+
+    /// The gap that the attempt at `index` has left, if it was closed early.
+    fn gap_after_attempt(&self, index: usize, number: AttemptNumber) -> Option<Interruption<'_>> {
+        let attempt = &self.shard.attempts[index];
+        let later_attempts = &self.shard.attempts[index + 1..];
+        let closed = attempt.closed.as_ref()?;
+
+        // A refusal costs nothing if another attempt starts together with the workflow.
+        let is_unplaced = matches!(closed.why, CloseReason::Refused(_))
+            && later_attempts.iter().all(|later| later.started != Some(self.started));
+        let cause = if is_unplaced { LoadCause::NotPlaced } else { closed.why.gap_cause()? };
+
+        // An attempt that never started only prolongs the previous gap, if there is one.
+        let began = match attempt.started {
+            Some(started) => started,
+            None if index == 0 && self.shard.origin.is_none() => self.started,
+            None => return None,
+        };
+        let from = closed.until.max(began).min(self.end);
+        let resumption = self.resumption(index + 1);
+        let end = resumption.unwrap_or_else(|| self.end_of_timeline());
+
+        let missing = match self.load.iterations_of(&self.shard.slice) {
+            Some(planned) => {
+                let is_final = resumption.is_none() && self.end == self.load_end;
+                self.missing_iterations(index, planned, is_final)
+            }
+            None => self.missing_timed_load(index, self.load_time(from)..end.load_time),
+        };
+        let job_times = from..end.job_time.max(from);
+        Some(Interruption { after: number, attempt, cause, job_times, missing })
+    }
+
+    /// When the load continued: with the first started attempt from `index` on, or else with the
+    /// shards into which this one was split.
+    fn resumption(&self, index: usize) -> Option<GapEnd> {
+        if let Some(started) = self.shard.attempts[index..].iter().find_map(|next| next.started) {
+            return Some(GapEnd {
+                job_time: started.min(self.end),
+                load_time: self.load_time(started),
+            });
+        }
+
+        let split_at = self.shard.split_at?;
+        Some(GapEnd {
+            job_time: self.job_time(split_at),
+            load_time: split_at.min(self.load_time(self.end)),
+        })
+    }
+
+    fn end_of_timeline(&self) -> GapEnd {
+        GapEnd { job_time: self.end, load_time: self.load_time(self.end) }
+    }
+
+    /// The load that an arrival rate or looping VUs have missed after the attempt at `index`.
+    fn missing_timed_load(&self, index: usize, load_times: Range<Duration>) -> MissingLoad {
+        let Shard { slice, attempts, .. } = self.shard;
+        let from = load_times.start.max(self.shard.begins_at());
+        let mut to = load_times.end.max(self.shard.begins_at());
+
+        // The next attempt leaves out the arrivals that this one may have sent.
+        if self.load.kind() == LoadKind::Arrivals && index + 1 < attempts.len() {
+            to = to.max(Shard::load_sent_by(&attempts[..=index]));
+        }
+
+        MissingLoad {
+            until: self.load.due_before(slice, to),
+            amount: self.load.due_between(slice, from, to),
+        }
+    }
+
+    /// For a shard with `planned` iterations, those that the attempt at `index` may have used but
+    /// has not reported. If the load's duration ended in the gap (`is_final`), all later iterations
+    /// are missing too.
+    fn missing_iterations(&self, index: usize, planned: u64, is_final: bool) -> MissingLoad {
+        let attempts = &self.shard.attempts;
+        let attempt = &attempts[index];
+
+        // A shard has no fixed share of iterations that come from a work pool. Only those that the
+        // attempt has kept are lost with it.
+        let is_drawn = attempt.held.is_some() && matches!(self.load, Load::SharedIterations { .. });
+        let limit = if is_drawn { u64::MAX } else { planned };
+        let used_by = |attempts| Shard::iterations_used_by(attempts, self.load).min(limit);
+
+        let until = if is_final && !is_drawn { planned } else { used_by(&attempts[..=index]) };
+        let reported = attempt.closed.as_ref().map_or(0, |closed| closed.iterations);
+        MissingLoad { until, amount: until.saturating_sub(used_by(&attempts[..index]) + reported) }
+    }
+
+    /// Builds the report of a gap. `begins_at` is the planned load before the gap's attempt.
+    #[expect(clippy::cast_precision_loss, reason = "VU-seconds are shown with one decimal")]
+    fn to_gap(&self, interruption: &Interruption<'_>, begins_at: u64) -> Gap {
+        let Range { start: from, end: to } = interruption.job_times;
+        let scale = self.scale_between(self.load_time(from), self.load_time(to));
+        let missing = interruption.missing.amount as f64 * scale;
+        let is_in_vu_micros = self.load.kind() == LoadKind::Looping;
+        let has_fixed_iterations = self.load.kind() == LoadKind::Iterations;
+
+        Gap {
+            shard: self.id,
+            from,
+            to,
+            starts: if is_in_vu_micros { 0 } else { round_count(missing) },
+            vu_seconds: if is_in_vu_micros { missing / 1e6 } else { 0.0 },
+            cause: interruption.cause,
+            worker: interruption.attempt.worker,
+            worker_name: interruption.attempt.worker_name.clone(),
+            stretch: Some(GapRange {
+                attempt: interruption.after,
+                begins_at,
+                until: interruption.missing.until,
+                scale,
+                vus: has_fixed_iterations.then(|| self.load.cores_max(&self.shard.slice)),
+            }),
+        }
+    }
+
+    /// The ratio of scaled to planned load, measured in the middle between two load times.
+    fn scale_between(&self, from: Duration, to: Duration) -> f64 {
+        let Some(amount) = self.scaled_to else { return 1.0 };
+        let middle = from + to.saturating_sub(from) / 2;
+
+        let planned_vus = self.load.scaled_vus_at(middle, None).unwrap_or(0);
+        if planned_vus == 0 {
+            return amount.share();
+        }
+        let scaled_vus = self.load.scaled_vus_at(middle, Some(amount)).unwrap_or(0);
+        f64::from(scaled_vus) / f64::from(planned_vus)
+    }
+
+    fn load_time(&self, job_time: Duration) -> Duration {
+        self.pauses.load_time(self.started, job_time)
+    }
+
+    /// Converts a load time to a job time that is at most the end of the timeline.
+    fn job_time(&self, load_time: Duration) -> Duration {
+        self.pauses.job_time(self.started, load_time).unwrap_or(self.end).min(self.end)
     }
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share of a count")]
-fn whole(count: f64) -> u64 {
+fn round_count(count: f64) -> u64 {
     count.round() as u64
 }

@@ -1,4 +1,4 @@
-//! Job time: the time since the start of a job, which is the unit of most times in the ledger.
+//! Job time: the time since the start of a job. Most times in the ledger are job times.
 //!
 //! The wall clocks of managers may differ. So the leader that starts a part keeps a monotonic job
 //! clock, and a later leader learns the time from the reports of workers. The wall clock is the
@@ -8,28 +8,29 @@ use std::time::Duration;
 
 use hyperscale_model::{JobClock, PartId, Time, WallTime};
 
-use crate::state::Attempt;
 use crate::{Leadership, Manager};
 
 impl Manager {
+    /// Converts this node's monotonic time to wall-clock time, which counts milliseconds.
     pub(crate) fn wall_time(&self, now: Time) -> WallTime {
         WallTime(self.config.wall_at_zero.0 + now.as_nanos() / 1_000_000)
     }
 
     /// The job time of a part; `None` until its start is committed.
     pub(crate) fn elapsed(&self, now: Time, id: PartId) -> Option<Duration> {
-        let started = self.state.parts.get(&id)?.started?;
-        if let Some(known) = self.job_time(now, id) {
-            return Some(known);
+        let WallTime(part_started_ms) = self.state.parts.get(&id)?.started?;
+        if let Some(job_time) = self.job_time(now, id) {
+            return Some(job_time);
         }
-        // Fall back to the wall clock, which may differ from that of the leader that started it.
-        Some(match started.0.checked_sub(self.config.wall_at_zero.0) {
-            Some(millis) => now.since(Time::from_millis(millis)),
-            None => {
-                let before = self.config.wall_at_zero.0 - started.0;
-                now.since(Time::ZERO) + Duration::from_millis(before)
-            }
-        })
+
+        // Fall back to the wall clock, which may differ from that of the leader that started the
+        // part. A `Time` cannot be earlier than the start of this node.
+        let WallTime(node_started_ms) = self.config.wall_at_zero;
+        if part_started_ms >= node_started_ms {
+            Some(now.since(Time::from_millis(part_started_ms - node_started_ms)))
+        } else {
+            Some(now.since(Time::ZERO) + Duration::from_millis(node_started_ms - part_started_ms))
+        }
     }
 
     /// The job time of a part, if this leader started the part or has a worker's report of it.
@@ -53,12 +54,14 @@ impl Manager {
     /// to this leader.
     pub(crate) fn awaits_job_clock(&self, part: PartId) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
-        let open = self.state.open_attempts_of(part);
-        let is_silent = |attempt: &Attempt| {
-            let view = self.workers.get(&attempt.worker);
-            attempt.started.is_some() && view.is_none_or(|view| view.last_granted.is_none())
-        };
-        !leading.job_clocks.contains_key(&part) && open.into_iter().any(|(_, a)| is_silent(a))
+        if leading.job_clocks.contains_key(&part) {
+            return false;
+        }
+
+        self.state.open_attempts_of(part).any(|(_, attempt)| {
+            let worker = self.workers.get(&attempt.worker);
+            attempt.started.is_some() && worker.is_none_or(|worker| worker.last_granted.is_none())
+        })
     }
 
     /// Sets the job clock from the wall clock if no worker can report it. Later reports would only

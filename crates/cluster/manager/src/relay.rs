@@ -3,6 +3,17 @@
 //! Metrics are forwarded in order and without gaps, so that a closing entry defines exactly what
 //! counts. They are acknowledged to the worker only after the gate has stored them, so nothing is
 //! lost if the leader fails.
+//!
+//! ```text
+//! deltas:  1 ..... acknowledged ....... through   (missing)   ............
+//!          counted by the gate | in `waiting`   |           | `out_of_order`
+//! ```
+//!
+//! | state | reached by | meaning |
+//! |---|---|---|
+//! | not synced | a takeover | Only the gate knows where to continue, so deltas are buffered |
+//! | synced | a new attempt, or an acknowledgment | Deltas are forwarded |
+//! | abandoned | a job that ends without this part | The attempt can close without the gate |
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,6 +29,7 @@ const IN_FLIGHT_MAX: usize = 64;
 /// Number of deltas waiting for a gate at which the buffer counts as full.
 const WAITING_FULL: u64 = 300;
 
+/// The leader's buffer for the metrics of one attempt.
 #[derive(Debug)]
 pub(crate) struct Relay {
     /// Whether this leader knows the sequence number at which to continue.
@@ -35,10 +47,18 @@ pub(crate) struct Relay {
     pub(crate) reached: Option<u64>,
     /// The last delta that the gate has durably counted.
     pub(crate) acknowledged: DeltaSeq,
-    above: BTreeMap<DeltaSeq, Box<Delta>>,
-    /// Received and not yet acknowledged, in order, with the time of their sending.
-    waiting: VecDeque<(Box<Delta>, Option<Time>)>,
+    /// Deltas that cannot be forwarded until earlier ones have arrived.
+    out_of_order: BTreeMap<DeltaSeq, Box<Delta>>,
+    /// Received and not yet acknowledged, in order.
+    waiting: VecDeque<WaitingDelta>,
     gauge: PressureGauge,
+}
+
+#[derive(Debug)]
+struct WaitingDelta {
+    delta: Box<Delta>,
+    /// When the delta was last sent to a gate; `None` if it is due at once.
+    sent_at: Option<Time>,
 }
 
 impl Relay {
@@ -57,7 +77,7 @@ impl Relay {
             iterations: 0,
             reached: None,
             acknowledged: DeltaSeq::NONE,
-            above: BTreeMap::new(),
+            out_of_order: BTreeMap::new(),
             waiting: VecDeque::new(),
             gauge: PressureGauge::new(PressureConfig::DEFAULT),
         }
@@ -83,26 +103,32 @@ impl Relay {
         self.is_abandoned || (self.is_synced && self.acknowledged >= last)
     }
 
+    /// Buffers a delta unless it is a duplicate. `window` is the length of a metrics window.
     pub(crate) fn on_delta(&mut self, delta: Box<Delta>, window: Duration) {
-        if delta.seq > self.through && (self.above.len() < OUT_OF_ORDER_MAX) {
-            self.above.insert(delta.seq, delta);
-            self.extend(window);
+        if delta.seq > self.through && (self.out_of_order.len() < OUT_OF_ORDER_MAX) {
+            self.out_of_order.insert(delta.seq, delta);
+            self.extend_prefix(window);
         }
     }
 
-    fn extend(&mut self, window: Duration) {
+    /// Queues the buffered deltas that continue the contiguous prefix, and updates its totals.
+    fn extend_prefix(&mut self, window: Duration) {
         if !self.is_synced {
             return;
         }
-        while let Some(delta) = self.above.remove(&self.through.next()) {
+
+        while let Some(delta) = self.out_of_order.remove(&self.through.next()) {
+            let end_window = delta.window.saturating_add(u64::from(delta.span));
+            let end_time = window.saturating_mul(u32::try_from(end_window).unwrap_or(u32::MAX));
+
             self.through = delta.seq;
-            let end = delta.window.saturating_add(u64::from(delta.span));
-            let end = window.saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
-            self.until = self.until.max(end);
+            self.until = self.until.max(end_time);
             self.iterations += delta.figures.figures.iterations;
-            let counts = self.reached.zip(delta.figures.load.as_ref());
-            self.reached = counts.map(|(reached, it)| reached.max(it.begins_at) + it.due);
-            self.waiting.push_back((delta, None));
+            self.reached = match (self.reached, &delta.figures.load) {
+                (Some(reached), Some(load)) => Some(reached.max(load.begins_at) + load.due),
+                (None, _) | (_, None) => None,
+            };
+            self.waiting.push_back(WaitingDelta { delta, sent_at: None });
         }
     }
 
@@ -116,25 +142,30 @@ impl Relay {
     ) {
         if !self.is_synced || through > self.through {
             // The gate knows more than this leader, which took over or restarted.
-            (self.is_synced, self.reached) = (true, None);
-            (self.through, self.iterations, self.until) = (through, iterations, until);
-            self.above = self.above.split_off(&through.next());
-            self.extend(window);
+            self.is_synced = true;
+            self.reached = None;
+            self.through = through;
+            self.iterations = iterations;
+            self.until = until;
+            self.out_of_order = self.out_of_order.split_off(&through.next());
+            self.extend_prefix(window);
         }
+
         self.acknowledged = self.acknowledged.max(through);
-        let counted = self.waiting.partition_point(|(delta, _)| delta.seq <= self.acknowledged);
+        let counted =
+            self.waiting.partition_point(|waiting| waiting.delta.seq <= self.acknowledged);
         self.waiting.drain(..counted);
     }
 
-    /// The deltas to send to the gate now, oldest first.
+    /// The deltas to send to the gate now, oldest first. Marks them as sent.
     pub(crate) fn due(&mut self, now: Time, resend: Duration) -> impl Iterator<Item = Box<Delta>> {
         self.waiting
             .iter_mut()
             .take(IN_FLIGHT_MAX)
-            .filter(move |(_, sent)| sent.is_none_or(|sent| now >= sent + resend))
-            .map(move |(delta, sent)| {
-                *sent = Some(now);
-                delta.clone()
+            .filter(move |waiting| waiting.sent_at.is_none_or(|sent_at| now >= sent_at + resend))
+            .map(move |waiting| {
+                waiting.sent_at = Some(now);
+                waiting.delta.clone()
             })
     }
 
@@ -148,12 +179,14 @@ impl Relay {
     }
 
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
-        let waiting = self.waiting.iter().take(IN_FLIGHT_MAX);
-        waiting.map(|(_, sent)| sent.map_or(Time::ZERO, |sent| sent + resend)).min()
+        let in_flight = self.waiting.iter().take(IN_FLIGHT_MAX);
+        in_flight.map(|waiting| waiting.sent_at.map_or(Time::ZERO, |sent| sent + resend)).min()
     }
 
     /// Call this after a link or gate changed, because sent deltas may have been lost.
     pub(crate) fn resend_all(&mut self) {
-        self.waiting.iter_mut().for_each(|(_, sent)| *sent = None);
+        for waiting in &mut self.waiting {
+            waiting.sent_at = None;
+        }
     }
 }

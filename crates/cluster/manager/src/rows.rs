@@ -1,16 +1,17 @@
 //! Leases of unique rows.
 //!
-//! Rows are drawn from the part's work pools (`leader/supply.rs`), or else each shard has a fixed share
-//! of them. The rows of a shard are leased to its attempts, one after the other. Each lease is committed
-//! before the worker receives it, so every leader knows which rows were leased. The next attempt
-//! starts after the last row that the lost worker has reported as used or, without a report, after
-//! everything that was leased. A fixed number of iterations is leased in the same way, so that it
-//! is never exceeded.
+//! Rows are drawn from the part's work pools (`leader/supply.rs`), or else each shard has a fixed
+//! share of them. The rows of a shard are leased to its attempts, one after the other. Each lease
+//! is committed before the worker receives it, so every leader knows which rows were leased.
+//!
+//! The next attempt starts after the last row that the lost worker has reported as used or, without
+//! a report, after everything that was leased. Leases are therefore kept small. A fixed number of
+//! iterations is leased in the same way, so that it is never exceeded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, PartId, WorkflowIndex};
+use hyperscale_model::{AttemptId, NodeId, PartId, WorkflowIndex};
 use hyperscale_plan::{DataIndex, Load, LoadKind, Plan, Slice, UniqueRows};
 use hyperscale_wire::{AttemptReport, ManagerToWorker, RowsUsed};
 
@@ -22,164 +23,201 @@ use crate::state::{Attempt, Entry, Part, shard_id};
 /// not start, and measuring the consumption takes a few windows.
 const STARTS_AHEAD: Duration = Duration::from_secs(8);
 /// Rows per VU in the first lease of other loads. VUs that run out request more.
-const ROWS_EACH: u64 = 4;
+const ROWS_PER_VU: u64 = 4;
+/// Upper limit for a first lease that is sized by [`ROWS_PER_VU`].
 const ROWS_FIRST_MAX: u64 = 1_000;
+/// The first lease of iterations has one for each VU, and these for the VUs that finish first.
 const ITERATIONS_SPARE: u64 = 8;
 
+/// The rows that one or more attempts have consumed.
+#[derive(Debug, Clone, Copy, Default)]
+struct RowCounts {
+    sent: u64,
+    /// Further rows that were leased, and whose use no worker has reported.
+    possibly_sent: u64,
+}
+
+impl RowCounts {
+    const fn add(&mut self, other: Self) {
+        self.sent += other.sent;
+        self.possibly_sent += other.possibly_sent;
+    }
+}
+
 impl Manager {
-    /// Size of the first lease of an attempt that begins at `load_time`. `from` is the number of
-    /// rows that its shard has used.
+    /// The size of the first lease of an attempt that runs `slice` of a workflow from `load_time`
+    /// on. Earlier attempts have used the rows of the slice before `rows_from`.
     pub(crate) fn first_lease_size(
         &self,
-        (part, plan): (&Part, &Plan),
-        (workflow, slice): (WorkflowIndex, &Slice),
-        from: u64,
+        part: &Part,
+        plan: &Plan,
+        workflow: WorkflowIndex,
+        slice: &Slice,
+        rows_from: u64,
         load_time: Duration,
     ) -> u64 {
-        let Some(load) = plan.workflow(workflow).map(|it| &it.load) else { return 0 };
+        let Some(planned) = plan.workflow(workflow) else { return 0 };
+        let load = &planned.load;
         if let Some(free) = part.free_draws(workflow) {
-            return first_draws(load, (slice, &part.slice), free, load_time);
+            return first_lease_from_pools(load, slice, &part.slice, free, load_time);
         }
-        let (unique, draws) = (UniqueRows::of(plan, workflow), slice.within(&part.rows));
-        first_of_share(
-            &unique,
-            load,
-            (slice, &draws),
-            from,
-            (load_time, self.config.leases_in_pieces),
-        )
-    }
-}
 
-/// Size of a first lease from work pools with `free` draws. `whole` is the slice of the part.
-fn first_draws(load: &Load, (slice, whole): (&Slice, &Slice), free: u64, at: Duration) -> u64 {
-    if load.kind() == LoadKind::Arrivals {
-        // Exactly the planned starts: a source may have no row to spare.
-        return load.due_between(slice, at, at + STARTS_AHEAD).max(1);
-    }
-    let vus = slice.count(u64::from(load.vus_max()));
-    let wanted = match load.iterations_of(slice) {
-        Some(_) if matches!(load, Load::SharedIterations { .. }) => vus + ITERATIONS_SPARE,
-        Some(count) => count.min(vus + ITERATIONS_SPARE),
-        None => (vus * ROWS_EACH).min(ROWS_FIRST_MAX),
-    };
-    // The other shards must get theirs too.
-    let all = whole.count(u64::from(load.vus_max())).max(1);
-    wanted.min(free.saturating_mul(vus).div_ceil(all))
-}
-
-/// Size of a first lease within a fixed share. `in_pieces` is `ManagerConfig::leases_in_pieces`.
-fn first_of_share(
-    unique: &UniqueRows,
-    load: &Load,
-    (slice, draws): (&Slice, &Slice),
-    from: u64,
-    (load_time, in_pieces): (Duration, bool),
-) -> u64 {
-    if unique.is_empty() {
-        let count = load.iterations_of(slice).filter(|_| !matches!(load, Load::Once { .. }));
-        let left = count.map_or(0, |count| count.saturating_sub(from));
-        // One for each VU, and a few for those that end first.
-        let piece = slice.count(u64::from(load.vus_max())) + ITERATIONS_SPARE;
-        return if in_pieces { left.min(piece) } else { left };
-    }
-    let wanted = match load.arrivals() {
-        Some(arrivals) => {
-            let due = |at| slice.count(arrivals.due_before(at));
-            let due = due(load_time + STARTS_AHEAD).saturating_sub(due(load_time));
-            due + due / 4 + 16 // Random arrivals may exceed the mean.
+        let unique_rows = UniqueRows::of(plan, workflow);
+        if unique_rows.is_empty() {
+            return self.first_lease_of_iterations(load, slice, rows_from);
         }
-        None => (slice.count(u64::from(load.vus_max())) * ROWS_EACH).min(ROWS_FIRST_MAX),
-    };
-    wanted.min(unique.draws(draws).saturating_sub(from))
-}
 
-/// Rows of a part that were sent or possibly sent, as far as this leader knows.
-pub(crate) fn rows_used(
-    leading: &Leading,
-    (id, part): (PartId, &Part),
-    plan: &Plan,
-) -> Vec<RowsUsed> {
-    let mut used: BTreeMap<DataIndex, (u64, u64)> = BTreeMap::new();
-    for (workflow, index) in part.workflows.iter().zip(0..) {
-        let index = WorkflowIndex(index);
-        let unique = UniqueRows::of(plan, index);
-        let mut counts = (0, 0);
-        for (shard_index, shard) in workflow.shards() {
-            for (attempt, number) in shard.attempts.iter().zip(1..) {
-                let number = hyperscale_model::AttemptNumber(number);
-                let attempt_id = AttemptId { shard: shard_id(id, index, shard_index), number };
-                let live = leading.live_attempts.get(&attempt_id);
-                let iterations = live.map_or(0, |live| live.relay.iterations);
-                let (sent, possibly) = attempt.rows_sent(iterations);
-                counts = (counts.0 + sent, counts.1 + possibly);
-            }
+        let rows_left = unique_rows.draws(&slice.within(&part.rows)).saturating_sub(rows_from);
+        rows_wanted_at_start(load, slice, load_time).min(rows_left)
+    }
+
+    /// The first lease of a load without unique rows; 0 unless it has a fixed number of iterations.
+    fn first_lease_of_iterations(&self, load: &Load, slice: &Slice, used: u64) -> u64 {
+        if matches!(load, Load::Once { .. }) {
+            return 0;
         }
-        for (source, _) in unique.ending(&Slice::whole()) {
-            let (sent, possibly) = used.entry(source).or_default();
-            (*sent, *possibly) = (*sent + counts.0, *possibly + counts.1);
+
+        let left = load.iterations_of(slice).map_or(0, |count| count.saturating_sub(used));
+        if self.config.leases_in_pieces {
+            left.min(vus_in(load, slice) + ITERATIONS_SPARE)
+        } else {
+            left
         }
     }
-    let used = used.into_iter();
-    used.map(|(source, (sent, possibly_sent))| RowsUsed { source, sent, possibly_sent }).collect()
-}
 
-impl Manager {
     /// Leases the rows that a worker requests for an attempt, and resends a lease that the worker
     /// has missed.
     pub(crate) fn on_rows_reported(&mut self, reported: &AttemptReport) {
         let id = reported.attempt;
-        let Some(known) = self.state.attempt(id) else { return };
+        let Some(attempt) = self.state.attempt(id) else { return };
+        let lease_end = attempt.lease_end();
+        let has_missed_lease = reported.rows_until < lease_end;
+
+        // For an attempt that draws from work pools, `review_supply` decides on new leases.
         if let Some(draws) = reported.draws {
-            if reported.rows_until < known.rows.1 || self.last_supply(id) != Some(draws.supply) {
+            if has_missed_lease || self.last_supply(id) != Some(draws.supply) {
                 self.send_supply(id, None);
             }
             return;
         }
-        let (leased, is_handing_over) = (known.rows.1, known.relieved_at.is_some());
-        if reported.rows_until < leased {
-            self.send_row_lease(id, known.worker, leased);
+
+        // After a handover, the following rows belong to the next attempt.
+        let needs_more = reported.rows_wanted > lease_end && attempt.relieved_at.is_none();
+        if has_missed_lease {
+            self.send_row_lease(id, attempt.worker, lease_end);
         }
-        if reported.rows_wanted <= leased || is_handing_over {
-            return;
-        }
-        let Some(part) = self.state.parts.get(&id.shard.part_id()) else { return };
-        let (Some(shard), Some(plan)) = (self.state.shard(id.shard), self.plans.get(&part.plan))
-        else {
-            return;
-        };
-        let draws = shard.slice.within(&part.rows);
-        let until = UniqueRows::of(plan, id.shard.workflow).draws(&draws).min(reported.rows_wanted);
-        if until > leased {
-            self.propose(Entry::RowsLeased { attempt: id, until });
+        if needs_more && let Some(available) = self.rows_in_fixed_share(id) {
+            let until = available.min(reported.rows_wanted);
+            if until > lease_end {
+                self.propose(Entry::RowsLeased { attempt: id, until });
+            }
         }
     }
 
+    /// The number of unique rows that belong to the shard of an attempt.
+    fn rows_in_fixed_share(&self, id: AttemptId) -> Option<u64> {
+        let part = self.state.part_of(id)?;
+        let plan = self.plans.get(&part.plan)?;
+        let row_slice = self.state.shard(id.shard)?.slice.within(&part.rows);
+        Some(UniqueRows::of(plan, id.shard.workflow).draws(&row_slice))
+    }
+
     /// Sends a committed row lease to the worker.
-    pub(crate) fn send_row_lease(
-        &mut self,
-        attempt: AttemptId,
-        worker: hyperscale_model::NodeId,
-        until: u64,
-    ) {
+    pub(crate) fn send_row_lease(&mut self, attempt: AttemptId, worker: NodeId, until: u64) {
         let Some(fence) = self.leading() else { return };
-        if self.workers.get(&worker).is_some_and(|view| view.is_connected) {
+        if self.is_worker_connected(worker) {
             self.send(worker, ManagerToWorker::LeaseRows { attempt, fence, until });
         }
     }
 }
 
-impl Attempt {
-    /// The number of rows that it has used, and the number that it may have used in addition.
-    /// `iterations` is the number in its counted deltas.
-    pub(crate) fn rows_sent(&self, iterations: u64) -> (u64, u64) {
-        let leased = self.draws_kept();
-        let iterations = self.closed.as_ref().map_or(iterations, |closed| closed.iterations);
-        match self.draws_made() {
-            Some(_) if self.held.is_some() && self.closed.is_some() => (leased, 0),
-            Some(made) => (made, 0),
-            None => (iterations.min(leased), leased - iterations.min(leased)),
+/// The size of a first lease from work pools that have `free` draws.
+fn first_lease_from_pools(
+    load: &Load,
+    slice: &Slice,
+    part_slice: &Slice,
+    free: u64,
+    load_time: Duration,
+) -> u64 {
+    if load.kind() == LoadKind::Arrivals {
+        // Lease exactly the planned starts, because a source may have no row to spare.
+        return load.due_between(slice, load_time, load_time + STARTS_AHEAD).max(1);
+    }
+
+    let vus = vus_in(load, slice);
+    let wanted = match load.iterations_of(slice) {
+        Some(_) if matches!(load, Load::SharedIterations { .. }) => vus + ITERATIONS_SPARE,
+        Some(count) => count.min(vus + ITERATIONS_SPARE),
+        None => (vus * ROWS_PER_VU).min(ROWS_FIRST_MAX),
+    };
+
+    // The other shards of the part must get their first leases too.
+    let fair_share = free.saturating_mul(vus).div_ceil(vus_in(load, part_slice).max(1));
+    wanted.min(fair_share)
+}
+
+/// The rows of a fixed share that last an attempt until it can request more.
+fn rows_wanted_at_start(load: &Load, slice: &Slice, load_time: Duration) -> u64 {
+    let Some(arrivals) = load.arrivals() else {
+        return (vus_in(load, slice) * ROWS_PER_VU).min(ROWS_FIRST_MAX);
+    };
+
+    let due_before = |at| slice.count(arrivals.due_before(at));
+    let due = due_before(load_time + STARTS_AHEAD).saturating_sub(due_before(load_time));
+    let margin = due / 4 + 16; // Random arrivals may exceed the mean.
+    due + margin
+}
+
+fn vus_in(load: &Load, slice: &Slice) -> u64 {
+    slice.count(u64::from(load.vus_max()))
+}
+
+/// Rows of a part that were sent or possibly sent, as far as this leader knows.
+pub(crate) fn rows_used(leading: &Leading, id: PartId, part: &Part, plan: &Plan) -> Vec<RowsUsed> {
+    let mut by_source: BTreeMap<DataIndex, RowCounts> = BTreeMap::new();
+    for (index, workflow) in part.indexed_workflows() {
+        let mut counts = RowCounts::default();
+        for (shard_index, shard) in workflow.shards() {
+            for (number, attempt) in shard.numbered_attempts() {
+                let attempt_id = AttemptId { shard: shard_id(id, index, shard_index), number };
+                let live = leading.live_attempts.get(&attempt_id);
+                counts.add(attempt.rows_sent(live.map_or(0, |live| live.relay.iterations)));
+            }
         }
+
+        // Each draw takes one row from every source of the workflow that can run out.
+        let unique_rows = UniqueRows::of(plan, index);
+        for (source, _) in unique_rows.ending(&Slice::whole()) {
+            by_source.entry(source).or_default().add(counts);
+        }
+    }
+
+    by_source
+        .into_iter()
+        .map(|(source, counts)| RowsUsed {
+            source,
+            sent: counts.sent,
+            possibly_sent: counts.possibly_sent,
+        })
+        .collect()
+}
+
+impl Attempt {
+    /// The rows that the attempt has consumed. `live_iterations` is the number of iterations in its
+    /// deltas so far, and applies only while it is open.
+    fn rows_sent(&self, live_iterations: u64) -> RowCounts {
+        let kept = self.draws_kept();
+
+        if let Some(made) = self.draws_made() {
+            // Closing returns all unused draws to the work pools, so the attempt has made the rest.
+            let has_returned_unused = self.held.is_some() && self.closed.is_some();
+            let sent = if has_returned_unused { kept } else { made };
+            return RowCounts { sent, possibly_sent: 0 };
+        }
+
+        let iterations = self.closed.as_ref().map_or(live_iterations, |closed| closed.iterations);
+        let sent = iterations.min(kept);
+        RowCounts { sent, possibly_sent: kept - sent }
     }
 
     /// The first row that it has certainly not used and never will.
@@ -249,7 +287,7 @@ mod tests {
         ) {
             let attempt = attempt((from, from + leased), started, iterations, made);
 
-            let (sent, possibly) = attempt.rows_sent(0);
+            let RowCounts { sent, possibly_sent: possibly } = attempt.rows_sent(0);
 
             prop_assert_eq!(attempt.rows_end(), from + sent + possibly, "no row is lost or doubled");
             prop_assert!(attempt.rows_end() <= from + leased);

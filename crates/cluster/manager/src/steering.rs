@@ -1,8 +1,11 @@
-//! Changes of running load, applied by the leader.
+//! Steering: the leader pauses, resumes, and scales running load.
 //!
 //! A change is a ledger entry with the job time at which load stops or continues. Every attempt
 //! computes its schedule from the same entries, even if it starts after a takeover. Workers receive
 //! a change immediately, and again with each lease renewal until their reports confirm its version.
+//!
+//! *Job time* counts from the start of the job. *Load time* counts from the start of a workflow,
+//! and does not advance during pauses.
 
 use std::time::Duration;
 
@@ -15,6 +18,8 @@ use crate::state::Entry;
 use crate::{Leadership, Manager};
 
 impl Manager {
+    /// Handles a change from the job's owner. A resumption waits for [`Self::review_resumption`];
+    /// any other change is proposed at once.
     pub(crate) fn on_steer_part(&mut self, now: Time, id: PartId, steering: Steering) {
         let Some(part) = self.state.parts.get(&id) else { return };
         if steering.version <= part.steering.version {
@@ -23,12 +28,14 @@ impl Manager {
         if part.stop.is_some() {
             return; // A stopping part ignores changes.
         }
+
         let resumes = part.steering.is_paused && !steering.is_paused;
         let at = self.elapsed(now, id).unwrap_or_default();
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if leading.resuming.get(&id).is_some_and(|known| known.version > steering.version) {
+        if leading.resuming.get(&id).is_some_and(|pending| pending.version > steering.version) {
             return;
         }
+
         if resumes {
             leading.resuming.insert(id, steering);
         } else {
@@ -44,6 +51,7 @@ impl Manager {
         let Some(part) = self.state.parts.get(&id) else { return };
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let Some(steering) = leading.resuming.get(&id).cloned() else { return };
+
         if steering.version <= part.steering.version || part.stop.is_some() {
             leading.resuming.remove(&id);
         } else if !self.lacks_cores_to_resume(id, plan) {
@@ -57,15 +65,15 @@ impl Manager {
     /// Sends the current steering to the workers of a part.
     pub(crate) fn steer_attempts(&mut self, part: PartId) {
         let Some(fence) = self.leading() else { return };
-        let targets: Vec<(AttemptId, NodeId)> = (self.state.open_attempts_of(part))
-            .filter(|(_, known)| {
-                let view = self.workers.get(&known.worker);
-                view.is_some_and(|v| v.is_connected && v.incarnation == known.incarnation)
-            })
-            .map(|(attempt, known)| (attempt, known.worker))
+        let targets: Vec<(AttemptId, NodeId)> = self
+            .state
+            .open_attempts_of(part)
+            .filter(|(_, attempt)| self.can_reach(attempt))
+            .map(|(id, attempt)| (id, attempt.worker))
             .collect();
+
         for (attempt, worker) in targets {
-            if let Some((_, steering)) = self.steering_after(attempt, 0) {
+            if let Some(steering) = self.steering_after(attempt, 0) {
                 self.send(worker, ManagerToWorker::SteerAttempt { attempt, fence, steering });
             }
         }
@@ -75,64 +83,91 @@ impl Manager {
     pub(crate) fn steering_after(
         &self,
         attempt: AttemptId,
-        confirmed: u64,
-    ) -> Option<(AttemptId, LoadSteering)> {
-        let part = self.state.parts.get(&attempt.shard.part_id())?;
-        (part.turn > confirmed).then(|| (attempt, part.load_steering(attempt.shard.workflow)))
+        confirmed_version: u64,
+    ) -> Option<LoadSteering> {
+        let part = self.state.part_of(attempt)?;
+        (part.turn > confirmed_version).then(|| part.load_steering(attempt.shard.workflow))
     }
 
     /// Records the steering versions that a worker's report confirms.
     pub(crate) fn note_steered(&mut self, now: Time, report: &WorkerReport) {
         for reported in &report.attempts {
-            let elapsed = self.elapsed(now, reported.attempt.shard.part_id());
-            let Leadership::Leading(leading) = &mut self.leadership else { return };
-            let (Some(elapsed), Some(live)) =
-                (elapsed, leading.live_attempts.get_mut(&reported.attempt))
-            else {
+            let Some(elapsed) = self.elapsed(now, reported.attempt.shard.part_id()) else {
                 continue;
             };
-            if reported.steered > live.steered.0 {
-                live.steered = (reported.steered, elapsed);
+            let Leadership::Leading(leading) = &mut self.leadership else { return };
+
+            if let Some(live) = leading.live_attempts.get_mut(&reported.attempt)
+                && reported.steered > live.steering_version
+            {
+                live.steering_version = reported.steered;
+                live.steering_confirmed_at = elapsed;
             }
         }
     }
 
-    /// Load time up to which an ended attempt may have started iterations, if it may have run
-    /// ahead: it can keep sending from the start of a pause until its worker confirms the pause.
+    /// The load time up to which a closing attempt may have run ahead of the plan; zero if its
+    /// workflow was never paused.
+    ///
+    /// A worker keeps sending from the start of a pause until it learns of the pause. The next
+    /// attempt skips that load, so that it is not sent twice.
     pub(crate) fn load_sent(&self, now: Time, attempt: AttemptId, live: &LiveAttempt) -> Duration {
-        let id = attempt.shard;
-        // A moved arrival rate has reported every iteration that was due.
-        let next_start = || {
-            live.ended.as_ref().filter(|ended| ended.end == AttemptEnd::Moved)?;
-            let plan = self.plans.get(&self.state.parts.get(&id.part_id())?.plan)?;
-            let load = &plan.workflow(id.workflow)?.load;
-            let number = self.state.shard(id)?.slice.global(live.relay.reached?)?;
-            Some(load.arrivals()?.time_of(number).unwrap_or(load.duration()))
-        };
-        let ahead = || {
-            let part = self.state.parts.get(&id.part_id())?;
-            let started = part.workflows.get(usize::from(id.workflow.0))?.started?;
-            let elapsed = self.elapsed(now, id.part_id())?;
-            let (confirmed, at) = live.steered;
-            let confirmed_at = if confirmed >= part.turn { at.min(elapsed) } else { elapsed };
-            // Its lease ends before this, even allowing for the delay of commits.
-            let longest = self.config.execution_lease * 2;
-            let (pauses, last) = (&part.pauses, part.pauses.iter().last());
-            let ahead = |(from, to): (Duration, Option<Duration>)| {
+        let upper_bound =
+            self.load_time_after_missed_pauses(now, attempt, live).unwrap_or_default();
+        match self.first_unsent_arrival(attempt, live) {
+            Some(exact) => exact.min(upper_bound),
+            None => upper_bound,
+        }
+    }
+
+    /// The load time of the next iteration of an arrival rate that was moved. Such an attempt has
+    /// reported every iteration that was due, so no estimate is needed.
+    fn first_unsent_arrival(&self, attempt: AttemptId, live: &LiveAttempt) -> Option<Duration> {
+        if live.ended.as_ref()?.end != AttemptEnd::Moved {
+            return None;
+        }
+
+        let load = &self.planned_workflow(attempt)?.load;
+        let iteration = self.state.shard(attempt.shard)?.slice.global(live.relay.reached?)?;
+        Some(load.arrivals()?.time_of(iteration).unwrap_or(load.duration()))
+    }
+
+    /// The highest load time that an attempt can have reached by running on into a pause.
+    fn load_time_after_missed_pauses(
+        &self,
+        now: Time,
+        attempt: AttemptId,
+        live: &LiveAttempt,
+    ) -> Option<Duration> {
+        let part = self.state.part_of(attempt)?;
+        let started = part.workflow(attempt.shard.workflow)?.started?;
+        let elapsed = self.elapsed(now, attempt.shard.part_id())?;
+        let knows_all_pauses = live.steering_version >= part.turn;
+        let last_pause = part.pauses.iter().last();
+        // A worker that hears nothing loses its lease before this, even allowing for slow commits.
+        let overrun_max = self.config.execution_lease * 2;
+
+        let mut highest = None;
+        for (paused_at, resumed_at) in part.pauses.iter() {
+            let overlaps_workflow = paused_at < elapsed && resumed_at.is_none_or(|at| at > started);
+            if !overlaps_workflow {
+                continue;
+            }
+
+            // A worker that has missed a pause keeps sending, even past the end of the pause.
+            let mut overrun_end = elapsed;
+            if knows_all_pauses {
+                overrun_end = overrun_end.min(resumed_at.unwrap_or(elapsed));
                 // The time of the worker's confirmation is known only for the last pause.
-                let until = if Some((from, to)) == last { confirmed_at } else { elapsed };
-                // A worker that missed a pause keeps sending, even past the end of the pause.
-                let to = to.filter(|_| confirmed >= part.turn);
-                let from = from.max(started);
-                let over = to.map_or(until, |to| to.min(until)).saturating_sub(from).min(longest);
-                pauses.load_time(started, from) + over
-            };
-            let concerned = pauses.iter().filter(|(from, to)| {
-                *from < elapsed && to.is_none_or(|to| to > started) // It overlaps the workflow.
-            });
-            concerned.map(ahead).max()
-        };
-        let ahead = ahead().unwrap_or_default();
-        next_start().map_or(ahead, |next| next.min(ahead))
+                if last_pause == Some((paused_at, resumed_at)) {
+                    overrun_end = overrun_end.min(live.steering_confirmed_at);
+                }
+            }
+
+            let overrun_start = paused_at.max(started);
+            let overrun = overrun_end.saturating_sub(overrun_start).min(overrun_max);
+            highest = highest.max(Some(part.pauses.load_time(started, overrun_start) + overrun));
+        }
+        highest
     }
 }
