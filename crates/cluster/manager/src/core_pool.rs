@@ -2,16 +2,22 @@
 //!
 //! Assigned cores leave the pool immediately, so that later decisions of the review account for
 //! them.
+//!
+//! An *allocation* is a set of cores on one worker. Attempts of the same part can always share an
+//! allocation. Attempts of different jobs can if each has a *portion*: an estimate of the fraction
+//! of a core that it needs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_migrate::WorkerRelease;
-use hyperscale_model::{AttemptId, ClientId, NodeId, PartId};
-use hyperscale_plan::Capabilities;
+use hyperscale_model::{AttemptId, ClientId, NodeId, PartId, ShardIndex, WorkflowIndex};
+use hyperscale_plan::{Capabilities, Need, Slice};
+use hyperscale_wire::Lack;
 
-use crate::placement::{Allocation, Candidate, take};
-use crate::state::Placement;
+use crate::placement::{Allocation, Candidate, take_cores, total_cores};
+use crate::sizing::portion;
+use crate::state::{Placement, first_attempt, shard_id};
 
 /// Maximum estimated and measured utilization, in thousandths, up to which small jobs share a core.
 pub(crate) const SHARED_MAX: u32 = 500;
@@ -29,7 +35,7 @@ pub(crate) struct Holder {
     pub(crate) is_handing_over: bool,
 }
 
-/// An allocation with the attempts that hold it.
+/// An allocation with the attempts that hold held.
 #[derive(Debug, Clone)]
 pub(crate) struct HeldAllocation {
     pub(crate) allocation: Allocation,
@@ -59,9 +65,14 @@ impl HeldAllocation {
 
     /// Sum of the portions of its unpaused attempts; `None` if it cannot be shared.
     fn portions(&self) -> Option<u32> {
-        let portion =
-            |holder: &Holder| holder.portion.map(|it| if holder.is_idle { 0 } else { it });
-        self.holders.iter().map(portion).sum()
+        let mut sum = 0;
+        for holder in &self.holders {
+            let portion = holder.portion?;
+            if !holder.is_idle {
+                sum += portion;
+            }
+        }
+        Some(sum)
     }
 }
 
@@ -80,6 +91,7 @@ pub(crate) struct Claimant<'a> {
     pub(crate) needs: &'a Capabilities,
 }
 
+/// The free and the allocated cores of a datacenter.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CorePool {
     /// Sorted by worker.
@@ -91,46 +103,73 @@ pub(crate) struct CorePool {
 
 impl CorePool {
     pub(crate) fn free(&self) -> u32 {
-        self.candidates.iter().map(|candidate| candidate.free).sum()
+        total_cores(&self.candidates)
     }
 
     pub(crate) fn cores_where(&self, counts: impl Fn(&HeldAllocation) -> bool) -> u32 {
         self.allocations
             .values()
-            .filter(|taken| counts(taken))
-            .map(|taken| taken.allocation.cores)
+            .filter(|held| counts(held))
+            .map(|held| held.allocation.cores)
             .sum()
     }
 
+    /// Whether the worker of an allocation takes new load, and has not restarted since.
     pub(crate) fn is_candidate(&self, allocation: &Allocation) -> bool {
-        let found = self.candidates.binary_search_by_key(&allocation.worker, |it| it.worker);
-        found.is_ok_and(|at| self.candidates[at].incarnation == allocation.incarnation)
+        self.candidate(allocation.worker)
+            .is_some_and(|candidate| candidate.incarnation == allocation.incarnation)
+    }
+
+    fn candidate(&self, worker: NodeId) -> Option<&Candidate> {
+        self.candidates.get(self.candidate_index(worker)?)
+    }
+
+    fn candidate_index(&self, worker: NodeId) -> Option<usize> {
+        self.candidates.binary_search_by_key(&worker, |candidate| candidate.worker).ok()
+    }
+
+    /// The allocations that paused jobs would release, and that other jobs could then use.
+    pub(crate) fn reclaimable(&self) -> impl Iterator<Item = &HeldAllocation> {
+        self.allocations
+            .values()
+            .filter(|held| held.is_idle() && self.is_candidate(&held.allocation))
+    }
+
+    pub(crate) fn reclaimable_cores(&self) -> u32 {
+        self.reclaimable().map(|held| held.allocation.cores).sum()
+    }
+
+    /// The reason to report if a part gets no cores.
+    pub(crate) fn shortage_for(&self, claimant: Claimant<'_>) -> Lack {
+        if self.allowance(claimant) == 0 { Lack::Allowance } else { Lack::Cores }
     }
 
     /// The allocations that take new load.
     fn open_allocations(&self) -> impl Iterator<Item = &HeldAllocation> {
-        self.allocations.values().filter(|it| !it.is_vacated() && self.is_candidate(&it.allocation))
+        self.allocations
+            .values()
+            .filter(|held| !held.is_vacated() && self.is_candidate(&held.allocation))
     }
 
     /// The allocations of a part that take new load.
     pub(crate) fn allocations_of(&self, part: PartId) -> impl Iterator<Item = &HeldAllocation> {
-        self.open_allocations().filter(move |it| it.has_part(part))
+        self.open_allocations().filter(move |held| held.has_part(part))
     }
 
     pub(crate) fn workers_of(&self, part: PartId) -> BTreeSet<NodeId> {
-        self.allocations_of(part).map(|taken| taken.allocation.worker).collect()
+        self.allocations_of(part).map(|held| held.allocation.worker).collect()
     }
 
     /// Additional cores that the client's limit allows.
     pub(crate) fn allowance(&self, claimant: Claimant<'_>) -> u32 {
-        let held = || self.cores_where(|taken| taken.has_client(claimant.client));
-        claimant.allowance.map_or(u32::MAX, |max| max.saturating_sub(held()))
+        let in_use = || self.cores_where(|held| held.has_client(claimant.client));
+        claimant.allowance.map_or(u32::MAX, |max| max.saturating_sub(in_use()))
     }
 
     /// Additional cores that the limits of both the job and the client allow.
     pub(crate) fn cores_allowed(&self, claimant: Claimant<'_>) -> u32 {
-        let held = || self.cores_where(|taken| taken.has_part(claimant.part));
-        let of_job = claimant.cores_max.map_or(u32::MAX, |max| max.saturating_sub(held()));
+        let in_use = || self.cores_where(|held| held.has_part(claimant.part));
+        let of_job = claimant.cores_max.map_or(u32::MAX, |max| max.saturating_sub(in_use()));
         of_job.min(self.allowance(claimant))
     }
 
@@ -146,8 +185,9 @@ impl CorePool {
 
     /// Returns a predicate for the workers that may be offered the load of a part.
     ///
-    /// If no worker has the capabilities, waiting would not help. The load is then offered anyway, so
-    /// that the job fails at once with the worker's explanation, such as a missing `--allow-python`.
+    /// If no worker has the capabilities, waiting would not help. The load is then offered anyway,
+    /// so that the job fails at once with the worker's explanation, such as a missing
+    /// `--allow-python`.
     fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
         // A worker that advertises nothing is chosen by its release alone.
         let is_capable = move |advertised: &Option<Capabilities>| {
@@ -164,18 +204,24 @@ impl CorePool {
 
     /// Selects up to `cores` free cores without taking them. If the job limits its workers, the
     /// cores are spread over as many workers as the limit allows.
-    pub(crate) fn offer(&self, claimant: Claimant<'_>, cores: u32) -> Vec<Candidate> {
-        let mut free = self.eligible_workers(claimant);
-        let Some(workers) = claimant.workers_max else { return take(cores, &mut free, 0) };
-        let own = self.workers_of(claimant.part);
-        let further = usize::try_from(workers).unwrap_or(usize::MAX).saturating_sub(own.len());
-        let (mut known, mut others): (Vec<_>, Vec<_>) =
-            free.into_iter().partition(|it| own.contains(&it.worker));
-        others.sort_by_key(|it| (it.fitness, Reverse(it.free), it.worker));
-        others.truncate(further);
-        known.extend(others);
-        known.sort_by_key(|it| it.worker);
-        take(cores, &mut known, 1)
+    pub(crate) fn select_cores(&self, claimant: Claimant<'_>, cores: u32) -> Vec<Candidate> {
+        let mut eligible = self.eligible_workers(claimant);
+        let Some(workers_max) = claimant.workers_max else {
+            return take_cores(cores, &mut eligible, 0);
+        };
+
+        // Keep the workers that the part already uses, and add the best others up to its limit.
+        let in_use = self.workers_of(claimant.part);
+        let others_max =
+            usize::try_from(workers_max).unwrap_or(usize::MAX).saturating_sub(in_use.len());
+        let (mut workers, mut others): (Vec<_>, Vec<_>) =
+            eligible.into_iter().partition(|candidate| in_use.contains(&candidate.worker));
+        others.sort_by_key(|other| (other.fitness, Reverse(other.free), other.worker));
+        others.truncate(others_max);
+        workers.extend(others);
+
+        workers.sort_by_key(|candidate| candidate.worker);
+        take_cores(cores, &mut workers, 1)
     }
 
     /// A shared core with room for `portion`: one of the same part, else of the same client, else
@@ -185,68 +231,130 @@ impl CorePool {
         claimant: Claimant<'_>,
         portion: u32,
     ) -> Option<Allocation> {
-        let may_add = self.allowance(claimant) > 0;
-        let open = self.open_allocations().filter(|it| it.has_headroom);
+        let may_add_core = self.allowance(claimant) > 0;
         let can_run = self.worker_filter(claimant);
-        let ranked = open.filter_map(|taken| {
-            let at = self.candidates.binary_search_by_key(&taken.allocation.worker, |it| it.worker);
-            can_run(&self.candidates[at.ok()?]).then_some(())?;
-            let used = taken.portions().filter(|used| used + portion <= SHARED_MAX)?;
-            let is_own = taken.has_client(claimant.client);
-            let rank = (!taken.has_part(claimant.part), !is_own, used, taken.allocation.id);
-            (is_own || may_add).then_some((rank, taken.allocation))
+
+        let suitable = self.open_allocations().filter(|held| {
+            // A core that the client already uses does not count against its limit again.
+            held.has_headroom
+                && self.candidate(held.allocation.worker).is_some_and(&can_run)
+                && held.portions().is_some_and(|used| used + portion <= SHARED_MAX)
+                && (may_add_core || held.has_client(claimant.client))
         });
-        ranked.min_by_key(|(rank, _)| *rank).map(|(_, allocation)| allocation)
+
+        let best = suitable.min_by_key(|held| {
+            let is_new_to_part = !held.has_part(claimant.part);
+            let is_new_to_client = !held.has_client(claimant.client);
+            (is_new_to_part, is_new_to_client, held.portions(), held.allocation.id)
+        });
+        best.map(|held| held.allocation)
+    }
+
+    /// Finds a core for a small load.
+    ///
+    /// A load with a reliable estimate, or whose part has a core already, prefers a shared core, so
+    /// that whole cores stay free. Any other load could disturb its neighbors, and shares only if
+    /// no core is free.
+    pub(crate) fn place_small(
+        &self,
+        claimant: Claimant<'_>,
+        workflow: &hyperscale_plan::Workflow,
+        slice: &Slice,
+    ) -> Option<Placement> {
+        let portion = portion(workflow, slice);
+        let on_shared_core =
+            || Some(self.shared_allocation(claimant, portion)?.placement(slice.clone()));
+        let on_free_core = || {
+            let selected = self.select_cores(claimant, self.cores_allowed(claimant).min(1));
+            Some(selected.first()?.placement(slice.clone()))
+        };
+
+        let has_allocation = self.allocations_of(claimant.part).next().is_some();
+        let placement = if has_allocation || Need::of(workflow, slice).is_known {
+            on_shared_core().or_else(on_free_core)?
+        } else {
+            on_free_core().or_else(on_shared_core)?
+        };
+        Some(Placement { portion: Some(portion), ..placement })
     }
 
     /// Admits no more jobs to the emptiest shared core, so that it becomes free for a job that
     /// needs a whole one.
     pub(crate) fn close_shared_core(&mut self) {
-        let open = self.open_allocations().filter(|it| it.has_headroom);
-        let emptiest = open.filter_map(|it| Some((it.portions()?, it.allocation.id))).min();
-        if let Some(taken) = emptiest.and_then(|(_, id)| self.allocations.get_mut(&id)) {
-            taken.has_headroom = false;
+        let open = self.open_allocations().filter(|held| held.has_headroom);
+        let emptiest = open.filter_map(|held| Some((held.portions()?, held.allocation.id))).min();
+        if let Some(held) = emptiest.and_then(|(_, id)| self.allocations.get_mut(&id)) {
+            held.has_headroom = false;
         }
     }
 
     /// Gives a placement without a portion the maximum one, if other jobs run on the cores that it
-    /// shares.
-    pub(crate) fn with_portion(&self, part: PartId, placement: Placement) -> Placement {
-        let mut holders = placement
-            .shared_allocation
-            .iter()
-            .filter_map(|it| self.allocations.get(it))
-            .flat_map(|it| &it.holders);
-        let has_others = holders.any(|holder| holder.attempt.shard.part_id() != part);
-        Placement { portion: placement.portion.or(has_others.then_some(SHARED_MAX)), ..placement }
+    /// shares. The allocation then admits no further jobs.
+    pub(crate) fn fill_in_portion(&self, part: PartId, placement: &mut Placement) {
+        let Some(id) = placement.shared_allocation else { return };
+        let Some(held) = self.allocations.get(&id) else { return };
+
+        if held.holders.iter().any(|holder| holder.attempt.shard.part_id() != part) {
+            placement.portion.get_or_insert(SHARED_MAX);
+        }
     }
 
     /// Reserves the cores of a placement that is about to be proposed.
-    pub(crate) fn reserve(&mut self, claimant: Claimant<'_>, attempt: AttemptId, to: &Placement) {
-        let Placement { worker, incarnation, cores, portion, .. } = *to;
-        if to.shared_allocation.is_none()
-            && let Ok(at) = self.candidates.binary_search_by_key(&worker, |it| it.worker)
+    pub(crate) fn reserve(
+        &mut self,
+        claimant: Claimant<'_>,
+        attempt: AttemptId,
+        placement: &Placement,
+    ) {
+        let Placement { worker, incarnation, cores, portion, shared_allocation, .. } = *placement;
+        if shared_allocation.is_none()
+            && let Some(index) = self.candidate_index(worker)
         {
-            self.candidates[at].free = self.candidates[at].free.saturating_sub(cores);
+            self.candidates[index].free = self.candidates[index].free.saturating_sub(cores);
         }
-        let client = claimant.client.cloned();
-        let id = to.shared_allocation.unwrap_or(attempt);
+
+        let id = shared_allocation.unwrap_or(attempt);
         let allocation = Allocation { id, worker, incarnation, cores, attempts: 0 };
+        let client = claimant.client.cloned();
         let holder = Holder { attempt, client, portion, is_idle: false, is_handing_over: false };
-        self.hold(allocation, holder, true);
+        self.add_holder(allocation, holder, true);
+    }
+
+    /// Reserves the cores of new shards of a workflow, which are numbered from `first_index` on.
+    pub(crate) fn reserve_shards(
+        &mut self,
+        claimant: Claimant<'_>,
+        workflow: WorkflowIndex,
+        first_index: u16,
+        placements: &[Placement],
+    ) {
+        for (placement, index) in placements.iter().zip(first_index..=u16::MAX) {
+            let shard = shard_id(claimant.part, workflow, ShardIndex(index));
+            self.reserve(claimant, first_attempt(shard), placement);
+        }
     }
 
     /// Notes that the successor of an attempt is about to be proposed.
-    pub(crate) fn mark_handing_over(&mut self, seat: AttemptId, attempt: AttemptId) {
-        let holders = self.allocations.get_mut(&seat).into_iter().flat_map(|it| &mut it.holders);
-        holders.filter(|it| it.attempt == attempt).for_each(|it| it.is_handing_over = true);
+    pub(crate) fn mark_handing_over(&mut self, allocation: AttemptId, attempt: AttemptId) {
+        let Some(held) = self.allocations.get_mut(&allocation) else { return };
+        for holder in &mut held.holders {
+            if holder.attempt == attempt {
+                holder.is_handing_over = true;
+            }
+        }
     }
 
-    pub(crate) fn hold(&mut self, allocation: Allocation, holder: Holder, has_headroom: bool) {
+    /// Adds an attempt to an allocation, which has headroom only if all of its attempts do.
+    pub(crate) fn add_holder(
+        &mut self,
+        allocation: Allocation,
+        holder: Holder,
+        has_headroom: bool,
+    ) {
         let new = || HeldAllocation { allocation, holders: Vec::new(), has_headroom: true };
-        let taken = self.allocations.entry(allocation.id).or_insert_with(new);
-        taken.allocation.attempts += 1;
-        taken.has_headroom &= has_headroom;
-        taken.holders.push(holder);
+        let held = self.allocations.entry(allocation.id).or_insert_with(new);
+        held.allocation.attempts += 1;
+        held.has_headroom &= has_headroom;
+        held.holders.push(holder);
     }
 }

@@ -7,6 +7,7 @@ use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
 use hyperscale_plan::{Load, Slice};
 
+use crate::sizing::useful_cores;
 use crate::state::Placement;
 
 /// A worker that can take new load.
@@ -14,6 +15,7 @@ use crate::state::Placement;
 pub(crate) struct Candidate {
     pub(crate) worker: NodeId,
     pub(crate) incarnation: Incarnation,
+    /// Its free cores or, in the result of a selection, the cores that were selected.
     pub(crate) free: u32,
     pub(crate) fitness: Fitness,
     pub(crate) release: WorkerRelease,
@@ -47,86 +49,131 @@ pub(crate) struct CoreRequest<'a> {
 
 impl CoreRequest<'_> {
     pub(crate) fn useful_cores(&self) -> u32 {
-        u32::try_from(self.load.cores_max(self.slice)).unwrap_or(u32::MAX)
+        useful_cores(self.load, self.slice)
     }
 }
 
-/// Whether a part has anything to do of a load.
+/// Whether a slice contains any of a load. A small load may leave some datacenters without work.
 pub(crate) fn has_work(load: &Load, slice: &Slice) -> bool {
     load.cores_max(slice) > 0
 }
 
-/// Divides the free cores among the requests, in order. Requests with an explicit number come
-/// first; the rest share in proportion to their VUs, with at least one core each. `None` means it
-/// must wait.
+/// Divides the free cores among the requests. Returns the shards of each request, or `None` for a
+/// request that must wait.
 pub(crate) fn place(
     requests: &[CoreRequest<'_>],
     candidates: &[Candidate],
 ) -> Vec<Option<Vec<Placement>>> {
-    let mut free: Vec<Candidate> = candidates.iter().filter(|c| c.free > 0).copied().collect();
-    let mut left: u32 = free.iter().map(|candidate| candidate.free).sum();
+    let mut workers: Vec<Candidate> =
+        candidates.iter().filter(|worker| worker.free > 0).copied().collect();
+    let granted = divide_cores(requests, total_cores(&workers));
+
+    requests
+        .iter()
+        .zip(granted)
+        .map(|(request, cores)| (cores > 0).then(|| spread(cores, request.slice, &mut workers)))
+        .collect()
+}
+
+pub(crate) fn total_cores(candidates: &[Candidate]) -> u32 {
+    candidates.iter().map(|candidate| candidate.free).sum()
+}
+
+/// The number of cores that each request gets. Requests with an explicit number are served first,
+/// in order. The others divide the rest in proportion to their VUs.
+fn divide_cores(requests: &[CoreRequest<'_>], free_cores: u32) -> Vec<u32> {
+    let mut cores_left = free_cores;
     let mut granted = vec![0; requests.len()];
-    for (request, granted) in requests.iter().zip(&mut granted) {
+    let mut proportional = Vec::new();
+    for (index, request) in requests.iter().enumerate() {
         if let Some(cores) = request.cores {
-            *granted = cores.min(request.useful_cores()).min(left);
-            left -= *granted;
+            granted[index] = cores.min(request.useful_cores()).min(cores_left);
+            cores_left -= granted[index];
+        } else {
+            proportional.push(index);
         }
     }
-    let mut sharing: Vec<usize> =
-        (0..requests.len()).filter(|&i| requests[i].cores.is_none()).collect();
-    sharing.truncate(usize::try_from(left).unwrap_or(usize::MAX));
-    let mut users_left: u64 = sharing.iter().map(|&i| u64::from(requests[i].load.vus_max())).sum();
-    for (place, &index) in sharing.iter().enumerate() {
-        let request = &requests[index];
-        let users = u64::from(request.load.vus_max());
-        let others = u32::try_from(sharing.len() - place - 1).unwrap_or(u32::MAX);
-        let share = (u64::from(left) * users).checked_div(users_left).unwrap_or(1);
-        let share = u32::try_from(share).unwrap_or(u32::MAX);
-        granted[index] = share.clamp(1, (left - others).max(1)).min(request.useful_cores());
-        left -= granted[index];
-        users_left -= users;
+
+    // Each request needs at least one core, so the last ones wait if there are too few.
+    proportional.truncate(usize::try_from(cores_left).unwrap_or(usize::MAX));
+    let vus_of = |index: usize| u64::from(requests[index].load.vus_max());
+    let mut vus_left: u64 = proportional.iter().map(|&index| vus_of(index)).sum();
+
+    for (position, &index) in proportional.iter().enumerate() {
+        let vus = vus_of(index);
+        let fair_share = (u64::from(cores_left) * vus).checked_div(vus_left).unwrap_or(1);
+        let fair_share = u32::try_from(fair_share).unwrap_or(u32::MAX);
+
+        // Leave one core for each later request.
+        let later_requests = u32::try_from(proportional.len() - position - 1).unwrap_or(u32::MAX);
+        let available = (cores_left - later_requests).max(1);
+
+        granted[index] = fair_share.clamp(1, available).min(requests[index].useful_cores());
+        cores_left -= granted[index];
+        vus_left -= vus;
     }
-    (requests.iter().zip(granted))
-        .map(|(request, cores)| (cores > 0).then(|| spread(cores, request.slice, &mut free)))
-        .collect()
+    granted
 }
 
 /// Takes `cores` from the workers, and splits the slice in proportion.
 fn spread(cores: u32, slice: &Slice, free: &mut [Candidate]) -> Vec<Placement> {
-    let taken = take(cores, free, 0);
+    let taken = take_cores(cores, free, 0);
     let weights: Vec<u32> = taken.iter().map(|candidate| candidate.free).collect();
     taken.iter().zip(slice.split(&weights)).map(|(from, slice)| from.placement(slice)).collect()
 }
 
-/// Takes up to `cores` cores: first `each` from every worker, then from the fittest, as evenly as
-/// their free cores allow. In the result, `free` is the number of cores taken.
-pub(crate) fn take(cores: u32, free: &mut [Candidate], each: u32) -> Vec<Candidate> {
-    let mut taken: BTreeMap<usize, u32> = BTreeMap::new();
-    // Ties go to the lowest node ID.
-    let key = |index: usize, it: &Candidate, taken: u32| {
-        (it.free > 0).then_some((
-            taken < each,
-            Reverse(it.fitness),
-            it.free,
-            Reverse(it.worker),
+/// Takes up to `cores` cores: first `min_per_worker` from every worker, then from the fittest, as
+/// evenly as their free cores allow. In the result, `free` is the number of cores taken.
+pub(crate) fn take_cores(
+    cores: u32,
+    workers: &mut [Candidate],
+    min_per_worker: u32,
+) -> Vec<Candidate> {
+    let rank = |index: usize, worker: &Candidate, taken: u32| {
+        (worker.free > 0).then_some(WorkerRank {
+            is_below_minimum: taken < min_per_worker,
+            fitness: Reverse(worker.fitness),
+            free: worker.free,
+            worker: Reverse(worker.worker),
             index,
-        ))
+        })
     };
-    let mut best: BinaryHeap<_> =
-        free.iter().enumerate().filter_map(|(index, it)| key(index, it, 0)).collect();
+    let mut ranking: BinaryHeap<WorkerRank> =
+        workers.iter().enumerate().filter_map(|(index, worker)| rank(index, worker, 0)).collect();
+
+    // Take one core at a time from the best worker, and then rank that worker again.
+    let mut taken_by_index: BTreeMap<usize, u32> = BTreeMap::new();
     for _ in 0..cores {
-        let Some((.., index)) = best.pop() else { break };
-        free[index].free -= 1;
-        let taken = taken.entry(index).or_default();
+        let Some(WorkerRank { index, .. }) = ranking.pop() else { break };
+        workers[index].free -= 1;
+        let taken = taken_by_index.entry(index).or_default();
         *taken += 1;
-        best.extend(key(index, &free[index], *taken));
+        ranking.extend(rank(index, &workers[index], *taken));
     }
-    taken.into_iter().map(|(index, cores)| Candidate { free: cores, ..free[index] }).collect()
+
+    taken_by_index
+        .into_iter()
+        .map(|(index, cores)| Candidate { free: cores, ..workers[index] })
+        .collect()
+}
+
+/// The worker with the highest rank supplies the next core. Fields are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WorkerRank {
+    is_below_minimum: bool,
+    /// Reversed, because the healthiest class is the lowest.
+    fitness: Reverse<Fitness>,
+    free: u32,
+    /// Ties go to the lowest node ID.
+    worker: Reverse<NodeId>,
+    /// The worker's position in the list of candidates.
+    index: usize,
 }
 
 /// A set of cores on one worker that one or more attempts hold (`seat` in the ledger and protocol).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Allocation {
+    /// The attempt that first got these cores.
     pub(crate) id: AttemptId,
     pub(crate) worker: NodeId,
     pub(crate) incarnation: Incarnation,
@@ -137,11 +184,17 @@ pub(crate) struct Allocation {
 
 impl Allocation {
     /// Places a slice on these cores, alongside the attempts there.
-    pub(crate) fn placement(&self, slice: Slice) -> Placement {
-        let Self { worker, incarnation, cores: free, .. } = *self;
-        let (fitness, release) = Default::default();
-        let own = Candidate { worker, incarnation, free, fitness, release };
-        Placement { shared_allocation: Some(self.id), ..own.placement(slice) }
+    pub(crate) const fn placement(&self, slice: Slice) -> Placement {
+        Placement {
+            worker: self.worker,
+            worker_name: String::new(),
+            incarnation: self.incarnation,
+            cores: self.cores,
+            shared_allocation: Some(self.id),
+            portion: None,
+            slice,
+            rows: 0,
+        }
     }
 
     /// Attempts per core, in thousandths.
@@ -155,22 +208,29 @@ impl Allocation {
 /// to its VUs.
 pub(crate) fn share(
     request: &CoreRequest<'_>,
-    users_of_part: u64,
+    vus_of_part: u64,
     mut allocations: Vec<Allocation>,
 ) -> Vec<Placement> {
-    let all: u32 = allocations.iter().map(|allocation| allocation.cores).sum();
-    let users = u64::from(all) * u64::from(request.load.vus_max());
-    let fair = u32::try_from(users.div_ceil(users_of_part.max(1))).unwrap_or(u32::MAX);
-    let wanted = request.cores.unwrap_or(fair).min(request.useful_cores()).max(1);
+    let cores_of_part: u32 = allocations.iter().map(|allocation| allocation.cores).sum();
+    let vus = u64::from(request.load.vus_max());
+    let fair_share = (u64::from(cores_of_part) * vus).div_ceil(vus_of_part.max(1));
+    let fair_share = u32::try_from(fair_share).unwrap_or(u32::MAX);
+    let wanted = request.cores.unwrap_or(fair_share).min(request.useful_cores()).max(1);
+
+    // An allocation can only be shared as a whole, so the last one may exceed the wanted cores.
     allocations.sort_by_key(|allocation| (allocation.attempts_per_core(), allocation.id));
-    let mut taken = 0;
-    allocations.retain(|allocation| {
-        let is_needed = taken < wanted;
-        taken += if is_needed { allocation.cores } else { 0 };
-        is_needed
-    });
-    let weights: Vec<u32> = allocations.iter().map(|allocation| allocation.cores).collect();
-    allocations
+    let mut chosen = Vec::new();
+    let mut chosen_cores = 0;
+    for allocation in allocations {
+        if chosen_cores >= wanted {
+            break;
+        }
+        chosen_cores += allocation.cores;
+        chosen.push(allocation);
+    }
+
+    let weights: Vec<u32> = chosen.iter().map(|allocation| allocation.cores).collect();
+    chosen
         .iter()
         .zip(request.slice.split(&weights))
         .map(|(allocation, slice)| allocation.placement(slice))
@@ -184,12 +244,11 @@ pub(crate) fn choose(
     wanted: u32,
     has_failed: impl Fn(NodeId) -> bool,
 ) -> Option<Candidate> {
-    let best = |avoid: bool| {
-        (candidates.iter())
-            .filter(|candidate| candidate.free > 0 && !(avoid && has_failed(candidate.worker)))
-            .max_by_key(|it| (Reverse(it.fitness), it.free, Reverse(it.worker)))
-    };
-    let chosen = best(true).or_else(|| best(false))?;
+    let available = candidates.iter().filter(|candidate| candidate.free > 0);
+    let chosen = available.min_by_key(|candidate| {
+        (has_failed(candidate.worker), candidate.fitness, Reverse(candidate.free), candidate.worker)
+    })?;
+
     Some(Candidate { free: chosen.free.min(wanted.max(1)), ..*chosen })
 }
 
@@ -291,7 +350,7 @@ mod tests {
             let has_failed = |worker: NodeId| pool[usize::try_from(worker.0).unwrap()].2;
 
             let mut left = all.clone();
-            let taken = take(cores, &mut left, 0);
+            let taken = take_cores(cores, &mut left, 0);
             let chosen = choose(&all, u32::MAX, has_failed);
 
             for (used, spared) in taken.iter().flat_map(|used| left.iter().map(move |it| (used, it))) {

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{LoadKind, Need, Plan, Slice, Workflow};
+use hyperscale_plan::{Load, LoadKind, Need, Plan, Slice, Workflow};
 use hyperscale_wire::Saturation;
+
+/// Estimates and portions of shared cores count in thousandths of a core.
+pub(crate) const WHOLE_CORE: u32 = 1_000;
 
 /// A job that needs at most these thousandths of a core may share one with other jobs.
 const SMALL_MAX: u32 = 125;
@@ -18,6 +21,7 @@ const LEFT_MIN: Duration = Duration::from_secs(5);
 const MOVE_TAKES: Duration = Duration::from_millis(500);
 /// Target utilization after a move, in percent.
 const BUSY_AFTER: u64 = 60;
+/// One move multiplies the cores of a load by at most this factor.
 const GROWTH_MAX: u32 = 8;
 
 /// Core allocation for a job that does not request a number of cores.
@@ -30,23 +34,38 @@ pub enum Sizing {
     All,
 }
 
-fn useful(workflow: &Workflow, slice: &Slice) -> u32 {
-    u32::try_from(workflow.load.cores_max(slice)).unwrap_or(u32::MAX)
+/// The number of cores with which a slice of a workflow starts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InitialCores {
+    /// The lower estimate, which does not depend on the free cores.
+    pub(crate) needed: u32,
+    /// The number to take, including headroom.
+    pub(crate) wanted: u32,
 }
 
-/// The minimum cores for a slice of a workflow, and the number that it takes if `free` are free. An
-/// uncertain estimate takes at most half of the free cores.
-pub(crate) fn cores_at_start(workflow: &Workflow, slice: &Slice, free: u32) -> (u32, u32) {
-    let (needed, wanted) = match (workflow.cores, Need::of(workflow, slice)) {
-        (Some(cores), _) => (cores, cores),
-        (None, Need { most, is_known: true, .. }) => (most.div_ceil(1_000), most.div_ceil(1_000)),
-        (None, Need { least, most, .. }) => {
-            let least = least.div_ceil(1_000);
-            (least, most.div_ceil(1_000).min(free / 2).max(least))
-        }
+/// The most cores that a slice of a load can use. Any further core would have no VU.
+pub(crate) fn useful_cores(load: &Load, slice: &Slice) -> u32 {
+    u32::try_from(load.cores_max(slice)).unwrap_or(u32::MAX)
+}
+
+/// Sizes a slice of a workflow in a datacenter that has `free` free cores.
+pub(crate) fn cores_at_start(workflow: &Workflow, slice: &Slice, free: u32) -> InitialCores {
+    let estimate = Need::of(workflow, slice);
+    let least = estimate.least.div_ceil(WHOLE_CORE);
+    let most = estimate.most.div_ceil(WHOLE_CORE);
+
+    let cores = match workflow.cores {
+        Some(requested) => InitialCores { needed: requested, wanted: requested },
+        None if estimate.is_known => InitialCores { needed: most, wanted: most },
+        // The headroom for an uncertain estimate takes at most half of the free cores.
+        None => InitialCores { needed: least, wanted: most.min(free / 2).max(least) },
     };
-    let within = |cores: u32| cores.max(1).min(useful(workflow, slice));
-    (within(needed), within(wanted))
+
+    let useful = useful_cores(&workflow.load, slice);
+    InitialCores {
+        needed: cores.needed.max(1).min(useful),
+        wanted: cores.wanted.max(1).min(useful),
+    }
 }
 
 /// Thousandths of a shared core that a workflow of a small job counts for.
@@ -56,10 +75,16 @@ pub(crate) fn portion(workflow: &Workflow, slice: &Slice) -> u32 {
 
 /// Whether a part may share a core with other jobs. One that requests cores or workers never does.
 pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
-    let all = plan.workflows.iter();
-    let need = all.clone().map(|it| Need::of(it, slice).least).fold(0, u32::saturating_add);
-    let asks = plan.run.cores.or(plan.run.workers).or(all.clone().find_map(|it| it.cores));
-    need <= SMALL_MAX && asks.is_none()
+    let estimate = plan
+        .workflows
+        .iter()
+        .map(|workflow| Need::of(workflow, slice).least)
+        .fold(0, u32::saturating_add);
+    let has_explicit_size = plan.run.cores.is_some()
+        || plan.run.workers.is_some()
+        || plan.workflows.iter().any(|workflow| workflow.cores.is_some());
+
+    estimate <= SMALL_MAX && !has_explicit_size
 }
 
 /// A running attempt whose cores are near their limit.
@@ -78,24 +103,39 @@ pub(crate) struct SaturatedAttempt {
 }
 
 /// The number of dedicated cores to move the load to; `None` if moving costs more than it gains.
-pub(crate) fn cores_after_move(facts: &SaturatedAttempt) -> Option<u32> {
-    let millis = |ms: u32| Duration::from_millis(ms.into());
-    let iteration = millis(facts.strain.iteration_ms?);
-    let is_cheap = match facts.kind {
-        LoadKind::Arrivals => iteration <= facts.graceful_stop,
-        // Its VUs wait for the last iteration to end. Allow at most 5 % of the remaining time.
+pub(crate) fn cores_after_move(attempt: &SaturatedAttempt) -> Option<u32> {
+    let saturated_for = Duration::from_millis(attempt.strain.for_ms.into());
+    let is_lasting = saturated_for >= SATURATED_FOR && attempt.left >= LEFT_MIN;
+    if !is_lasting || !is_cheap_to_move(attempt) {
+        return None;
+    }
+
+    // `demand` is the iterations that were due, in percent of those that started. On shared cores,
+    // this attempt's part in the saturation is unknown, so it gets no headroom.
+    let demand_percent = u64::from(attempt.cores) * u64::from(attempt.strain.demand.max(100));
+    let target_percent = if attempt.shares_cores { 100 } else { BUSY_AFTER };
+    let wanted = u32::try_from(demand_percent.div_ceil(target_percent)).unwrap_or(u32::MAX);
+    let wanted = wanted.min(attempt.cores.saturating_mul(GROWTH_MAX)).min(attempt.useful);
+
+    let move_helps = attempt.shares_cores || wanted > attempt.cores;
+    move_helps.then_some(wanted)
+}
+
+/// Whether the running iterations can finish within the graceful stop, and little load is missed.
+fn is_cheap_to_move(attempt: &SaturatedAttempt) -> bool {
+    let Some(iteration_ms) = attempt.strain.iteration_ms else { return false };
+    let mean_iteration = Duration::from_millis(iteration_ms.into());
+
+    match attempt.kind {
+        LoadKind::Arrivals => mean_iteration <= attempt.graceful_stop,
         LoadKind::Looping => {
-            iteration * 3 <= facts.graceful_stop && (iteration + MOVE_TAKES) * 20 <= facts.left
+            // All VUs wait for the last iteration to end. Allow at most 5 % of the remaining time.
+            let interruption = mean_iteration + MOVE_TAKES;
+            let slow_iteration = mean_iteration * 3;
+            slow_iteration <= attempt.graceful_stop && interruption * 20 <= attempt.left
         }
         LoadKind::Iterations => false,
-    };
-    let is_lasting = millis(facts.strain.for_ms) >= SATURATED_FOR && facts.left >= LEFT_MIN;
-    let demand = u64::from(facts.cores) * u64::from(facts.strain.demand.max(100));
-    // On shared cores, this attempt's share of the strain is unknown.
-    let wanted = demand.div_ceil(if facts.shares_cores { 100 } else { BUSY_AFTER });
-    let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
-    let wanted = wanted.min(facts.cores.saturating_mul(GROWTH_MAX)).min(facts.useful);
-    (is_cheap && is_lasting && (facts.shares_cores || wanted > facts.cores)).then_some(wanted)
+    }
 }
 
 #[cfg(test)]

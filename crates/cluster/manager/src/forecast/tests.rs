@@ -37,7 +37,7 @@ fn of(seconds: u64, after: &[u16]) -> Workflow {
 
 fn simulated(number: u64, plan: &Plan, stages: Vec<Stage>) -> SimulatedPart<'_> {
     static WHOLE: std::sync::LazyLock<Slice> = std::sync::LazyLock::new(Slice::whole);
-    let needs_estimate = stages.iter().all(|stage| *stage == Stage::Waits);
+    let needs_estimate = stages.iter().all(|stage| *stage == Stage::Waiting);
     SimulatedPart {
         part: part(number),
         plan,
@@ -51,7 +51,7 @@ fn simulated(number: u64, plan: &Plan, stages: Vec<Stage>) -> SimulatedPart<'_> 
 }
 
 fn holds(until: u64) -> Stage {
-    Stage::Holds { cores: vec![(NodeId(1), 1)], until: Some(secs(until)) }
+    Stage::Running { cores: vec![(NodeId(1), 1)], until: Some(secs(until)) }
 }
 
 fn times(
@@ -65,7 +65,7 @@ fn times(
 #[test]
 fn dsp_07_a_wait_names_the_job_that_releases_the_cores() {
     let plan = plan(vec![of(30, &[])]);
-    let parts = [(1, holds(20)), (2, Stage::Waits), (3, Stage::Waits)];
+    let parts = [(1, holds(20)), (2, Stage::Waiting), (3, Stage::Waiting)];
     let parts = parts.map(|(number, stage)| simulated(number, &plan, vec![stage]));
 
     let estimates = waits(&[worker(1, 0)], parts.into(), MARGIN);
@@ -79,7 +79,7 @@ fn dsp_07_a_wait_ends_when_the_parts_ahead_release_their_cores() {
     let long = plan(vec![of(100, &[])]);
     let short = plan(vec![of(30, &[])]);
     let running = simulated(1, &long, vec![holds(80)]);
-    let waiting = |number| simulated(number, &short, vec![Stage::Waits]);
+    let waiting = |number| simulated(number, &short, vec![Stage::Waiting]);
 
     let estimates = times(&[worker(1, 0)], vec![running, waiting(2), waiting(3)], MARGIN);
 
@@ -94,8 +94,8 @@ fn dsp_07_a_higher_priority_goes_first_regardless_of_age() {
     urgent.run.priority = Priority::High;
     let parts = vec![
         simulated(1, &long, vec![holds(80)]),
-        simulated(2, &short, vec![Stage::Waits]),
-        simulated(3, &urgent, vec![Stage::Waits]),
+        simulated(2, &short, vec![Stage::Waiting]),
+        simulated(3, &urgent, vec![Stage::Waiting]),
     ];
 
     let estimates = times(&[worker(1, 0)], parts, MARGIN);
@@ -108,8 +108,8 @@ fn dsp_07_the_next_workflow_of_an_older_job_gets_the_cores_first() {
     let chain = plan(vec![of(20, &[]), of(40, &[0])]);
     let short = plan(vec![of(30, &[])]);
     let parts = vec![
-        simulated(1, &chain, vec![holds(30), Stage::Waits]),
-        simulated(2, &short, vec![Stage::Waits]),
+        simulated(1, &chain, vec![holds(30), Stage::Waiting]),
+        simulated(2, &short, vec![Stage::Waiting]),
     ];
 
     let estimates = times(&[worker(1, 0)], parts, MARGIN);
@@ -127,12 +127,12 @@ fn dsp_07_an_unknown_wait_has_no_estimate() {
     let mut impatient = plan(vec![of(30, &[])]);
     impatient.run.deadline = secs(60);
     // It stays paused until it is resumed, or until its deadline of an hour.
-    let paused = Stage::Holds { cores: vec![(NodeId(1), 1)], until: None };
+    let paused = Stage::Running { cores: vec![(NodeId(1), 1)], until: None };
     let parts =
-        vec![simulated(1, &long, vec![paused]), simulated(2, &impatient, vec![Stage::Waits])];
+        vec![simulated(1, &long, vec![paused]), simulated(2, &impatient, vec![Stage::Waiting])];
 
     assert_eq!(times(&[worker(1, 0)], parts, MARGIN), BTreeMap::new(), "it gives up before");
-    let parts = vec![simulated(2, &long, vec![Stage::Waits])];
+    let parts = vec![simulated(2, &long, vec![Stage::Waiting])];
     assert_eq!(times(&[], parts, MARGIN), BTreeMap::new(), "there are no workers");
 }
 
@@ -140,7 +140,7 @@ fn dsp_07_an_unknown_wait_has_no_estimate() {
 fn dsp_07_the_end_of_a_long_queue_gets_a_lower_bound() {
     let short = plan(vec![of(10, &[])]);
     let mut parts = vec![simulated(1, &short, vec![holds(20)])];
-    parts.extend((2..2_000).map(|number| simulated(number, &short, vec![Stage::Waits])));
+    parts.extend((2..2_000).map(|number| simulated(number, &short, vec![Stage::Waiting])));
 
     let estimates = times(&[worker(1, 0)], parts, MARGIN);
 
@@ -161,7 +161,7 @@ proptest! {
         let running = plan(vec![of(100, &[])]);
         let mut parts = vec![simulated(1, &running, vec![holds(60)])];
         let waiting = plans.iter().zip(2..);
-        parts.extend(waiting.map(|(plan, number)| simulated(number, plan, vec![Stage::Waits])));
+        parts.extend(waiting.map(|(plan, number)| simulated(number, plan, vec![Stage::Waiting])));
 
         let estimates = times(&[worker(1, free)], parts, MARGIN);
 
@@ -180,8 +180,9 @@ fn dsp_07_a_thousand_workers_and_a_long_queue_are_simulated_quickly() {
     let mut wide = plan(vec![of(100, &[])]);
     wide.workflows[0].cores = Some(4_000);
     wide.workflows[0].load = Load::ConstantVus { vus: 10_000, duration: secs(10) };
-    let mut parts = vec![simulated(1, &wide, vec![Stage::Holds { cores, until: Some(secs(15)) }])];
-    parts.extend((2..502).map(|number| simulated(number, &wide, vec![Stage::Waits])));
+    let mut parts =
+        vec![simulated(1, &wide, vec![Stage::Running { cores, until: Some(secs(15)) }])];
+    parts.extend((2..502).map(|number| simulated(number, &wide, vec![Stage::Waiting])));
 
     let estimates = times(&workers, parts, MARGIN);
 

@@ -1,7 +1,7 @@
 //! Builds the pool of cores that a review assigns, and records the requests that it cannot satisfy.
 
 use hyperscale_migrate::WorkerRelease;
-use hyperscale_model::{PartId, Time};
+use hyperscale_model::{AttemptId, PartId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::{Lack, is_current};
 
@@ -9,15 +9,19 @@ use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, Holder, SHARED_MAX};
 use crate::placement::Allocation;
 use crate::sizing::Sizing;
-use crate::state::Part;
+use crate::state::{Attempt, Part};
 
-/// A request for cores that the last review could not satisfy.
+/// A core admits no other job once an attempt on it has made no progress for this long.
+const STALLED_AFTER_MS: u32 = 3_000;
+
+/// A part's request for cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CoreDemand {
     pub(crate) part: PartId,
     pub(crate) cores: u32,
     /// Thousandths of a core, if it would share one.
     pub(crate) portion: Option<u32>,
+    /// The reason why the request was not satisfied.
     pub(crate) lack: Lack,
     /// Set if the load is running and only wants more cores.
     pub(crate) is_running: bool,
@@ -38,41 +42,56 @@ impl Allocator {
 }
 
 impl Manager {
+    /// The free and the allocated cores of the datacenter.
     pub(crate) fn core_pool(&self, now: Time) -> CorePool {
         let capabilities = self
-            .roster(now)
-            .filter(|(.., is_lost)| !is_lost)
-            .map(|(worker, _, report, _)| (worker, report.capabilities.clone()))
+            .present_workers(now)
+            .map(|worker| (worker.node, worker.report.capabilities.clone()))
             .collect();
         let mut pool =
             CorePool { candidates: self.candidates(now), capabilities, ..CorePool::default() };
+
         for (id, attempt) in self.state.open_attempts() {
-            let Some(part) = self.state.parts.get(&id.shard.part_id()) else { continue };
-            let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
-            let is_current = report.is_some_and(|report| is_current(&report.software));
-            let holder = Holder {
-                attempt: id,
-                client: part.tenant.client.clone(),
-                portion: attempt.portion,
-                is_idle: is_current && self.is_idle(id, part),
-                is_handing_over: attempt.relieved_at.is_some(),
-            };
-            let (worker, incarnation) = (attempt.worker, attempt.incarnation);
-            let allocation = Allocation {
-                id: attempt.seat,
-                worker,
-                incarnation,
-                cores: attempt.cores,
-                attempts: 0,
-            };
-            let usage = self.usage_of(id);
-            let has_headroom = u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < 3_000;
-            pool.hold(allocation, holder, is_current && has_headroom);
+            self.add_to_pool(&mut pool, id, attempt);
         }
         pool
     }
 
+    fn add_to_pool(&self, pool: &mut CorePool, id: AttemptId, attempt: &Attempt) {
+        let Some(part) = self.state.part_of(id) else { return };
+
+        // Workers of release 0.1.0 can neither release paused cores nor share a core between jobs.
+        let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
+        let is_elastic = report.is_some_and(|report| is_current(&report.software));
+        let usage = self.usage_of(id);
+        let has_headroom =
+            is_elastic && u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < STALLED_AFTER_MS;
+
+        let holder = Holder {
+            attempt: id,
+            client: part.tenant.client.clone(),
+            portion: attempt.portion,
+            is_idle: is_elastic && self.is_idle(id, part),
+            is_handing_over: attempt.relieved_at.is_some(),
+        };
+        let allocation = Allocation {
+            id: attempt.seat,
+            worker: attempt.worker,
+            incarnation: attempt.incarnation,
+            cores: attempt.cores,
+            attempts: 0,
+        };
+        pool.add_holder(allocation, holder, has_headroom);
+    }
+
+    /// The limits and requirements under which a part gets cores.
     pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &'a Plan) -> Claimant<'a> {
+        let mut release_min = self.releases.get(&part.plan).copied().unwrap_or_default();
+        if !part.stocks.is_empty() {
+            // Older workers cannot draw from work pools.
+            release_min = release_min.max(WorkerRelease::Recovery);
+        }
+
         Claimant {
             part: id,
             client: part.tenant.client.as_ref(),
@@ -80,10 +99,7 @@ impl Manager {
             workers_max: plan.run.workers,
             allowance: part.tenant.cores_max,
             needs: &plan.needs,
-            release_min: match self.releases.get(&part.plan).copied().unwrap_or_default() {
-                of_plan if part.stocks.is_empty() => of_plan,
-                of_plan => of_plan.max(WorkerRelease::Recovery),
-            },
+            release_min,
         }
     }
 

@@ -8,28 +8,44 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use hyperscale_model::{AttemptId, PartId, Time};
-use hyperscale_plan::{Load, Need};
-use hyperscale_wire::{AttemptEnd, Lack, Usage};
+use hyperscale_plan::Need;
+use hyperscale_wire::{Lack, Usage};
 
 use super::allocator::{Allocator, CoreDemand};
-use crate::core_pool::{CorePool, HeldAllocation};
-use crate::sizing::{SaturatedAttempt, Sizing, cores_after_move};
-use crate::state::{CloseReason, Part, Shard};
+use crate::core_pool::{Claimant, CorePool, HeldAllocation};
+use crate::placement::total_cores;
+use crate::sizing::{SaturatedAttempt, Sizing, cores_after_move, useful_cores};
+use crate::state::{Part, Shard};
 use crate::{Event, Leadership, Manager};
 
+/// The purpose for which the leader tells an attempt to end early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Move {
     /// The job is paused: the attempt ends, and its load continues once the job resumes.
     Release,
-    /// The load continues on `cores` cores, of which `new` are currently free.
-    Spread { cores: u32, new: u32 },
+    /// The load continues on `cores` cores, of which `added` are currently free.
+    Spread { cores: u32, added: u32 },
 }
 
-/// Whether a shard has released its cores, and no later attempt has started.
-pub(super) fn is_released(shard: &Shard) -> bool {
-    let last = shard.attempts.iter().rfind(|attempt| attempt.started.is_some());
-    let why = last.and_then(|attempt| attempt.closed.as_ref()).map(|closed| &closed.why);
-    why == Some(&CloseReason::Ended(AttemptEnd::Moved)) && shard.split_at.is_none()
+/// A saturated attempt that should get more cores.
+#[derive(Debug, Clone, Copy)]
+struct Growth {
+    attempt: AttemptId,
+    /// The cores that its load should have after the move.
+    wanted: u32,
+    /// The present cores that it keeps: all of them, or none if it shares them.
+    kept: u32,
+}
+
+/// The free cores that the moves of each part will take once their attempts have handed over.
+type PromisedCores = BTreeMap<PartId, u32>;
+
+/// The decisions of one review about running load.
+#[derive(Debug, Default)]
+struct PlannedMoves {
+    moves: Vec<(AttemptId, Move)>,
+    /// Saturated load for which no core is free.
+    unserved: Vec<CoreDemand>,
 }
 
 impl Manager {
@@ -52,175 +68,229 @@ impl Manager {
     /// Whether an attempt is paused, has ended its iterations, and could continue on other cores.
     pub(super) fn is_idle(&self, id: AttemptId, part: &Part) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
-        let planned = || self.plans.get(&part.plan)?.workflow(id.shard.workflow);
+
         self.stays_paused(id.shard.part_id(), part)
             && self.supports_elastic_cores(part)
-            && planned().is_some_and(|it| !matches!(it.load, Load::Once { .. }))
+            && self.can_continue_elsewhere(id)
             && leading
                 .live_attempts
                 .get(&id)
                 .is_some_and(|live| live.is_running && live.usage.vus == 0)
     }
 
+    /// Marks the attempts that should move. Their workers get the order with the next lease grant.
     pub(super) fn plan_moves(&mut self, now: Time, allocator: &mut Allocator) {
-        let Leadership::Leading(leading) = &self.leadership else { return };
-        let is_strained =
-            |id| leading.live_attempts.get(&id).is_some_and(|it| it.usage.strain.is_some());
-        if allocator.unserved.is_empty()
-            && !self.state.open_attempts().any(|(id, _)| is_strained(id))
-        {
+        // Most reviews end here, without the cost of building the pool.
+        let is_saturated = |(id, _)| self.usage_of(id).strain.is_some();
+        if allocator.unserved.is_empty() && !self.state.open_attempts().any(is_saturated) {
             return;
         }
-        let pool = allocator.core_pool(self, now);
-        let (mut moves, unserved) = self.spreads(now, pool);
+
+        // Spreads come first, because paused jobs also release cores for those that found none.
+        let PlannedMoves { mut moves, unserved } =
+            self.plan_spreads(now, allocator.core_pool(self, now));
         allocator.unserved.extend(unserved);
-        let unserved = allocator.unserved.clone();
-        let released = self.releases(allocator.core_pool(self, now), &unserved);
+        let all_unserved = allocator.unserved.clone();
+        let released = self.attempts_to_release(allocator.core_pool(self, now), &all_unserved);
         moves.extend(released.into_iter().map(|id| (id, Move::Release)));
-        for (attempt, how) in moves {
+
+        for (attempt, planned_move) in moves {
             let Leadership::Leading(leading) = &mut self.leadership else { return };
             let Some(live) = leading.live_attempts.get_mut(&attempt) else { continue };
-            live.moving = Some(how);
-            self.emit(match how {
+            live.moving = Some(planned_move);
+            self.emit(match planned_move {
                 Move::Release => Event::CoresReleased { attempt },
                 Move::Spread { cores, .. } => Event::LoadSpreads { attempt, cores },
             });
         }
     }
 
-    /// The moves to free cores, and the requests for more cores that cannot be satisfied.
-    fn spreads(&self, now: Time, pool: &CorePool) -> (Vec<(AttemptId, Move)>, Vec<CoreDemand>) {
-        let (mut moves, mut unserved) = (Vec::new(), Vec::new());
-        // Cores that moves are about to take.
-        let mut promised: BTreeMap<PartId, u32> = BTreeMap::new();
-        for (id, attempt) in self.state.open_attempts() {
-            if let (Some(Move::Spread { new, .. }), None) = (self.move_of(id), attempt.relieved_at)
-            {
-                *promised.entry(id.shard.part_id()).or_default() += new;
-            }
-        }
-        for taken in pool.allocations.values().filter(|taken| pool.is_candidate(&taken.allocation))
-        {
-            let Some((id, wanted, kept)) = self.strained_on(now, taken) else { continue };
-            let part_id = id.shard.part_id();
+    /// Finds more cores for the load of each saturated allocation.
+    fn plan_spreads(&self, now: Time, pool: &CorePool) -> PlannedMoves {
+        let mut planned = PlannedMoves::default();
+        let mut promised = self.promised_cores();
+
+        for held in pool.allocations.values().filter(|held| pool.is_candidate(&held.allocation)) {
+            let Some(growth) = self.growth_on(now, held) else { continue };
+            let part_id = growth.attempt.shard.part_id();
             let Some(part) = self.state.parts.get(&part_id) else { continue };
             let Some(plan) = self.plans.get(&part.plan) else { continue };
+
             let claimant = self.claimant(part_id, part, plan);
-            let of_client = promised.iter().filter(|(other, _)| {
-                self.state.parts.get(other).is_some_and(|it| it.tenant.client == part.tenant.client)
-            });
-            let own = promised.get(&part_id).copied().unwrap_or(0);
-            let allowed =
-                pool.allowance(claimant).saturating_sub(of_client.map(|(_, it)| it).sum());
-            let room = pool.cores_allowed(claimant).saturating_sub(own).min(allowed);
-            let wanted = (wanted - kept).min(room).min(self.room_of_workflow(id, own, kept));
-            let all: u32 = promised.values().sum();
-            let offered = match pool.free() > all && wanted > 0 {
-                true => {
-                    pool.offer(claimant, wanted.saturating_add(all)).iter().map(|it| it.free).sum()
-                }
-                false => 0u32,
-            };
-            let new = offered.saturating_sub(all).min(wanted);
-            if new > 0 {
-                *promised.entry(part_id).or_default() += new;
-                moves.push((id, Move::Spread { cores: kept + new, new }));
+            let allowed = self.growth_allowed(pool, claimant, growth, &promised);
+            let wanted = (growth.wanted - growth.kept).min(allowed);
+            let added = unpromised_cores(pool, claimant, wanted, &promised);
+
+            if added > 0 {
+                *promised.entry(part_id).or_default() += added;
+                let spread = Move::Spread { cores: growth.kept + added, added };
+                planned.moves.push((growth.attempt, spread));
             } else if wanted > 0 && plan.run.workers.is_none() {
-                let (part, lack) = (part_id, Lack::Cores);
-                unserved.push(CoreDemand {
-                    part,
+                // A job with a fixed number of workers could not use the cores of further ones.
+                planned.unserved.push(CoreDemand {
+                    part: part_id,
                     cores: wanted,
                     portion: None,
-                    lack,
+                    lack: Lack::Cores,
                     is_running: true,
                 });
             }
         }
-        (moves, unserved)
+        planned
     }
 
-    /// The additional cores that its workflow's core limit allows an attempt that keeps `kept`
-    /// cores.
-    fn room_of_workflow(&self, id: AttemptId, promised: u32, kept: u32) -> u32 {
-        let room = || {
-            let part = self.state.parts.get(&id.shard.part_id())?;
-            let max = self.plans.get(&part.plan)?.workflow(id.shard.workflow)?.cores?;
-            let shards = &part.workflows.get(usize::from(id.shard.workflow.0))?.shards;
-            let held: u32 = shards.iter().filter_map(|shard| Some(shard.open()?.1.cores)).sum();
-            Some((max + self.state.attempt(id)?.cores).saturating_sub(held + kept + promised))
-        };
-        room().unwrap_or(u32::MAX)
+    /// The cores for the spreads of earlier reviews whose successors are not placed yet.
+    fn promised_cores(&self) -> PromisedCores {
+        let mut promised = PromisedCores::new();
+        for (id, attempt) in self.state.open_attempts() {
+            if let Some(Move::Spread { added, .. }) = self.move_of(id)
+                && attempt.relieved_at.is_none()
+            {
+                *promised.entry(id.shard.part_id()).or_default() += added;
+            }
+        }
+        promised
     }
 
-    /// The attempt that should move off an allocation or grow beyond it, with the cores that it
-    /// wants and those that it keeps. Only one moves at a time, the likeliest cause of the strain
-    /// first.
-    fn strained_on(&self, now: Time, taken: &HeldAllocation) -> Option<(AttemptId, u32, u32)> {
-        let is_changing = |id: AttemptId| {
+    /// The cores that an attempt may add within the limits of its client, job, and workflow.
+    fn growth_allowed(
+        &self,
+        pool: &CorePool,
+        claimant: Claimant<'_>,
+        growth: Growth,
+        promised: &PromisedCores,
+    ) -> u32 {
+        let promised_to_part = promised.get(&claimant.part).copied().unwrap_or(0);
+        let mut promised_to_client = 0;
+        for (id, cores) in promised {
+            let part = self.state.parts.get(id);
+            if part.is_some_and(|part| part.tenant.client.as_ref() == claimant.client) {
+                promised_to_client += cores;
+            }
+        }
+
+        let by_client = pool.allowance(claimant).saturating_sub(promised_to_client);
+        let by_job = pool.cores_allowed(claimant).saturating_sub(promised_to_part);
+        let by_workflow = self.growth_allowed_by_workflow(growth, promised_to_part);
+        by_client.min(by_job).min(by_workflow.unwrap_or(u32::MAX))
+    }
+
+    /// The cores that an attempt may add within its workflow's limit; `None` without a limit.
+    fn growth_allowed_by_workflow(&self, growth: Growth, promised: u32) -> Option<u32> {
+        let id = growth.attempt;
+        let limit = self.planned_workflow(id)?.cores?;
+        let shards = &self.state.part_of(id)?.workflow(id.shard.workflow)?.shards;
+        let held: u32 = shards.iter().filter_map(Shard::open).map(|(_, open)| open.cores).sum();
+
+        // `held` includes the attempt's own cores, of which only the kept ones count afterwards.
+        let own = self.state.attempt(id)?.cores;
+        Some((limit + own).saturating_sub(held + growth.kept + promised))
+    }
+
+    /// The attempt that should move off a saturated allocation, or grow beyond it.
+    fn growth_on(&self, now: Time, held: &HeldAllocation) -> Option<Growth> {
+        // Only one attempt moves at a time, because that may be enough for the others.
+        let attempts = held.holders.iter().map(|holder| holder.attempt);
+        let is_changing = attempts.clone().any(|id| {
             self.move_of(id).is_some()
-                || self.state.attempt(id).is_none_or(|it| it.relieved_at.is_some())
-        };
-        if taken.holders.iter().any(|holder| is_changing(holder.attempt)) {
+                || self.state.attempt(id).is_none_or(|attempt| attempt.relieved_at.is_some())
+        });
+        if is_changing {
             return None;
         }
-        let shares_cores = taken.holders.iter().filter(|holder| !holder.is_idle).count() > 1;
-        let wishes = taken.holders.iter().filter_map(|holder| {
-            let (id, usage) = (holder.attempt, self.usage_of(holder.attempt));
-            let strain = usage.strain?;
-            let part = self.state.parts.get(&id.shard.part_id())?;
-            let plan = self.plans.get(&part.plan)?;
-            let (planned, slice) =
-                (plan.workflow(id.shard.workflow)?, &self.state.shard(id.shard)?.slice);
-            let started = part.workflows.get(usize::from(id.shard.workflow.0))?.started?;
-            let elapsed = self.elapsed(now, id.shard.part_id())?;
-            let is_free = self.sizing(part) == Sizing::Need
-                && part.stop.is_none()
-                && !part.steering.is_paused
-                && slice.split_evenly(2).iter().all(|half| half.within(&part.rows).is_valid());
-            let cores = cores_after_move(&SaturatedAttempt {
-                strain,
-                kind: planned.load.kind(),
-                cores: taken.allocation.cores,
-                useful: u32::try_from(planned.load.cores_max(slice)).unwrap_or(u32::MAX),
-                shares_cores,
-                left: planned
-                    .load
-                    .duration()
-                    .saturating_sub(part.pauses.load_time(started, elapsed)),
-                graceful_stop: planned.graceful_stop,
-            });
-            let rank = (Need::of(planned, slice).is_known, Reverse(usage.requests), id);
-            Some((rank, cores.filter(|_| is_free)?))
-        });
-        let ((.., id), cores) = wishes.min()?;
-        Some((id, cores, if shares_cores { 0 } else { taken.allocation.cores }))
+
+        // The likeliest cause of the saturation is a load whose need for cores could not be
+        // estimated, and then the one with the most requests.
+        let growths = attempts.filter_map(|id| self.growth_of(now, id, held));
+        growths.min_by_key(|&Growth { attempt, .. }| {
+            (self.has_reliable_estimate(attempt), Reverse(self.usage_of(attempt).requests), attempt)
+        })
+    }
+
+    fn has_reliable_estimate(&self, id: AttemptId) -> bool {
+        let Some(planned) = self.planned_workflow(id) else { return false };
+        self.state.shard(id.shard).is_some_and(|shard| Need::of(planned, &shard.slice).is_known)
+    }
+
+    /// The cores that an attempt should move to, if it is saturated and a move is worthwhile.
+    fn growth_of(&self, now: Time, id: AttemptId, held: &HeldAllocation) -> Option<Growth> {
+        let saturation = self.usage_of(id).strain?;
+        let part = self.state.part_of(id)?;
+        let planned = self.planned_workflow(id)?;
+        let slice = &self.state.shard(id.shard)?.slice;
+
+        let may_grow =
+            self.sizing(part) == Sizing::Need && part.stop.is_none() && !part.steering.is_paused;
+        let can_be_split =
+            || slice.split_evenly(2).iter().all(|half| half.within(&part.rows).is_valid());
+        if !may_grow || !can_be_split() {
+            return None;
+        }
+
+        let started = part.workflow(id.shard.workflow)?.started?;
+        let load_time = part.pauses.load_time(started, self.elapsed(now, id.shard.part_id())?);
+        let shares_cores = held.holders.iter().filter(|holder| !holder.is_idle).count() > 1;
+        let wanted = cores_after_move(&SaturatedAttempt {
+            strain: saturation,
+            kind: planned.load.kind(),
+            cores: held.allocation.cores,
+            useful: useful_cores(&planned.load, slice),
+            shares_cores,
+            left: planned.load.duration().saturating_sub(load_time),
+            graceful_stop: planned.graceful_stop,
+        })?;
+
+        let kept = if shares_cores { 0 } else { held.allocation.cores };
+        Some(Growth { attempt: id, wanted, kept })
     }
 
     /// The paused attempts that must release their cores for the unmet demand, and no more.
-    fn releases(&self, pool: &CorePool, unserved: &[CoreDemand]) -> Vec<AttemptId> {
-        let idle = pool
-            .allocations
-            .values()
-            .filter(|it| it.is_idle() && pool.is_candidate(&it.allocation));
-        let is_leaving = |taken: &&HeldAllocation| {
-            taken.holders.iter().any(|it| self.move_of(it.attempt).is_some())
-        };
-        let (leaving, staying): (Vec<&HeldAllocation>, Vec<&HeldAllocation>) =
-            idle.partition(is_leaving);
-        let lacking = |lack| unserved.iter().filter(move |it| it.lack == lack);
-        let wanted = lacking(Lack::Cores).map(|it| it.cores).fold(0, u32::saturating_add);
-        let mut coming = pool.free() + leaving.iter().map(|it| it.allocation.cores).sum::<u32>();
-        let helps_client = |taken: &HeldAllocation| {
-            let parts = lacking(Lack::Allowance).filter_map(|it| self.state.parts.get(&it.part));
-            parts.into_iter().any(|part| taken.has_client(part.tenant.client.as_ref()))
-        };
+    fn attempts_to_release(&self, pool: &CorePool, unserved: &[CoreDemand]) -> Vec<AttemptId> {
+        let mut cores_wanted: u32 = 0;
+        let mut limited_parts = Vec::new();
+        for demand in unserved {
+            if demand.lack == Lack::Cores {
+                cores_wanted = cores_wanted.saturating_add(demand.cores);
+            } else if demand.lack == Lack::Allowance {
+                limited_parts.extend(self.state.parts.get(&demand.part));
+            }
+        }
+        let lacks_workers = unserved.iter().any(|demand| demand.lack == Lack::Workers);
+
+        // Cores that earlier reviews have released count as free already.
+        let (releasing, remaining): (Vec<_>, Vec<_>) = pool.reclaimable().partition(|held| {
+            held.holders.iter().any(|holder| self.move_of(holder.attempt).is_some())
+        });
+        let mut soon_free =
+            pool.free() + releasing.iter().map(|held| held.allocation.cores).sum::<u32>();
+
+        // A job at its client's limit gains only from the cores of that client. A job that lacks
+        // workers may gain from any cores.
         let mut released = Vec::new();
-        for taken in staying {
-            if coming < wanted || helps_client(taken) || lacking(Lack::Workers).next().is_some() {
-                coming += taken.allocation.cores;
-                released.extend(taken.holders.iter().map(|holder| holder.attempt));
+        for held in remaining {
+            let helps_client =
+                limited_parts.iter().any(|part| held.has_client(part.tenant.client.as_ref()));
+            if soon_free < cores_wanted || helps_client || lacks_workers {
+                soon_free += held.allocation.cores;
+                released.extend(held.holders.iter().map(|holder| holder.attempt));
             }
         }
         released
     }
+}
+
+/// How many of `wanted` cores a part can get, even if all other moves take theirs first.
+fn unpromised_cores(
+    pool: &CorePool,
+    claimant: Claimant<'_>,
+    wanted: u32,
+    promised: &PromisedCores,
+) -> u32 {
+    let promised: u32 = promised.values().sum();
+    if wanted == 0 || pool.free() <= promised {
+        return 0;
+    }
+
+    let selected = pool.select_cores(claimant, wanted.saturating_add(promised));
+    total_cores(&selected).saturating_sub(promised).min(wanted)
 }

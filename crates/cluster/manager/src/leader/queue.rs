@@ -1,90 +1,165 @@
 //! Gives cores to workflows that could start: by priority, then fairly among clients, then by age.
+//!
+//! The queue is not stored. Each review builds it from the committed state, and gives every ready
+//! part one turn. A part that gets no cores does not block the parts behind it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use hyperscale_model::{ClientId, Time, WorkflowIndex};
+use hyperscale_model::{ClientId, Time};
+use hyperscale_plan::Priority;
 use hyperscale_wire::Lack;
 
-use super::allocator::Allocator;
+use super::allocator::{Allocator, CoreDemand};
 use super::part_placement::ReadyPart;
 use super::workflow_view::WorkflowView;
+use crate::core_pool::CorePool;
 use crate::placement::has_work;
+use crate::sizing::WHOLE_CORE;
 use crate::{Leadership, Manager};
 
 impl Manager {
-    fn ready_parts(&self, now: Time) -> Vec<ReadyPart<'_>> {
-        let live = self.state.parts.iter().filter(|(_, part)| part.ended.is_none());
-        let ready = live.filter_map(|(&id, part)| {
-            let (plan, elapsed) = (self.plans.get(&part.plan)?, self.elapsed(now, id)?);
-            let clock = &part.clock(plan);
-            let all = part.workflows.iter().zip(&plan.workflows).zip((0..).map(WorkflowIndex));
-            let ready = all.filter_map(|((workflow, planned), index)| {
-                let subject = WorkflowView { part_id: id, part, index, workflow, planned, elapsed };
-                let is_waiting = workflow.shards.is_empty() && workflow.ended.is_none();
-                let is_ready = is_waiting && subject.stop().is_none() && subject.is_ready(clock);
-                (is_ready && has_work(&planned.load, &part.slice)).then_some((index, planned))
-            });
-            let workflows: Vec<_> = ready.collect();
-            (!workflows.is_empty()).then_some(ReadyPart { id, part, plan, workflows })
-        });
-        ready.collect()
-    }
-
-    /// Places ready workflows. At equal priority, the client that holds the fewest cores goes
-    /// first, and then the one that was served least recently.
+    /// Proposes placements for ready workflows, and records the requests that must wait.
     pub(super) fn place_ready(&mut self, now: Time, allocator: &mut Allocator) {
         let Leadership::Leading(leading) = &self.leadership else { return };
-        let mut ready = self.ready_parts(now);
-        if ready.is_empty() {
+        let ready_parts = self.ready_parts(now);
+        if ready_parts.is_empty() {
             return;
         }
-        let urgency =
-            |it: &ReadyPart<'_>| (it.part.steering.is_paused, Reverse(it.plan.run.priority));
-        ready.sort_by_key(|it| (urgency(it), it.id));
-        let mut rivals = u32::try_from(ready.len()).unwrap_or(u32::MAX);
-        let mut queues: BTreeMap<Option<ClientId>, (u64, VecDeque<ReadyPart<'_>>)> =
-            BTreeMap::new();
-        for it in ready {
-            queues.entry(it.part.tenant.client.clone()).or_default().1.push_back(it);
-        }
-        for taken in allocator.core_pool(self, now).allocations.values() {
-            for holder in taken.holders.iter().filter(|holder| !holder.is_idle) {
-                if let Some((held, _)) = queues.get_mut(&holder.client) {
-                    *held += u64::from(holder.portion.unwrap_or(taken.allocation.cores * 1_000));
-                }
-            }
-        }
-        let (mut entries, mut served) = (Vec::new(), Vec::new());
-        loop {
-            let heads = queues.iter_mut().filter_map(|(client, (held, queue))| {
-                let (head, turn) =
-                    (queue.front()?, client.as_ref().and_then(|it| leading.served.get(it)));
-                Some(((urgency(head), *held, turn, head.id), held, queue))
-            });
-            let Some((_, held, queue)) = heads.min_by_key(|(rank, ..)| *rank) else { break };
-            let Some(next) = queue.pop_front() else { break };
-            let mut demand = self.core_demand(&next);
-            *held += u64::from(demand.portion.unwrap_or(demand.cores.saturating_mul(1_000)));
-            rivals -= 1;
-            match self.place_part(allocator.core_pool(self, now), &next, &demand, rivals) {
+
+        let mut parts_behind = u32::try_from(ready_parts.len()).unwrap_or(u32::MAX);
+        let mut queue =
+            FairQueue::new(ready_parts, allocator.core_pool(self, now), &leading.served);
+        let mut entries = Vec::new();
+        let mut served_clients = Vec::new();
+
+        while let Some(client) = queue.next_client()
+            && let Some(ready) = client.parts.pop_front()
+        {
+            // The demand counts even if it is not met, so that waiting clients alternate too.
+            let demand = self.core_demand(&ready);
+            client.add_usage(demand.cores, demand.portion);
+            parts_behind -= 1;
+
+            let pool = allocator.core_pool(self, now);
+            match self.place_part(pool, &ready, &demand, parts_behind) {
                 Ok(placed) => {
-                    entries.extend(self.placements(&next, placed));
-                    served.extend(next.part.tenant.client.clone());
+                    entries.extend(self.placement_entries(&ready, placed));
+                    served_clients.extend(ready.part.tenant.client.clone());
                 }
-                Err(_) if next.part.steering.is_paused => {}
+                // A paused part takes cores that are left over, but does not ask for more.
+                Err(_) if ready.part.steering.is_paused => {}
                 Err(lack) => {
+                    // Otherwise, a stream of small jobs could keep every core partly in use.
                     if lack == Lack::Cores && demand.portion.is_none() {
-                        allocator.core_pool(self, now).close_shared_core();
+                        pool.close_shared_core();
                     }
-                    demand.lack = lack;
-                    allocator.unserved.push(demand);
+                    allocator.unserved.push(CoreDemand { lack, ..demand });
                 }
             }
         }
+
         if let Leadership::Leading(leading) = &mut self.leadership {
-            served.into_iter().for_each(|client| leading.note_served(client));
+            for client in served_clients {
+                leading.note_served(client);
+            }
         }
-        entries.into_iter().for_each(|entry| self.propose(entry));
+        self.propose_all(entries);
+    }
+
+    /// The parts that have workflows which lack only cores.
+    fn ready_parts(&self, now: Time) -> Vec<ReadyPart<'_>> {
+        let mut ready = Vec::new();
+        for (&id, part) in self.state.parts.iter().filter(|(_, part)| part.ended.is_none()) {
+            let Some(plan) = self.plans.get(&part.plan) else { continue };
+            let Some(elapsed) = self.elapsed(now, id) else { continue };
+            let clock = part.clock(plan);
+
+            let workflows: Vec<_> = WorkflowView::all(id, part, plan, elapsed)
+                .filter(|view| {
+                    view.awaits_cores(&clock) && has_work(&view.planned.load, &part.slice)
+                })
+                .collect();
+            if !workflows.is_empty() {
+                ready.push(ReadyPart { id, part, plan, workflows });
+            }
+        }
+        ready
+    }
+}
+
+/// The ready parts of one review, with a queue for each client.
+struct FairQueue<'a> {
+    clients: BTreeMap<Option<ClientId>, ClientQueue<'a>>,
+}
+
+#[derive(Default)]
+struct ClientQueue<'a> {
+    /// Ordered by urgency, and then by age.
+    parts: VecDeque<ReadyPart<'a>>,
+    /// Thousandths of cores that the client holds, or has asked for in this review.
+    usage: u64,
+    /// Higher for clients that were given cores more recently.
+    last_served: Option<u64>,
+}
+
+/// The part with the lowest value goes first. Fields are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Urgency {
+    is_paused: bool,
+    priority: Reverse<Priority>,
+}
+
+impl Urgency {
+    fn of(ready: &ReadyPart<'_>) -> Self {
+        Self {
+            is_paused: ready.part.steering.is_paused,
+            priority: Reverse(ready.plan.run.priority),
+        }
+    }
+}
+
+impl<'a> FairQueue<'a> {
+    fn new(
+        mut parts: Vec<ReadyPart<'a>>,
+        pool: &CorePool,
+        served: &BTreeMap<ClientId, u64>,
+    ) -> Self {
+        // IDs increase with time, so they order the parts by age.
+        parts.sort_by_key(|ready| (Urgency::of(ready), ready.id));
+
+        let mut clients: BTreeMap<_, ClientQueue<'a>> = BTreeMap::new();
+        for ready in parts {
+            let client = &ready.part.tenant.client;
+            let queue = clients.entry(client.clone()).or_default();
+            queue.last_served = client.as_ref().and_then(|client| served.get(client)).copied();
+            queue.parts.push_back(ready);
+        }
+
+        for held in pool.allocations.values() {
+            for holder in held.holders.iter().filter(|holder| !holder.is_idle) {
+                if let Some(queue) = clients.get_mut(&holder.client) {
+                    queue.add_usage(held.allocation.cores, holder.portion);
+                }
+            }
+        }
+        Self { clients }
+    }
+
+    /// The client whose first part has the next turn. At equal urgency, the client that uses the
+    /// fewest cores goes first, and then the one that was served least recently.
+    fn next_client(&mut self) -> Option<&mut ClientQueue<'a>> {
+        let waiting = self.clients.values_mut().filter(|client| !client.parts.is_empty());
+        waiting.min_by_key(|client| {
+            let first = client.parts.front();
+            first.map(|first| (Urgency::of(first), client.usage, client.last_served, first.id))
+        })
+    }
+}
+
+impl ClientQueue<'_> {
+    /// Counts a portion of a shared core if there is one, and otherwise whole cores.
+    fn add_usage(&mut self, cores: u32, portion: Option<u32>) {
+        self.usage += u64::from(portion.unwrap_or(cores.saturating_mul(WHOLE_CORE)));
     }
 }

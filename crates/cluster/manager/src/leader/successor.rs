@@ -1,200 +1,245 @@
 //! Finds the cores on which a shard continues after its attempt was lost, refused, or handed over.
+//!
+//! Usually the shard gets one new attempt. If its load spreads to more cores, and those form
+//! several allocations, it is split into one new shard for each.
 
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, AttemptNumber, NodeId, ShardIndex, Time};
-use hyperscale_plan::Plan;
-use hyperscale_wire::{Lack, LoadCause};
+use hyperscale_wire::LoadCause;
 
 use super::allocator::{Allocator, CoreDemand};
 use super::moves::Move;
-use super::part_placement::place_small;
 use super::workflow_view::WorkflowView;
 use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, HeldAllocation};
-use crate::placement::{Allocation, choose};
-use crate::state::{Attempt, Entry, Placement, Shard, shard_id};
+use crate::placement::choose;
+use crate::state::{Attempt, Entry, Placement, Shard};
 
 /// A shard that needs its next attempt.
-#[derive(Clone, Copy)]
-struct Orphan<'a> {
+struct InterruptedShard<'a> {
+    view: WorkflowView<'a>,
     shard: &'a Shard,
     last_id: AttemptId,
+    /// The newest attempt. It is still open if it is handing over.
     last: &'a Attempt,
     claimant: Claimant<'a>,
 }
 
-impl Orphan<'_> {
-    fn has_failed(&self, worker: NodeId) -> bool {
-        let cause = |attempt: &Attempt| attempt.closed.as_ref()?.why.gap_cause();
-        let failed = self.shard.attempts.iter().filter(|it| cause(it) != Some(LoadCause::Moved));
-        failed.into_iter().any(|attempt| attempt.worker == worker)
-    }
-}
-
 impl Manager {
-    /// The next attempt of a shard, or the shards that it is split into, if there are cores.
+    /// Reserves cores for a shard, and returns the entry that continues it there. If there are no
+    /// cores, records the shard's demand instead.
+    ///
+    /// `takes_over_at` is the load time at which the last attempt hands over, if it is still open.
     pub(super) fn place_successor(
         &self,
-        (now, allocator): (Time, &mut Allocator),
-        subject: &WorkflowView<'_>,
-        plan: &Plan,
-        (index, shard): (ShardIndex, &Shard),
+        now: Time,
+        allocator: &mut Allocator,
+        view: &WorkflowView<'_>,
+        index: ShardIndex,
         takes_over_at: Option<Duration>,
     ) -> Option<Entry> {
-        let (part, last) = (subject.part_id, shard.attempts.last()?);
-        let number = u32::try_from(shard.attempts.len()).ok()?;
-        let id = shard_id(part, subject.index, index);
-        let last_id = AttemptId { shard: id, number: AttemptNumber(number) };
-        let orphan =
-            Orphan { shard, last_id, last, claimant: self.claimant(part, subject.part, plan) };
-        let started = subject.workflow.started.unwrap_or(subject.elapsed);
-        let load_time = |at| subject.part.pauses.load_time(started, at);
-        let at = takes_over_at.unwrap_or(load_time(subject.elapsed + self.config.start_margin));
-        let at = at.max(shard.load_sent());
+        let WorkflowView { part_id, part, plan, .. } = *view;
+        let interrupted = InterruptedShard::new(*view, index, self.claimant(part_id, part, plan))?;
+        let InterruptedShard { shard, last_id, last, claimant, .. } = interrupted;
+
+        let earliest = interrupted.load_time_in(self.config.start_margin);
+        let continues_at = takes_over_at.unwrap_or(earliest).max(shard.load_sent());
         let pool = allocator.core_pool(self, now);
-        let may_split = !subject.part.steering.is_paused && at < subject.planned.load.duration();
-        let mut into = if may_split { self.spread(pool, subject, orphan) } else { Vec::new() };
-        if into.is_empty() {
-            let Some(placement) = replace(pool, subject, orphan) else {
-                let lack = if pool.allowance(orphan.claimant) == 0 {
-                    Lack::Allowance
-                } else {
-                    Lack::Cores
-                };
-                let (cores, portion, is_running) =
-                    (last.cores, last.portion, takes_over_at.is_some());
-                allocator.unserved.push(CoreDemand { part, cores, portion, lack, is_running });
-                return None;
-            };
-            into.push(placement);
-        }
+        let Some(mut placements) =
+            interrupted.find_cores(pool, self.move_of(last_id), continues_at)
+        else {
+            let lack = pool.shortage_for(claimant);
+            allocator.unserved.push(CoreDemand {
+                part: part_id,
+                cores: last.cores,
+                portion: last.portion,
+                lack,
+                is_running: takes_over_at.is_some(),
+            });
+            return None;
+        };
+
         pool.mark_handing_over(last.seat, last_id);
-        for placement in &mut into {
-            *placement = pool.with_portion(part, placement.clone());
-            let (from, at) = (shard.rows_end_of(&placement.slice), load_time(subject.elapsed));
-            placement.rows = self.first_lease_size(
-                (subject.part, plan),
-                (subject.index, &placement.slice),
-                from,
-                at,
-            );
+        let load_time = interrupted.load_time_in(Duration::ZERO);
+        for placement in &mut placements {
+            pool.fill_in_portion(part_id, placement);
+            let slice = &placement.slice;
+            let rows_from = shard.rows_end_of(slice);
+            placement.rows =
+                self.first_lease_size(part, plan, view.index, slice, rows_from, load_time);
             placement.worker_name = self.worker_name(placement.worker);
         }
-        if let [placement] = &into[..] {
-            let attempt = AttemptId { shard: id, number: AttemptNumber(number + 1) };
-            pool.reserve(orphan.claimant, attempt, placement);
-            return Some(Entry::AttemptOpened {
-                attempt,
-                placement: placement.clone(),
-                takes_over_at,
-            });
+
+        if let [placement] = placements.as_slice() {
+            let attempt = view.attempt_id(index, AttemptNumber(last_id.number.0 + 1));
+            pool.reserve(claimant, attempt, placement);
+            Some(Entry::AttemptOpened { attempt, placement: placement.clone(), takes_over_at })
+        } else {
+            let first_index = next_shard_index(pool, view)?;
+            pool.reserve_shards(claimant, view.index, first_index, &placements);
+            Some(Entry::ShardSplit { after: last_id, at: continues_at, into: placements })
         }
-        // Other splits of this review precede it in the ledger.
-        let of_workflow =
-            |id: &AttemptId| (id.shard.part_id(), id.shard.workflow) == (part, subject.index);
-        let held = pool.allocations.values().flat_map(|taken| &taken.holders).map(|it| it.attempt);
-        let next = held.filter(of_workflow).map(|id| usize::from(id.shard.shard.0) + 1).max();
-        let first = u16::try_from(subject.workflow.shards.len().max(next.unwrap_or(0))).ok()?;
-        for (placement, number) in into.iter().zip(first..=u16::MAX) {
-            let shard = shard_id(part, subject.index, ShardIndex(number));
-            pool.reserve(orphan.claimant, AttemptId { shard, number: AttemptNumber(1) }, placement);
-        }
-        Some(Entry::ShardSplit { after: last_id, at, into })
+    }
+}
+
+impl<'a> InterruptedShard<'a> {
+    fn new(view: WorkflowView<'a>, index: ShardIndex, claimant: Claimant<'a>) -> Option<Self> {
+        let shard = view.workflow.shards.get(usize::from(index.0))?;
+        let (number, last) = shard.numbered_attempts().last()?;
+        Some(Self { view, shard, last_id: view.attempt_id(index, number), last, claimant })
     }
 
-    /// Placements for a load that spreads, with its slice split by cores; empty if no core is free.
-    fn spread(
+    /// The workflow's load time at `delay` from now.
+    fn load_time_in(&self, delay: Duration) -> Duration {
+        let started = self.view.workflow.started.unwrap_or(self.view.elapsed);
+        self.view.part.pauses.load_time(started, self.view.elapsed + delay)
+    }
+
+    /// One or more placements for the rest of the shard's load; `None` if it must wait.
+    fn find_cores(
         &self,
         pool: &CorePool,
-        subject: &WorkflowView<'_>,
-        orphan: Orphan<'_>,
-    ) -> Vec<Placement> {
-        let Some(Move::Spread { cores, new }) = self.move_of(orphan.last_id) else {
-            return Vec::new();
-        };
-        // An attempt that still finishes its iterations shares its cores with the next one.
-        let is_kept = new < cores && orphan.last.closed.is_none();
-        let kept = pool
-            .allocations
-            .get(&orphan.last.seat)
-            .filter(|_| is_kept)
-            .map(|taken| taken.allocation);
-        let wanted = if kept.is_some() { new } else { cores };
-        let offered = pool.offer(orphan.claimant, wanted.min(pool.cores_allowed(orphan.claimant)));
-        if offered.is_empty()
-            || subject.workflow.shards.len() + offered.len() >= usize::from(u16::MAX)
+        planned_move: Option<Move>,
+        continues_at: Duration,
+    ) -> Option<Vec<Placement>> {
+        if let Some(Move::Spread { cores, added }) = planned_move
+            && !self.view.part.steering.is_paused
+            && continues_at < self.view.planned.load.duration()
+            && let Some(placements) = self.spread(pool, cores, added)
         {
-            return Vec::new();
+            return Some(placements);
         }
-        let slice = &orphan.shard.slice;
-        let kept = kept.map(|allocation| allocation.placement(slice.clone()));
-        let mut into: Vec<Placement> =
-            kept.into_iter().chain(offered.iter().map(|it| it.placement(slice.clone()))).collect();
-        let weights: Vec<u32> = into.iter().map(|placement| placement.cores).collect();
-        into.iter_mut().zip(slice.split(&weights)).for_each(|(it, slice)| it.slice = slice);
-        into
+
+        Some(vec![self.replacement(pool)?])
+    }
+
+    /// Placements on up to `cores` cores, of which `added` are new; `None` if no core is free.
+    fn spread(&self, pool: &CorePool, cores: u32, added: u32) -> Option<Vec<Placement>> {
+        // An attempt that still finishes its iterations shares its cores with the next one. The
+        // cores of a closed attempt are free, and must be selected again.
+        let keeps_cores = added < cores && self.last.closed.is_none();
+        let kept = if keeps_cores { pool.allocations.get(&self.last.seat) } else { None };
+        let wanted = if kept.is_some() { added } else { cores };
+
+        let selected =
+            pool.select_cores(self.claimant, wanted.min(pool.cores_allowed(self.claimant)));
+        let exceeds_shard_indexes =
+            self.view.workflow.shards.len() + selected.len() >= usize::from(u16::MAX);
+        if selected.is_empty() || exceeds_shard_indexes {
+            return None;
+        }
+
+        let slice = &self.shard.slice;
+        let mut placements = Vec::new();
+        placements.extend(kept.map(|held| held.allocation.placement(slice.clone())));
+        placements.extend(selected.iter().map(|candidate| candidate.placement(slice.clone())));
+
+        // Divide the load in proportion to the cores.
+        let weights: Vec<u32> = placements.iter().map(|placement| placement.cores).collect();
+        for (placement, own_slice) in placements.iter_mut().zip(slice.split(&weights)) {
+            placement.slice = own_slice;
+        }
+        Some(placements)
+    }
+
+    /// A placement of the whole shard on one worker.
+    fn replacement(&self, pool: &CorePool) -> Option<Placement> {
+        // After a hang, the shard may block a shared core again. After a refusal, which has no gap
+        // cause, the worker of that core may refuse it again.
+        let avoids_sharing = self.last.closed.as_ref().is_some_and(|closed| {
+            matches!(
+                closed.why.gap_cause(),
+                None | Some(LoadCause::CoreLost | LoadCause::NoProgress)
+            )
+        });
+        let placement = if avoids_sharing {
+            self.on_free_cores(pool).or_else(|| self.as_small_load(pool))
+        } else {
+            self.as_small_load(pool).or_else(|| self.on_free_cores(pool))
+        };
+
+        // No core is free, and none may be until the load ends, so share the cores of the same job.
+        placement.or_else(|| self.on_cores_of_part(pool))
+    }
+
+    /// A placement on up to as many free cores as the last attempt had.
+    fn on_free_cores(&self, pool: &CorePool) -> Option<Placement> {
+        // The cores of an attempt that hands over are about to be free, so they do not count
+        // against the limits of the job and the client.
+        let is_sole_holder =
+            pool.allocations.get(&self.last.seat).is_some_and(|held| held.holders.len() == 1);
+        let soon_free =
+            if self.last.closed.is_none() && is_sole_holder { self.last.cores } else { 0 };
+        let cores =
+            self.last.cores.min(pool.cores_allowed(self.claimant).saturating_add(soon_free));
+        if cores == 0 {
+            return None;
+        }
+
+        let workers = pool.eligible_workers(self.claimant);
+        let chosen = choose(&workers, cores, |worker| self.has_failed_on(worker))?;
+        Some(chosen.placement(self.shard.slice.clone()))
+    }
+
+    /// A placement on a core that other jobs may share, if the last attempt had such a core.
+    fn as_small_load(&self, pool: &CorePool) -> Option<Placement> {
+        match self.last.portion {
+            Some(_) => pool.place_small(self.claimant, self.view.planned, &self.shard.slice),
+            None => None,
+        }
+    }
+
+    /// A placement on an allocation where the same part is running. In order of preference: the
+    /// same workflow runs there, the shard has not failed on that worker, it is least crowded.
+    fn on_cores_of_part(&self, pool: &CorePool) -> Option<Placement> {
+        // After a pause, all shards of a part continue together, so none needs to be running.
+        let usable = pool.allocations_of(self.view.part_id).filter(|held| {
+            self.view.part.steering.is_paused
+                || self.attempts_of_part(held).any(|id| self.is_running(id))
+        });
+
+        let best = usable.min_by_key(|held| {
+            let allocation = held.allocation;
+            let runs_workflow =
+                self.attempts_of_part(held).any(|id| id.shard.workflow == self.view.index);
+            let has_failed = self.has_failed_on(allocation.worker);
+            (!runs_workflow, has_failed, allocation.attempts_per_core(), allocation.id)
+        })?;
+
+        let placement = best.allocation.placement(self.shard.slice.clone());
+        Some(Placement { portion: self.last.portion, ..placement })
+    }
+
+    fn attempts_of_part(&self, held: &HeldAllocation) -> impl Iterator<Item = AttemptId> {
+        let attempts = held.holders.iter().map(|holder| holder.attempt);
+        attempts.filter(|id| id.shard.part_id() == self.view.part_id)
+    }
+
+    /// Whether an attempt of this part has started, is open, and is the newest of its shard.
+    fn is_running(&self, id: AttemptId) -> bool {
+        let Some(workflow) = self.view.part.workflow(id.shard.workflow) else { return false };
+        let open = workflow.shards.get(usize::from(id.shard.shard.0)).and_then(Shard::open);
+        open.is_some_and(|(number, attempt)| number == id.number && attempt.started.is_some())
+    }
+
+    /// Whether the shard has had an attempt on a worker, other than one that ended in a move.
+    fn has_failed_on(&self, worker: NodeId) -> bool {
+        self.shard.attempts.iter().any(|attempt| {
+            attempt.worker == worker && attempt.gap_cause() != Some(LoadCause::Moved)
+        })
     }
 }
 
-/// A placement on one worker, with up to as many cores as the last attempt had.
-fn replace(pool: &CorePool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Option<Placement> {
-    let Orphan { shard, last, claimant, .. } = orphan;
-    let slice = shard.slice.clone();
-    // The cores of an attempt that hands over are about to be free.
-    let is_alone = pool.allocations.get(&last.seat).is_some_and(|taken| taken.holders.len() == 1);
-    let leaving = if last.closed.is_none() && is_alone { last.cores } else { 0 };
-    let cores = last.cores.min(pool.cores_allowed(claimant).saturating_add(leaving));
-    let free = || {
-        let chosen =
-            choose(&pool.eligible_workers(claimant), cores, |worker| orphan.has_failed(worker));
-        chosen.filter(|_| cores > 0).map(|chosen| chosen.placement(slice.clone()))
-    };
-    let small = || last.portion.and_then(|_| place_small(pool, claimant, subject.planned, &slice));
-    let why = last.closed.as_ref().map(|closed| &closed.why);
-    // The shard may have blocked a shared core, or its worker may refuse it again.
-    let is_suspect = why.is_some_and(|why| {
-        matches!(why.gap_cause(), None | Some(LoadCause::CoreLost | LoadCause::NoProgress))
-    });
-    let placement = match is_suspect {
-        true => free().or_else(small),
-        false => small().or_else(free),
-    };
-    // No core is free, and none may be until the load ends, so share the cores of the same job.
-    placement.or_else(|| {
-        let shared_allocation = sibling(pool, subject, orphan)?.placement(slice.clone());
-        Some(Placement { portion: last.portion, ..shared_allocation })
-    })
-}
-
-/// The allocation of the same part that a shard can share at the least cost. In order of
-/// preference: its workflow runs there, the worker has not failed the shard, it is least crowded.
-fn sibling(pool: &CorePool, subject: &WorkflowView<'_>, orphan: Orphan<'_>) -> Option<Allocation> {
-    let own = |taken: &HeldAllocation| {
-        let ids = taken.holders.iter().map(|holder| holder.attempt);
-        ids.filter(|id| id.shard.part_id() == subject.part_id).collect::<Vec<_>>()
-    };
-    let has_started = |id: &AttemptId| {
-        let shard = subject.part.workflows.get(usize::from(id.shard.workflow.0));
-        let shard = shard.and_then(|workflow| workflow.shards.get(usize::from(id.shard.shard.0)));
-        shard
-            .and_then(Shard::open)
-            .is_some_and(|(number, it)| number == id.number && it.started.is_some())
-    };
-    let allocations = pool.allocations_of(subject.part_id).filter_map(|taken| {
-        let (own, allocation) = (own(taken), taken.allocation);
-        let runs = own.iter().any(|id| id.shard.workflow == subject.index);
-        // After a pause, all shards of a part continue together.
-        let counts = subject.part.steering.is_paused || own.iter().any(has_started);
-        counts.then_some((
-            (
-                !runs,
-                orphan.has_failed(allocation.worker),
-                allocation.attempts_per_core(),
-                allocation.id,
-            ),
-            allocation,
-        ))
-    });
-    allocations.min_by_key(|(rank, _)| *rank).map(|(_, allocation)| allocation)
+/// The index that the ledger will give to the next new shard of a workflow. Shards from earlier
+/// splits of this review come first, and are only in the pool so far.
+fn next_shard_index(pool: &CorePool, view: &WorkflowView<'_>) -> Option<u16> {
+    let mut next = view.workflow.shards.len();
+    for holder in pool.allocations.values().flat_map(|held| &held.holders) {
+        let id = holder.attempt.shard;
+        if id.part_id() == view.part_id && id.workflow == view.index {
+            next = next.max(usize::from(id.shard.0) + 1);
+        }
+    }
+    u16::try_from(next).ok()
 }

@@ -2,93 +2,105 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_model::{AttemptId, NodeId, PartId, Time, WorkflowIndex};
+use hyperscale_model::{AttemptId, NodeId, PartId, Time};
 use hyperscale_plan::Load;
 use hyperscale_wire::Lack;
 
+use super::Leading;
 use super::workflow_view::WorkflowView;
 use crate::forecast::{SimulatedPart, Stage, Wait, waits};
 use crate::sizing::{Sizing, cores_at_start};
-use crate::state::Part;
+use crate::state::Shard;
 use crate::{Leadership, Manager};
 
 impl Manager {
     /// Estimates the wait of each part that is ready to run and has no cores yet.
-    pub(super) fn waits(&self, now: Time) -> BTreeMap<PartId, Wait> {
-        let open = || self.state.parts.iter().filter(|(_, part)| part.ended.is_none());
-        let started = || open().filter(|(_, part)| part.started.is_some());
-        let has_begun = |part: &Part| part.workflows.iter().any(|w| !w.shards.is_empty());
-        if started().all(|(_, part)| has_begun(part)) {
+    pub(super) fn estimate_waits(&self, now: Time) -> BTreeMap<PartId, Wait> {
+        let Leadership::Leading(leading) = &self.leadership else { return BTreeMap::new() };
+        let active = self
+            .state
+            .parts
+            .iter()
+            .filter(|(_, part)| part.started.is_some() && part.ended.is_none());
+        if active.clone().all(|(_, part)| part.has_placed_workflows()) {
             return BTreeMap::new();
         }
-        let Leadership::Leading(leading) = &self.leadership else { return BTreeMap::new() };
-        let turns: BTreeMap<PartId, usize> =
-            leading.unserved.iter().map(|it| it.part).zip(0..).collect();
-        // The forecast knows neither a client's limit nor when workers will join.
-        let lacks_more =
-            |id| leading.unserved.iter().any(|it| it.part == id && it.lack != Lack::Cores);
-        let ahead = started().filter_map(|(&id, part)| {
-            let plan = self.plans.get(&part.plan)?;
-            let (elapsed, clock) = (self.elapsed(now, id)?, &part.clock(plan));
-            let subjects = (part.workflows.iter().zip(&plan.workflows).zip(0..))
-                .map(|((workflow, planned), index)| WorkflowView {
-                    part_id: id,
-                    part,
-                    index: WorkflowIndex(index),
-                    workflow,
-                    planned,
-                    elapsed,
-                })
-                .collect::<Vec<_>>();
-            let is_ready = |subject: &WorkflowView<'_>| {
-                subject.workflow.ended.is_none()
-                    && subject.stop().is_none()
-                    && subject.is_ready(clock)
-            };
-            Some(SimulatedPart {
-                part: id,
-                plan,
-                slice: &part.slice,
-                elapsed,
-                cores: (plan.workflows.iter())
-                    .map(|workflow| match self.sizing(part) {
-                        Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).0),
-                        Sizing::All => None,
-                    })
-                    .map(|cores| plan.run.cores.or(cores))
-                    .collect(),
-                turn: turns.get(&id).copied().unwrap_or(0),
-                needs_estimate: !has_begun(part)
-                    && !lacks_more(id)
-                    && subjects.iter().any(is_ready),
-                stages: subjects.iter().map(|subject| self.stage(subject)).collect(),
+
+        let queue_positions: BTreeMap<PartId, usize> =
+            leading.unserved.iter().map(|demand| demand.part).zip(0..).collect();
+        let simulated = active.filter_map(|(&id, _)| {
+            let turn = queue_positions.get(&id).copied().unwrap_or(0);
+            self.simulated_part(now, leading, id, turn)
+        });
+        waits(&self.candidates(now), simulated.collect(), self.config.start_margin)
+    }
+
+    /// A part as input for the forecast. `turn` is its position in the queue.
+    fn simulated_part(
+        &self,
+        now: Time,
+        leading: &Leading,
+        id: PartId,
+        turn: usize,
+    ) -> Option<SimulatedPart<'_>> {
+        let part = self.state.parts.get(&id)?;
+        let plan = self.plans.get(&part.plan)?;
+        let elapsed = self.elapsed(now, id)?;
+        let clock = part.clock(plan);
+        let workflows: Vec<_> = WorkflowView::all(id, part, plan, elapsed).collect();
+
+        // The forecast knows neither a client's limit nor when workers will join, so it gives an
+        // estimate only for a part that lacks nothing but cores.
+        let mut demands = leading.unserved.iter().filter(|demand| demand.part == id);
+        let needs_estimate = !part.has_placed_workflows()
+            && demands.all(|demand| demand.lack == Lack::Cores)
+            && workflows.iter().any(|view| view.awaits_cores(&clock));
+
+        let cores = plan.workflows.iter().map(|workflow| {
+            plan.run.cores.or(match self.sizing(part) {
+                Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).needed),
+                Sizing::All => None,
             })
         });
-        waits(&self.candidates(now), ahead.collect(), self.config.start_margin)
+
+        Some(SimulatedPart {
+            part: id,
+            plan,
+            slice: &part.slice,
+            elapsed,
+            cores: cores.collect(),
+            turn,
+            needs_estimate,
+            stages: workflows.iter().map(|view| self.stage(view)).collect(),
+        })
     }
 
     /// The state of a workflow as input for the forecast.
-    fn stage(&self, subject: &WorkflowView<'_>) -> Stage {
-        let WorkflowView { part, index, workflow, planned, elapsed, .. } = *subject;
+    fn stage(&self, view: &WorkflowView<'_>) -> Stage {
+        let WorkflowView { part_id, part, index, workflow, planned, elapsed, .. } = *view;
         if let Some((_, at)) = part.end_of(index).or(workflow.ended.as_ref()) {
-            return Stage::Over(*at);
+            return Stage::Ended(*at);
         }
-        if workflow.shards.is_empty() {
-            return if subject.stop().is_some() { Stage::Over(elapsed) } else { Stage::Waits };
+        let is_stopping = view.stop().is_some();
+        if !workflow.is_placed() {
+            return if is_stopping { Stage::Ended(elapsed) } else { Stage::Waiting };
         }
-        let open = workflow.shards.iter().filter_map(|shard| Some(shard.open()?.1));
-        let seats: BTreeMap<AttemptId, (NodeId, u32)> =
-            open.map(|attempt| (attempt.seat, (attempt.worker, attempt.cores))).collect();
-        let gives_back = self.stays_paused(subject.part_id, part)
+
+        // Shards that share an allocation must count its cores only once.
+        let open = workflow.shards.iter().filter_map(Shard::open);
+        let allocations: BTreeMap<AttemptId, (NodeId, u32)> =
+            open.map(|(_, attempt)| (attempt.seat, (attempt.worker, attempt.cores))).collect();
+
+        let releases_on_demand = self.stays_paused(part_id, part)
             && self.supports_elastic_cores(part)
             && !matches!(planned.load, Load::Once { .. });
-        let length = planned.load.duration();
-        let until = match (subject.stop(), workflow.started) {
-            (Some(_), _) => Some(elapsed),
-            (None, Some(_)) if gives_back => Some(elapsed),
-            (None, Some(started)) => part.pauses.job_time(started, length),
-            (None, None) => Some(elapsed + self.config.start_margin + length),
+        let duration = planned.load.duration();
+        let until = match workflow.started {
+            _ if is_stopping => Some(elapsed),
+            Some(_) if releases_on_demand => Some(elapsed),
+            Some(started) => part.pauses.job_time(started, duration),
+            None => Some(elapsed + self.config.start_margin + duration),
         };
-        Stage::Holds { cores: seats.into_values().collect(), until }
+        Stage::Running { cores: allocations.into_values().collect(), until }
     }
 }
