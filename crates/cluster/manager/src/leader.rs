@@ -3,6 +3,19 @@
 //! A review compares the committed state with the observed one, and proposes or sends what is
 //! missing. It runs after each input and keeps no state of its own, so the next review repeats
 //! everything that was lost or unfinished.
+//!
+//! | step of a review | modules |
+//! |---|---|
+//! | Contact silent workers | `announcements`, `exit_confirmation` |
+//! | Close attempts that are over | `closing` |
+//! | Lease shared iterations and unique rows | `supply` |
+//! | Advance each part | `parts`, `progress`, `workflows`, `outcome`, `datacenter_sync` |
+//! | Assign cores | `allocator`, `successor`, `queue`, `part_placement`, `moves` |
+//! | Inform workers and gates | `dispatch`, `reports`, `waits`, `demand` |
+//! | Set the time of the next review | `schedule` |
+//!
+//! Between reviews, the leader responds to workers (`leases`, `handover`, `deltas`) and to the
+//! ledger (`committed`, `proposals`).
 
 mod allocator;
 mod announcements;
@@ -35,8 +48,8 @@ use std::time::Duration;
 
 use hyperscale_metrics::Watermark;
 use hyperscale_model::{
-    AttemptId, BlobHash, ClientId, DeltaSeq, Fence, JobClock, NodeId, PartId, ProgressSeq,
-    ProposalId, Time, WorkflowIndex,
+    AttemptId, BlobHash, ClientId, DeltaSeq, Fence, JobClock, NodeId, PartId, ProgressSeq, Time,
+    WorkflowIndex,
 };
 use hyperscale_plan::Steering;
 use hyperscale_resilience::{Alarm, BreakerConfig, Breakers, ManagersAlert};
@@ -45,11 +58,11 @@ use hyperscale_wire::{AttemptSummary, RefuseAttempt, StopMode, Usage};
 use self::allocator::{Allocator, CoreDemand};
 use self::datacenter_sync::PendingStart;
 use self::moves::Move;
-use self::proposals::{ProposalSubject, placed_by};
+use self::proposals::PendingProposals;
 use self::supply::{DrawState, SupplyState};
 use crate::forecast::Wait;
 use crate::relay::Relay;
-use crate::state::{Entry, State};
+use crate::state::State;
 use crate::{Leadership, Manager};
 
 /// Time for which the managers must be unhealthy before an alarm is raised.
@@ -71,12 +84,7 @@ pub(crate) struct Leading {
     pub(crate) live_attempts: BTreeMap<AttemptId, LiveAttempt>,
     /// Job clocks, from this leader's own start of a part or from worker reports.
     pub(crate) job_clocks: BTreeMap<PartId, JobClock>,
-    /// Pending proposals with their subjects and the cores that they assign. An attempt that shares
-    /// cores counts as zero.
-    proposed: BTreeMap<ProposalId, (ProposalSubject, Vec<(NodeId, u32)>)>,
-    /// This and `reserved` are indexes of `proposed`.
-    subjects: BTreeSet<ProposalSubject>,
-    reserved: BTreeMap<NodeId, u32>,
+    pub(crate) proposals: PendingProposals,
     /// Requests for cores that the last review could not satisfy, in queue order.
     unserved: Vec<CoreDemand>,
     /// Estimated waits of queued parts, as last reported.
@@ -93,10 +101,10 @@ pub(crate) struct Leading {
     /// Time of the last review. Everything that was due then is done, or waits for an event: a
     /// link, an acknowledgment, or a commit.
     reviewed: Time,
-    /// For each ended part, the time of the next `PartEnded` message and the number sent so far.
-    end_sends: BTreeMap<PartId, (Time, u32)>,
-    /// Deltas that arrived after their attempt was closed, and the number of requests in them.
-    late: BTreeMap<AttemptId, (Watermark, u64)>,
+    /// Backoff of the `PartEnded` message of each ended part. Without an entry, it is due at once.
+    end_sends: BTreeMap<PartId, EndBackoff>,
+    /// Deltas that arrived after their attempt was closed.
+    late: BTreeMap<AttemptId, LateDeltas>,
     /// The other managers that have stored each blob.
     pub(crate) blob_holders: BTreeMap<BlobHash, BTreeSet<NodeId>>,
     /// Time of the next announcement to silent workers.
@@ -108,14 +116,34 @@ pub(crate) struct Leading {
     inquired: Time,
     supplies: BTreeMap<PartId, SupplyState>,
     pending_starts: BTreeMap<(PartId, WorkflowIndex), PendingStart>,
-    /// The parts that their owners have offered since this leader last had no majority for long.
-    /// The others may have moved to another datacenter.
+    /// The parts that their owners have offered to this leader. Any other part may have moved to
+    /// another datacenter. A loss of the majority for longer than a lease clears the set.
     pub(crate) offered: BTreeSet<PartId>,
     /// Debounces alarms about the health of the managers.
     pub(crate) alarm: Alarm<ManagersAlert>,
 }
 
-/// State of an attempt that is not in the ledger.
+#[derive(Debug, Clone, Copy)]
+struct EndBackoff {
+    next_send: Time,
+    times_sent: u32,
+}
+
+#[derive(Debug, Default)]
+struct LateDeltas {
+    /// Recognizes resent deltas, so that their requests are added only once.
+    seen: Watermark,
+    requests: u64,
+}
+
+/// What the leader knows about an attempt beyond the ledger, mostly from the attempt's worker.
+///
+/// ```text
+/// opened ──► offered ──► accepted ──► start sent ──► running ──► ended
+///               └──────► refused
+/// ```
+///
+/// An attempt can be stopped or lost in any of these states.
 #[derive(Debug)]
 pub(crate) struct LiveAttempt {
     pub(crate) is_accepted: bool,
@@ -126,16 +154,18 @@ pub(crate) struct LiveAttempt {
     start_sent_at: Option<Time>,
     /// Time and mode of the last stop command.
     stop_sent: Option<(Time, StopMode)>,
+    /// Time since which the reports of its worker omit it.
     absent_since: Option<Time>,
     /// Load time from which it starts no more iterations, because its load is handed over.
     hands_over_at: Option<Duration>,
-    /// The newest steering version that its worker has confirmed, and the job time of that
-    /// confirmation.
-    pub(crate) steered: (u64, Duration),
+    /// The newest steering version that its worker has confirmed.
+    pub(crate) steering_version: u64,
+    /// The job time of that confirmation.
+    pub(crate) steering_confirmed_at: Duration,
     pub(crate) relay: Relay,
     usage: Usage,
     /// Time of the first report that it is preparing or, later, that it is running.
-    slow_since: Option<Time>,
+    phase_since: Option<Time>,
     moving: Option<Move>,
     draws: DrawState,
 }
@@ -152,10 +182,11 @@ impl LiveAttempt {
             stop_sent: None,
             absent_since: None,
             hands_over_at: None,
-            steered: (0, Duration::ZERO),
+            steering_version: 0,
+            steering_confirmed_at: Duration::ZERO,
             relay,
             usage: Usage::default(),
-            slow_since: None,
+            phase_since: None,
             moving: None,
             draws: DrawState::default(),
         }
@@ -173,9 +204,7 @@ impl Leading {
                 .map(|(attempt, _)| (attempt, LiveAttempt::new(Relay::inherited())))
                 .collect(),
             job_clocks: BTreeMap::new(),
-            proposed: BTreeMap::new(),
-            subjects: BTreeSet::new(),
-            reserved: BTreeMap::new(),
+            proposals: PendingProposals::default(),
             unserved: Vec::new(),
             waits: BTreeMap::new(),
             served: BTreeMap::new(),
@@ -198,49 +227,7 @@ impl Leading {
         }
     }
 
-    /// Records a proposal. Returns false if one with the same subject is pending.
-    pub(crate) fn register(&mut self, proposal: ProposalId, entry: &Entry) -> bool {
-        let about = ProposalSubject::new(entry);
-        let is_new = self.subjects.insert(about);
-        if is_new {
-            let given = placed_by(entry).iter();
-            let given = given
-                .map(|it| (it.worker, if it.shared_allocation.is_none() { it.cores } else { 0 }));
-            self.proposed.insert(proposal, (about, given.collect()));
-            self.reserve(proposal);
-        }
-        is_new
-    }
-
-    fn reserve(&mut self, proposal: ProposalId) {
-        for (worker, cores) in self.proposed.get(&proposal).into_iter().flat_map(|(_, it)| it) {
-            *self.reserved.entry(*worker).or_default() += cores;
-        }
-    }
-
-    /// Whether an entry that closes the attempt, and fixes which of its metrics count, is pending.
-    fn is_closing(&self, attempt: AttemptId) -> bool {
-        self.subjects.contains(&ProposalSubject::AttemptClose(attempt))
-    }
-
-    /// Whether an entry that places the workflow is pending.
-    fn is_placing(&self, part: PartId, workflow: WorkflowIndex) -> bool {
-        self.subjects.contains(&ProposalSubject::Placement(part, workflow))
-    }
-
-    /// Cores of a worker that pending proposals assign.
-    pub(crate) fn reserved(&self, worker: NodeId) -> u32 {
-        self.reserved.get(&worker).copied().unwrap_or(0)
-    }
-
-    pub(crate) fn settle(&mut self, proposal: ProposalId) {
-        let Some((about, given)) = self.proposed.remove(&proposal) else { return };
-        self.subjects.remove(&about);
-        for (worker, cores) in given {
-            self.reserved.entry(worker).and_modify(|reserved| *reserved -= cores);
-        }
-    }
-
+    /// Moves a client behind all others that compete for cores on equal terms.
     fn note_served(&mut self, client: ClientId) {
         let turn = self.served.values().max().map_or(0, |last| last + 1);
         self.served.insert(client, turn);
@@ -249,18 +236,20 @@ impl Leading {
 
     /// Whether the gate has durably counted an attempt's deltas up to `last`.
     fn is_counted_by_gate(&mut self, attempt: AttemptId, last: DeltaSeq) -> bool {
-        if last == DeltaSeq::NONE {
-            return true;
-        }
-        let live = self
-            .live_attempts
-            .entry(attempt)
-            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
-        live.relay.has_counted(last)
+        last == DeltaSeq::NONE || self.relay_of(attempt).has_counted(last)
     }
 
+    /// The relay of an attempt. One that this leader does not track yet is from an earlier leader.
+    fn relay_of(&mut self, attempt: AttemptId) -> &mut Relay {
+        let live = self.live_attempts.entry(attempt);
+        &mut live.or_insert_with(|| LiveAttempt::new(Relay::inherited())).relay
+    }
+
+    /// Makes all messages to gates due again, because they may have been lost with an earlier link.
     pub(crate) fn on_gate_connected(&mut self) {
-        self.live_attempts.values_mut().for_each(|live| live.relay.resend_all());
+        for live in self.live_attempts.values_mut() {
+            live.relay.resend_all();
+        }
         self.end_sends.clear();
         self.next_report = Time::ZERO;
     }
@@ -274,58 +263,59 @@ impl Manager {
         worker: NodeId,
         attempt: AttemptId,
     ) -> Option<&mut LiveAttempt> {
-        let known = self.state.attempt(attempt)?;
-        if known.worker != worker || known.closed.is_some() {
+        let committed = self.state.attempt(attempt)?;
+        if committed.worker != worker || committed.closed.is_some() {
             return None;
         }
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
         leading.live_attempts.get_mut(&attempt)
     }
 
+    /// Makes the next review report to the gates, without waiting for the report interval.
     pub(crate) fn report_soon(&mut self, now: Time) {
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.next_report = leading.next_report.min(now);
         }
     }
 
-    /// Runs a review: proposes or sends whatever is missing.
+    /// Runs a review, or postpones it if the last one was too recent.
     pub(crate) fn review(&mut self, now: Time) {
-        let Leadership::Leading(leading) = &self.leadership else { return };
-        let earliest = leading.reviewed + self.review_gap(leading);
+        let Some(earliest) = self.earliest_review() else { return };
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         if now < earliest {
             leading.next_review = earliest;
             return;
         }
-        // Assign cores only when all earlier placements are committed or refused.
-        let is_placing = leading.proposed.values().any(|(_, given)| !given.is_empty());
-        if !is_placing {
-            leading.reserved.clear();
+
+        // The allocator knows only committed allocations. So a review assigns cores only when all
+        // earlier placements are committed or refused.
+        let mut allocator = None;
+        if !leading.proposals.has_placements() {
+            leading.proposals.clear_reservations();
+            allocator = Some(Allocator::default());
         }
         let is_confirmed = now < leading.confirmed_until;
-        let mut allocator = (!is_placing).then(Allocator::default);
+
         self.announce_to_workers(now);
         self.inquire_about_exits(now);
+
+        // Shards that have lost their attempt get cores here, ahead of all waiting workflows.
         let parts: Vec<PartId> = self.state.parts.keys().copied().collect();
         for part in parts {
             self.close_attempts(now, part);
             self.review_supply(now, part);
             self.review_part(now, part, allocator.as_mut());
         }
-        if let Some(mut allocator) = allocator.filter(|_| is_confirmed) {
+
+        if is_confirmed && let Some(mut allocator) = allocator {
             self.place_ready(now, &mut allocator);
             self.plan_moves(now, &mut allocator);
             if let Leadership::Leading(leading) = &mut self.leadership {
                 leading.unserved = allocator.unserved;
             }
         }
+
         self.send_to_gates(now);
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        leading.reviewed = now;
-        let Leadership::Leading(leading) = &self.leadership else { return };
-        let next = self.next_due(leading);
-        if let Leadership::Leading(leading) = &mut self.leadership {
-            leading.next_review = next;
-        }
+        self.schedule_next_review(now);
     }
 }

@@ -11,6 +11,8 @@ use crate::{Leadership, Manager};
 /// Maximum number of times that a new leader announces itself to silent workers. A worker that
 /// misses them all notices anyway, because its lease is not renewed.
 const ANNOUNCEMENTS_MAX: u32 = 4;
+/// The pause after the first announcement. It doubles after each further one.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 impl Manager {
     /// Connected workers that have no lease from this leader, while announcements remain.
@@ -35,13 +37,19 @@ impl Manager {
         if workers.is_empty() {
             return;
         }
+
+        // Back off with a jitter of ±25 %. Its seed comes from the state, so that a simulation can
+        // reproduce it.
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let fence = leading.fence;
         let seed = self.config.node.0 ^ fence.0.rotate_left(32) ^ u64::from(leading.announcements);
         let jitter = SplitMix::new(seed).unit();
-        let pause = Duration::from_millis(500) * (1 << leading.announcements);
+        let pause = FIRST_PAUSE * (1 << leading.announcements);
         leading.next_announcement = now + pause.mul_f64(0.75 + jitter / 2.0);
         leading.announcements += 1;
-        workers.into_iter().for_each(|worker| self.send(worker, ManagerToWorker::Lead { fence }));
+
+        for worker in workers {
+            self.send(worker, ManagerToWorker::Lead { fence });
+        }
     }
 }

@@ -14,6 +14,7 @@ use crate::state::{Attempt, CloseReason, Closed, Entry};
 use crate::{Leadership, Manager};
 
 impl Manager {
+    /// Records a worker's summary of an attempt. The end is acknowledged once it is committed.
     pub(crate) fn on_attempt_ended(
         &mut self,
         worker: NodeId,
@@ -27,8 +28,10 @@ impl Manager {
         if self.leading().is_none() {
             return;
         }
-        let closed = self.state.attempt(attempt).and_then(|known| known.closed.as_ref());
-        // If it was closed for another reason, or is unknown, the next lease grant settles it.
+
+        // The worker may have missed the acknowledgment. If the attempt was closed for another
+        // reason, or is unknown, a lease grant tells the worker to forget it instead.
+        let closed = self.state.attempt(attempt).and_then(|committed| committed.closed.as_ref());
         if matches!(closed, Some(Closed { why: CloseReason::Ended(_), .. })) {
             self.send(worker, ManagerToWorker::AttemptEndedAck { attempt });
         }
@@ -37,23 +40,16 @@ impl Manager {
     /// Proposes the end of each open attempt that has ended, was refused or is lost.
     pub(super) fn close_attempts(&mut self, now: Time, part: PartId) {
         let Leadership::Leading(leading) = &self.leadership else { return };
-        let mut closing = Vec::new();
+
+        let mut entries = Vec::new();
         for (id, attempt) in self.state.open_attempts_of(part) {
             let Some(live) = leading.live_attempts.get(&id) else { continue };
-            let lost = self.loss_cause(now, leading, attempt, live);
-            let why = match (&live.refusal, &live.ended, lost) {
-                (Some(why), ..) => CloseReason::Refused(why.clone()),
-                (None, Some(end), _) if live.relay.has_all(end.last_delta) => {
-                    CloseReason::Ended(end.end.clone())
-                }
-                (None, _, Some(cause)) if live.relay.is_certain() => CloseReason::Lost(cause),
-                (None, ..) => continue,
-            };
-            let published = match (&why, &live.ended) {
-                (CloseReason::Ended(_), Some(end)) => end.published.clone(),
-                (CloseReason::Ended(_) | CloseReason::Refused(_) | CloseReason::Lost(_), _) => {
-                    BTreeMap::new()
-                }
+            let Some(why) = self.close_reason(now, leading, attempt, live) else { continue };
+
+            let summary = live.ended.as_ref();
+            let published = match summary {
+                Some(summary) if matches!(why, CloseReason::Ended(_)) => summary.published.clone(),
+                Some(_) | None => BTreeMap::new(),
             };
             let closed = Closed {
                 why,
@@ -61,15 +57,43 @@ impl Manager {
                 until: live.relay.until,
                 iterations: live.relay.iterations,
                 load_sent: self.load_sent(now, id, live),
-                draws_made: live.ended.as_ref().and_then(|end| end.draws_made),
+                draws_made: summary.and_then(|summary| summary.draws_made),
                 published,
-                gave_back: live.ended.as_ref().and_then(|end| end.gave_back),
+                gave_back: summary.and_then(|summary| summary.gave_back),
             };
-            closing.push(Entry::AttemptClosed { attempt: id, closed });
+            entries.push(Entry::AttemptClosed { attempt: id, closed });
         }
-        closing.into_iter().for_each(|entry| self.propose(entry));
+
+        self.propose_all(entries);
     }
 
+    /// The reason to close an attempt now; `None` if it stays open.
+    fn close_reason(
+        &self,
+        now: Time,
+        leading: &Leading,
+        attempt: &Attempt,
+        live: &LiveAttempt,
+    ) -> Option<CloseReason> {
+        if let Some(why) = &live.refusal {
+            return Some(CloseReason::Refused(why.clone()));
+        }
+
+        // Metrics that arrive after the closing entry do not count, so wait for the last ones.
+        if let Some(summary) = &live.ended
+            && live.relay.has_all(summary.last_delta)
+        {
+            return Some(CloseReason::Ended(summary.end.clone()));
+        }
+
+        // After a takeover, the gate must first tell this leader which metrics it has counted.
+        if !live.relay.is_certain() {
+            return None;
+        }
+        self.loss_cause(now, leading, attempt, live).map(CloseReason::Lost)
+    }
+
+    /// Why an attempt is lost; `None` while it may still be sending load.
     fn loss_cause(
         &self,
         now: Time,
@@ -77,33 +101,34 @@ impl Manager {
         attempt: &Attempt,
         live: &LiveAttempt,
     ) -> Option<LoadCause> {
-        let view = self.workers.get(&attempt.worker);
-        if view.is_some_and(|view| view.incarnation > attempt.incarnation) {
+        let worker = self.workers.get(&attempt.worker);
+        if worker.is_some_and(|worker| worker.incarnation > attempt.incarnation) {
             return Some(LoadCause::WorkerRestarted);
         }
-        if view.is_some_and(|view| view.has_ended && view.incarnation == attempt.incarnation) {
-            return Some(LoadCause::WorkerLost);
-        }
-        let is_confirmed = now < leading.confirmed_until;
-        if is_confirmed
-            && self
-                .lease_expired_at(leading, attempt)
-                .is_some_and(|lease_expired_at| now >= lease_expired_at)
-        {
-            return Some(LoadCause::WorkerLost);
-        }
-        let absent = live.absent_since.map(|since| since + self.config.absent_after);
-        absent.filter(|&limit| now >= limit).map(|_| LoadCause::WorkerLost)
+
+        let has_exited = worker
+            .is_some_and(|worker| worker.has_ended && worker.incarnation == attempt.incarnation);
+        // Only a confirmed leader knows that no other manager has renewed the lease.
+        let is_expired =
+            now < leading.confirmed_until && now >= self.lease_expired_at(leading, attempt);
+        let is_unreported =
+            live.absent_since.is_some_and(|since| now >= since + self.config.absent_after);
+
+        (has_exited || is_expired || is_unreported).then_some(LoadCause::WorkerLost)
     }
 
     /// The time by which an attempt has certainly stopped sending load, unless its lease is
     /// renewed.
-    pub(super) fn lease_expired_at(&self, leading: &Leading, attempt: &Attempt) -> Option<Time> {
-        let (lease, view) = (self.config.execution_lease, self.workers.get(&attempt.worker));
-        let granted = view.and_then(|view| view.last_granted).unwrap_or(leading.since);
+    pub(super) fn lease_expired_at(&self, leading: &Leading, attempt: &Attempt) -> Time {
+        let lease = self.config.execution_lease;
+        let last_granted = self.workers.get(&attempt.worker).and_then(|view| view.last_granted);
+        let own_lease_end = last_granted.unwrap_or(leading.since) + lease;
+
         // The previous leader may have granted a lease until shortly after this one took over, and
         // the worker may not have received any grant since.
-        let inherited = leading.since + self.config.leader_lease + lease.max(self.state.lease_max);
-        Some((granted + lease).max(inherited) + self.config.lease_margin)
+        let inherited_lease_end =
+            leading.since + self.config.leader_lease + lease.max(self.state.lease_max);
+
+        own_lease_end.max(inherited_lease_end) + self.config.lease_margin
     }
 }

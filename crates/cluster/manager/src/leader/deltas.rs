@@ -9,54 +9,68 @@ use hyperscale_metrics::{Arrival, Delta};
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Pressure, Time};
 use hyperscale_wire::Message;
 
-use super::LiveAttempt;
-use crate::relay::Relay;
 use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
+    /// Forwards a worker's delta to the gate, unless it is too late or was already counted.
     pub(crate) fn on_delta(&mut self, now: Time, delta: Box<Delta>) {
-        let attempt = delta.attempt;
-        let Some(part) = self.state.parts.get(&attempt.shard.part_id()) else { return };
-        let (gate, window) = (part.gate, part.window);
-        let Some(known) = self.state.attempt(attempt) else { return };
-        let last = known.closed.as_ref().map(|closed| closed.last_delta);
-        let worker = known.worker;
+        let id = delta.attempt;
+        let Some(part) = self.state.part_of(id) else { return };
+        let Some(attempt) = self.state.attempt(id) else { return };
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if last.is_some_and(|last| delta.seq > last) {
-            let requests = delta.figures.figures.requests();
-            let (seen, late) = leading.late.entry(attempt).or_default();
-            if seen.arrive(delta.seq) == Arrival::New {
-                *late += requests;
-                self.emit(Event::LateDelta { attempt, requests });
-            }
+
+        match &attempt.closed {
+            Some(closed) if delta.seq > closed.last_delta => return self.on_late_delta(&delta),
+            // The pending entry excludes the delta. If it is not committed, the worker resends.
+            None if leading.proposals.is_closing(id) => return,
+            Some(_) | None => {}
+        }
+
+        let relay = leading.relay_of(id);
+        if relay.is_synced && delta.seq <= relay.acknowledged {
+            // The gate has counted the delta, and the worker missed the acknowledgment.
+            let ack = Message::DeltaAck {
+                attempt: id,
+                through: relay.acknowledged,
+                iterations: relay.iterations,
+                until: relay.until,
+                pressure: Pressure::None,
+            };
+            self.send(attempt.worker, ack);
             return;
         }
-        if last.is_none() && leading.is_closing(attempt) {
-            return; // The entry excludes it. If the entry is not committed, the worker resends it.
-        }
-        let live = leading
-            .live_attempts
-            .entry(attempt)
-            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
-        if live.relay.is_synced && delta.seq <= live.relay.acknowledged {
-            // Already counted: the worker missed the acknowledgment.
-            let (through, until) = (live.relay.acknowledged, live.relay.until);
-            let (iterations, pressure) = (live.relay.iterations, Pressure::None);
-            let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
-            self.send(worker, ack);
-            return;
-        }
-        live.relay.on_delta(delta, window);
-        self.relay_deltas(now, attempt, gate);
+
+        relay.on_delta(delta, part.window);
+        self.relay_deltas(now, id, part.gate);
     }
 
-    pub(super) fn relay_deltas(&mut self, now: Time, attempt: AttemptId, gate: NodeId) {
-        let Some(gate) = self.gate_for(now, attempt.shard.job, gate) else { return };
-        let resend = self.config.resend * 2;
+    /// Records the number of requests in a delta that no longer counts, for the part's report.
+    fn on_late_delta(&mut self, delta: &Delta) {
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        let late = leading.late.entry(delta.attempt).or_default();
+
+        if late.seen.arrive(delta.seq) == Arrival::New {
+            let requests = delta.figures.figures.requests();
+            late.requests += requests;
+            self.emit(Event::LateDelta { attempt: delta.attempt, requests });
+        }
+    }
+
+    /// Deltas wait longer for their acknowledgment than other messages, because a majority of gates
+    /// must store them first.
+    pub(super) fn delta_resend_interval(&self) -> Duration {
+        self.config.resend * 2
+    }
+
+    /// Sends the new and the overdue deltas of an attempt toward the owner of its job.
+    pub(super) fn relay_deltas(&mut self, now: Time, attempt: AttemptId, owner: NodeId) {
+        let Some(gate) = self.gate_for(now, attempt.shard.job, owner) else { return };
+        let resend = self.delta_resend_interval();
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         if now >= leading.confirmed_until {
             return; // Another leader may already have decided which deltas count.
         }
+
         let Some(live) = leading.live_attempts.get_mut(&attempt) else { return };
         for delta in live.relay.due(now, resend) {
             let message = Message::Delta(delta);
@@ -64,7 +78,7 @@ impl Manager {
         }
     }
 
-    /// Returns the worker to forward the acknowledgment to.
+    /// Records a gate's acknowledgment. Returns the worker to forward it to.
     pub(crate) fn on_delta_ack(
         &mut self,
         attempt: AttemptId,
@@ -72,14 +86,11 @@ impl Manager {
         iterations: u64,
         until: Duration,
     ) -> Option<NodeId> {
-        let window = self.state.parts.get(&attempt.shard.part_id())?.window;
+        let window = self.state.part_of(attempt)?.window;
         let worker = self.state.attempt(attempt)?.worker;
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
-        let live = leading
-            .live_attempts
-            .entry(attempt)
-            .or_insert_with(|| LiveAttempt::new(Relay::inherited()));
-        live.relay.on_ack(through, iterations, until, window);
-        self.workers.get(&worker).filter(|view| view.is_connected).map(|_| worker)
+
+        leading.relay_of(attempt).on_ack(through, iterations, until, window);
+        self.is_worker_connected(worker).then_some(worker)
     }
 }

@@ -1,112 +1,148 @@
-//! Messages to workers about their attempts.
+//! Builds and sends the commands that offer, start, and stop attempts on workers.
+//!
+//! A command that cannot be sent yet is dropped. The next review finds it due again.
 
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, NodeId, Time};
+use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::{Load, RowLease};
-use hyperscale_wire::{Assignment, ManagerToWorker, Message, StopMode};
+use hyperscale_wire::{Assignment, ManagerToWorker, StopMode};
 
+use super::Leading;
+use crate::state::Attempt;
 use crate::{Leadership, Manager};
 
-/// A message to a worker that is due.
+/// A command that is due for the worker of an attempt.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Dispatch {
-    Offer { attempt: AttemptId, worker: NodeId },
-    Start { attempt: AttemptId, worker: NodeId, at: Duration },
-    Stop { attempt: AttemptId, worker: NodeId, mode: StopMode },
+pub(super) struct Dispatch {
+    pub(super) attempt: AttemptId,
+    pub(super) command: Command,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Command {
+    Offer,
+    Start {
+        /// The committed job time of the start, which may have passed.
+        at: Duration,
+    },
+    Stop {
+        mode: StopMode,
+    },
 }
 
 impl Manager {
+    /// Sends a command, and records the time so that it can be repeated.
     pub(super) fn dispatch(&mut self, now: Time, dispatch: Dispatch) {
-        let (attempt, worker) = match dispatch {
-            Dispatch::Offer { attempt, worker }
-            | Dispatch::Start { attempt, worker, .. }
-            | Dispatch::Stop { attempt, worker, .. } => (attempt, worker),
-        };
-        // A restarted worker does not know the attempt, which must be closed instead of repeated.
-        let incarnation = self.state.attempt(attempt).map(|known| known.incarnation);
-        let view = self.workers.get(&worker).filter(|view| view.is_connected);
-        if view.map(|view| view.incarnation) != incarnation {
+        let Dispatch { attempt: id, command } = dispatch;
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let Some(attempt) = self.state.attempt(id) else { return };
+        if !self.can_reach(attempt) {
             return;
         }
-        let part_id = attempt.shard.part_id();
-        let Some(part) = self.state.parts.get(&part_id) else { return };
-        let Some(workflow) = part.workflows.get(usize::from(attempt.shard.workflow.0)) else {
-            return;
+
+        let message = match command {
+            Command::Offer => self.offer_message(leading, id, attempt),
+            Command::Start { at } => self.start_message(now, leading, id, at),
+            Command::Stop { mode } => {
+                Some(ManagerToWorker::StopAttempt { attempt: id, fence: leading.fence, mode })
+            }
         };
-        let Some(shard) = self.state.shard(attempt.shard) else { return };
-        let Some(known) = self.state.attempt(attempt) else { return };
-        let now_elapsed = self.elapsed(now, part_id).unwrap_or_default();
-        let until_start = self.until_start(now, part_id);
-        let plan = self.plans.get(&part.plan);
-        let needs_secrets = plan.is_some_and(|plan| !plan.secrets.is_empty());
-        let has_blobs =
-            plan.is_some_and(|plan| plan.blobs().iter().all(|h| self.blobs.get(*h).is_some()));
-        let planned = plan.and_then(|plan| plan.workflow(attempt.shard.workflow));
-        let iterations_done = planned.map_or(0, |planned| shard.iterations_used(&planned.load));
-        let supply = self.supply_of(part_id, attempt.shard.workflow);
-        // Drawn iterations have their numbers within the whole load, not within the shard.
-        let has_drawn_iterations = known.held.is_some()
-            && planned.is_some_and(|it| matches!(it.load, Load::SharedIterations { .. }));
+        let Some(message) = message else { return };
+
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let (fence, may_have_moved) =
-            (leading.fence, part.may_move && !leading.offered.contains(&part_id));
-        let Some(live) = leading.live_attempts.get_mut(&attempt) else { return };
-        let message = match dispatch {
-            Dispatch::Offer { .. } => {
-                let secrets = self.secrets.get(&part_id).cloned();
-                if !has_blobs || needs_secrets && secrets.is_none() || may_have_moved {
-                    return; // They arrive from a peer or with the gate's repeated offer.
-                }
-                live.offered_at = Some(now);
-                Message::ManagerToWorker(ManagerToWorker::OfferAttempt(Box::new(Assignment {
-                    attempt,
-                    fence,
-                    plan: part.plan,
-                    slice: shard.slice.clone(),
-                    cores: known.cores,
-                    seat: known.seat,
-                    iterations_done,
-                    load_sent: shard.load_sent(),
-                    forerunners: shard.origin.map_or(0, |origin| origin.forerunners),
-                    rows: RowLease {
-                        slice: match has_drawn_iterations {
-                            true => part.rows.clone(),
-                            false => shard.slice.within(&part.rows),
-                        },
-                        batches: known.held.as_ref().map(|held| held.batches.clone()),
-                        supply,
-                        from: known.rows.0,
-                        until: known.rows.1,
-                    },
-                    steering: part.load_steering(attempt.shard.workflow),
-                    context: workflow.context.clone(),
-                    secrets: secrets.unwrap_or_default(),
-                    window: part.window,
-                    datacenter: self.config.datacenter.clone(),
-                })))
-            }
-            Dispatch::Start { at, .. } => {
-                if now >= leading.confirmed_until {
-                    return;
-                }
-                live.start_sent_at = Some(now);
-                let workflow_started = workflow.started.unwrap_or(at);
-                let job_elapsed = at.max(now_elapsed);
-                Message::ManagerToWorker(ManagerToWorker::StartAttempt {
-                    attempt,
-                    fence,
-                    start_in: until_start + at.saturating_sub(now_elapsed),
-                    job_elapsed,
-                    load_elapsed: job_elapsed.saturating_sub(workflow_started),
-                    late: job_elapsed.saturating_sub(at),
-                })
-            }
-            Dispatch::Stop { mode, .. } => {
-                live.stop_sent = Some((now, mode));
-                Message::ManagerToWorker(ManagerToWorker::StopAttempt { attempt, fence, mode })
-            }
+        let Some(live) = leading.live_attempts.get_mut(&id) else { return };
+        match command {
+            Command::Offer => live.offered_at = Some(now),
+            Command::Start { .. } => live.start_sent_at = Some(now),
+            Command::Stop { mode } => live.stop_sent = Some((now, mode)),
+        }
+        self.send(attempt.worker, message);
+    }
+
+    /// Describes an attempt to its worker; `None` while this leader lacks something that it needs.
+    fn offer_message(
+        &self,
+        leading: &Leading,
+        id: AttemptId,
+        attempt: &Attempt,
+    ) -> Option<ManagerToWorker> {
+        let part_id = id.shard.part_id();
+        let part = self.state.parts.get(&part_id)?;
+        let plan = self.plans.get(&part.plan)?;
+        let workflow = part.workflow(id.shard.workflow)?;
+        let shard = self.state.shard(id.shard)?;
+        let load = plan.workflow(id.shard.workflow).map(|planned| &planned.load);
+
+        // A new leader gets data files from its peers. The gate's repeated offer brings the
+        // secrets, and shows that the part has not moved to another datacenter.
+        let secrets = self.secrets.get(&part_id);
+        let lacks_files = plan.blobs().iter().any(|&hash| self.blobs.get(hash).is_none());
+        let lacks_secrets = !plan.secrets.is_empty() && secrets.is_none();
+        let may_have_moved = part.may_move && !leading.offered.contains(&part_id);
+        if lacks_files || lacks_secrets || may_have_moved {
+            return None;
+        }
+
+        // Iterations from a work pool are numbered within the whole load, not within the shard.
+        let draws_iterations =
+            attempt.held.is_some() && matches!(load, Some(Load::SharedIterations { .. }));
+        let rows = RowLease {
+            slice: if draws_iterations {
+                part.rows.clone()
+            } else {
+                shard.slice.within(&part.rows)
+            },
+            batches: attempt.held.as_ref().map(|held| held.batches.clone()),
+            supply: self.supply_of(part_id, id.shard.workflow),
+            from: attempt.lease_start(),
+            until: attempt.lease_end(),
         };
-        self.send(worker, message);
+
+        Some(ManagerToWorker::OfferAttempt(Box::new(Assignment {
+            attempt: id,
+            fence: leading.fence,
+            plan: part.plan,
+            slice: shard.slice.clone(),
+            cores: attempt.cores,
+            seat: attempt.seat,
+            iterations_done: load.map_or(0, |load| shard.iterations_used(load)),
+            load_sent: shard.load_sent(),
+            forerunners: shard.origin.map_or(0, |origin| origin.forerunners),
+            rows,
+            steering: part.load_steering(id.shard.workflow),
+            context: workflow.context.clone(),
+            secrets: secrets.cloned().unwrap_or_default(),
+            window: part.window,
+            datacenter: self.config.datacenter.clone(),
+        })))
+    }
+
+    /// Starts an attempt at the job time `planned_start`, or at once if that has passed. The
+    /// message contains only durations, because the worker has a different clock.
+    fn start_message(
+        &self,
+        now: Time,
+        leading: &Leading,
+        id: AttemptId,
+        planned_start: Duration,
+    ) -> Option<ManagerToWorker> {
+        if now >= leading.confirmed_until {
+            return None; // Another leader may have replaced the attempt.
+        }
+
+        let part_id = id.shard.part_id();
+        let workflow = self.state.part_of(id)?.workflow(id.shard.workflow)?;
+        let elapsed = self.elapsed(now, part_id).unwrap_or_default();
+        let actual_start = planned_start.max(elapsed);
+
+        Some(ManagerToWorker::StartAttempt {
+            attempt: id,
+            fence: leading.fence,
+            start_in: self.until_start(now, part_id) + planned_start.saturating_sub(elapsed),
+            job_elapsed: actual_start,
+            load_elapsed: actual_start.saturating_sub(workflow.started.unwrap_or(planned_start)),
+            late: actual_start.saturating_sub(planned_start),
+        })
     }
 }

@@ -11,21 +11,23 @@ use hyperscale_wire::{Process, Revision, Witness};
 use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
 
-/// Interval of the inquiries while the proof is likely to come, which is for `FAST_INQUIRIES_FOR`.
+/// Interval of the inquiries shortly after a link has closed, when the proof is likely to come.
 const FAST_INQUIRY_INTERVAL: Duration = Duration::from_millis(100);
+/// After this time without a link, inquiries slow down to the usual resend interval.
 const FAST_INQUIRIES_FOR: Duration = Duration::from_secs(3);
 
 impl Manager {
+    /// Handles another manager's inquiry about a process, or a node's proof that one has exited.
     pub(crate) fn on_exit_message(&mut self, from: NodeId, message: Witness) {
         match message {
             Witness::ProcessSought { process } => {
                 self.outputs.push(Output::Examine { process, asked_by: from });
             }
             Witness::ProcessEnded { token } => {
-                let is_it = |view: &WorkerView| view.process().is_some_and(|it| it.token == token);
-                let found =
-                    self.workers.iter_mut().find(|(_, view)| !view.has_ended && is_it(view));
-                if let Some((&worker, view)) = found {
+                let exited = self.workers.iter_mut().find(|(_, view)| {
+                    !view.has_ended && view.process().is_some_and(|process| process.token == token)
+                });
+                if let Some((&worker, view)) = exited {
                     view.has_ended = true;
                     self.emit(Event::WorkerEnded { worker, witness: from });
                 }
@@ -35,45 +37,63 @@ impl Manager {
 
     /// The workers with open attempts that may be dead.
     fn possibly_dead_workers(&self) -> impl Iterator<Item = (&WorkerView, &Process)> {
-        let unlinked = self.workers.iter().filter(|(_, it)| !it.is_connected && !it.has_ended);
+        let unlinked =
+            self.workers.iter().filter(|(_, view)| !view.is_connected && !view.has_ended);
         let busy = unlinked.filter(|(worker, _)| self.by_worker.on(**worker).next().is_some());
         busy.filter_map(|(_, view)| Some((view, view.process()?)))
     }
 
+    /// The time of the next round of inquiries, if any worker may be dead.
     pub(super) fn next_inquiry(&self) -> Option<Time> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
-        let next = self.possibly_dead_workers().map(|(view, _)| {
-            match leading.inquired.since(view.unlinked_at) {
-                _ if leading.inquired <= view.unlinked_at => view.unlinked_at,
-                waited if waited < FAST_INQUIRIES_FOR => leading.inquired + FAST_INQUIRY_INTERVAL,
-                _ => leading.inquired + self.config.resend,
+        let last_inquiry = leading.inquired;
+
+        let due_times = self.possibly_dead_workers().map(|(view, _)| {
+            if last_inquiry <= view.unlinked_at {
+                view.unlinked_at // The first inquiry about a worker is due at once.
+            } else if last_inquiry.since(view.unlinked_at) < FAST_INQUIRIES_FOR {
+                last_inquiry + FAST_INQUIRY_INTERVAL
+            } else {
+                last_inquiry + self.config.resend
             }
         });
-        next.min()
+        due_times.min()
     }
 
+    /// Asks this node, and all others that could know, whether the missing workers have exited.
     pub(super) fn inquire_about_exits(&mut self, now: Time) {
         if self.next_inquiry().is_none_or(|at| now < at) {
             return;
         }
-        let mut outputs = Vec::new();
-        for (_, process) in self.possibly_dead_workers() {
-            let is_near = |view: &WorkerView| {
-                view.is_connected && view.process().is_some_and(|it| it.host == process.host)
-            };
-            let workers = self.workers.iter().filter(|(_, view)| is_near(view)).map(|(it, _)| *it);
-            let peers = self.peers.told().filter(|(_, it)| it.revision >= Revision::RECOVERY);
-            let asked = workers.chain(peers.map(|(peer, _)| peer));
-            outputs.push(Output::Examine { process: process.clone(), asked_by: self.config.node });
-            outputs.extend(asked.filter(|_| !process.host.is_empty()).map(|to| Output::Send {
-                to,
-                message: Witness::ProcessSought { process: process.clone() }.into(),
-            }));
+
+        let processes: Vec<Process> =
+            self.possibly_dead_workers().map(|(_, process)| process.clone()).collect();
+        for process in processes {
+            self.outputs
+                .push(Output::Examine { process: process.clone(), asked_by: self.config.node });
+            for node in self.nodes_that_may_see(&process) {
+                self.send(node, Witness::ProcessSought { process: process.clone() });
+            }
         }
-        self.outputs.extend(outputs);
+
         if let Leadership::Leading(leading) = &mut self.leadership {
-            // Later than any loss of a link so far.
+            // With the extra nanosecond, `next_inquiry` counts a link lost at `now` as covered.
             leading.inquired = now + Duration::from_nanos(1);
         }
+    }
+
+    /// The nodes that may see the lock file of a process: the workers on its host, and all managers
+    /// that understand the inquiry.
+    fn nodes_that_may_see(&self, process: &Process) -> Vec<NodeId> {
+        if process.host.is_empty() {
+            return Vec::new(); // The process has no lock file.
+        }
+
+        let workers = self.workers.iter().filter(|(_, view)| {
+            view.is_connected && view.process().is_some_and(|other| other.host == process.host)
+        });
+        let managers =
+            self.peers.told().filter(|(_, status)| status.revision >= Revision::RECOVERY);
+        workers.map(|(&worker, _)| worker).chain(managers.map(|(manager, _)| manager)).collect()
     }
 }

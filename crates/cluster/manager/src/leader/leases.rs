@@ -1,19 +1,38 @@
 //! Renews execution leases, and processes the attempt reports in the renewal requests.
+//!
+//! A worker sends load only while it has a lease, so withholding one is the leader's last means of
+//! stopping it. Each grant also repeats the commands that the worker's report does not reflect yet,
+//! which makes up for lost messages.
 
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, JobClock, NodeId, Time};
+use hyperscale_model::{AttemptId, DeltaSeq, Fence, JobClock, NodeId, Time};
 use hyperscale_wire::{
     AttemptPhase, AttemptReport, ManagerToWorker, Orders, StopMode, WorkerReport,
 };
 
-use super::Leading;
 use super::workflow_view::WorkflowView;
-use crate::roster::AttemptsByWorker;
+use super::{Leading, LiveAttempt};
 use crate::state::{CloseReason, Closed, State};
 use crate::{Event, Leadership, Manager};
 
+/// Number of resend intervals that a worker gets to kill an attempt before it loses its lease.
+const KILL_GRACE_RESENDS: u32 = 5;
+
+/// The attempts in a worker's report, grouped by their state in the ledger.
+#[derive(Default)]
+struct ReportedAttempts {
+    open: Vec<AttemptReport>,
+    /// Not assigned to this worker, or part of a job that is forgotten.
+    unknown: Vec<AttemptId>,
+    /// Ended on the worker and in the ledger, so only the acknowledgment is missing.
+    ended: Vec<AttemptId>,
+    /// All other closed attempts, such as lost ones, each with its last delta that counts.
+    given_up: Vec<(AttemptReport, DeltaSeq)>,
+}
+
 impl Manager {
+    /// Handles a worker's request for a lease. `sent_at` is by the worker's clock, and is echoed.
     pub(crate) fn on_renewal(
         &mut self,
         now: Time,
@@ -22,193 +41,262 @@ impl Manager {
         report: WorkerReport,
     ) {
         self.replace_lost_ledger(now, report.silent_leader);
-        let leader = self.other_leader();
+
         let Some(view) = self.workers.get_mut(&worker) else { return };
-        (view.last_heard, view.is_gone) = (now, false);
-        let is_new = view.report.is_none();
-        let is_newer = view.report.as_ref().is_none_or(|known| known.version < report.version);
-        if is_newer {
-            view.report = Some(report.clone());
-            let said = (view.incarnation, report.version);
-            self.on_health(worker, said, report.health);
+        view.last_heard = now;
+        view.is_gone = false;
+        let is_newest = view.report.as_ref().is_none_or(|stored| stored.version < report.version);
+        if is_newest {
+            self.store_report(now, worker, &report);
         }
-        if is_new {
-            self.dismiss_replaced_worker(&report.name);
-        }
-        let Leadership::Leading(leading) = &mut self.leadership else {
+
+        // An unconfirmed leader grants nothing either, because another manager may lead by now.
+        let Some(fence) = self.leading_at(now) else {
+            let leader = self.other_leader();
             self.send(worker, ManagerToWorker::NotLeader { leader });
             return;
         };
-        if is_newer {
-            leading.note_report(now, worker, &report, (&self.state, &self.by_worker));
-            self.note_steered(now, &report);
-        }
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if is_new {
-            leading.next_report = now; // A gate may be waiting for its cores.
-        }
-        if now >= leading.confirmed_until {
-            // Another manager may be the leader by now, so grant nothing.
-            self.send(worker, ManagerToWorker::NotLeader { leader: None });
+        if self.runs_closing_attempt(&report) {
+            // The attempt must not get more time: its successor starts once the entry is committed.
             return;
         }
-        let is_given_up =
-            |it: &AttemptReport| it.phase != AttemptPhase::Ended && leading.is_closing(it.attempt);
-        if report.attempts.iter().any(is_given_up) {
-            return; // The next attempt starts as soon as the entry is committed.
-        }
-        let fence = leading.fence;
         if let Some(attempt) = self.ignored_stop(now, &report) {
             // The worker's engine ignores the stop. Letting the lease expire ends all load there.
-            return self.emit(Event::StopIgnored { worker, attempt });
+            self.emit(Event::StopIgnored { worker, attempt });
+            return;
         }
-        let Some(view) = self.workers.get_mut(&worker) else { return };
-        view.last_granted = Some(now);
-        let mut stop = Vec::new();
-        let mut forget = Vec::new();
-        let mut acknowledge = Vec::new();
-        let mut steer = Vec::new();
-        let mut closed_ones = Vec::new();
-        let mut open = Vec::new();
+
         // A report that arrived out of order must not cause commands.
-        let current = report.attempts.iter().filter(|_| is_newer);
-        for reported in current {
-            let attempt = reported.attempt;
-            let Some(known) = self.state.attempt(attempt).filter(|known| known.worker == worker)
+        let attempts = if is_newest {
+            self.group_attempts(worker, &report)
+        } else {
+            ReportedAttempts::default()
+        };
+        self.grant_lease(now, worker, sent_at, fence, attempts);
+    }
+
+    /// Updates what this manager knows about a worker and its attempts from its newest report.
+    fn store_report(&mut self, now: Time, worker: NodeId, report: &WorkerReport) {
+        let Some(view) = self.workers.get_mut(&worker) else { return };
+        let is_first = view.report.is_none();
+        let incarnation = view.incarnation;
+        view.report = Some(report.clone());
+        self.on_worker_health(worker, incarnation, report.version, report.health);
+        if is_first {
+            self.dismiss_replaced_worker(&report.name);
+        }
+
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        if is_first {
+            leading.next_report = now; // A gate may be waiting for the worker's cores.
+        }
+        leading.note_reported_attempts(now, worker, report, &self.state);
+        leading.note_absent_attempts(now, self.by_worker.on(worker), report, &self.state);
+        self.note_steered(now, report);
+    }
+
+    /// Whether a worker still runs an attempt whose closing entry is pending.
+    fn runs_closing_attempt(&self, report: &WorkerReport) -> bool {
+        let Leadership::Leading(leading) = &self.leadership else { return false };
+        report.attempts.iter().any(|reported| {
+            reported.phase != AttemptPhase::Ended && leading.proposals.is_closing(reported.attempt)
+        })
+    }
+
+    fn group_attempts(&self, worker: NodeId, report: &WorkerReport) -> ReportedAttempts {
+        let mut attempts = ReportedAttempts::default();
+        for reported in &report.attempts {
+            let id = reported.attempt;
+            let Some(committed) = self.state.attempt(id).filter(|attempt| attempt.worker == worker)
             else {
-                forget.push(attempt);
+                attempts.unknown.push(id);
                 continue;
             };
-            match &known.closed {
-                None => {
-                    open.push(*reported);
-                    let elapsed = self.elapsed(now, attempt.shard.part_id()).unwrap_or_default();
-                    if let Some(mode) = self.stop_mode_of(attempt, elapsed) {
-                        stop.push((attempt, mode));
-                    }
-                    steer.extend(self.steering_after(attempt, reported.steered));
-                }
+
+            match &committed.closed {
+                None => attempts.open.push(*reported),
                 Some(Closed { why: CloseReason::Ended(_), .. })
                     if reported.phase == AttemptPhase::Ended =>
                 {
-                    acknowledge.push(attempt);
+                    attempts.ended.push(id);
                 }
-                Some(closed) => closed_ones.push((attempt, closed.last_delta, reported.phase)),
+                Some(closed) => attempts.given_up.push((*reported, closed.last_delta)),
             }
         }
+        attempts
+    }
+
+    /// Sends a worker its lease, together with the commands for its attempts.
+    fn grant_lease(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        sent_at: Time,
+        fence: Fence,
+        attempts: ReportedAttempts,
+    ) {
+        let ReportedAttempts { open, unknown, ended, given_up } = attempts;
+        let Some(view) = self.workers.get_mut(&worker) else { return };
+        view.last_granted = Some(now);
+        let is_draining = view.report.as_ref().is_some_and(|report| report.is_draining);
+
         let hand_over =
-            if report.is_draining { self.attempts_to_hand_over(now, &open) } else { Vec::new() };
-        let ids = || open.iter().map(|reported| reported.attempt);
-        let orders = Orders {
-            move_on: ids().filter(|id| self.move_of(*id).is_some()).collect(),
-            revoke: self.attempts_to_revoke(now, worker, &open),
-            pressure: self.pressure_on(now, ids()),
-        };
-        for &attempt in &orders.revoke {
-            self.emit(Event::AttemptSuspected { attempt, worker });
-        }
+            if is_draining { self.attempts_to_hand_over(now, &open) } else { Vec::new() };
+        let orders = self.issue_orders(now, worker, &open);
+        let mut stop = Vec::new();
+        let mut steer = Vec::new();
         for reported in &open {
+            let id = reported.attempt;
+            let elapsed = self.elapsed(now, id.shard.part_id()).unwrap_or_default();
+            if let Some(mode) = self.stop_mode_of(id, elapsed) {
+                stop.push((id, mode));
+            }
+            if let Some(steering) = self.steering_after(id, reported.steered) {
+                steer.push((id, steering));
+            }
             self.on_rows_reported(reported);
         }
+
+        // The worker keeps the metrics of a closed attempt until the gate has counted them, because
+        // this leader may fail before it has forwarded them.
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        for (attempt, last, phase) in closed_ones {
-            // The worker keeps its metrics until the gate has counted them, because this leader may
-            // fail before it has forwarded them.
-            if leading.is_counted_by_gate(attempt, last) {
-                forget.push(attempt);
-            } else if phase != AttemptPhase::Ended {
-                stop.push((attempt, StopMode::Now));
+        let mut forget = unknown;
+        for (reported, last_delta) in given_up {
+            if leading.is_counted_by_gate(reported.attempt, last_delta) {
+                forget.push(reported.attempt);
+            } else if reported.phase != AttemptPhase::Ended {
+                stop.push((reported.attempt, StopMode::Now));
             }
         }
-        for attempt in acknowledge {
+
+        for attempt in ended {
             self.send(worker, ManagerToWorker::AttemptEndedAck { attempt });
         }
         let lease = self.config.execution_lease;
-        self.send(
-            worker,
-            ManagerToWorker::LeaseGranted {
-                sent_at,
-                fence,
-                lease,
-                stop,
-                forget,
-                steer,
-                hand_over,
-                orders,
-            },
-        );
+        let grant = ManagerToWorker::LeaseGranted {
+            sent_at,
+            fence,
+            lease,
+            stop,
+            forget,
+            steer,
+            hand_over,
+            orders,
+        };
+        self.send(worker, grant);
+    }
+
+    /// Decides which open attempts of a worker move, are revoked, or send metrics less often.
+    fn issue_orders(&mut self, now: Time, worker: NodeId, open: &[AttemptReport]) -> Orders {
+        let ids = open.iter().map(|reported| reported.attempt);
+        let orders = Orders {
+            move_on: ids.clone().filter(|&id| self.move_of(id).is_some()).collect(),
+            revoke: self.attempts_to_revoke(now, worker, open),
+            pressure: self.pressure_on(now, ids),
+        };
+
+        for &attempt in &orders.revoke {
+            self.emit(Event::AttemptSuspected { attempt, worker });
+        }
+        orders
     }
 
     /// An attempt that a worker still reports as running long after its stop deadline.
     fn ignored_stop(&self, now: Time, report: &WorkerReport) -> Option<AttemptId> {
-        let grace = self.config.resend * 5;
+        let grace = self.config.resend * KILL_GRACE_RESENDS;
         let ignores = |reported: &&AttemptReport| {
             let elapsed = self.elapsed(now, reported.attempt.shard.part_id()).unwrap_or_default();
-            let before = elapsed.saturating_sub(grace);
+            let before_grace = elapsed.saturating_sub(grace);
             reported.phase != AttemptPhase::Ended
-                && self.stop_mode_of(reported.attempt, before) == Some(StopMode::Kill)
+                && self.stop_mode_of(reported.attempt, before_grace) == Some(StopMode::Kill)
         };
         report.attempts.iter().find(ignores).map(|reported| reported.attempt)
     }
 
     /// The mode in which an open attempt must stop at the job time `elapsed`, if any.
     fn stop_mode_of(&self, attempt: AttemptId, elapsed: Duration) -> Option<StopMode> {
-        let id = attempt.shard;
-        let part = self.state.parts.get(&id.part_id())?;
-        let workflow = part.workflows.get(usize::from(id.workflow.0))?;
+        let index = attempt.shard.workflow;
+        let part = self.state.part_of(attempt)?;
         let plan = self.plans.get(&part.plan)?;
-        let planned = plan.workflow(id.workflow)?;
-        let (part_id, index) = (id.part_id(), id.workflow);
-        let subject = WorkflowView { part_id, part, index, workflow, planned, elapsed };
-        subject.stop().map(|(_, mode)| mode)
+
+        let view = WorkflowView {
+            part_id: attempt.shard.part_id(),
+            part,
+            plan,
+            index,
+            workflow: part.workflow(index)?,
+            planned: plan.workflow(index)?,
+            elapsed,
+        };
+        view.stop().map(|stop| stop.mode)
     }
 }
 
 impl Leading {
-    /// Updates the state of a worker's attempts from its report.
-    fn note_report(
+    /// Updates a worker's open attempts, and the clocks of their jobs, from its report.
+    fn note_reported_attempts(
         &mut self,
         now: Time,
         worker: NodeId,
         report: &WorkerReport,
-        (state, by_worker): (&State, &AttemptsByWorker),
+        state: &State,
     ) {
         for reported in &report.attempts {
             let Some(live) = self.live_attempts.get_mut(&reported.attempt) else { continue };
-            let runs_there = state
-                .attempt(reported.attempt)
-                .is_some_and(|known| known.worker == worker && known.closed.is_none());
-            if !runs_there {
+            let Some(committed) = state.attempt(reported.attempt) else { continue };
+            if committed.worker != worker || committed.closed.is_some() {
                 continue;
             }
-            (live.absent_since, live.hands_over_at) = (None, reported.hands_over_at);
-            let is_starting = reported.phase == AttemptPhase::Running && !live.is_running;
-            if is_starting || live.slow_since.is_none() {
-                live.slow_since = Some(now);
-            }
-            live.usage = reported.usage;
-            live.draws.note(*reported);
-            if let Some(job) = reported.job_time {
+
+            live.note_report(now, reported);
+            if let Some(job_time) = reported.job_time {
                 let part = reported.attempt.shard.part_id();
-                self.job_clocks.entry(part).or_insert(JobClock::new(now, job)).hear(now, job);
-            }
-            match reported.phase {
-                AttemptPhase::Preparing => {}
-                AttemptPhase::Prepared => live.is_accepted = true,
-                AttemptPhase::Running | AttemptPhase::Paused => {
-                    (live.is_accepted, live.is_running) = (true, true);
-                }
-                AttemptPhase::Ended => live.is_accepted = true,
+                let clock = self.job_clocks.entry(part).or_insert(JobClock::new(now, job_time));
+                clock.hear(now, job_time);
             }
         }
-        for (attempt, known) in by_worker.on(worker).filter_map(|id| Some((id, state.attempt(id)?)))
-        {
-            let is_reported = report.attempts.iter().any(|reported| reported.attempt == attempt);
-            if let Some(live) = self.live_attempts.get_mut(&attempt)
-                && !is_reported
-                && (live.is_accepted || known.started.is_some())
-            {
+    }
+
+    /// Starts the timeout for each attempt that is `assigned` to a worker, but not in its report.
+    fn note_absent_attempts(
+        &mut self,
+        now: Time,
+        assigned: impl Iterator<Item = AttemptId>,
+        report: &WorkerReport,
+        state: &State,
+    ) {
+        for id in assigned {
+            let Some(committed) = state.attempt(id) else { continue };
+            let Some(live) = self.live_attempts.get_mut(&id) else { continue };
+
+            // Until the worker has accepted an attempt, the offer may still be on its way.
+            let is_expected = live.is_accepted || committed.started.is_some();
+            if is_expected && report.attempts.iter().all(|reported| reported.attempt != id) {
                 live.absent_since.get_or_insert(now);
+            }
+        }
+    }
+}
+
+impl LiveAttempt {
+    fn note_report(&mut self, now: Time, reported: &AttemptReport) {
+        self.absent_since = None;
+        self.hands_over_at = reported.hands_over_at;
+        self.usage = reported.usage;
+        self.draws.note(*reported);
+
+        let is_starting = reported.phase == AttemptPhase::Running && !self.is_running;
+        if is_starting || self.phase_since.is_none() {
+            self.phase_since = Some(now);
+        }
+
+        // The phase also replaces an acceptance that was lost or went to an earlier leader.
+        match reported.phase {
+            AttemptPhase::Preparing => {}
+            AttemptPhase::Prepared | AttemptPhase::Ended => self.is_accepted = true,
+            AttemptPhase::Running | AttemptPhase::Paused => {
+                self.is_accepted = true;
+                self.is_running = true;
             }
         }
     }

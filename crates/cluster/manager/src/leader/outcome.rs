@@ -5,30 +5,103 @@ use std::time::Duration;
 
 use hyperscale_model::{Abort, EndStatus, FailureCause, PartId, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Action, Load, Plan, Step, Supply, TestClock};
-use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt};
+use hyperscale_plan::{Action, Context, Load, Supply, TestClock};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, end_publishing};
 
 use super::workflow_view::WorkflowView;
-use crate::Manager;
 use crate::placement::has_work;
-use crate::state::{Attempt, CloseReason, Shard};
+use crate::state::{CloseReason, Closed, Entry, Shard};
+use crate::{Manager, ManagerConfig};
 
 /// A worker that dies after it has run an attempt for this long has not died of that load.
 const HARMLESS_AFTER: Duration = Duration::from_secs(15);
 
+/// The test's own request to end the job, as reported by an attempt.
+#[derive(Clone, Copy)]
+pub(super) struct TestAbort<'a> {
+    pub(super) message: &'a str,
+    pub(super) kind: Option<Abort>,
+}
+
+impl<'a> TestAbort<'a> {
+    pub(super) fn of(end: &'a AttemptEnd) -> Option<Self> {
+        let AttemptEnd::Aborted { message, abort } = end else { return None };
+        Some(Self { message, kind: *abort })
+    }
+}
+
 impl WorkflowView<'_> {
-    /// Whether the shard has nothing left to do.
-    pub(super) fn is_shard_done(&self, manager: &Manager, shard: &Shard, has_failed: bool) -> bool {
-        if shard.open().is_some() || shard.split_at.is_some() {
-            return shard.open().is_none();
+    /// The final status of a workflow that ends without being placed, if it does.
+    pub(super) fn end_before_placement(&self, clock: &TestClock) -> Option<EndStatus> {
+        if let Some(stop) = self.stop() {
+            return Some(stop.status);
         }
+
+        let needs_success = !self.planned.after.any_end;
+        if needs_success && let Some(name) = self.unsuccessful_dependency() {
+            return Some(EndStatus::Skipped { because: name });
+        }
+        if !self.is_ready(clock) {
+            return None;
+        }
+        if needs_success && let Some(name) = self.missing_published_value() {
+            return Some(EndStatus::Failed { cause: FailureCause::Context { name } });
+        }
+
+        // A load that continues that of another datacenter can be over before it has cores.
+        let has_nothing_to_do = !has_work(&self.planned.load, &self.part.slice) || self.is_over();
+        has_nothing_to_do.then_some(EndStatus::Completed)
+    }
+
+    fn dependencies(&self) -> impl Iterator<Item = Self> {
+        self.planned.after.workflows.iter().filter_map(|&index| {
+            let workflow = self.part.workflow(index)?;
+            let planned = self.plan.workflow(index)?;
+            Some(Self { index, workflow, planned, ..*self })
+        })
+    }
+
+    /// The name of the first dependency that has ended without completing.
+    fn unsuccessful_dependency(&self) -> Option<String> {
+        let dependency = self.dependencies().find(|dependency| {
+            let end = self.part.end_of(dependency.index);
+            end.is_some_and(|(status, _)| *status != EndStatus::Completed)
+        })?;
+        Some(dependency.planned.name.clone())
+    }
+
+    /// The name of the first value that a completed dependency declares, but has not published.
+    fn missing_published_value(&self) -> Option<String> {
+        for Self { index, workflow, planned, .. } in self.dependencies() {
+            // In a shared part, the dependency may have run in another datacenter.
+            let has_run = self.part.is_shared || workflow.is_placed();
+            if !has_run || !matches!(self.part.end_of(index), Some((EndStatus::Completed, _))) {
+                continue;
+            }
+
+            for value in &planned.publish {
+                if self.part.context.get(index, &value.name).is_none() {
+                    return Some(format!("{}.{}", planned.name, value.name));
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether a shard needs no further attempt. `has_failed` is set if the workflow has failed.
+    pub(super) fn is_shard_done(&self, manager: &Manager, shard: &Shard, has_failed: bool) -> bool {
         let Some(closed) = shard.attempts.last().and_then(|attempt| attempt.closed.as_ref()) else {
             return false;
         };
+        if shard.split_at.is_some() {
+            return true; // Other shards continue its load.
+        }
+
         match &closed.why {
             CloseReason::Ended(
                 AttemptEnd::Finished | AttemptEnd::Stopped | AttemptEnd::Aborted { .. },
             ) => true,
+            // The attempt was interrupted, so the shard continues if there is load left to send.
             CloseReason::Ended(
                 AttemptEnd::CoreLost { .. }
                 | AttemptEnd::OutOfMemory
@@ -38,66 +111,149 @@ impl WorkflowView<'_> {
             )
             | CloseReason::Refused(_)
             | CloseReason::Lost(_) => {
-                let has_no_iterations_left = manager.has_no_iterations_left(
-                    (self.part_id, self.index),
-                    shard,
-                    &self.planned.load,
-                );
-                self.stop().is_some() || has_failed || self.is_over() || has_no_iterations_left
+                self.stop().is_some()
+                    || has_failed
+                    || self.is_over()
+                    || manager.has_no_iterations_left(
+                        self.part_id,
+                        self.index,
+                        shard,
+                        &self.planned.load,
+                    )
             }
         }
     }
 
-    /// The message and kind of abort, if the test aborted in a closed attempt.
-    pub(super) fn aborted(&self) -> Option<(String, Option<Abort>)> {
-        let closes = self.workflow.shards.iter().flat_map(|shard| &shard.attempts);
-        closes.filter_map(|attempt| attempt.closed.as_ref()).find_map(|closed| match &closed.why {
-            CloseReason::Ended(AttemptEnd::Aborted { message, abort }) => {
-                Some((message.clone(), *abort))
-            }
-            CloseReason::Ended(_) | CloseReason::Refused(_) | CloseReason::Lost(_) => None,
+    /// The entry that ends a placed workflow, once all of its shards are done.
+    pub(super) fn end_entry(&self, failure: Option<FailureCause>) -> Entry {
+        // The workflow fails if its values exceed the size limit together with the earlier ones.
+        let (status, published) = end_publishing(
+            self.final_status(failure),
+            &self.values_published_earlier(),
+            self.published_values(),
+        );
+
+        Entry::WorkflowEnded {
+            part: self.part_id,
+            workflow: self.index,
+            status,
+            at: self.elapsed,
+            published,
+        }
+    }
+
+    fn final_status(&self, failure: Option<FailureCause>) -> EndStatus {
+        if let Some(cause) = failure {
+            return EndStatus::Failed { cause };
+        }
+
+        // A stop does not change the status of a workflow whose shards all finished anyway.
+        let was_cut_short = self
+            .workflow
+            .shards
+            .iter()
+            .filter(|shard| shard.split_at.is_none())
+            .filter_map(|shard| shard.attempts.last()?.closed.as_ref())
+            .any(|closed| closed.why != CloseReason::Ended(AttemptEnd::Finished));
+        if was_cut_short && let Some(stop) = self.stop() {
+            return stop.status;
+        }
+
+        match self.committed_abort() {
+            Some(TestAbort { message, kind }) => EndStatus::Failed {
+                cause: FailureCause::Test { message: message.to_owned(), abort: kind },
+            },
+            None => EndStatus::Completed,
+        }
+    }
+
+    /// Merges the values that the attempts of the workflow published for its dependents.
+    fn published_values(&self) -> BTreeMap<String, Value> {
+        let merged = self.planned.publish.iter().filter_map(|publish| {
+            let values =
+                self.closed_attempts().filter_map(|closed| closed.published.get(&publish.name));
+            Some((publish.name.clone(), publish.join(values)?))
+        });
+        merged.collect()
+    }
+
+    /// The values that other workflows have published in this datacenter.
+    fn values_published_earlier(&self) -> Context {
+        if !self.part.is_shared {
+            return self.part.context.clone();
+        }
+
+        // The context of a shared part has the values of all datacenters instead.
+        let layers = self
+            .part
+            .indexed_workflows()
+            .map(|(index, workflow)| (index, workflow.published.clone()));
+        Context { layers: layers.collect() }
+    }
+
+    fn closed_attempts(&self) -> impl DoubleEndedIterator<Item = &Closed> {
+        let attempts = self.workflow.shards.iter().flat_map(|shard| &shard.attempts);
+        attempts.filter_map(|attempt| attempt.closed.as_ref())
+    }
+
+    /// The first abort among the closed attempts.
+    pub(super) fn committed_abort(&self) -> Option<TestAbort<'_>> {
+        self.closed_attempts().find_map(|closed| match &closed.why {
+            CloseReason::Ended(end) => TestAbort::of(end),
+            CloseReason::Refused(_) | CloseReason::Lost(_) => None,
         })
     }
 
     /// The reason why the workflow cannot continue, if any.
-    pub(super) fn failure(&self, manager: &Manager) -> Option<FailureCause> {
+    pub(super) fn failure(&self, config: &ManagerConfig) -> Option<FailureCause> {
         if self.stop().is_none() && self.has_stuck_script() {
             let message = "a load thread hung while it ran the script; look for a built-in function \
                            that is called with a huge array or string";
             return Some(FailureCause::Test { message: message.to_owned(), abort: None });
         }
-        let (shard_retries, part_retries) = manager.config.retries;
-        let mut refusals: Vec<&RefuseAttempt> = Vec::new();
-        let mut is_exhausted = false;
+
+        // A shard that keeps taking its workers down must not be given more of them.
         for shard in &self.workflow.shards {
             let losses = shard.losses(HARMLESS_AFTER);
-            if losses >= manager.config.poison_after {
+            if losses >= config.poison_after {
                 let workers = u32::try_from(losses).unwrap_or(u32::MAX);
                 return Some(FailureCause::Poison { workers });
             }
-            let before = refusals.len();
-            refusals.extend(shard.refusals());
-            is_exhausted |= refusals.len() - before > shard_retries;
         }
-        let spent: usize =
-            self.part.workflows.iter().flat_map(|w| &w.shards).map(|s| s.refusals().count()).sum();
-        (is_exhausted || spent > part_retries && !refusals.is_empty())
-            .then(|| FailureCause::Placement { reasons: describe_refusals(&refusals) })
+
+        self.placement_failure(config)
     }
 
-    /// Whether a core hung while it ran a script. Another attempt would only cost another core. On
-    /// a core that it may have shared, the first time can be another job's fault.
+    /// Fails the workflow if workers have refused one of its shards, or its whole part, too often.
+    fn placement_failure(&self, config: &ManagerConfig) -> Option<FailureCause> {
+        let shards = &self.workflow.shards;
+        let refusals: Vec<&RefuseAttempt> = shards.iter().flat_map(Shard::refusals).collect();
+        if refusals.is_empty() {
+            return None;
+        }
+
+        let shards_of_part = self.part.workflows.iter().flat_map(|workflow| &workflow.shards);
+        let is_exhausted =
+            shards.iter().any(|shard| shard.refusals().count() > config.shard_refusals_max)
+                || shards_of_part.flat_map(Shard::refusals).count() > config.part_refusals_max;
+        is_exhausted.then(|| FailureCause::Placement { reasons: describe_refusals(&refusals) })
+    }
+
+    /// Whether a core hung while it ran a script. Another attempt would only cost another core.
     fn has_stuck_script(&self) -> bool {
-        let hung = |attempt: &&Attempt| {
-            let cause = attempt.closed.as_ref().and_then(|closed| closed.why.gap_cause());
-            matches!(cause, Some(LoadCause::CoreLost | LoadCause::NoProgress))
-        };
-        let is_stuck = |shard: &Shard| {
-            let mut hangs = shard.attempts.iter().filter(hung);
-            hangs.next().is_some_and(|first| first.portion.is_none() || hangs.next().is_some())
-        };
-        let is_script = |step: &Step| matches!(step.action, Action::Script(_));
-        self.planned.steps.iter().any(is_script) && self.workflow.shards.iter().any(is_stuck)
+        if !self.planned.steps.iter().any(|step| matches!(step.action, Action::Script(_))) {
+            return false;
+        }
+
+        self.workflow.shards.iter().any(|shard| {
+            let mut hung = shard.attempts.iter().filter(|attempt| {
+                matches!(attempt.gap_cause(), Some(LoadCause::CoreLost | LoadCause::NoProgress))
+            });
+            let Some(first) = hung.next() else { return false };
+
+            // On a core that other jobs may share, the first hang can be another job's fault.
+            first.portion.is_none() || hung.next().is_some()
+        })
     }
 }
 
@@ -105,75 +261,20 @@ impl Manager {
     /// Whether a load has a fixed number of iterations, of which none is left for a shard.
     pub(super) fn has_no_iterations_left(
         &self,
-        (id, index): (PartId, WorkflowIndex),
+        part: PartId,
+        workflow: WorkflowIndex,
         shard: &Shard,
         load: &Load,
     ) -> bool {
-        let is_drawn = shard.attempts.first().is_some_and(|it| it.held.is_some());
-        match load.iterations_of(&shard.slice) {
-            Some(_) if is_drawn && matches!(load, Load::SharedIterations { .. }) => {
-                self.supply_of(id, index) == Supply::UsedUp
-            }
-            count => count.is_some_and(|count| shard.iterations_used(load) >= count),
-        }
-    }
-}
+        let Some(fixed_share) = load.iterations_of(&shard.slice) else { return false };
 
-/// The final status of a workflow that ends without being placed, if it does.
-pub(super) fn end_before_start(
-    subject: &WorkflowView<'_>,
-    plan: &Plan,
-    clock: &TestClock,
-) -> Option<EndStatus> {
-    if let Some((status, _)) = subject.stop() {
-        return Some(status);
-    }
-    let predecessors = || {
-        subject.planned.after.workflows.iter().filter_map(|index| {
-            let workflow = subject.part.workflows.get(usize::from(index.0))?;
-            Some((plan.workflow(*index)?, *index, workflow))
-        })
-    };
-    if !subject.planned.after.any_end {
-        for (planned, index, _) in predecessors() {
-            if let Some((status, _)) = subject.part.end_of(index)
-                && *status != EndStatus::Completed
-            {
-                return Some(EndStatus::Skipped { because: planned.name.clone() });
-            }
+        let uses_work_pools = shard.attempts.first().is_some_and(|attempt| attempt.held.is_some());
+        if uses_work_pools && matches!(load, Load::SharedIterations { .. }) {
+            self.supply_of(part, workflow) == Supply::UsedUp
+        } else {
+            shard.iterations_used(load) >= fixed_share
         }
     }
-    if !subject.is_ready(clock) {
-        return None;
-    }
-    for (planned, index, workflow) in predecessors() {
-        // In a shared part, it may have run in another datacenter.
-        let has_run = subject.part.is_shared || !workflow.shards.is_empty();
-        let has_completed =
-            has_run && matches!(subject.part.end_of(index), Some((EndStatus::Completed, _)));
-        let missing = planned
-            .publish
-            .iter()
-            .find(|publish| subject.part.context.get(index, &publish.name).is_none());
-        if let Some(missing) = missing.filter(|_| has_completed && !subject.planned.after.any_end) {
-            let name = format!("{}.{}", planned.name, missing.name);
-            return Some(EndStatus::Failed { cause: FailureCause::Context { name } });
-        }
-    }
-    // A load that continues that of another datacenter can be over before it has cores.
-    (!has_work(&subject.planned.load, &subject.part.slice) || subject.is_over())
-        .then_some(EndStatus::Completed)
-}
-
-/// Merges the values that the attempts of a workflow published for its dependents.
-pub(super) fn published(subject: &WorkflowView<'_>) -> BTreeMap<String, Value> {
-    let publish = subject.planned.publish.iter().filter_map(|publish| {
-        let values = (subject.workflow.shards.iter())
-            .flat_map(|shard| &shard.attempts)
-            .filter_map(|attempt| attempt.closed.as_ref()?.published.get(&publish.name));
-        Some((publish.name.clone(), publish.join(values)?))
-    });
-    publish.collect()
 }
 
 /// Refusals for lack of memory differ only in their numbers, so only the last one is listed.

@@ -3,17 +3,99 @@
 //! Reviews see only committed state. Without this record, each review would repeat the proposals of
 //! the previous one, and could assign the same cores twice.
 
-use hyperscale_model::{AttemptId, PartId, WorkflowIndex};
+use std::collections::{BTreeMap, BTreeSet};
+
+use hyperscale_model::{AttemptId, NodeId, PartId, ProposalId, WorkflowIndex};
 use hyperscale_wire::StopMode;
 
 use crate::state::{Entry, Placement};
 
+/// The proposals whose outcome the leader does not know yet.
+#[derive(Debug, Default)]
+pub(crate) struct PendingProposals {
+    by_id: BTreeMap<ProposalId, PendingProposal>,
+    /// The subjects of all proposals in `by_id`.
+    subjects: BTreeSet<ProposalSubject>,
+    /// The sum of their reservations for each worker.
+    reserved: BTreeMap<NodeId, u32>,
+}
+
+#[derive(Debug)]
+struct PendingProposal {
+    subject: ProposalSubject,
+    /// One for each attempt that the entry places.
+    reservations: Vec<Reservation>,
+}
+
+#[derive(Debug)]
+struct Reservation {
+    worker: NodeId,
+    /// Zero if the attempt shares cores that are already allocated.
+    cores: u32,
+}
+
+impl PendingProposals {
+    /// Records a proposal. Returns false if one with the same subject is pending.
+    pub(crate) fn register(&mut self, proposal: ProposalId, entry: &Entry) -> bool {
+        let subject = ProposalSubject::new(entry);
+        if !self.subjects.insert(subject) {
+            return false;
+        }
+
+        let mut reservations = Vec::new();
+        for placement in placed_by(entry) {
+            let cores = if placement.shared_allocation.is_none() { placement.cores } else { 0 };
+            *self.reserved.entry(placement.worker).or_default() += cores;
+            reservations.push(Reservation { worker: placement.worker, cores });
+        }
+        self.by_id.insert(proposal, PendingProposal { subject, reservations });
+        true
+    }
+
+    /// Forgets a proposal that was committed or refused.
+    pub(crate) fn remove(&mut self, proposal: ProposalId) {
+        let Some(pending) = self.by_id.remove(&proposal) else { return };
+
+        self.subjects.remove(&pending.subject);
+        for Reservation { worker, cores } in pending.reservations {
+            self.reserved.entry(worker).and_modify(|reserved| *reserved -= cores);
+        }
+    }
+
+    /// Whether an entry that closes the attempt, and fixes which of its metrics count, is pending.
+    pub(super) fn is_closing(&self, attempt: AttemptId) -> bool {
+        self.subjects.contains(&ProposalSubject::AttemptClose(attempt))
+    }
+
+    /// Whether an entry that places the workflow is pending.
+    pub(super) fn is_placing(&self, part: PartId, workflow: WorkflowIndex) -> bool {
+        self.subjects.contains(&ProposalSubject::Placement(part, workflow))
+    }
+
+    /// Whether any pending entry places an attempt.
+    pub(super) fn has_placements(&self) -> bool {
+        self.by_id.values().any(|pending| !pending.reservations.is_empty())
+    }
+
+    /// Cores of a worker that pending proposals assign.
+    pub(crate) fn reserved_cores(&self, worker: NodeId) -> u32 {
+        self.reserved.get(&worker).copied().unwrap_or(0)
+    }
+
+    /// Drops the sums of all workers, so that former workers do not accumulate. No placement may be
+    /// pending.
+    pub(super) fn clear_reservations(&mut self) {
+        self.reserved.clear();
+    }
+}
+
 /// The subject of an entry. Two pending proposals with the same subject would race each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ProposalSubject {
+enum ProposalSubject {
     Leadership,
     Acceptance(PartId),
     PartStart(PartId),
+    /// Includes the mode, so that a stricter stop need not wait for a pending one.
     PartStop(PartId, StopMode),
     PartSteering(PartId),
     PartResumption(PartId),
@@ -34,9 +116,10 @@ pub(super) enum ProposalSubject {
 }
 
 impl ProposalSubject {
-    pub(super) const fn new(entry: &Entry) -> Self {
+    const fn new(entry: &Entry) -> Self {
         match entry {
             Entry::LeaderStarted { .. } => Self::Leadership,
+
             Entry::PartAccepted { part, .. } => Self::Acceptance(*part),
             Entry::PartStarted { part, .. } => Self::PartStart(*part),
             Entry::StopAsked { part, mode, .. } => Self::PartStop(*part, *mode),
@@ -44,6 +127,7 @@ impl ProposalSubject {
             Entry::PartResumed { part, .. } => Self::PartResumption(*part),
             Entry::PartEnded { part, .. } => Self::PartEnd(*part),
             Entry::PartForgotten { part } => Self::PartRemoval(*part),
+
             Entry::WorkflowPlaced { part, workflow, .. } => Self::Placement(*part, *workflow),
             Entry::WorkflowStarted { part, workflow, .. } => Self::WorkflowStart(*part, *workflow),
             Entry::WorkflowStopAsked { part, workflow, .. } => Self::WorkflowStop(*part, *workflow),
@@ -51,6 +135,7 @@ impl ProposalSubject {
             Entry::WorkflowSettled { part, workflow, .. } => {
                 Self::WorkflowSettlement(*part, *workflow)
             }
+
             Entry::AttemptOpened { attempt, .. } => Self::AttemptOpening(*attempt),
             Entry::AttemptStarted { attempt, .. } => Self::AttemptStart(*attempt),
             Entry::AttemptClosed { attempt, .. } => Self::AttemptClose(*attempt),
@@ -69,10 +154,11 @@ impl ProposalSubject {
 }
 
 /// The attempts that an entry places.
-pub(super) fn placed_by(entry: &Entry) -> &[Placement] {
+fn placed_by(entry: &Entry) -> &[Placement] {
     match entry {
         Entry::WorkflowPlaced { shards, .. } | Entry::ShardSplit { into: shards, .. } => shards,
         Entry::AttemptOpened { placement, .. } => std::slice::from_ref(placement),
+
         Entry::LeaderStarted { .. }
         | Entry::DeadlineExtended { .. }
         | Entry::PartAccepted { .. }

@@ -1,207 +1,264 @@
 //! Reports to gates: metrics, states of parts, and their ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, JobId, NodeId, PartId, Time, WorkflowIndex};
-use hyperscale_plan::{Context, Plan};
+use hyperscale_model::{AttemptId, DeltaSeq, JobId, NodeId, PartId, Time};
+use hyperscale_plan::{Context, Plan, TestClock};
 use hyperscale_wire::{
     ManagerToGate, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
 };
 
 use super::workflow_view::WorkflowView;
+use super::{EndBackoff, Leading};
 use crate::gap::gaps;
 use crate::rows::rows_used;
-use crate::state::shard_id;
+use crate::state::{Part, cores_held_by, shard_id};
 use crate::{Event, Leadership, Manager};
 
 /// Time for which one fallback gate is tried as the route to a job's owner.
 const ROUTE_TRIED_FOR: Duration = Duration::from_secs(4);
 /// Number of unacknowledged `PartEnded` messages after which a warning event is emitted.
 const END_SENDS_WARN: u32 = 10;
+/// The pause between `PartEnded` messages doubles this many times, up to `END_PAUSE_MAX`.
+const END_PAUSE_DOUBLINGS: u32 = 5;
+const END_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 impl Manager {
     /// The gate through which to reach a job's owner: the one that forwarded its last command, else
     /// the owner itself, else each other gate in turn, since any of them may be cut off from the
     /// owner too.
     pub(crate) fn gate_for(&self, now: Time, job: JobId, owner: NodeId) -> Option<NodeId> {
-        let is_heard = |gate: &NodeId| {
-            let heard = self.gates.get(gate);
-            heard.is_some_and(|heard| now < *heard + self.config.stale_after)
-        };
-        let route = self.routes.get(&job).filter(|(_, at)| now < *at + self.config.stale_after);
-        let direct = route.map(|(gate, _)| *gate).into_iter().chain([owner]).find(is_heard);
-        direct.or_else(|| {
-            let turn = usize::try_from(now.since(Time::ZERO).as_secs() / ROUTE_TRIED_FOR.as_secs());
-            let count = self.gates.len().max(1);
-            self.gates.keys().nth(turn.unwrap_or(0) % count).copied()
-        })
+        let is_recent = |at: &Time| now < *at + self.config.stale_after;
+        if let Some((gate, used_at)) = self.routes.get(&job)
+            && is_recent(used_at)
+            && self.gates.get(gate).is_some_and(is_recent)
+        {
+            return Some(*gate);
+        }
+        if self.gates.get(&owner).is_some_and(is_recent) {
+            return Some(owner);
+        }
+
+        let turn = now.since(Time::ZERO).as_secs() / ROUTE_TRIED_FOR.as_secs();
+        let index = usize::try_from(turn).unwrap_or(0) % self.gates.len().max(1);
+        self.gates.keys().nth(index).copied()
     }
 
+    /// Sends everything that is due: the datacenter's status, metrics, and the reports of parts.
     pub(super) fn send_to_gates(&mut self, now: Time) {
-        let parts: Vec<(PartId, NodeId, bool)> =
-            self.state.parts.iter().map(|(&id, p)| (id, p.gate, p.ended.is_some())).collect();
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        let Leadership::Leading(leading) = &self.leadership else { return };
         let attempts: Vec<AttemptId> = leading.live_attempts.keys().copied().collect();
         let is_report_due = now >= leading.next_report;
-        let waits = if is_report_due { self.waits(now) } else { BTreeMap::new() };
+
+        // The status goes first: a gate accepts metrics only from a manager that it knows as the
+        // leader.
         if is_report_due {
-            let next = now + self.report_interval();
-            if let Leadership::Leading(leading) = &mut self.leadership {
-                (leading.next_report, leading.waits) = (next, waits.clone());
-            }
-            self.forget_gone_workers(now);
-            // The status goes first: a gate accepts metrics only from a manager that it knows as
-            // the leader.
-            self.send_status_to_gates(now);
-            if self.state.parts.values().any(|part| self.blobs.get(part.plan).is_none()) {
-                self.fetch_missing_blobs(now); // It was lost, and a gate may still have it.
-            }
+            self.report_datacenter(now);
         }
+
         for attempt in attempts {
-            let gate = self.state.parts.get(&attempt.shard.part_id()).map(|part| part.gate);
-            if let Some(gate) = gate {
-                self.relay_deltas(now, attempt, gate);
+            if let Some(part) = self.state.part_of(attempt) {
+                self.relay_deltas(now, attempt, part.gate);
             }
         }
-        for (part, owner, is_ended) in parts {
-            let Some(gate) = self.gate_for(now, part.job, owner) else { continue };
-            if is_ended {
-                self.send_end(now, part, gate);
-            } else if is_report_due
-                && let Some(report) =
-                    self.part_report(now, part, waits.get(&part).map(|it| it.time))
-            {
+
+        let parts: Vec<PartId> = self.state.parts.keys().copied().collect();
+        for id in parts {
+            let Some(part) = self.state.parts.get(&id) else { continue };
+            let Some(gate) = self.gate_for(now, id.job, part.gate) else { continue };
+            if part.ended.is_some() {
+                self.send_end(now, id, gate);
+            } else if is_report_due && let Some(report) = self.next_part_report(now, id) {
                 self.send(gate, ManagerToGate::PartReport(Box::new(report)));
             }
         }
     }
 
+    /// Sends the datacenter's status with new estimates, and does the chores of a report interval.
+    fn report_datacenter(&mut self, now: Time) {
+        let waits = self.estimate_waits(now);
+        let next_report = now + self.report_interval();
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.waits = waits;
+            leading.next_report = next_report;
+        }
+
+        self.forget_gone_workers(now);
+        self.send_status_to_gates(now);
+
+        // A gate may still have a plan that this manager has lost.
+        if self.state.parts.values().any(|part| self.blobs.get(part.plan).is_none()) {
+            self.fetch_missing_blobs(now);
+        }
+    }
+
     /// Sends `PartEnded` with exponential backoff until it is acknowledged.
-    fn send_end(&mut self, now: Time, part: PartId, gate: NodeId) {
+    fn send_end(&mut self, now: Time, id: PartId, gate: NodeId) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let (next, times) = leading.end_sends.get(&part).copied().unwrap_or((now, 0));
-        if now < next {
+        let backoff =
+            leading.end_sends.entry(id).or_insert(EndBackoff { next_send: now, times_sent: 0 });
+        if now < backoff.next_send {
             return;
         }
-        let pause = (self.config.resend * (1 << times.min(5))).min(Duration::from_secs(30));
-        leading.end_sends.insert(part, (now + pause, times + 1));
-        if times + 1 == END_SENDS_WARN {
-            self.emit(Event::EndUnacknowledged { part, times: END_SENDS_WARN });
+
+        let pause = self.config.resend * (1 << backoff.times_sent.min(END_PAUSE_DOUBLINGS));
+        backoff.next_send = now + pause.min(END_PAUSE_MAX);
+        backoff.times_sent += 1;
+        if backoff.times_sent == END_SENDS_WARN {
+            self.emit(Event::EndUnacknowledged { part: id, times: END_SENDS_WARN });
         }
-        let Some(report) = self.part_report(now, part, None) else { return };
-        let Some(state) = self.state.parts.get(&part) else { return };
-        let Some(status) = state.ended.clone() else { return };
-        let attempts = (state.workflows.iter().zip(0..))
-            .flat_map(|(workflow, index)| {
-                let workflow_index = WorkflowIndex(index);
-                workflow.shards().flat_map(move |(shard_index, shard)| {
-                    let id = shard_id(part, workflow_index, shard_index);
-                    shard.attempts.iter().zip(1..).filter_map(move |(attempt, number)| {
-                        let number = hyperscale_model::AttemptNumber(number);
-                        let last = attempt.closed.as_ref()?.last_delta;
-                        Some((AttemptId { shard: id, number }, last))
-                    })
-                })
-            })
-            .collect();
-        let result = PartResult { report, status, attempts };
+
+        let Some(report) = self.next_part_report(now, id) else { return };
+        let Some(part) = self.state.parts.get(&id) else { return };
+        let Some(status) = part.ended.clone() else { return };
+        let result = PartResult { report, status, attempts: last_deltas(id, part) };
         self.send(gate, ManagerToGate::PartEnded(Box::new(result)));
     }
 
-    fn part_report(&mut self, now: Time, id: PartId, wait: Option<Duration>) -> Option<PartReport> {
-        let (hash, workflows) =
-            self.state.parts.get(&id).map(|part| (part.plan, part.workflows.len()))?;
+    /// Builds the report of a part with the next sequence number.
+    fn next_part_report(&mut self, now: Time, id: PartId) -> Option<PartReport> {
         // Report the part even without its plan, because only the gate can end the job.
-        let plan = self.plan(hash);
-        let is_known = plan.is_some();
-        let plan = plan.unwrap_or_else(|| Arc::new(Plan::lost("", workflows)));
         let part = self.state.parts.get(&id)?;
-        let elapsed = self.elapsed(now, id).unwrap_or_default();
-        let (job_time, clock) = (self.job_time(now, id), &part.clock(&plan));
-        let workflows = (part.workflows.iter().zip(&plan.workflows).zip(0..))
-            .map(|((workflow, planned), index)| {
-                let index = WorkflowIndex(index);
-                let subject = WorkflowView { part_id: id, part, index, workflow, planned, elapsed };
-                let state = match (&workflow.ended, workflow.started) {
-                    (Some((status, _)), _) => WorkflowState::Ended(status.clone()),
-                    (None, Some(_)) => WorkflowState::Running,
-                    (None, None) if !workflow.shards.is_empty() => WorkflowState::Placed,
-                    (None, None)
-                        if is_known && part.started.is_some() && subject.is_ready(clock) =>
-                    {
-                        WorkflowState::Ready
-                    }
-                    (None, None) => WorkflowState::Waiting,
-                };
-                let ended = workflow.ended.as_ref().map(|(_, at)| *at);
-                let is_prepared = self.is_prepared(id, index);
-                WorkflowReport { state, started: workflow.started, ended, is_prepared }
-            })
-            .collect();
-        let open = || self.state.open_attempts_of(id);
-        let workers: BTreeSet<NodeId> = open().map(|(_, attempt)| attempt.worker).collect();
-        let seats: BTreeMap<AttemptId, u32> =
-            open().map(|(_, attempt)| (attempt.seat, attempt.cores)).collect();
-        let cores = seats.values().sum();
-        let gaps = gaps(id, part, &plan, elapsed);
-        let Leadership::Leading(leading) = &self.leadership else { return None };
-        let rows = rows_used(leading, (id, part), &plan);
-        let started = part.started;
-        let lacks = leading.unserved.iter().find(|it| it.part == id && !it.is_running);
-        let share = PartShare {
-            deadline_extensions: part.extensions().collect(),
-            setup_extensions: self.setup_extensions(id),
-            lacks: lacks.map(|it| it.lack),
-            lacks_release: lacks.is_some() && {
-                let release_min = self.claimant(id, part, &plan).release_min;
-                self.candidates(now).iter().any(|it| it.free > 0 && it.release < release_min)
-            },
-            is_resuming: leading.resuming.contains_key(&id) && lacks.is_some(),
-        };
-        let indexed = || (0..).map(WorkflowIndex).zip(&part.workflows);
-        let of_shared = indexed().filter(|(_, workflow)| !workflow.published.is_empty());
-        let published =
-            Context { layers: of_shared.map(|(index, w)| (index, w.published.clone())).collect() };
-        let settled = indexed().filter(|(_, workflow)| workflow.settled.is_some());
-        let settled = settled.map(|(index, _)| index).collect();
-        let (stocks, extended_by, may_move) =
-            (self.work_pool_reports(now, id), part.extended_by, part.may_move);
-        let needs_offer = may_move && part.ended.is_none() && !leading.offered.contains(&id);
-        let (steered, pauses) = (part.steering.version, part.pauses.clone());
+        let workflow_count = part.workflows.len();
+        let plan = self.plan(part.plan).unwrap_or_else(|| Arc::new(Plan::lost("", workflow_count)));
+
         let Leadership::Leading(leading) = &mut self.leadership else { return None };
         leading.report_seq = leading.report_seq.next();
-        let of_part = |attempt: &AttemptId| attempt.shard.part_id() == id;
-        let late = leading.late.iter().filter(|(attempt, _)| of_part(attempt));
-        let inquire = (leading.live_attempts.iter())
-            .filter(|(attempt, live)| of_part(attempt) && !live.relay.is_certain())
-            .map(|(&attempt, _)| attempt)
-            .collect();
+        self.part_report(now, id, &plan)
+    }
+
+    /// Describes the whole state of a part, so that the gate needs no earlier report.
+    fn part_report(&self, now: Time, id: PartId, plan: &Plan) -> Option<PartReport> {
+        let Leadership::Leading(leading) = &self.leadership else { return None };
+        let part = self.state.parts.get(&id)?;
+        let is_active = part.ended.is_none();
+        let elapsed = self.elapsed(now, id).unwrap_or_default();
+        let clock = part.clock(plan);
+
+        let workflows = WorkflowView::all(id, part, plan, elapsed);
+        let settled = part.indexed_workflows().filter(|(_, workflow)| workflow.settled.is_some());
+        let open_attempts = || self.state.open_attempts_of(id).map(|(_, attempt)| attempt);
+        let workers: BTreeSet<NodeId> = open_attempts().map(|attempt| attempt.worker).collect();
+        let late = leading.late.iter().filter(|(attempt, _)| attempt.shard.part_id() == id);
+
         Some(PartReport {
             part: id,
             fence: leading.fence,
             seq: leading.report_seq,
-            workflows,
-            gaps,
-            rows,
-            workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
-            cores,
-            late_requests: late.map(|(_, (_, requests))| *requests).sum(),
-            started,
-            inquire,
-            published,
-            settled,
-            steered,
-            pauses,
-            job_time,
-            wait,
-            share,
             lease: Some(self.config.execution_lease),
-            stocks,
-            extended_by,
-            may_move,
-            needs_offer,
+            may_move: part.may_move,
+            needs_offer: part.may_move && is_active && !leading.offered.contains(&id),
+
+            // Time and progress.
+            started: part.started,
+            job_time: self.job_time(now, id),
+            extended_by: part.extended_by,
+            steered: part.steering.version,
+            pauses: part.pauses.clone(),
+            workflows: workflows.map(|view| self.workflow_report(&view, &clock)).collect(),
+            published: published_values(part),
+            settled: settled.map(|(index, _)| index).collect(),
+
+            // Resources.
+            workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
+            cores: cores_held_by(open_attempts()),
+            wait: if is_active { leading.waits.get(&id).map(|wait| wait.time) } else { None },
+            share: self.extensions_and_shortage(now, leading, id, part, plan),
+            rows: rows_used(leading, id, part, plan),
+            stocks: self.work_pool_reports(now, id),
+
+            // Missing load and metrics.
+            gaps: gaps(id, part, plan, elapsed),
+            late_requests: late.map(|(_, deltas)| deltas.requests).sum(),
+            inquire: unsynced_attempts(leading, id),
         })
     }
+
+    fn workflow_report(&self, view: &WorkflowView<'_>, clock: &TestClock) -> WorkflowReport {
+        let WorkflowView { part_id, part, index, workflow, .. } = *view;
+        // The placeholder for a lost plan does not tell when a workflow is ready.
+        let has_plan = self.plans.contains_key(&part.plan);
+
+        let state = if let Some((status, _)) = &workflow.ended {
+            WorkflowState::Ended(status.clone())
+        } else if workflow.started.is_some() {
+            WorkflowState::Running
+        } else if workflow.is_placed() {
+            WorkflowState::Placed
+        } else if has_plan && part.started.is_some() && view.is_ready(clock) {
+            WorkflowState::Ready
+        } else {
+            WorkflowState::Waiting
+        };
+
+        WorkflowReport {
+            state,
+            started: workflow.started,
+            ended: workflow.ended_at(),
+            is_prepared: self.is_prepared(part_id, index),
+        }
+    }
+
+    /// The extra time that a part was granted, and the reason why some of its load is waiting.
+    fn extensions_and_shortage(
+        &self,
+        now: Time,
+        leading: &Leading,
+        id: PartId,
+        part: &Part,
+        plan: &Plan,
+    ) -> PartShare {
+        let unserved =
+            leading.unserved.iter().find(|demand| demand.part == id && !demand.is_running);
+        let has_free_but_outdated_worker = || {
+            let release_min = self.claimant(id, part, plan).release_min;
+            self.candidates(now)
+                .iter()
+                .any(|worker| worker.free > 0 && worker.release < release_min)
+        };
+
+        PartShare {
+            deadline_extensions: part.extensions().collect(),
+            setup_extensions: self.setup_extensions(id),
+            lacks: unserved.map(|demand| demand.lack),
+            lacks_release: unserved.is_some() && has_free_but_outdated_worker(),
+            is_resuming: unserved.is_some() && leading.resuming.contains_key(&id),
+        }
+    }
+}
+
+/// The values that the workflows of a part have published for use in other datacenters.
+fn published_values(part: &Part) -> Context {
+    let layers = part
+        .indexed_workflows()
+        .filter(|(_, workflow)| !workflow.published.is_empty())
+        .map(|(index, workflow)| (index, workflow.published.clone()));
+    Context { layers: layers.collect() }
+}
+
+/// The attempts of earlier leaders for which the gate must still tell what it has counted.
+fn unsynced_attempts(leading: &Leading, part: PartId) -> Vec<AttemptId> {
+    leading
+        .live_attempts
+        .iter()
+        .filter(|(id, live)| id.shard.part_id() == part && !live.relay.is_certain())
+        .map(|(&id, _)| id)
+        .collect()
+}
+
+/// The last delta that counts of each closed attempt, so that the gate knows when it has them all.
+fn last_deltas(id: PartId, part: &Part) -> Vec<(AttemptId, DeltaSeq)> {
+    let mut last_deltas = Vec::new();
+    for (index, workflow) in part.indexed_workflows() {
+        for (shard_index, shard) in workflow.shards() {
+            for (number, attempt) in shard.numbered_attempts() {
+                let Some(closed) = &attempt.closed else { continue };
+                let attempt_id = AttemptId { shard: shard_id(id, index, shard_index), number };
+                last_deltas.push((attempt_id, closed.last_delta));
+            }
+        }
+    }
+    last_deltas
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, PartId, Time, WorkflowIndex};
-use hyperscale_wire::{AttemptReport, Message, WorkerToManager};
+use hyperscale_model::{AttemptId, NodeId, PartId, Time};
+use hyperscale_wire::{AttemptReport, Message, WorkerReport, WorkerToManager};
 
 use super::Leading;
 use crate::{Input, Leadership, Manager};
@@ -15,42 +15,72 @@ const REVIEW_GAP_EACH: Duration = Duration::from_micros(10);
 const REVIEW_GAP_MIN: Duration = Duration::from_millis(2);
 
 impl Manager {
+    /// The time at which the leader needs a tick for its next review or report.
     pub(crate) fn next_leader_deadline(&self) -> Option<Time> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
         let next = leading.next_review.min(leading.next_report);
-        Some(next.max(leading.reviewed + self.review_gap(leading)))
+        Some(next.max(self.earliest_review()?))
     }
 
-    pub(super) fn review_gap(&self, leading: &Leading) -> Duration {
+    /// The end of the pause after the last review; `None` if this manager does not lead.
+    pub(super) fn earliest_review(&self) -> Option<Time> {
+        let Leadership::Leading(leading) = &self.leadership else { return None };
         let size =
             u32::try_from(self.workers.len() + leading.live_attempts.len()).unwrap_or(u32::MAX);
+
+        // Reviews send the reports, so the pause must stay well below the report interval.
         let gap = (REVIEW_GAP_EACH * size).min(self.config.report / 2);
-        if gap < REVIEW_GAP_MIN { Duration::ZERO } else { gap }
+        Some(if gap < REVIEW_GAP_MIN { leading.reviewed } else { leading.reviewed + gap })
     }
 
-    /// The earliest deadline. Deadlines that routine inputs add meanwhile fall after the next
-    /// report.
-    pub(super) fn next_due(&self, leading: &Leading) -> Time {
-        let resend = self.config.resend;
-        let mut next = leading.reviewed + self.config.report;
-        let mut consider = |at: Option<Time>| {
-            next = next.min(at.filter(|&at| at > leading.reviewed).unwrap_or(next));
+    /// Records that a review has just run, and sets the time of the next one.
+    pub(super) fn schedule_next_review(&mut self, now: Time) {
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let next_review = self.next_due(now, leading);
+
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.reviewed = now;
+            leading.next_review = next_review;
+        }
+    }
+
+    /// The earliest deadline after the review at `now`. Deadlines that routine inputs add meanwhile
+    /// fall after the next report.
+    fn next_due(&self, now: Time, leading: &Leading) -> Time {
+        // A deadline that has passed waits for an event, such as a link. A timer would only spin.
+        let mut next = now + self.config.report;
+        let mut consider = |deadline: Option<Time>| {
+            if let Some(deadline) = deadline
+                && deadline > now
+            {
+                next = next.min(deadline);
+            }
         };
-        for (&attempt, live) in &leading.live_attempts {
-            consider(live.relay.next_resend(resend * 2));
-            let Some(known) = self.state.attempt(attempt).filter(|a| a.closed.is_none()) else {
+
+        for (&id, live) in &leading.live_attempts {
+            consider(live.relay.next_resend(self.delta_resend_interval()));
+
+            let Some(open) = self.state.attempt(id).filter(|attempt| attempt.closed.is_none())
+            else {
                 continue;
             };
-            let resends = [
-                live.offered_at.filter(|_| !live.is_accepted),
-                live.start_sent_at.filter(|_| !live.is_running),
-            ];
-            resends.into_iter().flatten().for_each(|sent| consider(Some(sent + resend)));
-            consider(self.lease_expired_at(leading, known));
+            if !live.is_accepted {
+                consider(live.offered_at.map(|sent_at| sent_at + self.config.resend));
+            }
+            if !live.is_running {
+                consider(live.start_sent_at.map(|sent_at| sent_at + self.config.resend));
+            }
+            consider(Some(self.lease_expired_at(leading, open)));
         }
-        self.state.parts.keys().for_each(|id| consider(self.next_start(leading.reviewed, *id)));
+
+        for &part in self.state.parts.keys() {
+            consider(self.next_start(now, part));
+        }
+        for backoff in leading.end_sends.values() {
+            consider(Some(backoff.next_send));
+        }
+
         consider(self.next_inquiry());
-        leading.end_sends.values().for_each(|(at, _)| consider(Some(*at)));
         if self.silent_workers(leading).next().is_some() {
             consider(Some(leading.next_announcement));
         }
@@ -60,11 +90,16 @@ impl Manager {
     /// The end of the next start delay among a part's workflows, while its test clock runs.
     fn next_start(&self, now: Time, id: PartId) -> Option<Time> {
         let part = self.state.parts.get(&id).filter(|part| part.ended.is_none())?;
-        let (plan, elapsed) = (self.plans.get(&part.plan)?, self.elapsed(now, id)?);
-        let clock = Some(part.clock(plan)).filter(|clock| !clock.stands(elapsed))?;
-        let all = (0..).map(WorkflowIndex).take(part.workflows.len());
-        let left = all.filter_map(|index| clock.due_in(index, elapsed));
-        Some(now + self.until_start(now, id) + left.filter(|left| !left.is_zero()).min()?)
+        let plan = self.plans.get(&part.plan)?;
+        let elapsed = self.elapsed(now, id)?;
+        let clock = part.clock(plan);
+        if clock.stands(elapsed) {
+            return None;
+        }
+
+        let delays = part.indexed_workflows().filter_map(|(index, _)| clock.due_in(index, elapsed));
+        let shortest = delays.filter(|delay| !delay.is_zero()).min()?;
+        Some(now + self.until_start(now, id) + shortest)
     }
 
     /// Whether an input needs only a response and no review: an unchanged worker report, or a delta
@@ -74,37 +109,65 @@ impl Manager {
     pub(crate) fn is_routine(&self, now: Time, input: &Input) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
         let Input::Message { from, message } = input else { return false };
-        let runs = |attempt: &AttemptId| {
-            let is_open = self.state.attempt(*attempt).is_some_and(|known| known.closed.is_none());
-            let live = leading.live_attempts.get(attempt);
-            is_open && live.is_some_and(|live| live.ended.is_none() && live.refusal.is_none())
-        };
+
         if let Message::Delta(delta) = message {
-            return runs(&delta.attempt);
+            self.is_in_progress(leading, delta.attempt)
+        } else if let Message::DeltaAck { attempt, .. } = message {
+            self.is_in_progress(leading, *attempt)
+        } else if let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) = message
+        {
+            self.is_routine_report(now, leading, *from, report)
+        } else {
+            false
         }
-        if let Message::DeltaAck { attempt, .. } = message {
-            return runs(attempt);
-        }
-        let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) = message else {
-            return false;
-        };
-        let Some(view) = self.workers.get(from) else { return false };
-        let Some(known) = &view.report else { return false };
-        let is_healthy = !view.is_gone
+    }
+
+    /// Whether an attempt is open, and not waiting to be closed.
+    fn is_in_progress(&self, leading: &Leading, id: AttemptId) -> bool {
+        let is_open = self.state.attempt(id).is_some_and(|attempt| attempt.closed.is_none());
+        let live = leading.live_attempts.get(&id);
+        is_open && live.is_some_and(|live| live.ended.is_none() && live.refusal.is_none())
+    }
+
+    /// Whether a worker's report changes nothing that calls for an immediate review.
+    fn is_routine_report(
+        &self,
+        now: Time,
+        leading: &Leading,
+        worker: NodeId,
+        report: &WorkerReport,
+    ) -> bool {
+        let Some(view) = self.workers.get(&worker) else { return false };
+        let Some(previous) = &view.report else { return false };
+
+        // A worker that was out of contact may bring cores for waiting load.
+        let was_in_contact = !view.is_gone
             && report.silent_leader.is_none()
             && view.last_granted.is_some()
             && now < view.last_heard + self.config.stale_after;
-        let goes_on = |(was, is): (&AttemptReport, &AttemptReport)| {
-            (was.attempt, was.phase, was.cores, was.steered, was.hands_over_at)
-                == (is.attempt, is.phase, is.cores, is.steered, is.hands_over_at)
-                && (is.draws.is_none()
-                    || (was.draws, was.rows_wanted) == (is.draws, is.rows_wanted))
-                && runs(&is.attempt)
-        };
-        is_healthy
-            && (known.cores, known.is_draining, known.health)
-                == (report.cores, report.is_draining, report.health)
-            && known.attempts.len() == report.attempts.len()
-            && known.attempts.iter().zip(&report.attempts).all(goes_on)
+        let is_worker_unchanged = previous.cores == report.cores
+            && previous.is_draining == report.is_draining
+            && previous.health == report.health
+            && previous.attempts.len() == report.attempts.len();
+        if !was_in_contact || !is_worker_unchanged {
+            return false;
+        }
+
+        previous.attempts.iter().zip(&report.attempts).all(|(previous, current)| {
+            is_attempt_unchanged(previous, current) && self.is_in_progress(leading, current.attempt)
+        })
     }
+}
+
+fn is_attempt_unchanged(previous: &AttemptReport, current: &AttemptReport) -> bool {
+    // Only draws from work pools need a review. Other rows are leased in response to the report.
+    let has_same_draws = current.draws.is_none()
+        || (previous.draws == current.draws && previous.rows_wanted == current.rows_wanted);
+
+    previous.attempt == current.attempt
+        && previous.phase == current.phase
+        && previous.cores == current.cores
+        && previous.steered == current.steered
+        && previous.hands_over_at == current.hands_over_at
+        && has_same_draws
 }

@@ -1,5 +1,8 @@
 //! Moves shared iterations and unique rows to the attempts that have a free VU.
 //!
+//! Such work is numbered in *work pools*. A *draw* takes one number from each pool that a workflow
+//! reads, and attempts lease their draws ahead of time.
+//!
 //! An attempt that asks gets free numbers. If none are free, the leader recalls unused ones from
 //! other attempts, and its report makes the job's owner fetch some from other datacenters. Every
 //! move is committed first, so no number is ever in two places.
@@ -13,7 +16,7 @@ use hyperscale_wire::{
 };
 
 use super::Leading;
-use crate::state::{Attempt, Entry, Part};
+use crate::state::{Attempt, Entry, Part, WorkPool};
 use crate::{Leadership, Manager};
 
 /// Time after which a recall that brought nothing back is repeated.
@@ -23,10 +26,17 @@ const RECALL_AGAIN: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(crate) struct DrawState {
     reported: Option<AttemptReport>,
-    /// As last sent.
+    /// The supply that its worker was last sent.
     supply: Option<Supply>,
-    /// Time and value of the last recall.
-    recalled: Option<(Time, u64)>,
+    last_recall: Option<Recall>,
+}
+
+/// A request to a worker to give some unused draws back.
+#[derive(Debug, Clone, Copy)]
+struct Recall {
+    sent_at: Time,
+    /// The end of the draws that had come back by then. It changes once the recall succeeds.
+    returned_until: u64,
 }
 
 /// What a leader knows of the work pools of a part, beyond the ledger.
@@ -35,50 +45,75 @@ pub(crate) struct SupplyState {
     /// The owner's last orders, with the time of their arrival.
     orders: Option<(Time, Vec<StockOrder>)>,
     /// The result of the last review.
-    stocks: Vec<WorkPoolFacts>,
+    pools: Vec<WorkPoolFacts>,
 }
 
+/// The supply and demand of a work pool. The job's owner is notified when they change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct WorkPoolFacts {
-    is_free: bool,
+    has_free_numbers: bool,
+    /// Set if attempts hold numbers that they have not used yet.
     is_held: bool,
+    /// The most urgent request for which this datacenter has no free draws.
     want: Want,
+    /// What is left in all datacenters that share the pool.
     supply: Supply,
 }
 
 /// An open attempt that draws from work pools.
-struct Holder<'a> {
+struct Consumer<'a> {
     id: AttemptId,
     attempt: &'a Attempt,
     /// Draws that it has skipped, and that are not committed as free yet.
     gave_back: Option<(u64, u64)>,
-    next: u64,
+    /// All draws before this one are spent or given back.
+    next_draw: u64,
     /// Number of draws that it asks for.
-    lacks: u64,
+    requested: u64,
     want: Want,
 }
 
-impl<'a> Holder<'a> {
+impl<'a> Consumer<'a> {
+    /// Combines an attempt's lease with its last report; `None` if it has no work pools.
     fn new(id: AttemptId, attempt: &'a Attempt, leading: &Leading) -> Option<Self> {
-        let (held, live) = (attempt.held.as_ref()?, leading.live_attempts.get(&id));
-        let reported = live.and_then(|live| live.draws.reported);
-        let unheard = DrawReport { next: attempt.rows.0, ..DrawReport::default() };
-        let draws = reported.and_then(|it| it.draws).unwrap_or(unheard);
-        let asking = reported.filter(|_| live.is_some_and(|live| live.ended.is_none()));
-        let lacks = asking.map_or(0, |it| it.rows_wanted.saturating_sub(attempt.rows.1));
-        let is_waiting = draws.is_waiting && draws.next >= attempt.rows.1;
-        Some(Self {
-            id,
-            attempt,
-            gave_back: draws.gave_back.filter(|(from, _)| *from >= held.returned_until),
-            next: draws.next,
-            lacks,
-            want: match (lacks, is_waiting) {
-                (0, _) => Want::Nothing,
-                (_, false) => Want::Soon,
-                (_, true) => Want::Now,
-            },
-        })
+        let held = attempt.held.as_ref()?;
+        let live = leading.live_attempts.get(&id);
+        let report = live.and_then(|live| live.draws.reported);
+        let nothing_drawn = DrawReport { next: attempt.lease_start(), ..DrawReport::default() };
+        let draws = report.and_then(|report| report.draws).unwrap_or(nothing_drawn);
+
+        // The report may predate the latest entries, so it is compared with the committed lease.
+        let has_ended = live.is_some_and(|live| live.ended.is_some());
+        let requested = match report {
+            Some(report) if !has_ended => report.rows_wanted.saturating_sub(attempt.lease_end()),
+            Some(_) | None => 0,
+        };
+        let want = if requested == 0 {
+            Want::Nothing
+        } else if draws.is_waiting && draws.next >= attempt.lease_end() {
+            Want::Now
+        } else {
+            Want::Soon
+        };
+        let gave_back = draws.gave_back.filter(|(from, _)| *from >= held.returned_until);
+
+        Some(Self { id, attempt, gave_back, next_draw: draws.next, requested, want })
+    }
+
+    fn reads(&self, pool: &WorkPool) -> bool {
+        pool.readers.contains(&self.workflow())
+    }
+
+    /// Recalls unused draws if a VU waits for one of the attempt's pools, and that pool is empty.
+    /// Returns the end of the draws that have come back so far, which identifies the recall.
+    fn recall(&self, part: &Part, awaited: &[bool]) -> Option<u64> {
+        if !self.has_unused() || self.gave_back.is_some() {
+            return None;
+        }
+
+        let mut pools = part.work_pools_of(self.workflow());
+        let is_needed = pools.any(|(index, pool)| awaited[index] && pool.free.count() == 0);
+        is_needed.then_some(self.attempt.held.as_ref()?.returned_until)
     }
 
     const fn workflow(&self) -> WorkflowIndex {
@@ -86,7 +121,7 @@ impl<'a> Holder<'a> {
     }
 
     const fn has_unused(&self) -> bool {
-        self.next < self.attempt.rows.1 || self.gave_back.is_some()
+        self.next_draw < self.attempt.lease_end() || self.gave_back.is_some()
     }
 }
 
@@ -97,21 +132,24 @@ impl DrawState {
 }
 
 impl Manager {
+    /// Stores the owner's orders, one for each work pool, for the next review.
     pub(crate) fn on_supply_part(&mut self, now: Time, part: PartId, orders: Vec<StockOrder>) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         leading.supplies.entry(part).or_default().orders = Some((now, orders));
-        // A part that has ended reports only with its end.
+
+        // A part that has ended can respond only in its `PartEnded` message, so make that due.
         leading.end_sends.remove(&part);
     }
 
     /// What is left for a workflow as of the last review; `Ample` if it has no work pools.
     pub(crate) fn supply_of(&self, id: PartId, workflow: WorkflowIndex) -> Supply {
-        let known = || {
-            let Leadership::Leading(leading) = &self.leadership else { return None };
-            let (part, facts) = (self.state.parts.get(&id)?, &leading.supplies.get(&id)?.stocks);
-            part.work_pools_of(workflow).filter_map(|(at, _)| Some(facts.get(at)?.supply)).min()
-        };
-        known().unwrap_or_default()
+        let Leadership::Leading(leading) = &self.leadership else { return Supply::Ample };
+        let Some(part) = self.state.parts.get(&id) else { return Supply::Ample };
+        let Some(reviewed) = leading.supplies.get(&id) else { return Supply::Ample };
+
+        // A draw needs a number of every pool, so the scarcest one decides.
+        let pools = part.work_pools_of(workflow).filter_map(|(index, _)| reviewed.pools.get(index));
+        pools.map(|facts| facts.supply).min().unwrap_or(Supply::Ample)
     }
 
     pub(crate) fn last_supply(&self, attempt: AttemptId) -> Option<Supply> {
@@ -122,7 +160,8 @@ impl Manager {
     pub(super) fn work_pool_reports(&self, now: Time, id: PartId) -> Vec<StockReport> {
         let Leadership::Leading(leading) = &self.leadership else { return Vec::new() };
         let Some(part) = self.state.parts.get(&id) else { return Vec::new() };
-        let facts = self.work_pool_facts(now, id, part, &self.holders(leading, id));
+        let facts = work_pool_facts(part, &self.consumers(leading, id), self.orders(now, id));
+
         let reports = part.stocks.iter().zip(facts).map(|(work_pool, facts)| StockReport {
             free: work_pool.free.count(),
             is_held: facts.is_held,
@@ -132,59 +171,58 @@ impl Manager {
         reports.collect()
     }
 
-    /// Sends an attempt its committed batches.
+    /// Sends an attempt its committed batches and the current supply, and optionally a recall.
     pub(crate) fn send_supply(&mut self, id: AttemptId, recall: Option<u64>) {
         let supply = self.supply_of(id.shard.part_id(), id.shard.workflow);
         let Some(attempt) = self.state.attempt(id) else { return };
-        let (Some(held), worker) = (&attempt.held, attempt.worker) else { return };
+        let Some(held) = &attempt.held else { return };
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        leading.live_attempts.entry(id).and_modify(|live| live.draws.supply = Some(supply));
-        let (fence, order) =
-            (leading.fence, DrawOrder { batches: held.batches.clone(), supply, recall });
-        if self.workers.get(&worker).is_some_and(|view| view.is_connected) {
-            self.send(worker, ManagerToWorker::SupplyAttempt { attempt: id, fence, order });
+
+        if let Some(live) = leading.live_attempts.get_mut(&id) {
+            live.draws.supply = Some(supply);
+        }
+
+        let fence = leading.fence;
+        if self.is_worker_connected(attempt.worker) {
+            let order = DrawOrder { batches: held.batches.clone(), supply, recall };
+            self.send(attempt.worker, ManagerToWorker::SupplyAttempt { attempt: id, fence, order });
         }
     }
 
+    /// Proposes the transfers and leases that are due for a part, and recalls unused draws.
     pub(super) fn review_supply(&mut self, now: Time, id: PartId) {
         let Leadership::Leading(leading) = &self.leadership else { return };
-        let Some(part) = self.state.parts.get(&id).filter(|it| !it.stocks.is_empty()) else {
+        let Some(part) = self.state.parts.get(&id).filter(|part| !part.stocks.is_empty()) else {
             return;
         };
-        let (holders, orders) = (self.holders(leading, id), self.orders(now, id));
-        let facts = self.work_pool_facts(now, id, part, &holders);
-        let is_awaited = |(at, work_pool): (usize, &crate::state::WorkPool)| {
-            let waits = |it: &Holder<'_>| {
-                it.want == Want::Now && work_pool.readers.contains(&it.workflow())
-            };
-            let cession = orders.get(at).and_then(|order| order.cede);
-            holders.iter().any(waits) || cession.is_some_and(|it| it.want == Want::Now)
-        };
-        let awaited: Vec<bool> = part.stocks.iter().enumerate().map(is_awaited).collect();
-        let mut entries = transfers(id, part, orders);
-        entries.extend(leases(part, &holders, &awaited));
-        let is_recalled = |holder: &Holder<'_>| {
-            let mut own = part.work_pools_of(holder.workflow());
-            holder.has_unused()
-                && holder.gave_back.is_none()
-                && own.any(|(at, _)| awaited[at] && !facts[at].is_free)
-        };
-        let attempts = holders.iter().map(|holder| {
-            let after = holder.attempt.held.as_ref().map(|held| held.returned_until);
-            (holder.id, after.filter(|_| is_recalled(holder)))
-        });
-        let attempts: Vec<(AttemptId, Option<u64>)> = attempts.collect();
-        let is_shared = part.stocks.iter().any(|work_pool| work_pool.is_shared);
+        let consumers = self.consumers(leading, id);
+        let orders = self.orders(now, id);
+        let facts = work_pool_facts(part, &consumers, orders);
+        let awaited = awaited_pools(part, &consumers, orders);
 
+        let mut entries = transfer_entries(id, part, orders);
+        entries.extend(lease_entries(part, &consumers, &awaited));
+        let recalls: Vec<(AttemptId, Option<u64>)> = consumers
+            .iter()
+            .map(|consumer| (consumer.id, consumer.recall(part, &awaited)))
+            .collect();
+
+        // The owner moves numbers between datacenters, so it must learn of a change quickly.
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        let known = &mut leading.supplies.entry(id).or_default().stocks;
-        if std::mem::replace(known, facts) != *known && is_shared {
+        let reviewed = leading.supplies.entry(id).or_default();
+        let has_changed = reviewed.pools != facts;
+        reviewed.pools = facts;
+        if has_changed && part.stocks.iter().any(|pool| pool.is_shared) {
             self.report_work_pools(now, id);
         }
-        entries.into_iter().for_each(|entry| self.propose(entry));
-        attempts.into_iter().for_each(|(attempt, recall)| self.instruct(now, attempt, recall));
+
+        self.propose_all(entries);
+        for (attempt, recall) in recalls {
+            self.send_supply_if_changed(now, attempt, recall);
+        }
     }
 
+    /// Makes the next review report a part's work pools, even if the part has ended.
     pub(super) fn report_work_pools(&mut self, now: Time, part: PartId) {
         self.report_soon(now);
         if let Leadership::Leading(leading) = &mut self.leadership {
@@ -193,104 +231,140 @@ impl Manager {
     }
 
     /// Sends an attempt a changed supply, or a recall unless that was sent just now.
-    fn instruct(&mut self, now: Time, id: AttemptId, recall: Option<u64>) {
+    fn send_supply_if_changed(&mut self, now: Time, id: AttemptId, recall: Option<u64>) {
         let supply = self.supply_of(id.shard.part_id(), id.shard.workflow);
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         let Some(live) = leading.live_attempts.get_mut(&id).filter(|live| live.is_accepted) else {
             return;
         };
-        let recall = recall.filter(|after| {
-            live.draws.recalled.is_none_or(|(at, last)| last != *after || now >= at + RECALL_AGAIN)
+
+        let was_just_sent = live.draws.last_recall.is_some_and(|last| {
+            recall == Some(last.returned_until) && now < last.sent_at + RECALL_AGAIN
         });
-        live.draws.recalled = recall.map(|after| (now, after)).or(live.draws.recalled);
-        if recall.is_some() || live.draws.supply != Some(supply) {
+        if !was_just_sent && let Some(returned_until) = recall {
+            live.draws.last_recall = Some(Recall { sent_at: now, returned_until });
             self.send_supply(id, recall);
+        } else if live.draws.supply != Some(supply) {
+            self.send_supply(id, None);
         }
     }
 
-    fn holders<'a>(&'a self, leading: &Leading, part: PartId) -> Vec<Holder<'a>> {
+    fn consumers<'a>(&'a self, leading: &Leading, part: PartId) -> Vec<Consumer<'a>> {
         let open = self.state.open_attempts_of(part);
-        open.filter_map(|(id, attempt)| Holder::new(id, attempt, leading)).collect()
+        open.filter_map(|(id, attempt)| Consumer::new(id, attempt, leading)).collect()
     }
 
     /// The owner's orders, unless they are stale.
     fn orders(&self, now: Time, part: PartId) -> &[StockOrder] {
         let Leadership::Leading(leading) = &self.leadership else { return &[] };
-        let last = leading.supplies.get(&part).and_then(|known| known.orders.as_ref());
-        last.filter(|(at, _)| now < *at + self.config.stale_after).map_or(&[], |(_, all)| all)
-    }
-
-    fn work_pool_facts(
-        &self,
-        now: Time,
-        id: PartId,
-        part: &Part,
-        holders: &[Holder<'_>],
-    ) -> Vec<WorkPoolFacts> {
-        let orders = self.orders(now, id);
-        let facts = part.stocks.iter().enumerate().map(|(at, work_pool)| {
-            let readers = || holders.iter().filter(|it| work_pool.readers.contains(&it.workflow()));
-            let unmet = readers().filter(|it| part.free_draws(it.workflow()) == Some(0));
-            let (is_free, is_held) =
-                (work_pool.free.count() > 0, readers().any(Holder::has_unused));
-            let here = match (is_free, is_held) {
-                (true, _) => Supply::Ample,
-                (false, true) => Supply::Scarce,
-                (false, false) => Supply::UsedUp,
-            };
-            let elsewhere = orders.get(at).map_or(Supply::Ample, |order| order.elsewhere);
-            WorkPoolFacts {
-                is_free,
-                is_held,
-                want: unmet.map(|it| it.want).max().unwrap_or_default(),
-                supply: if work_pool.is_shared { here.max(elsewhere) } else { here },
-            }
-        });
-        facts.collect()
+        match leading.supplies.get(&part).and_then(|supply| supply.orders.as_ref()) {
+            Some((received_at, orders)) if now < *received_at + self.config.stale_after => orders,
+            Some(_) | None => &[],
+        }
     }
 }
 
-/// The entries that take draws back, and lease more. While a VU waits for a work pool (`awaited`), no
-/// attempt gets numbers of it ahead of time.
-fn leases(part: &Part, holders: &[Holder<'_>], awaited: &[bool]) -> Vec<Entry> {
-    let rivals = holders.iter().filter(|it| it.want == Want::Now).count().max(1) as u64;
-    let entries = holders.iter().filter_map(|holder| {
-        if let Some(draws) = holder.gave_back {
-            return Some(Entry::TakenBack { attempt: holder.id, draws });
-        }
-        let free = part.free_draws(holder.workflow())?;
-        let count = holder.lacks.min(match holder.want {
-            Want::Now => free.div_ceil(rivals),
-            Want::Soon if !part.work_pools_of(holder.workflow()).any(|(at, _)| awaited[at]) => free,
-            Want::Soon | Want::Nothing => 0,
-        });
-        (count > 0).then_some(Entry::Drawn { attempt: holder.id, used: holder.next, count })
+/// The supply and demand of each work pool of a part.
+fn work_pool_facts(
+    part: &Part,
+    consumers: &[Consumer<'_>],
+    orders: &[StockOrder],
+) -> Vec<WorkPoolFacts> {
+    let mut facts = Vec::new();
+    for (index, pool) in part.stocks.iter().enumerate() {
+        let readers = consumers.iter().filter(|consumer| consumer.reads(pool));
+        let has_free_numbers = pool.free.count() > 0;
+        let is_held = readers.clone().any(Consumer::has_unused);
+        let unserved = readers.filter(|reader| part.free_draws(reader.workflow()) == Some(0));
+        let want = unserved.map(|reader| reader.want).max().unwrap_or_default();
+
+        let here = if has_free_numbers {
+            Supply::Ample
+        } else if is_held {
+            Supply::Scarce
+        } else {
+            Supply::UsedUp
+        };
+        // Without recent orders, other datacenters may have numbers left, so VUs must not end yet.
+        let elsewhere = orders.get(index).map_or(Supply::Ample, |order| order.elsewhere);
+        let supply = if pool.is_shared { here.max(elsewhere) } else { here };
+
+        facts.push(WorkPoolFacts { has_free_numbers, is_held, want, supply });
+    }
+    facts
+}
+
+/// For each work pool of a part, whether a VU in any datacenter is waiting for its numbers.
+fn awaited_pools(part: &Part, consumers: &[Consumer<'_>], orders: &[StockOrder]) -> Vec<bool> {
+    let awaited = part.stocks.iter().enumerate().map(|(index, pool)| {
+        let waits_here =
+            consumers.iter().any(|consumer| consumer.want == Want::Now && consumer.reads(pool));
+        let transfer_request = orders.get(index).and_then(|order| order.cede);
+        waits_here || transfer_request.is_some_and(|request| request.want == Want::Now)
     });
-    entries.collect()
+    awaited.collect()
+}
+
+/// The entries that take draws back or lease more, at most one for each attempt.
+fn lease_entries(part: &Part, consumers: &[Consumer<'_>], awaited: &[bool]) -> Vec<Entry> {
+    let waiting = consumers.iter().filter(|consumer| consumer.want == Want::Now).count() as u64;
+
+    let mut entries = Vec::new();
+    for consumer in consumers {
+        if let Some(draws) = consumer.gave_back {
+            entries.push(Entry::TakenBack { attempt: consumer.id, draws });
+            continue;
+        }
+
+        // Attempts with a waiting VU divide the free draws. While a VU waits for a pool, no attempt
+        // gets numbers of that pool ahead of time.
+        let Some(free) = part.free_draws(consumer.workflow()) else { continue };
+        let is_contended = part.work_pools_of(consumer.workflow()).any(|(index, _)| awaited[index]);
+        let available = match consumer.want {
+            Want::Now => free.div_ceil(waiting),
+            Want::Soon if !is_contended => free,
+            Want::Soon | Want::Nothing => 0,
+        };
+
+        let count = consumer.requested.min(available);
+        if count > 0 {
+            entries.push(Entry::Drawn { attempt: consumer.id, used: consumer.next_draw, count });
+        }
+    }
+    entries
 }
 
 /// The entries that receive numbers from other datacenters, and pass some on: half of the free
 /// ones, or all if no workflow here can use them any more.
-fn transfers(id: PartId, part: &Part, orders: &[StockOrder]) -> Vec<Entry> {
+fn transfer_entries(id: PartId, part: &Part, orders: &[StockOrder]) -> Vec<Entry> {
     let mut entries = Vec::new();
-    for (at, (work_pool, order)) in part.stocks.iter().zip(orders).enumerate() {
-        let mut new = order.arriving.iter().filter(|transfer| !work_pool.has_received(transfer));
-        let received = |it| Entry::Received { part: id, work_pool: at, transfer: Clone::clone(it) };
-        entries.extend(new.next().map(received));
-        let is_open = |index: &WorkflowIndex| {
-            part.workflows.get(usize::from(index.0)).is_some_and(|it| it.ended.is_none())
-        };
-        let free = work_pool.free.count();
-        let count = if work_pool.readers.iter().any(is_open) { free.div_ceil(2) } else { free };
-        let cession =
-            order.cede.filter(|it| it.number == work_pool.next_transfer(id.part) && free > 0);
-        entries.extend(cession.map(|it| Entry::Ceded {
-            part: id,
-            work_pool: at,
-            to: it.to,
-            number: it.number,
-            count,
-        }));
+    for (index, (pool, order)) in part.stocks.iter().zip(orders).enumerate() {
+        if let Some(transfer) = order.arriving.iter().find(|transfer| !pool.has_received(transfer))
+        {
+            entries.push(Entry::Received {
+                part: id,
+                work_pool: index,
+                transfer: transfer.clone(),
+            });
+        }
+
+        // The owner repeats its orders. The transfer's number shows whether this one is new.
+        let free = pool.free.count();
+        if let Some(request) = order.cede
+            && request.number == pool.next_transfer(id.part)
+            && free > 0
+        {
+            let mut readers = pool.readers.iter().filter_map(|&reader| part.workflow(reader));
+            let is_needed_here = readers.any(|workflow| workflow.ended.is_none());
+            let count = if is_needed_here { free.div_ceil(2) } else { free };
+            entries.push(Entry::Ceded {
+                part: id,
+                work_pool: index,
+                to: request.to,
+                number: request.number,
+                count,
+            });
+        }
     }
     entries
 }

@@ -3,58 +3,102 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{Abort, EndStatus, PartId, WorkflowIndex};
-use hyperscale_plan::{Action, ScriptPart, TestClock};
+use hyperscale_model::{
+    Abort, AttemptId, AttemptNumber, EndStatus, PartId, ShardIndex, WorkflowIndex,
+};
+use hyperscale_plan::{Action, Plan, ScriptPart, TestClock};
 use hyperscale_wire::{StopMode, StopReason};
 
-use crate::state::{Part, Workflow};
+use crate::state::{Part, Workflow, shard_id};
 
 /// The committed state of a workflow, with its plan and its part.
 #[derive(Clone, Copy)]
 pub(super) struct WorkflowView<'a> {
     pub(super) part_id: PartId,
     pub(super) part: &'a Part,
+    pub(super) plan: &'a Plan,
     pub(super) index: WorkflowIndex,
     pub(super) workflow: &'a Workflow,
     pub(super) planned: &'a hyperscale_plan::Workflow,
+    /// The job time at which the workflow is viewed.
     pub(super) elapsed: Duration,
 }
 
-impl WorkflowView<'_> {
-    /// The final status and stop mode, if a stop of the part or workflow applies. Cleanup workflows
-    /// (`after: { any: … }`) end only on an immediate stop or at the stop deadline.
-    pub(super) fn stop(&self) -> Option<(EndStatus, StopMode)> {
-        let of_part = self.stop_of_part();
-        let Some(by) = &self.workflow.stopped_by else { return of_part };
-        let own = match self.has_reached(self.workflow.ends_by) {
-            true => StopMode::Kill,
-            false => StopMode::Graceful,
+/// A stop that applies to a workflow.
+pub(super) struct Stop {
+    /// The final status, if the stop ends the workflow early.
+    pub(super) status: EndStatus,
+    pub(super) mode: StopMode,
+}
+
+impl<'a> WorkflowView<'a> {
+    /// The views of all workflows of a part, in the order of the plan.
+    pub(super) fn all(
+        part_id: PartId,
+        part: &'a Part,
+        plan: &'a Plan,
+        elapsed: Duration,
+    ) -> impl Iterator<Item = Self> {
+        let workflows = part.indexed_workflows().zip(&plan.workflows);
+        workflows.map(move |((index, workflow), planned)| Self {
+            part_id,
+            part,
+            plan,
+            index,
+            workflow,
+            planned,
+            elapsed,
+        })
+    }
+
+    pub(super) const fn attempt_id(&self, shard: ShardIndex, number: AttemptNumber) -> AttemptId {
+        AttemptId { shard: shard_id(self.part_id, self.index, shard), number }
+    }
+
+    /// The stop of the workflow or of its part. If both apply, the workflow's own cancellation
+    /// gives the status, and the stricter mode wins.
+    pub(super) fn stop(&self) -> Option<Stop> {
+        let part_stop = self.stop_of_part();
+        let Some(client) = &self.workflow.stopped_by else { return part_stop };
+
+        let own_mode = if self.has_reached(self.workflow.ends_by) {
+            StopMode::Kill
+        } else {
+            StopMode::Graceful
         };
-        let mode = of_part.map_or(own, |(_, mode)| mode.max(own));
-        Some((EndStatus::Cancelled { by: by.clone() }, mode))
+        let mode = part_stop.map_or(own_mode, |stop| stop.mode.max(own_mode));
+        Some(Stop { status: EndStatus::Cancelled { by: client.clone() }, mode })
     }
 
     fn has_reached(&self, time: Option<Duration>) -> bool {
         time.is_some_and(|time| self.elapsed >= time)
     }
 
-    fn stop_of_part(&self) -> Option<(EndStatus, StopMode)> {
-        let (reason, mode) = self.part.stop.as_ref()?;
+    /// The part's stop, as it applies to this workflow.
+    fn stop_of_part(&self) -> Option<Stop> {
+        let (reason, requested_mode) = self.part.stop.as_ref()?;
         if self.has_reached(self.part.ends_by) {
-            return Some((reason.end_status(), StopMode::Kill));
+            return Some(Stop { status: reason.end_status(), mode: StopMode::Kill });
         }
-        // A part that never started has nothing to clean up, and no job clock to do it by.
-        let has_started = self.part.started.is_some();
-        let runs_anyway =
-            has_started && self.planned.after.any_end && !self.planned.after.is_nothing();
-        let own = if self.is_interrupted_by(reason) { StopMode::Now.max(*mode) } else { *mode };
-        (*mode >= StopMode::Now || !runs_anyway).then(|| (reason.end_status(), own))
+
+        // Cleanup workflows (`after: { any: … }`) still run during a graceful stop. But a part that
+        // never started has nothing to clean up, and no job clock to do it by.
+        let is_cleanup = self.planned.after.any_end && !self.planned.after.is_nothing();
+        if is_cleanup && self.part.started.is_some() && *requested_mode < StopMode::Now {
+            return None;
+        }
+
+        let mut mode = *requested_mode;
+        if self.is_interrupted_by(reason) {
+            mode = mode.max(StopMode::Now);
+        }
+        Some(Stop { status: reason.end_status(), mode })
     }
 
     /// As in k6, these stops interrupt `setup()` and the scenarios of a script, and `teardown()`
     /// runs at once.
     fn is_interrupted_by(&self, reason: &StopReason) -> bool {
-        let Some(Action::Script(call)) = self.planned.steps.first().map(|it| &it.action) else {
+        let Some(Action::Script(call)) = self.planned.steps.first().map(|step| &step.action) else {
             return false;
         };
         matches!(call.part, ScriptPart::Setup | ScriptPart::Iteration)
@@ -69,6 +113,12 @@ impl WorkflowView<'_> {
     /// Whether its dependencies have ended and its start delay has passed.
     pub(super) fn is_ready(&self, clock: &TestClock) -> bool {
         clock.due_in(self.index, self.elapsed) == Some(Duration::ZERO)
+    }
+
+    /// Whether the workflow could be placed now.
+    pub(super) fn awaits_cores(&self, clock: &TestClock) -> bool {
+        let is_waiting = !self.workflow.is_placed() && self.workflow.ended.is_none();
+        is_waiting && self.stop().is_none() && self.is_ready(clock)
     }
 
     /// Whether the load's duration has passed.

@@ -1,20 +1,47 @@
-//! Life cycle of a part's workflows: waiting, starting, replacing lost attempts, and ending, also
-//! across datacenters.
+//! Moves each workflow of a part, and each of its attempts, one step further.
+//!
+//! | workflow | condition | step |
+//! |---|---|---|
+//! | waiting | It is stopped, is skipped, or has no load here | Propose its end |
+//! | placed | Workers have accepted all shards | Propose its start |
+//! | placed or running | The test has aborted | Propose a stop of the part |
+//! | placed or running | All shards are done | Propose its end |
+//!
+//! | newest attempt of a shard | step |
+//! |---|---|
+//! | closed early, or handing over | Place a successor |
+//! | in a workflow that stops or has failed | Send the stop |
+//! | not accepted yet | Send the offer |
+//! | accepted after the workflow's start | Propose its own start |
+//! | started in the ledger, but not on its worker | Send the start |
+//!
+//! The queue (`queue.rs`) places waiting workflows later in the same review.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use hyperscale_model::{Abort, AttemptId, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
+use hyperscale_model::{AttemptId, EndStatus, PartId, ShardIndex, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, Plan};
-use hyperscale_wire::{AttemptEnd, StopMode, StopReason, end_publishing};
+use hyperscale_plan::{Plan, TestClock};
+use hyperscale_wire::{StopMode, StopReason, end_publishing};
 
 use super::allocator::Allocator;
-use super::dispatch::Dispatch;
-use super::moves::{Move, is_released};
-use super::outcome::published;
+use super::dispatch::{Command, Dispatch};
+use super::moves::Move;
+use super::outcome::TestAbort;
 use super::workflow_view::WorkflowView;
-use crate::state::{CloseReason, Entry, Shard, shard_id};
+use super::{Leading, LiveAttempt};
+use crate::state::{Attempt, Entry, Shard, Workflow, shard_id};
 use crate::{Leadership, Manager};
+
+/// The review of one part. It collects its decisions, which are carried out afterwards.
+pub(super) struct PartReview<'a> {
+    pub(super) now: Time,
+    /// `None` if this review must not assign cores.
+    pub(super) allocator: Option<&'a mut Allocator>,
+    pub(super) entries: Vec<Entry>,
+    pub(super) dispatches: Vec<Dispatch>,
+}
 
 impl Manager {
     /// Records the owner's message that a workflow has ended in all datacenters.
@@ -28,8 +55,9 @@ impl Manager {
     ) {
         let at = self.elapsed(now, part).unwrap_or_default();
         let Some(state) = self.state.parts.get(&part) else { return };
-        let known = state.workflows.get(usize::from(workflow.0));
-        if known.is_some_and(|known| known.ended.is_some() && known.settled.is_none()) {
+        let Some(committed) = state.workflow(workflow) else { return };
+
+        if committed.ended.is_some() && committed.settled.is_none() {
             // Deterministic, so the leaders of all datacenters get the same result.
             let (status, published) = end_publishing(status, &state.context, published);
             self.propose(Entry::WorkflowSettled { part, workflow, status, at, published });
@@ -38,183 +66,225 @@ impl Manager {
 
     pub(super) fn review_workflow(
         &self,
-        (now, mut allocator): (Time, Option<&mut Allocator>),
-        subject: &WorkflowView<'_>,
-        plan: &Plan,
-        entries: &mut Vec<Entry>,
-        dispatches: &mut Vec<Dispatch>,
+        view: &WorkflowView<'_>,
+        clock: &TestClock,
+        review: &mut PartReview<'_>,
     ) {
-        let (part, workflow) = (subject.part_id, subject.index);
-        let at = subject.elapsed;
-        let end =
-            |status, published| Entry::WorkflowEnded { part, workflow, status, at, published };
-        let stop_all = |(message, abort): (&String, Option<Abort>)| {
-            let reason = StopReason::Test { message: message.clone(), abort };
-            let (mode, ends_by) = (StopMode::Graceful, at + self.config.stop_limit);
-            Entry::StopAsked { part, reason, mode, ends_by }
-        };
-        let failure = subject.failure(self);
-        let stop = subject.stop();
-        let shards = || subject.workflow.shards();
-        let aborted = subject.aborted();
-        if let Some((message, abort)) = &aborted
-            && subject.part.stop.is_none()
-        {
-            // Stop the whole part first; the final status of its workflows depends on that.
-            entries.push(stop_all((message, *abort)));
+        if view.workflow.ended.is_some() {
             return;
         }
-        let is_over = |shard: &Shard| {
-            shard.unclosed().next().is_none()
-                && subject.is_shard_done(self, shard, failure.is_some())
-        };
-        if shards().all(|(_, shard)| is_over(shard)) {
-            let last = || shards().filter(|(_, shard)| shard.split_at.is_none());
-            let closes = || last().filter_map(|(_, shard)| shard.attempts.last()?.closed.as_ref());
-            let was_stopped = closes()
-                .any(|closed| !matches!(closed.why, CloseReason::Ended(AttemptEnd::Finished)));
-            let status = match (failure, stop, aborted) {
-                (Some(cause), ..) => EndStatus::Failed { cause },
-                (None, Some((status, _)), _) if was_stopped => status,
-                (None, _, Some((message, abort))) => {
-                    EndStatus::Failed { cause: FailureCause::Test { message, abort } }
-                }
-                (None, ..) => EndStatus::Completed,
-            };
-            let published = published(subject);
-            let own = subject
-                .part
-                .workflows
-                .iter()
-                .zip(0..)
-                .map(|(workflow, index)| (WorkflowIndex(index), workflow.published.clone()));
-            let before = match subject.part.is_shared {
-                true => Context { layers: own.collect() },
-                false => subject.part.context.clone(),
-            };
-            let (status, published) = end_publishing(status, &before, published);
-            entries.push(end(status, published));
-            return;
-        }
-        let Leadership::Leading(leading) = &self.leadership else { return };
-        let mut all_accepted = true;
-        let stays_paused = self.stays_paused(part, subject.part);
-        for (shard_index, shard) in shards() {
-            let mut reopen = |takes_over_at| {
-                let allocator = allocator.as_deref_mut()?;
-                self.place_successor(
-                    (now, allocator),
-                    subject,
-                    plan,
-                    (shard_index, shard),
-                    takes_over_at,
-                )
-            };
-            let Some((number, attempt)) = shard.open() else {
-                all_accepted = false;
-                let rests = stays_paused && is_released(shard);
-                if !rests && !subject.is_shard_done(self, shard, failure.is_some()) {
-                    entries.extend(reopen(None));
-                }
-                continue;
-            };
-            let id = AttemptId { shard: shard_id(part, workflow, shard_index), number };
-            let Some(live) = leading.live_attempts.get(&id) else { continue };
-            all_accepted &= live.is_accepted;
-            let aborted = live.ended.as_ref().and_then(|ended| match &ended.end {
-                AttemptEnd::Aborted { message, abort } => Some((message, *abort)),
-                AttemptEnd::Finished
-                | AttemptEnd::Stopped
-                | AttemptEnd::CoreLost { .. }
-                | AttemptEnd::OutOfMemory
-                | AttemptEnd::Drained
-                | AttemptEnd::Moved
-                | AttemptEnd::Stalled => None,
+
+        if view.workflow.is_placed() {
+            self.review_placed_workflow(view, review);
+        } else if let Some(status) = view.end_before_placement(clock) {
+            review.entries.push(Entry::WorkflowEnded {
+                part: view.part_id,
+                workflow: view.index,
+                status,
+                at: view.elapsed,
+                published: BTreeMap::new(),
             });
-            if let Some(aborted) = aborted.filter(|_| subject.part.stop.is_none()) {
-                entries.push(stop_all(aborted));
-            }
-            let is_due =
-                |sent: Option<Time>| sent.is_none_or(|sent| now >= sent + self.config.resend);
-            let stop = if failure.is_some() {
-                Some(StopMode::Graceful)
-            } else {
-                stop.as_ref().map(|(_, mode)| *mode)
-            };
-            if let Some(mode) = stop {
-                // Lease grants repeat the stop; this message only speeds it up. A stricter mode is
-                // sent without waiting for the resend interval.
-                let sent = live.stop_sent.filter(|(_, sent)| *sent >= mode).map(|(at, _)| at);
-                if live.ended.is_none() && is_due(sent) {
-                    dispatches.push(Dispatch::Stop { attempt: id, worker: attempt.worker, mode });
-                }
-                continue;
-            }
-            if live.ended.is_some() {
-                continue;
-            }
-            let is_continued = shard.split_at.is_some() || live.moving == Some(Move::Release);
-            if live.hands_over_at.is_some()
-                && !is_continued
-                && self.may_overlap_attempts(subject, plan)
-            {
-                entries.extend(reopen(live.hands_over_at));
-            }
-            if !live.is_accepted {
-                if live.refusal.is_none() && is_due(live.offered_at) {
-                    dispatches.push(Dispatch::Offer { attempt: id, worker: attempt.worker });
-                }
-                continue;
-            }
-            match (attempt.started, subject.workflow.started) {
-                (None, Some(_)) => {
-                    let at = subject.elapsed + self.config.start_margin;
-                    entries.push(Entry::AttemptStarted { attempt: id, at });
-                }
-                (Some(at), Some(_)) if !live.is_running && is_due(live.start_sent_at) => {
-                    dispatches.push(Dispatch::Start { attempt: id, worker: attempt.worker, at });
-                }
-                (Some(_) | None, _) => {}
-            }
-        }
-        let is_due = all_accepted && stop.is_none() && subject.workflow.started.is_none();
-        if is_due && !self.prepares_others(subject) {
-            let margin = self.config.start_margin.saturating_sub(self.until_start(now, part));
-            let at = subject.part.aligned_start(plan, subject.elapsed + margin);
-            entries.push(Entry::WorkflowStarted { part, workflow, at });
         }
     }
 
-    /// Whether other workflows of the part are being prepared, and have not started. Workflows that
-    /// are ready together start together: the init code of one would delay the first starts of
-    /// another.
-    fn prepares_others(&self, subject: &WorkflowView<'_>) -> bool {
+    fn review_placed_workflow(&self, view: &WorkflowView<'_>, review: &mut PartReview<'_>) {
+        // Stop the whole part first; the final status of its workflows depends on that.
+        if view.part.stop.is_none()
+            && let Some(abort) = view.committed_abort()
+        {
+            review.entries.push(self.stop_after_abort(view, abort));
+            return;
+        }
+
+        let failure = view.failure(&self.config);
+        let has_failed = failure.is_some();
+        let is_done = |shard: &Shard| view.is_shard_done(self, shard, has_failed);
+        if view.workflow.shards.iter().all(|shard| !shard.has_open_attempts() && is_done(shard)) {
+            review.entries.push(view.end_entry(failure));
+            return;
+        }
+
+        let requested_stop = view.stop().map(|stop| stop.mode);
+        let stop_mode = if has_failed { Some(StopMode::Graceful) } else { requested_stop };
+        let stays_paused = self.stays_paused(view.part_id, view.part);
+        for (index, shard) in view.workflow.shards() {
+            if shard.open().is_some() {
+                self.review_open_attempt(view, index, shard, stop_mode, review);
+                continue;
+            }
+
+            let waits_for_resumption = stays_paused && shard.has_released_cores();
+            if !waits_for_resumption && !is_done(shard) {
+                self.continue_shard(view, index, None, review);
+            }
+        }
+
+        if requested_stop.is_none() && view.workflow.started.is_none() && self.can_start(view) {
+            review.entries.push(self.start_entry(review.now, view));
+        }
+    }
+
+    /// Decides on the next step for the open attempt of a shard.
+    fn review_open_attempt(
+        &self,
+        view: &WorkflowView<'_>,
+        index: ShardIndex,
+        shard: &Shard,
+        stop_mode: Option<StopMode>,
+        review: &mut PartReview<'_>,
+    ) {
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let Some((number, attempt)) = shard.open() else { return };
+        let id = view.attempt_id(index, number);
+        let Some(live) = leading.live_attempts.get(&id) else { return };
+
+        if let Some(summary) = &live.ended {
+            // The attempt stays open until its last metrics arrive, but an abort need not wait.
+            if view.part.stop.is_none()
+                && let Some(abort) = TestAbort::of(&summary.end)
+            {
+                review.entries.push(self.stop_after_abort(view, abort));
+            }
+            return;
+        }
+
+        if let Some(mode) = stop_mode {
+            // Lease grants repeat the stop; this message only speeds it up. A stricter mode is sent
+            // without waiting for the resend interval.
+            let sent_at =
+                live.stop_sent.filter(|(_, sent_mode)| *sent_mode >= mode).map(|(at, _)| at);
+            if self.is_send_due(review.now, sent_at) {
+                review.dispatches.push(Dispatch { attempt: id, command: Command::Stop { mode } });
+            }
+            return;
+        }
+
+        // A split shard has its successors, and paused load needs none until it resumes.
+        let needs_successor = shard.split_at.is_none() && live.moving != Some(Move::Release);
+        if live.hands_over_at.is_some() && needs_successor && self.may_overlap_attempts(view) {
+            self.continue_shard(view, index, live.hands_over_at, review);
+        }
+
+        self.offer_or_start(view, id, attempt, live, review);
+    }
+
+    /// Repeats the offer of an attempt until it is accepted, and then its start until it runs.
+    fn offer_or_start(
+        &self,
+        view: &WorkflowView<'_>,
+        id: AttemptId,
+        attempt: &Attempt,
+        live: &LiveAttempt,
+        review: &mut PartReview<'_>,
+    ) {
+        if !live.is_accepted {
+            if live.refusal.is_none() && self.is_send_due(review.now, live.offered_at) {
+                review.dispatches.push(Dispatch { attempt: id, command: Command::Offer });
+            }
+            return;
+        }
+        if view.workflow.started.is_none() {
+            return; // The attempt will start together with its workflow.
+        }
+
+        // The start is committed before it is sent, so any leader knows whether load may have run.
+        match attempt.started {
+            None => {
+                let at = view.elapsed + self.config.start_margin;
+                review.entries.push(Entry::AttemptStarted { attempt: id, at });
+            }
+            Some(at) if !live.is_running && self.is_send_due(review.now, live.start_sent_at) => {
+                review.dispatches.push(Dispatch { attempt: id, command: Command::Start { at } });
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn is_send_due(&self, now: Time, last_sent: Option<Time>) -> bool {
+        last_sent.is_none_or(|sent_at| now >= sent_at + self.config.resend)
+    }
+
+    /// Places the next attempt of a shard, if this review may assign cores and finds some.
+    fn continue_shard(
+        &self,
+        view: &WorkflowView<'_>,
+        index: ShardIndex,
+        takes_over_at: Option<Duration>,
+        review: &mut PartReview<'_>,
+    ) {
+        if let Some(allocator) = review.allocator.as_deref_mut() {
+            let entry = self.place_successor(review.now, allocator, view, index, takes_over_at);
+            review.entries.extend(entry);
+        }
+    }
+
+    fn stop_after_abort(&self, view: &WorkflowView<'_>, abort: TestAbort<'_>) -> Entry {
+        Entry::StopAsked {
+            part: view.part_id,
+            reason: StopReason::Test { message: abort.message.to_owned(), abort: abort.kind },
+            mode: StopMode::Graceful,
+            ends_by: view.elapsed + self.config.stop_limit,
+        }
+    }
+
+    fn start_entry(&self, now: Time, view: &WorkflowView<'_>) -> Entry {
+        // Any time until the job clock starts already gives the commands time to arrive.
+        let margin = self.config.start_margin.saturating_sub(self.until_start(now, view.part_id));
+        let at = view.part.aligned_start(view.plan, view.elapsed + margin);
+        Entry::WorkflowStarted { part: view.part_id, workflow: view.index, at }
+    }
+
+    /// Whether workers have accepted all shards of an unstarted workflow, and are not preparing any
+    /// other workflow of its part. Workflows that are ready together start together, because the
+    /// init code of one would delay the first iterations of another.
+    fn can_start(&self, view: &WorkflowView<'_>) -> bool {
         let Leadership::Leading(leading) = &self.leadership else { return false };
-        let workflows = subject.part.workflows.iter().zip((0..).map(WorkflowIndex));
-        workflows.filter(|(workflow, _)| workflow.started.is_none()).any(|(workflow, index)| {
-            let is_being_placed = leading.is_placing(subject.part_id, index);
-            let mut open = workflow.shards().filter_map(|(shard, state)| {
-                Some(AttemptId {
-                    shard: shard_id(subject.part_id, index, shard),
-                    number: state.open()?.0,
-                })
-            });
-            is_being_placed
-                || open
-                    .any(|id| leading.live_attempts.get(&id).is_some_and(|live| !live.is_accepted))
-        })
+        if view.workflow.shards.iter().any(|shard| shard.open().is_none()) {
+            return false;
+        }
+
+        // These include the workflow itself.
+        let mut unstarted =
+            view.part.indexed_workflows().filter(|(_, workflow)| workflow.started.is_none());
+        !unstarted
+            .any(|(index, workflow)| is_being_prepared(leading, view.part_id, index, workflow))
     }
 
     /// Whether some load of a paused part has released its cores, or is about to, and has no new
     /// ones.
     pub(crate) fn lacks_cores_to_resume(&self, id: PartId, plan: &Plan) -> bool {
         let Some(part) = self.state.parts.get(&id) else { return false };
-        let all = part.workflows.iter().zip(&plan.workflows).zip((0..).map(WorkflowIndex));
-        let mut live = all.filter(|((it, _), _)| it.ended.is_none());
-        let is_leaving = |(attempt, _)| self.move_of(attempt) == Some(Move::Release);
-        live.any(|((workflow, planned), index)| {
-            let has_load = |shard| !self.has_no_iterations_left((id, index), shard, &planned.load);
-            workflow.shards.iter().any(|shard| is_released(shard) && has_load(shard))
-        }) || self.state.open_attempts_of(id).any(is_leaving)
+
+        for ((index, workflow), planned) in part.indexed_workflows().zip(&plan.workflows) {
+            let needs_cores = |shard: &Shard| {
+                shard.has_released_cores()
+                    && !self.has_no_iterations_left(id, index, shard, &planned.load)
+            };
+            if workflow.ended.is_none() && workflow.shards.iter().any(needs_cores) {
+                return true;
+            }
+        }
+
+        self.state
+            .open_attempts_of(id)
+            .any(|(attempt, _)| self.move_of(attempt) == Some(Move::Release))
     }
+}
+
+/// Whether a workflow's placement is pending, or a worker has yet to accept one of its attempts.
+fn is_being_prepared(
+    leading: &Leading,
+    part: PartId,
+    index: WorkflowIndex,
+    workflow: &Workflow,
+) -> bool {
+    if leading.proposals.is_placing(part, index) {
+        return true;
+    }
+
+    workflow.shards().any(|(shard_index, shard)| {
+        let Some((number, _)) = shard.open() else { return false };
+        let id = AttemptId { shard: shard_id(part, index, shard_index), number };
+        leading.live_attempts.get(&id).is_some_and(|live| !live.is_accepted)
+    })
 }
