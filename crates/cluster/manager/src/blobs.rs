@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyperscale_migrate::WorkerRelease;
-use hyperscale_model::{BlobHash, NodeId, Time};
+use hyperscale_model::{AttemptId, BlobHash, NodeId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::BlobTransfer;
 
@@ -26,11 +26,25 @@ impl Manager {
         Some(plan)
     }
 
+    /// The workflow that an attempt runs, if its plan has been parsed.
+    pub(crate) fn planned_workflow(
+        &self,
+        attempt: AttemptId,
+    ) -> Option<&hyperscale_plan::Workflow> {
+        let part = self.state.part_of(attempt)?;
+        self.plans.get(&part.plan)?.workflow(attempt.shard.workflow)
+    }
+
+    /// The blobs that a plan names; empty if the plan is missing or invalid.
+    pub(crate) fn data_files_of(&mut self, plan: BlobHash) -> BTreeSet<BlobHash> {
+        self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default()
+    }
+
     pub(crate) fn on_blob_message(&mut self, now: Time, from: NodeId, message: BlobTransfer) {
         match message {
             BlobTransfer::BlobRequest { hash, offset } => {
-                let answer = self.blobs.serve(hash, offset);
-                self.send(from, answer);
+                let response = self.blobs.serve(hash, offset);
+                self.send(from, response);
             }
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
                 match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
@@ -49,25 +63,28 @@ impl Manager {
         }
     }
 
+    /// Stores a blob that has arrived completely, and continues the work that waited for it.
     pub(crate) fn on_blob(&mut self, now: Time, from: NodeId, hash: BlobHash, bytes: Bytes) {
         self.outputs.push(Output::StoreBlob { hash, bytes });
         self.on_blob_stored(now, from, hash);
         self.accept_fetched_offers(now);
     }
 
+    /// Handles another manager's request to store a copy of a blob.
     pub(crate) fn on_keep_blob(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Some(answer) = self.peers.on_keep(now, from, hash, &mut self.blobs) {
-            self.send(from, answer);
+        if let Some(response) = self.peers.on_keep(now, from, hash, &mut self.blobs) {
+            self.send(from, response);
         }
     }
 
     pub(crate) fn on_blob_stored(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Some(answer) = self.peers.on_stored(from, hash) {
-            self.send(from, answer);
+        if let Some(response) = self.peers.on_stored(from, hash) {
+            self.send(from, response);
         }
         self.fetch_missing_blobs(now); // A plan refers to further blobs.
     }
 
+    /// Records that another manager has stored a blob, which may complete an offer's majority.
     pub(crate) fn on_blob_kept(&mut self, now: Time, from: NodeId, hash: BlobHash) {
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.blob_holders.entry(hash).or_default().insert(from);
@@ -84,8 +101,8 @@ impl Manager {
     pub(crate) fn holds_all_blobs(&mut self) -> bool {
         let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
         plans.into_iter().all(|plan| {
-            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
-            named.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
+            let data_files = self.data_files_of(plan);
+            data_files.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
         })
     }
 
@@ -98,8 +115,8 @@ impl Manager {
                 self.fetch_from_any(now, plan, gate);
                 continue;
             }
-            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
-            for hash in named {
+            let data_files = self.data_files_of(plan);
+            for hash in data_files {
                 self.fetch_from_any(now, hash, gate);
             }
         }
@@ -118,17 +135,20 @@ impl Manager {
         let mut needed: BTreeSet<_> = self.state.parts.values().map(|part| part.plan).collect();
         self.plans.retain(|hash, _| needed.contains(hash));
         self.releases.retain(|hash, _| needed.contains(hash));
-        let plans: Vec<BlobHash> = needed.iter().copied().collect();
-        // A plan that has not arrived yet may need any blob.
-        let are_known = plans.into_iter().all(|plan| self.plan(plan).is_some());
+
+        let has_all_plans = needed.iter().all(|&plan| self.plan(plan).is_some());
         needed.extend(self.plans.values().flat_map(|plan| plan.blobs()));
         needed.extend(self.peers.kept(now));
-        if self.offers.is_empty() && are_known {
-            if let Leadership::Leading(leading) = &mut self.leadership {
-                leading.blob_holders.retain(|hash, _| needed.contains(hash));
-            }
-            self.blobs.retain(|hash| needed.contains(&hash));
-            self.outputs.push(Output::DropBlobs { needed });
+
+        // A pending offer, or a plan that has not arrived yet, may need any blob.
+        if !self.offers.is_empty() || !has_all_plans {
+            return;
         }
+
+        if let Leadership::Leading(leading) = &mut self.leadership {
+            leading.blob_holders.retain(|hash, _| needed.contains(hash));
+        }
+        self.blobs.retain(|hash| needed.contains(&hash));
+        self.outputs.push(Output::DropBlobs { needed });
     }
 }

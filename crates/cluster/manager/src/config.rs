@@ -30,11 +30,13 @@ pub struct ManagerConfig {
     /// Time without a report after which a worker gets no new load.
     pub stale_after: Duration,
     /// Time until an unacknowledged message is sent again.
+    // RENAME: resend_interval
     pub resend: Duration,
     /// Time without a link after which a worker is forgotten. A worker without a disk has a new ID
     /// after each start.
     pub forget_after: Duration,
     /// Interval of the reports to gates about parts and the datacenter.
+    // RENAME: report_interval
     pub report: Duration,
     /// Lead time of a start command, so that all attempts start together.
     pub start_margin: Duration,
@@ -53,8 +55,10 @@ pub struct ManagerConfig {
     pub leases_in_pieces: bool,
     /// Number of lost attempts after which a shard counts as poison and fails its workflow.
     pub poison_after: usize,
-    /// Maximum number of refusals per shard and per part.
-    pub retries: (usize, usize),
+    /// Maximum number of times that workers may refuse one shard.
+    pub shard_refusals_max: usize,
+    /// Maximum number of refusals over all shards of a part.
+    pub part_refusals_max: usize,
 }
 
 impl ManagerConfig {
@@ -81,7 +85,8 @@ impl ManagerConfig {
             stop_limit: Duration::from_secs(30),
             leases_in_pieces: true,
             poison_after: 3,
-            retries: (3, 10),
+            shard_refusals_max: 3,
+            part_refusals_max: 10,
         }
     }
 }

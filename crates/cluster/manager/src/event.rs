@@ -76,6 +76,7 @@ pub enum Event {
     /// A node has proved that a worker's process has ended.
     WorkerEnded { worker: NodeId, witness: NodeId },
     /// Other nodes follow a silent leader of another ledger, whose place this ledger takes.
+    // RENAME: LostLedgerReplaced
     LedgerSucceeds { leader: NodeId, fence: Fence },
     /// A message with a stale fencing token was rejected.
     StaleFence {

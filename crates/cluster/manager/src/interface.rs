@@ -18,7 +18,12 @@ pub enum Input {
     /// Gossip reports that a node has died or left. This can be wrong.
     MemberGone { node: NodeId },
     /// Gossip reports a worker's health, as of the given version of the worker's report.
-    MemberHealth { node: NodeId, said: (Incarnation, Version), health: OwnHealth },
+    MemberHealth {
+        node: NodeId,
+        // RENAME: as_of
+        said: (Incarnation, Version),
+        health: OwnHealth,
+    },
     /// A link to a gate is up.
     GateConnected { gate: NodeId },
     /// A link to a worker is up.
@@ -26,6 +31,7 @@ pub enum Input {
     /// A link to another manager of the datacenter is up.
     ManagerConnected { manager: NodeId },
     /// The datacenter's ledger exists.
+    // RENAME: LedgerCreated
     Founded,
     /// The node has started with a log that ends at this index.
     Resumed { last_index: u64 },
@@ -78,6 +84,7 @@ pub enum Input {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum Output {
     /// Create the datacenter's ledger.
+    // RENAME: CreateLedger
     Found { voters: Vec<NodeId> },
     /// Change the voters or spares of the datacenter's ledger.
     ChangeElectorate(ElectorateChange),
@@ -92,8 +99,9 @@ pub enum Output {
     Leave,
     /// Send a message to a gate, a worker, or another manager.
     Send { to: NodeId, message: Message },
-    /// Send `Witness::ProcessEnded` to `asked_by` if this process has certainly ended. If that is
+    /// Send a `ProcessEnded` message to `asked_by` if this process has certainly ended. If that is
     /// this manager, also ask Kubernetes, and pass the message as input.
+    // RENAME: CheckProcessExit
     Examine { process: Process, asked_by: NodeId },
     /// Propose an entry to the datacenter's ledger.
     Propose { proposal: ProposalId, entry: Vec<u8> },

@@ -8,20 +8,31 @@ use std::time::Duration;
 use hyperscale_model::{Fence, JobClock, NodeId, ProposalId, Time, Unreadable};
 use hyperscale_wire::{Revision, decode_value, encode_value};
 
+use crate::audit::audit_record;
 use crate::leader::Leading;
 use crate::roster::AttemptsByWorker;
 use crate::state::{Applied, Entry, epoch_after};
 use crate::{Event, Leadership, Manager, Output};
+
+/// The epoch of an ordinary barrier. An entry can only raise the epoch, so this changes nothing.
+const KEEP_EPOCH: u64 = 0;
 
 impl Manager {
     /// Proposes an entry if this manager leads and no proposal with the same subject is pending.
     pub(crate) fn propose(&mut self, entry: Entry) {
         let proposal = self.next_proposal();
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if leading.is_refused || !leading.register(proposal, &entry) {
+        if leading.is_refused || !leading.proposals.register(proposal, &entry) {
             return;
         }
         self.output_proposal(proposal, &entry);
+    }
+
+    /// Proposes entries in the given order.
+    pub(crate) fn propose_all(&mut self, entries: Vec<Entry>) {
+        for entry in entries {
+            self.propose(entry);
+        }
     }
 
     fn next_proposal(&mut self) -> ProposalId {
@@ -38,6 +49,7 @@ impl Manager {
         }
     }
 
+    /// Applies a committed entry. `proposal` is set if this manager proposed it.
     pub(crate) fn on_committed(
         &mut self,
         now: Time,
@@ -49,43 +61,26 @@ impl Manager {
             Ok(entry) => entry,
             Err(error) => return self.halt(Some(index), &error),
         };
-        let applied = self.state.apply(&entry);
-        self.peers.note_applied(index);
-        let noted = crate::audit::decision(index, &entry).filter(|_| applied == Applied::Changed);
-        self.outputs.extend(noted.map(Output::Decided));
-        if applied == Applied::Changed {
-            self.by_worker.follow(&self.state, &entry);
-        }
-        self.peers.note_founded();
-        if let Entry::PartForgotten { part } = &entry
-            && applied == Applied::Changed
-        {
-            self.forget_part(now, *part);
-        }
-        if let Entry::PartAccepted { .. } = &entry {
-            self.fetch_missing_blobs(now);
-        }
+        let applied = self.apply_entry(now, index, &entry);
+
         match &mut self.leadership {
-            Leadership::Barrier { proposal: barrier, confirmed_until }
-                if proposal.is_some() && proposal == *barrier =>
+            Leadership::Barrier { proposal: Some(barrier), confirmed_until }
+                if proposal == Some(*barrier) =>
             {
-                let fence = self.state.fence_at(index);
-                let leading = Leading::new(fence, now, *confirmed_until, &self.state);
-                self.leadership = Leadership::Leading(Box::new(leading));
-                for view in self.workers.values_mut() {
-                    view.last_granted = None;
-                }
-                self.emit(Event::LeadershipGained { fence });
+                let confirmed_until = *confirmed_until;
+                self.become_leader(now, index, confirmed_until);
             }
             Leadership::Leading(leading) => {
                 if let Some(proposal) = proposal {
-                    leading.settle(proposal);
+                    leading.proposals.remove(proposal);
+
+                    // This leader computed the start from its own clock, so it can convert it back.
                     if let Entry::PartStarted { part, at } = &entry
                         && applied == Applied::Changed
                     {
-                        let zero = at.0.saturating_sub(self.config.wall_at_zero.0);
-                        let zero = Time::from_millis(zero);
-                        leading.job_clocks.insert(*part, JobClock::new(zero, Duration::ZERO));
+                        let start =
+                            Time::from_millis(at.0.saturating_sub(self.config.wall_at_zero.0));
+                        leading.job_clocks.insert(*part, JobClock::new(start, Duration::ZERO));
                     }
                 }
                 self.after_applied(now, &entry, applied);
@@ -94,14 +89,65 @@ impl Manager {
         }
     }
 
+    /// Updates the state and all that derives from it, on the leader and on followers alike.
+    fn apply_entry(&mut self, now: Time, index: u64, entry: &Entry) -> Applied {
+        let applied = self.state.apply(entry);
+        self.peers.note_applied(index);
+        self.peers.note_founded();
+
+        if applied == Applied::Changed {
+            self.outputs.extend(audit_record(index, entry).map(Output::Decided));
+            self.by_worker.update(&self.state, entry);
+            if let Entry::PartForgotten { part } = entry {
+                self.forget_part(now, *part);
+            }
+        }
+        if let Entry::PartAccepted { .. } = entry {
+            self.fetch_missing_blobs(now);
+        }
+        applied
+    }
+
+    fn become_leader(&mut self, now: Time, barrier_index: u64, confirmed_until: Time) {
+        let fence = self.state.fence_at(barrier_index);
+        let leading = Leading::new(fence, now, confirmed_until, &self.state);
+        self.leadership = Leadership::Leading(Box::new(leading));
+
+        // No worker has a lease with the new fencing token yet.
+        for view in self.workers.values_mut() {
+            view.last_granted = None;
+        }
+        self.emit(Event::LeadershipGained { fence });
+    }
+
+    /// Records that a majority has confirmed this manager's leadership until the given time.
+    pub(crate) fn on_confirmed(&mut self, now: Time, until: Time) {
+        match &mut self.leadership {
+            // The ledger refused the last barrier, and may accept another one now.
+            Leadership::Barrier { proposal: None, .. } => self.start_barrier(until, KEEP_EPOCH),
+            Leadership::Barrier { confirmed_until, .. } => *confirmed_until = until,
+            Leadership::Leading(leading) => {
+                // If all leases have expired meanwhile, the gates may have moved parts to another
+                // datacenter. Only a new offer shows that a part still belongs here.
+                if now > leading.confirmed_until + self.config.execution_lease {
+                    leading.offered.clear();
+                }
+                leading.confirmed_until = until;
+            }
+            Leadership::Follower { .. } => {}
+        }
+    }
+
     pub(crate) fn on_refused(&mut self, proposal: ProposalId) {
         match &mut self.leadership {
             Leadership::Leading(leading) => {
-                leading.settle(proposal);
+                leading.proposals.remove(proposal);
                 leading.is_refused = true;
             }
             Leadership::Barrier { proposal: barrier, .. } => {
-                *barrier = barrier.filter(|known| *known != proposal);
+                if *barrier == Some(proposal) {
+                    *barrier = None;
+                }
             }
             Leadership::Follower { .. } => {}
         }
@@ -112,7 +158,7 @@ impl Manager {
             self.peers.note_founded();
         }
         match (&self.leadership, leads) {
-            (Leadership::Follower { .. }, true) => self.start_barrier(Time::ZERO, 0),
+            (Leadership::Follower { .. }, true) => self.start_barrier(Time::ZERO, KEEP_EPOCH),
             (Leadership::Barrier { .. } | Leadership::Leading(_), true) => {}
             (Leadership::Leading(_), false) => {
                 self.leadership = Leadership::Follower { leader };
@@ -125,20 +171,33 @@ impl Manager {
         }
     }
 
-    pub(crate) fn start_barrier(&mut self, confirmed_until: Time, epoch: u64) {
+    /// Proposes the entry that grants this manager its fencing token.
+    fn start_barrier(&mut self, confirmed_until: Time, epoch: u64) {
         let proposal = self.next_proposal();
         self.leadership = Leadership::Barrier { proposal: Some(proposal), confirmed_until };
-        let (node, lease) = (self.config.node, self.config.execution_lease);
-        self.output_proposal(proposal, &Entry::LeaderStarted { node, epoch, lease });
+
+        let barrier = Entry::LeaderStarted {
+            node: self.config.node,
+            epoch,
+            lease: self.config.execution_lease,
+        };
+        self.output_proposal(proposal, &barrier);
     }
 
-    /// Takes the place of a lost ledger, whose silent leader a gate or a worker still follows. A
-    /// confirmed leader has the highest fencing token of its own ledger, so that one is of another.
-    pub(crate) fn replace_lost_ledger(&mut self, now: Time, silent: Option<(NodeId, Fence)>) {
-        let Some((leader, fence)) = silent.filter(|(leader, _)| *leader != self.config.node) else {
-            return;
-        };
+    /// Raises the epoch if a gate or a worker still follows the silent leader of a lost ledger.
+    ///
+    /// A confirmed leader has the highest fencing token of its own ledger, so another leader with
+    /// an equal or higher token belongs to a different ledger. The nodes that follow that leader
+    /// ignore this manager until it has a token of a later epoch.
+    pub(crate) fn replace_lost_ledger(
+        &mut self,
+        now: Time,
+        silent_leader: Option<(NodeId, Fence)>,
+    ) {
+        let Some((leader, fence)) = silent_leader else { return };
+
         if let Leadership::Leading(leading) = &self.leadership
+            && leader != self.config.node
             && now < leading.confirmed_until
             && fence >= leading.fence
             && self.peers.revision() >= Revision::RECOVERY
@@ -169,6 +228,8 @@ impl Manager {
         }
     }
 
+    /// Stops for good. Skipping unreadable data would make this manager's state differ from that
+    /// of the others.
     fn halt(&mut self, index: Option<u64>, error: &dyn std::error::Error) {
         self.is_halted = true;
         self.outputs.push(Output::Halt(Unreadable::new(index, error)));

@@ -1,14 +1,44 @@
-//! The rules of a manager: it runs the part of a job in one datacenter.
+//! The manager role, which runs the *part* of a job that belongs to one datacenter.
 //!
-//! The ledger contains the state that must survive failures ([`state`]). The leader compares it
-//! with the workers and the time, and proposes the next steps (`leader.rs`). State that only the
-//! leader needs belongs to its leadership and is dropped with it.
+//! A gate offers a part. The leading manager divides each of its workflows into *shards*, starts an
+//! *attempt* of each shard on a worker, replaces lost attempts, and relays their metrics to the
+//! gate. The other managers follow the datacenter's ledger, so that one of them can take over.
+//!
+//! [`Manager`] is a state machine that does no I/O and reads no clock. Its driver passes each
+//! [`Input`] with the current time, and carries out each [`Output`]. The manager knows neither the
+//! language of a test nor the protocols that it uses.
+//!
+//! # Data flow
+//!
+//! Everything that must survive a failure is in [`state::State`], which changes only through
+//! committed [entries](state::Entry). In a *review*, the leader compares that state with its
+//! observations and the time, and proposes or sends whatever is missing.
 //!
 //! ```text
 //! inputs ─► State (committed) ─────────┐
 //!           workers, gates (observed) ─┼─► review: what is missing? ─► proposals, messages
 //!           Leading (this leadership) ─┘
 //! ```
+//!
+//! # Leadership
+//!
+//! | state | event | next state |
+//! |---|---|---|
+//! | `Follower` | The ledger elects this manager, which proposes a barrier entry | `Barrier` |
+//! | `Barrier` | That entry is committed, and its index becomes the fencing token | `Leading` |
+//! | `Leading` | Other nodes still follow the leader of a lost ledger | `Barrier` |
+//! | `Barrier`, `Leading` | The ledger reports that this manager does not lead | `Follower` |
+//!
+//! # Where to look
+//!
+//! | topic | modules |
+//! |---|---|
+//! | Incoming messages and parts | `messages`, `offers`, `blobs` |
+//! | Replicated state | [`state`], `ledger`, `audit` |
+//! | Reviews, leases, and failover | `leader` |
+//! | Cores | `sizing`, `placement`, `core_pool`, `forecast` |
+//! | Running load | `job_time`, `steering`, `rows`, `relay`, `gap` |
+//! | Other nodes and health | `roster`, `peers`, `status`, `shedding` |
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -55,6 +85,7 @@ use crate::roster::{AttemptsByWorker, WorkerView};
 pub use crate::sizing::Sizing;
 use crate::state::State;
 
+/// This manager's position in the datacenter. The crate's documentation lists the transitions.
 #[derive(Debug)]
 enum Leadership {
     Follower {
@@ -92,7 +123,9 @@ pub struct Manager {
     /// Offers whose plan or data has not reached this manager or a majority yet.
     offers: BTreeMap<PartId, PendingOffer>,
     last_proposal: ProposalId,
+    /// Version of the last datacenter status.
     version: Version,
+    /// Set once the ledger has delivered data that this manager cannot read.
     is_halted: bool,
     outputs: Vec<Output>,
 }
@@ -130,72 +163,22 @@ impl Manager {
         if self.is_halted {
             return;
         }
+
+        // After a refused proposal, any other input allows the leader to try again.
         if let Leadership::Leading(leading) = &mut self.leadership
             && !matches!(input, Input::Refused { .. })
         {
             leading.is_refused = false;
         }
+
+        // This compares a worker's report with the stored one, which the input is about to replace.
         let is_routine = self.is_routine(now, &input);
-        match input {
-            Input::GateConnected { gate } => self.on_gate_connected(now, gate),
-            Input::MemberGone { node } => self.on_member_gone(now, node),
-            Input::MemberHealth { node, said, health } => self.on_health(node, said, health),
-            Input::WorkerConnected { worker, incarnation } => {
-                self.on_worker_connected(now, worker, incarnation);
-            }
-            Input::ManagerConnected { manager } => self.on_manager_connected(manager),
-            Input::Founded => self.peers.note_founded(),
-            Input::Resumed { last_index } => self.peers.resume_at(last_index),
-            Input::Disconnected { node } => {
-                self.peers.disconnect(node);
-                self.gates.remove(&node);
-                if let Some(view) = self.workers.get_mut(&node) {
-                    (view.is_connected, view.unlinked_at) = (false, now);
-                }
-            }
-            Input::Message { from, message } => self.on_message(now, from, message),
-            Input::Committed { index, entry, proposal } => {
-                self.on_committed(now, index, &entry, proposal);
-            }
-            Input::Refused { proposal } => self.on_refused(proposal),
-            Input::Leadership { leads, leader } => self.on_leadership(leads, leader),
-            Input::Confirmed { until } => match &mut self.leadership {
-                Leadership::Barrier { proposal: None, .. } => self.start_barrier(until, 0),
-                Leadership::Barrier { confirmed_until, .. } => *confirmed_until = until,
-                Leadership::Leading(leading) => {
-                    if now > leading.confirmed_until + self.config.execution_lease {
-                        leading.offered.clear();
-                    }
-                    leading.confirmed_until = until;
-                }
-                Leadership::Follower { .. } => {}
-            },
-            Input::Health(health) => self.peers.set_health(health),
-            Input::Electorate(electorate) => {
-                if electorate.voters != self.peers.electorate().voters {
-                    self.emit(Event::Electorate(electorate.clone()));
-                }
-                self.peers.set_electorate(electorate);
-            }
-            Input::TakeSnapshot { index } => self.on_take_snapshot(index),
-            Input::Restored { snapshot } => self.on_restored(now, &snapshot),
-            Input::Blob { bytes } => {
-                // Keep it for now: the log replay may delete unused blobs before it reaches the
-                // entry that needs this one.
-                let hash = self.blobs.insert(bytes);
-                self.peers.keep(now, hash);
-            }
-            Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
-            Input::BlobShared { from, hash, bytes } => {
-                if let Some(bytes) = self.blobs.on_whole(hash, bytes) {
-                    self.on_blob(now, from, hash, bytes);
-                }
-            }
-            Input::Tick => {}
-        }
+        self.on_input(now, input);
         if self.is_halted {
             return;
         }
+
+        // Any input may have made one of these tasks due. Each checks that for itself.
         if self.peers.has_expired(now) {
             self.drop_blobs(now);
         }
@@ -206,14 +189,60 @@ impl Manager {
         }
         self.heartbeat(now);
         self.review_electorate(now);
-        let requests = self.blobs.drain();
-        self.outputs.extend(requests.map(|(to, message)| Output::Send { to, message }));
+
+        let blob_requests = self.blobs.drain();
+        self.outputs.extend(blob_requests.map(|(to, message)| Output::Send { to, message }));
+    }
+
+    fn on_input(&mut self, now: Time, input: Input) {
+        match input {
+            Input::GateConnected { gate } => self.on_gate_connected(now, gate),
+            Input::WorkerConnected { worker, incarnation } => {
+                self.on_worker_connected(now, worker, incarnation);
+            }
+            Input::ManagerConnected { manager } => self.on_manager_connected(manager),
+            Input::Disconnected { node } => self.on_disconnected(now, node),
+            Input::Message { from, message } => self.on_message(now, from, message),
+
+            Input::MemberGone { node } => self.on_member_gone(now, node),
+            Input::MemberHealth { node, said: (incarnation, version), health } => {
+                self.on_worker_health(node, incarnation, version, health);
+            }
+            Input::Health(health) => self.peers.set_health(health),
+
+            Input::Founded => self.peers.note_founded(),
+            Input::Resumed { last_index } => self.peers.resume_at(last_index),
+            Input::Committed { index, entry, proposal } => {
+                self.on_committed(now, index, &entry, proposal);
+            }
+            Input::Refused { proposal } => self.on_refused(proposal),
+            Input::Leadership { leads, leader } => self.on_leadership(leads, leader),
+            Input::Confirmed { until } => self.on_confirmed(now, until),
+            Input::Electorate(electorate) => self.on_electorate(electorate),
+            Input::TakeSnapshot { index } => self.on_take_snapshot(index),
+            Input::Restored { snapshot } => self.on_restored(now, &snapshot),
+
+            Input::Blob { bytes } => {
+                // Keep the blob for now: the log replay may delete unused blobs before it reaches
+                // the entry that needs this one.
+                let hash = self.blobs.insert(bytes);
+                self.peers.keep(now, hash);
+            }
+            Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
+            Input::BlobShared { from, hash, bytes } => {
+                if let Some(bytes) = self.blobs.on_whole(hash, bytes) {
+                    self.on_blob(now, from, hash, bytes);
+                }
+            }
+
+            Input::Tick => {}
+        }
     }
 
     /// Time of the next [`Input::Tick`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
-        let electorate = self.peers.next_review().filter(|_| self.leading().is_some());
+        let electorate = if self.leading().is_some() { self.peers.next_review() } else { None };
         [self.next_leader_deadline(), self.next_heartbeat(), electorate, self.blobs.next_deadline()]
             .into_iter()
             .flatten()
@@ -277,6 +306,15 @@ impl Manager {
 
     fn emit(&mut self, event: Event) {
         self.outputs.push(Output::Event(event));
+    }
+
+    fn on_disconnected(&mut self, now: Time, node: NodeId) {
+        self.peers.disconnect(node);
+        self.gates.remove(&node);
+        if let Some(view) = self.workers.get_mut(&node) {
+            view.is_connected = false;
+            view.unlinked_at = now;
+        }
     }
 
     fn on_gate_connected(&mut self, now: Time, gate: NodeId) {

@@ -1,6 +1,6 @@
 //! Routes each message from another node to its handler, and checks the fencing tokens of gates.
 
-use hyperscale_model::{Fence, NodeId, PartId, Time};
+use hyperscale_model::{AttemptId, Fence, JobId, NodeId, PartId, Time};
 use hyperscale_wire::{
     BetweenPeers, GateToManager, ManagerToGate, Message, RefuseAttempt, Subject, WorkerToManager,
 };
@@ -10,12 +10,15 @@ use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
     pub(crate) fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
-        if let Some(heard) = self.gates.get_mut(&from) {
-            *heard = now;
+        // A gate that delivers a message about a job can reach the job's owner, so responses take
+        // the same route.
+        if let Some(last_heard) = self.gates.get_mut(&from) {
+            *last_heard = now;
             if let Some(job) = message.job() {
                 self.routes.insert(job, (from, now));
             }
         }
+
         match message {
             Message::GateToManager(message) => self.on_gate_message(now, from, message),
             Message::WorkerToManager(message) => self.on_worker_message(now, from, message),
@@ -24,22 +27,18 @@ impl Manager {
             Message::Witness(message) => self.on_exit_message(from, message),
             Message::Delta(delta) => self.on_delta(now, delta),
             Message::DeltaAck { attempt, through, iterations, until, pressure } => {
-                let worker = self.on_delta_ack(attempt, through, iterations, until);
-                if let Some(worker) = worker {
+                if let Some(worker) = self.on_delta_ack(attempt, through, iterations, until) {
                     let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
                     self.send(worker, ack);
                 }
             }
-            Message::Drain { node } => {
-                if node == self.config.node {
-                    self.outputs.push(Output::Leave);
-                } else {
-                    self.forward_drain(from, node);
-                }
-            }
+            Message::Drain { node } if node == self.config.node => self.outputs.push(Output::Leave),
+            Message::Drain { node } => self.forward_drain(from, node),
+
             // A worker knows a newer leader. The ledger will report that too.
             Message::StaleFence { .. } => {}
-            // Not for this role; the link has already rejected them.
+
+            // These are not for this role, and the link has already rejected them.
             Message::ManagerToGate(_)
             | Message::ManagerToWorker(_)
             | Message::GateToGate(_)
@@ -51,6 +50,8 @@ impl Manager {
     fn on_gate_message(&mut self, now: Time, from: NodeId, message: GateToManager) {
         match message {
             GateToManager::OfferPart(offer) => self.on_offer(now, from, *offer),
+
+            // The job's owner starts and stops load.
             GateToManager::StartPart { part, fence, start_in } => {
                 if self.accepts_command(from, part, fence) {
                     let at = self.wall_time(now + start_in);
@@ -68,12 +69,13 @@ impl Manager {
                     self.propose(Entry::WorkflowStopAsked { part, workflow, by, ends_by });
                 }
             }
+
+            // The job's owner keeps the datacenters of the job consistent with each other.
             GateToManager::SettleWorkflow { part, fence, workflow, status, published } => {
                 if self.accepts_command(from, part, fence) {
                     self.settle_workflow(now, part, workflow, status, published);
                 }
             }
-            GateToManager::OrphanPart { part } => self.on_orphan(now, part),
             GateToManager::SteerPart { part, fence, steering } => {
                 if self.accepts_command(from, part, fence) {
                     self.on_steer_part(now, part, steering);
@@ -86,9 +88,12 @@ impl Manager {
             }
             GateToManager::AlignPart { part, fence, start, start_in, extended_by } => {
                 if self.accepts_command(from, part, fence) {
-                    self.on_align_part(part, (start, start_in), extended_by);
+                    self.on_align_part(part, &start, start_in, extended_by);
                 }
             }
+
+            // These messages carry no fencing token of an owner.
+            GateToManager::OrphanPart { part } => self.on_orphan(now, part),
             GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
             GateToManager::Probe { number, removed, wanted, silent_leader } => {
                 self.replace_lost_ledger(now, silent_leader);
@@ -102,21 +107,33 @@ impl Manager {
     /// Whether this manager should execute a gate's command. Rejects a stale fencing token.
     fn accepts_command(&mut self, from: NodeId, part: PartId, fence: Fence) -> bool {
         if self.leading().is_none() {
-            return false; // The gate will resend it to the leader.
+            return false; // The gate will resend the command to the leader.
         }
+
         let Some(held) = self.state.parts.get(&part).map(|part| part.fence) else { return false };
         if fence < held {
-            self.emit(Event::StaleFence { from, fence, held });
-            self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
+            self.reject_stale_fence(from, part.job, fence, held);
             return false;
         }
         true
     }
 
+    /// Tells a gate that the job has a newer owner, whose fencing token is `held`.
+    pub(crate) fn reject_stale_fence(
+        &mut self,
+        from: NodeId,
+        job: JobId,
+        fence: Fence,
+        held: Fence,
+    ) {
+        self.emit(Event::StaleFence { from, fence, held });
+        self.send(from, Message::StaleFence { subject: Subject::Job(job), held });
+    }
+
     fn on_worker_message(&mut self, now: Time, from: NodeId, message: WorkerToManager) {
         match message {
             WorkerToManager::RenewLease { sent_at, report } => {
-                self.on_renewal(now, from, sent_at, report)
+                self.on_renewal(now, from, sent_at, report);
             }
             WorkerToManager::AttemptAccepted { attempt, .. } => {
                 if let Some(live) = self.live_attempt(from, attempt) {
@@ -125,21 +142,33 @@ impl Manager {
                 }
             }
             WorkerToManager::AttemptRefused { attempt, why, .. } => {
-                // An invalid or oversized job must not keep other jobs from the worker.
-                let is_worker_fault =
-                    !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. });
-                if let Some(live) = self.live_attempt(from, attempt)
-                    && live.refusal.is_none()
-                {
-                    live.refusal = Some(why);
-                    if is_worker_fault {
-                        self.record_offer_response(now, from, false);
-                    }
-                }
+                self.on_attempt_refused(now, from, attempt, why);
             }
             WorkerToManager::AttemptEnded { attempt, end } => {
-                self.on_attempt_ended(from, attempt, end)
+                self.on_attempt_ended(from, attempt, end);
             }
+        }
+    }
+
+    /// Records the first refusal of an attempt, which the next review then closes.
+    fn on_attempt_refused(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        attempt: AttemptId,
+        why: RefuseAttempt,
+    ) {
+        let Some(live) = self.live_attempt(worker, attempt) else { return };
+        if live.refusal.is_some() {
+            return;
+        }
+
+        // An invalid or oversized job must not keep other jobs from the worker.
+        let is_worker_fault =
+            !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. });
+        live.refusal = Some(why);
+        if is_worker_fault {
+            self.record_offer_response(now, worker, false);
         }
     }
 

@@ -8,12 +8,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_model::{BlobHash, Class, Fence, NodeId, PartId, Time, WallTime};
+use hyperscale_plan::Plan;
 use hyperscale_replication::blobs::TransferError;
-use hyperscale_wire::{BetweenPeers, ManagerToGate, Message, PartOffer, RefusePart, Subject};
+use hyperscale_wire::{BetweenPeers, ManagerToGate, PartOffer, RefusePart};
 
 use crate::shedding::OFFER_AGAIN_AFTER;
 use crate::state::Entry;
 use crate::{Event, Leadership, Manager};
+
+/// The shortest metrics window that an offer may ask for.
+const WINDOW_MIN: Duration = Duration::from_millis(10);
 
 /// An offer that cannot be accepted yet.
 #[derive(Debug, Clone)]
@@ -27,12 +31,12 @@ pub(crate) struct PendingOffer {
 }
 
 impl Manager {
+    /// Handles the offer of a new part, or of a known part by the same or a new owner.
     pub(crate) fn on_offer(&mut self, now: Time, from: NodeId, offer: PartOffer) {
-        let (part, fence) = (offer.part, offer.fence);
+        let PartOffer { part, fence, .. } = offer;
         if self.leading_at(now).is_none() {
-            let leader = self.other_leader();
-            let why = match leader {
-                Some(_) => RefusePart::NotLeader { leader },
+            let why = match self.other_leader() {
+                Some(leader) => RefusePart::NotLeader { leader: Some(leader) },
                 None => RefusePart::NotReady { retry_after: self.config.resend },
             };
             self.send(from, ManagerToGate::PartRefused { part, fence, why });
@@ -41,116 +45,139 @@ impl Manager {
         if self.state.is_forgotten(part) {
             return; // A late duplicate: the gate has recorded the end.
         }
-        let held = self.state.parts.get(&part).map(|known| known.fence);
-        if let Some(held) = held.filter(|held| fence < *held) {
-            self.emit(Event::StaleFence { from, fence, held });
-            return self.send(from, Message::StaleFence { subject: Subject::Job(part.job), held });
+
+        match self.state.parts.get(&part).map(|committed| committed.fence) {
+            Some(held) if fence < held => {
+                return self.reject_stale_fence(from, part.job, fence, held);
+            }
+            // The part started under a ledger that was lost. Accepting it would repeat its load.
+            None if offer.is_known => {
+                return self.refuse_part(from, part, fence, RefusePart::Unknown);
+            }
+            Some(_) | None => {}
         }
-        if held.is_none() && offer.is_known {
-            return self.refuse_part(from, part, fence, RefusePart::Unknown);
-        }
+
+        // A repeated offer shows that the part has not moved, and gives a new leader its secrets.
+        // It needs another entry only if the job's owner has changed.
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.offered.insert(part);
         }
-        if let Some(known) = self.state.parts.get(&part) {
-            let held = known.fence;
+        if let Some(committed) = self.state.parts.get(&part) {
             self.secrets.insert(part, offer.secrets.clone());
-            if fence == held && known.gate == offer.owner {
+            if committed.fence == fence && committed.gate == offer.owner {
                 self.send(from, ManagerToGate::PartAccepted { part, fence });
                 return;
             }
         }
+
         let is_new = !self.state.parts.contains_key(&part) && !self.offers.contains_key(&part);
         if is_new && self.sheds(Class::Dispatch) {
             let why = RefusePart::NotReady { retry_after: OFFER_AGAIN_AFTER };
             return self.send(from, ManagerToGate::PartRefused { part, fence, why });
         }
-        let asked_at = self.offers.get(&part).and_then(|known| known.asked_at);
-        let started = offer.resumes.as_ref().map(|it| {
-            let elapsed = u64::try_from(it.job_time.as_millis()).unwrap_or(u64::MAX);
-            WallTime(self.wall_time(now).0.saturating_sub(elapsed))
-        });
-        self.offers.insert(part, PendingOffer { from, offer, started, asked_at });
+
+        self.remember_offer(now, from, offer);
         self.accept_fetched_offers(now);
+    }
+
+    /// Keeps an offer until its blobs are stored. It replaces any earlier offer of the same part.
+    fn remember_offer(&mut self, now: Time, from: NodeId, offer: PartOffer) {
+        let asked_at = self.offers.get(&offer.part).and_then(|earlier| earlier.asked_at);
+        let started = offer.resumes.as_ref().map(|resumption| {
+            let elapsed_ms = u64::try_from(resumption.job_time.as_millis()).unwrap_or(u64::MAX);
+            WallTime(self.wall_time(now).0.saturating_sub(elapsed_ms))
+        });
+        self.offers.insert(offer.part, PendingOffer { from, offer, started, asked_at });
     }
 
     /// Accepts the offers whose plan and data have arrived, and fetches what the others lack.
     pub(crate) fn accept_fetched_offers(&mut self, now: Time) {
-        let offers: Vec<(PartId, PendingOffer)> =
-            self.offers.iter().map(|(&part, offered)| (part, offered.clone())).collect();
-        for (part, PendingOffer { from, offer, started, .. }) in offers {
-            if self.blobs.get(offer.plan).is_none() {
-                self.blobs.fetch(now, offer.plan, from);
-                continue;
-            }
-            let Some(plan) = self.plan(offer.plan) else {
-                let message = "cannot read the plan".to_owned();
-                self.refuse_part(from, part, offer.fence, RefusePart::BadPlan { message });
-                continue;
-            };
-            let has_valid_slices = offer.slice.is_valid() && offer.rows.is_valid();
-            if !has_valid_slices || offer.window < Duration::from_millis(10) {
-                let message = "invalid slice or window".to_owned();
-                self.refuse_part(from, part, offer.fence, RefusePart::BadPlan { message });
-                continue;
-            }
-            let missing: Vec<BlobHash> =
-                plan.blobs().into_iter().filter(|&hash| self.blobs.get(hash).is_none()).collect();
-            if !missing.is_empty() {
-                missing.into_iter().for_each(|hash| self.blobs.fetch(now, hash, from));
-                continue;
-            }
-            let mut named = plan.blobs();
-            named.insert(offer.plan);
-            if !self.is_stored_by_majority(now, part, &named) {
-                continue;
-            }
-            self.offers.remove(&part);
-            self.secrets.insert(part, offer.secrets);
-            self.propose(Entry::PartAccepted {
-                part,
-                fence: offer.fence,
-                gate: offer.owner,
-                plan: offer.plan,
-                workflows: u16::try_from(plan.workflows.len()).unwrap_or(u16::MAX),
-                slice: offer.slice,
-                rows: offer.rows,
-                is_shared: offer.is_shared,
-                window: offer.window,
-                tenant: offer.tenant,
-                terms: offer.terms,
-                resumes: started.zip(offer.resumes.map(|it| it.workflows)),
-            });
+        let offers: Vec<PendingOffer> = self.offers.values().cloned().collect();
+        for pending in offers {
+            self.advance_offer(now, pending);
         }
     }
 
-    /// Whether a majority of managers, including this one, has stored these blobs. If not, asks
-    /// them to.
-    pub(crate) fn is_stored_by_majority(
-        &mut self,
-        now: Time,
-        part: PartId,
-        hashes: &BTreeSet<BlobHash>,
-    ) -> bool {
-        let Leadership::Leading(leading) = &self.leadership else { return false };
-        // The blobs must not be dropped while the entry is pending.
-        hashes.iter().for_each(|&hash| self.peers.keep(now, hash));
-        let needed = self.peers.others_needed();
-        let holders = |hash| {
-            let others = leading.blob_holders.get(hash).into_iter().flatten();
-            others.filter(|manager| self.peers.votes(**manager)).count()
+    /// Takes the next step for an offer: fetch its plan, validate it, fetch its data files, copy
+    /// everything to a majority, and accept it.
+    fn advance_offer(&mut self, now: Time, pending: PendingOffer) {
+        let PendingOffer { from, offer, started, .. } = pending;
+        if self.blobs.get(offer.plan).is_none() {
+            self.blobs.fetch(now, offer.plan, from);
+            return;
+        }
+
+        let Some(plan) = self.plan(offer.plan) else {
+            let why = RefusePart::BadPlan { message: "cannot read the plan".to_owned() };
+            return self.refuse_part(from, offer.part, offer.fence, why);
         };
-        if hashes.iter().all(|hash| holders(hash) >= needed) {
+        if !offer.slice.is_valid() || !offer.rows.is_valid() || offer.window < WINDOW_MIN {
+            let why = RefusePart::BadPlan { message: "invalid slice or window".to_owned() };
+            return self.refuse_part(from, offer.part, offer.fence, why);
+        }
+
+        let missing_files: Vec<BlobHash> =
+            plan.blobs().into_iter().filter(|&hash| self.blobs.get(hash).is_none()).collect();
+        if !missing_files.is_empty() {
+            for hash in missing_files {
+                self.blobs.fetch(now, hash, from);
+            }
+            return;
+        }
+
+        let mut all_blobs = plan.blobs();
+        all_blobs.insert(offer.plan);
+        if self.replicate_blobs(now, offer.part, &all_blobs) {
+            self.accept_offer(offer, &plan, started);
+        }
+    }
+
+    fn accept_offer(&mut self, offer: PartOffer, plan: &Plan, started: Option<WallTime>) {
+        self.offers.remove(&offer.part);
+        self.secrets.insert(offer.part, offer.secrets);
+        self.propose(Entry::PartAccepted {
+            part: offer.part,
+            fence: offer.fence,
+            gate: offer.owner,
+            plan: offer.plan,
+            workflows: u16::try_from(plan.workflows.len()).unwrap_or(u16::MAX),
+            slice: offer.slice,
+            rows: offer.rows,
+            is_shared: offer.is_shared,
+            window: offer.window,
+            tenant: offer.tenant,
+            terms: offer.terms,
+            resumes: started.zip(offer.resumes.map(|resumption| resumption.workflows)),
+        });
+    }
+
+    /// Asks the other voters to store the blobs of an offer. Returns true once a majority of
+    /// managers, including this one, has all of them.
+    fn replicate_blobs(&mut self, now: Time, part: PartId, hashes: &BTreeSet<BlobHash>) -> bool {
+        let Leadership::Leading(leading) = &self.leadership else { return false };
+
+        // The blobs must not be dropped while the entry is pending.
+        for &hash in hashes {
+            self.peers.keep(now, hash);
+        }
+
+        let copies_needed = self.peers.others_needed();
+        let is_replicated = hashes.iter().all(|hash| {
+            let holders = leading.blob_holders.get(hash).into_iter().flatten();
+            holders.filter(|manager| self.peers.votes(**manager)).count() >= copies_needed
+        });
+        if is_replicated {
             return true;
         }
-        let Some(offered) = self.offers.get_mut(&part) else { return false };
-        if offered.asked_at.is_none_or(|asked| now >= asked + self.config.resend) {
-            offered.asked_at = Some(now);
-            let peers: Vec<NodeId> = self.peers.linked_voters().collect();
-            for (&hash, peer) in
-                hashes.iter().flat_map(|hash| peers.iter().map(move |p| (hash, *p)))
-            {
-                self.send(peer, BetweenPeers::KeepBlob { hash });
+
+        let Some(pending) = self.offers.get_mut(&part) else { return false };
+        if pending.asked_at.is_none_or(|asked_at| now >= asked_at + self.config.resend) {
+            pending.asked_at = Some(now);
+            let voters: Vec<NodeId> = self.peers.linked_voters().collect();
+            for &hash in hashes {
+                for &voter in &voters {
+                    self.send(voter, BetweenPeers::KeepBlob { hash });
+                }
             }
         }
         false
@@ -164,11 +191,16 @@ impl Manager {
         error: TransferError,
     ) {
         self.emit(Event::Malformed { what: "blob", error: error.to_string() });
-        let offers = self.offers.values().filter(|offered| offered.from == from);
-        let offers: Vec<_> =
-            offers.map(|it| (it.offer.part, it.offer.fence, it.offer.plan)).collect();
-        for (part, fence, plan) in offers {
-            if plan == hash || self.plan(plan).is_some_and(|plan| plan.blobs().contains(&hash)) {
+
+        let offers_of_sender: Vec<(PartId, Fence, BlobHash)> = self
+            .offers
+            .values()
+            .filter(|pending| pending.from == from)
+            .map(|PendingOffer { offer, .. }| (offer.part, offer.fence, offer.plan))
+            .collect();
+        for (part, fence, plan) in offers_of_sender {
+            let needs_blob = plan == hash || self.data_files_of(plan).contains(&hash);
+            if needs_blob {
                 let message = error.to_string();
                 self.refuse_part(from, part, fence, RefusePart::BadPlan { message });
             }

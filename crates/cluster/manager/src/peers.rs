@@ -1,11 +1,8 @@
-//! The other managers of the datacenter: messages to them, and the blobs that they have stored.
+//! The other managers of the datacenter: heartbeats, and the choice of the ledger's voters.
 
-use std::collections::BTreeSet;
-
-use hyperscale_model::{NodeId, Time, WantedVoters};
+use hyperscale_model::{Electorate, NodeId, Time, WantedVoters};
 use hyperscale_wire::{ManagerToGate, ManagerToWorker, PeerStatus};
 
-use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
@@ -14,6 +11,7 @@ impl Manager {
         self.send(manager, status);
     }
 
+    /// Records another manager's heartbeat, which may reveal that this manager must stop.
     pub(crate) fn on_peer_status(&mut self, from: NodeId, status: PeerStatus) {
         if status.is_removed {
             self.outputs.push(Output::Removed);
@@ -51,38 +49,63 @@ impl Manager {
         (!self.peers.is_alone()).then_some(self.next_heartbeat)
     }
 
+    /// Sends the heartbeats if they are due, and does the chores that have the same interval.
     pub(crate) fn heartbeat(&mut self, now: Time) {
         if self.peers.is_alone() || now < self.next_heartbeat {
             return;
         }
         self.next_heartbeat = now + self.config.report;
+
+        self.send_status_to_peers();
+        self.fetch_missing_blobs(now);
+        self.alert_on_manager_health(now);
+
+        // Workers and gates hear from a confirmed leader through its lease grants and reports.
+        if self.leading_at(now).is_some() {
+            return;
+        }
+        self.forget_gone_workers(now);
+        self.redirect_workers();
+        if self.leading().is_none() {
+            self.send_status_to_gates(now);
+        }
+    }
+
+    fn send_status_to_peers(&mut self) {
         let holds_all = self.holds_all_blobs();
         self.peers.set_holdings(holds_all, 0);
+
         let peers: Vec<NodeId> = self.peers.linked().collect();
         for peer in peers {
             let status = self.peers.status(peer);
             self.send(peer, status);
         }
-        self.fetch_missing_blobs(now);
+    }
+
+    fn alert_on_manager_health(&mut self, now: Time) {
         let trouble = self.manager_health().trouble();
         if let Leadership::Leading(leading) = &mut self.leadership
             && let Some(crossing) = leading.alarm.observe(now, trouble)
         {
             self.emit(Event::ManagersAlert(crossing));
         }
-        if self.leading_at(now).is_some() {
-            return; // The leader's lease grants and reports serve as its heartbeat.
-        }
-        self.forget_gone_workers(now);
+    }
+
+    /// Tells all connected workers that this manager grants no leases, and which one does.
+    fn redirect_workers(&mut self) {
         let leader = self.other_leader();
-        let linked = self.workers.iter().filter(|(_, view)| view.is_connected);
-        let workers: Vec<NodeId> = linked.map(|(&worker, _)| worker).collect();
-        workers
-            .into_iter()
-            .for_each(|worker| self.send(worker, ManagerToWorker::NotLeader { leader }));
-        if self.leading().is_none() {
-            self.send_status_to_gates(now);
+        let connected = self.workers.iter().filter(|(_, view)| view.is_connected);
+        let workers: Vec<NodeId> = connected.map(|(&worker, _)| worker).collect();
+        for worker in workers {
+            self.send(worker, ManagerToWorker::NotLeader { leader });
         }
+    }
+
+    pub(crate) fn on_electorate(&mut self, electorate: Electorate) {
+        if electorate.voters != self.peers.electorate().voters {
+            self.emit(Event::Electorate(electorate.clone()));
+        }
+        self.peers.set_electorate(electorate);
     }
 
     /// Sends the datacenter's status to all gates.
@@ -90,20 +113,6 @@ impl Manager {
         let status = self.datacenter_status(now);
         for gate in self.gates.keys().copied().collect::<Vec<_>>() {
             self.send(gate, ManagerToGate::DatacenterStatus(status.clone()));
-        }
-    }
-
-    /// Forgets workers that have been disconnected for `forget_after` and have no open attempts.
-    pub(crate) fn forget_gone_workers(&mut self, now: Time) {
-        let after = self.config.forget_after;
-        let busy: BTreeSet<NodeId> = self.state.open_attempts().map(|(_, a)| a.worker).collect();
-        let stays = |worker: &NodeId, view: &WorkerView| {
-            view.is_connected || busy.contains(worker) || now < view.last_heard + after
-        };
-        let gone: Vec<NodeId> =
-            self.workers.extract_if(.., |w, view| !stays(w, view)).map(|(w, _)| w).collect();
-        if let Leadership::Leading(leading) = &mut self.leadership {
-            gone.iter().for_each(|worker| leading.breakers.forget(worker));
         }
     }
 

@@ -1,18 +1,14 @@
-//! This manager's view of the workers: their health, their cores, and their status for gates.
+//! This manager's view of the workers: their links, their health, and their free cores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_migrate::WorkerRelease;
-use hyperscale_model::{AttemptId, Incarnation, JobId, NodeId, OwnHealth, Role, Time, Version};
-use hyperscale_wire::{
-    AttemptPhase, Message, NodeLoad, NodeState, NodeStatus, Process, SeatLoad, WorkerReport,
-};
+use hyperscale_model::{AttemptId, Incarnation, NodeId, OwnHealth, Time, Version};
+use hyperscale_wire::{AttemptPhase, Message, Process, WorkerReport};
 
-use crate::core_pool::CorePool;
-use crate::gap::longest_gaps;
 use crate::placement::Candidate;
-use crate::state::{Entry, State};
+use crate::state::{Attempt, Entry, State, cores_held_by};
 use crate::{Event, Leadership, Manager};
 
 /// A link that has been down for less than this may just be reconnecting.
@@ -24,8 +20,10 @@ pub(crate) struct WorkerView {
     pub(crate) incarnation: Incarnation,
     pub(crate) is_connected: bool,
     pub(crate) report: Option<WorkerReport>,
-    /// Latest health from gossip or a report, with the version of its report at that time.
-    pub(crate) health: (Version, OwnHealth),
+    /// Latest health from gossip or a report.
+    pub(crate) health: OwnHealth,
+    /// Version of the worker's report to which `health` belongs.
+    health_version: Version,
     pub(crate) last_heard: Time,
     /// Time at which its link last went down.
     pub(crate) unlinked_at: Time,
@@ -40,42 +38,70 @@ pub(crate) struct WorkerView {
 }
 
 impl WorkerView {
+    fn new(now: Time, incarnation: Incarnation) -> Self {
+        Self {
+            incarnation,
+            is_connected: true,
+            report: None,
+            health: OwnHealth::default(),
+            health_version: Version::NONE,
+            last_heard: now,
+            unlinked_at: now,
+            is_gone: false,
+            has_ended: false,
+            is_dismissed: false,
+            last_granted: None,
+        }
+    }
+
     pub(crate) fn process(&self) -> Option<&Process> {
         self.report.as_ref()?.process.as_ref()
     }
 }
 
+/// A worker that appears in the datacenter's node list.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ListedWorker<'a> {
+    pub(crate) node: NodeId,
+    pub(crate) view: &'a WorkerView,
+    pub(crate) report: &'a WorkerReport,
+    /// Set if the worker has disappeared without being drained.
+    pub(crate) is_lost: bool,
+}
+
 /// The open attempts of each worker: an index of the state.
 #[derive(Debug, Default)]
-pub(crate) struct AttemptsByWorker(BTreeMap<NodeId, BTreeSet<AttemptId>>);
+pub(crate) struct AttemptsByWorker {
+    attempts: BTreeMap<NodeId, BTreeSet<AttemptId>>,
+}
 
 impl AttemptsByWorker {
     pub(crate) fn of(state: &State) -> Self {
         let mut by_worker = Self::default();
         for (id, attempt) in state.open_attempts() {
-            by_worker.0.entry(attempt.worker).or_default().insert(id);
+            by_worker.attempts.entry(attempt.worker).or_default().insert(id);
         }
         by_worker
     }
 
     /// Updates the index after an entry has changed the state.
-    pub(crate) fn follow(&mut self, state: &State, entry: &Entry) {
+    pub(crate) fn update(&mut self, state: &State, entry: &Entry) {
         if let Entry::WorkflowPlaced { .. } | Entry::ShardSplit { .. } = entry {
             *self = Self::of(state);
         } else if let Entry::AttemptOpened { attempt, placement, .. } = entry {
-            self.0.entry(placement.worker).or_default().insert(*attempt);
+            self.attempts.entry(placement.worker).or_default().insert(*attempt);
         } else if let Entry::AttemptClosed { attempt, .. } = entry
-            && let Some(worker) = state.attempt(*attempt).map(|known| known.worker)
-            && let Some(open) = self.0.get_mut(&worker)
+            && let Some(worker) = state.attempt(*attempt).map(|closed| closed.worker)
+            && let Some(open) = self.attempts.get_mut(&worker)
             && open.remove(attempt)
             && open.is_empty()
         {
-            self.0.remove(&worker);
+            self.attempts.remove(&worker);
         }
     }
 
     pub(crate) fn on(&self, worker: NodeId) -> impl Iterator<Item = AttemptId> + Clone {
-        self.0.get(&worker).into_iter().flatten().copied()
+        self.attempts.get(&worker).into_iter().flatten().copied()
     }
 }
 
@@ -86,65 +112,91 @@ impl Manager {
         worker: NodeId,
         incarnation: Incarnation,
     ) {
-        let known = self.workers.get(&worker).map(|view| view.incarnation);
-        if known.is_some_and(|known| known > incarnation) {
-            return; // A late link of an earlier incarnation.
-        }
-        if known != Some(incarnation) {
+        match self.workers.get_mut(&worker) {
+            // This is a late link of an earlier incarnation.
+            Some(view) if view.incarnation > incarnation => {}
+            Some(view) if view.incarnation == incarnation => {
+                view.is_connected = true;
+                view.is_dismissed = false;
+            }
             // Start afresh: nothing known about an earlier incarnation applies.
-            let view = WorkerView {
-                incarnation,
-                is_connected: true,
-                report: None,
-                health: (Version::NONE, OwnHealth::default()),
-                last_heard: now,
-                unlinked_at: now,
-                is_gone: false,
-                has_ended: false,
-                is_dismissed: false,
-                last_granted: None,
-            };
-            self.workers.insert(worker, view);
-            self.emit(Event::WorkerJoined { worker, incarnation });
-        } else if let Some(view) = self.workers.get_mut(&worker) {
-            (view.is_connected, view.is_dismissed) = (true, false);
+            Some(_) | None => {
+                self.workers.insert(worker, WorkerView::new(now, incarnation));
+                self.emit(Event::WorkerJoined { worker, incarnation });
+            }
         }
+    }
+
+    pub(crate) fn is_worker_connected(&self, worker: NodeId) -> bool {
+        self.workers.get(&worker).is_some_and(|view| view.is_connected)
+    }
+
+    /// Whether the process that was given an attempt is connected. A restarted worker does not know
+    /// the attempt, which must be closed instead of repeated.
+    pub(crate) fn can_reach(&self, attempt: &Attempt) -> bool {
+        let view = self.workers.get(&attempt.worker);
+        view.is_some_and(|view| view.is_connected && view.incarnation == attempt.incarnation)
     }
 
     /// Gossip declared a node dead. A worker then gets no new load until its next report.
     pub(crate) fn on_member_gone(&mut self, now: Time, node: NodeId) {
-        let is_near = self.config.report * 2;
+        // Gossip can be wrong, so a recent report from the worker overrules it.
+        let recent = self.config.report * 2;
         if let Some(view) = self.workers.get_mut(&node)
-            && now >= view.last_heard + is_near
+            && now >= view.last_heard + recent
         {
             view.is_gone = true;
         }
     }
 
     /// Records a worker's health from gossip or a report. The highest version wins.
-    pub(crate) fn on_health(
+    pub(crate) fn on_worker_health(
         &mut self,
         worker: NodeId,
-        said: (Incarnation, Version),
+        incarnation: Incarnation,
+        version: Version,
         health: OwnHealth,
     ) {
         if let Some(view) = self.workers.get_mut(&worker)
-            && said.0 == view.incarnation
-            && said.1 >= view.health.0
+            && incarnation == view.incarnation
+            && version >= view.health_version
         {
-            view.health = (said.1, health);
+            view.health = health;
+            view.health_version = version;
         }
     }
 
-    /// A worker without a disk restarts with a new ID, and replaces a lost worker of the same name.
+    /// Removes one lost worker from the node list when another with its name joins, because a
+    /// worker without a disk restarts with a new ID.
     pub(crate) fn dismiss_replaced_worker(&mut self, name: &str) {
-        let is_namesake = |view: &&mut WorkerView| {
-            let report = view.report.as_ref().filter(|report| !report.is_draining);
-            !view.is_connected && !view.is_dismissed && report.is_some_and(|it| it.name == name)
-        };
-        if let Some(view) = self.workers.values_mut().find(is_namesake).filter(|_| !name.is_empty())
-        {
-            view.is_dismissed = true;
+        if name.is_empty() {
+            return;
+        }
+
+        for view in self.workers.values_mut() {
+            let Some(report) = &view.report else { continue };
+            let is_lost = !view.is_connected && !view.is_dismissed && !report.is_draining;
+            if is_lost && report.name == name {
+                view.is_dismissed = true;
+                return;
+            }
+        }
+    }
+
+    /// Forgets workers that have been disconnected for `forget_after` and have no open attempts.
+    pub(crate) fn forget_gone_workers(&mut self, now: Time) {
+        let busy: BTreeSet<NodeId> =
+            self.state.open_attempts().map(|(_, attempt)| attempt.worker).collect();
+        let gone = self.workers.extract_if(.., |worker, view| {
+            !view.is_connected
+                && !busy.contains(worker)
+                && now >= view.last_heard + self.config.forget_after
+        });
+
+        for (worker, _) in gone {
+            if let Leadership::Leading(leading) = &mut self.leadership {
+                leading.breakers.forget(&worker);
+            }
         }
     }
 
@@ -155,7 +207,9 @@ impl Manager {
                 view.is_dismissed = true;
                 let peers: Vec<NodeId> = self.peers.linked().collect();
                 if self.gates.contains_key(&from) {
-                    peers.into_iter().for_each(|peer| self.send(peer, Message::Drain { node }));
+                    for peer in peers {
+                        self.send(peer, Message::Drain { node });
+                    }
                 }
             }
             // Other managers forward the request only to dismiss a lost worker.
@@ -169,10 +223,9 @@ impl Manager {
     /// Cores of a worker that are assigned or reserved by a proposal. Shared cores count once.
     pub(crate) fn assigned_cores(&self, worker: NodeId) -> u32 {
         let open = self.by_worker.on(worker).filter_map(|id| self.state.attempt(id));
-        let seats: BTreeMap<AttemptId, u32> = open.map(|it| (it.seat, it.cores)).collect();
-        let used: u32 = seats.values().sum();
+        let used = cores_held_by(open);
         match &self.leadership {
-            Leadership::Leading(leading) => used + leading.reserved(worker),
+            Leadership::Leading(leading) => used + leading.proposals.reserved_cores(worker),
             Leadership::Follower { .. } | Leadership::Barrier { .. } => used,
         }
     }
@@ -186,7 +239,8 @@ impl Manager {
     /// The workers that have neither a lease nor any load, by their recent reports.
     pub(crate) fn stranded_workers(&self, now: Time) -> BTreeSet<NodeId> {
         let is_stranded = |report: &WorkerReport| {
-            let has_load = report.attempts.iter().any(|it| it.phase != AttemptPhase::Ended);
+            let has_load =
+                report.attempts.iter().any(|attempt| attempt.phase != AttemptPhase::Ended);
             report.silent_leader.is_some() && !has_load
         };
         let alive = self.workers.iter().filter(|(_, view)| self.is_alive(now, view));
@@ -194,31 +248,39 @@ impl Manager {
         stranded.map(|(worker, _)| *worker).collect()
     }
 
-    fn is_alive(&self, now: Time, view: &WorkerView) -> bool {
+    /// Whether a worker is connected, has reported recently, and is not dead by gossip.
+    pub(crate) fn is_alive(&self, now: Time, view: &WorkerView) -> bool {
         view.is_connected && !view.is_gone && now < view.last_heard + self.config.stale_after
     }
 
-    /// Workers that are alive and ready, with their free cores.
+    /// The workers that can take new load, with their free cores, sorted by ID.
     pub(crate) fn candidates(&self, now: Time) -> Vec<Candidate> {
-        let rests = |worker: &NodeId| match &self.leadership {
-            Leadership::Leading(leading) => leading.breakers.rests(now, worker),
-            Leadership::Follower { .. } | Leadership::Barrier { .. } => false,
-        };
-        (self.workers.iter())
-            .filter(|(worker, view)| {
-                // A short lease ends before its worker counts as silent.
-                let has_lease =
-                    view.last_granted.is_some_and(|at| now < at + self.config.execution_lease);
-                has_lease && self.is_alive(now, view) && !rests(worker)
-            })
-            .filter_map(|(&worker, view)| {
-                let report = view.report.as_ref().filter(|report| !report.is_draining)?;
-                let fitness = view.health.1.fitness()?;
-                let free = report.cores.saturating_sub(self.assigned_cores(worker));
-                let (incarnation, release) = (view.incarnation, WorkerRelease::of(report));
-                Some(Candidate { worker, incarnation, free, fitness, release })
-            })
+        self.workers
+            .iter()
+            .filter_map(|(&worker, view)| self.as_candidate(now, worker, view))
             .collect()
+    }
+
+    fn as_candidate(&self, now: Time, worker: NodeId, view: &WorkerView) -> Option<Candidate> {
+        // Both checks are needed, because a short lease ends before its worker counts as silent.
+        let has_lease = view.last_granted.is_some_and(|at| now < at + self.config.execution_lease);
+        if !has_lease || !self.is_alive(now, view) {
+            return None;
+        }
+        if let Leadership::Leading(leading) = &self.leadership
+            && leading.breakers.rests(now, &worker)
+        {
+            return None; // Refused offers have opened the worker's circuit breaker.
+        }
+
+        let report = view.report.as_ref().filter(|report| !report.is_draining)?;
+        Some(Candidate {
+            worker,
+            incarnation: view.incarnation,
+            fitness: view.health.fitness()?,
+            free: report.cores.saturating_sub(self.assigned_cores(worker)),
+            release: WorkerRelease::of(report),
+        })
     }
 
     /// Whether a worker has no link, or has been silent for longer than its lease.
@@ -233,87 +295,26 @@ impl Manager {
         !view.is_connected || is_expired
     }
 
-    /// The present and the lost workers, each with its report and whether it is lost. Drained
-    /// workers are omitted.
-    pub(crate) fn roster(
-        &self,
-        now: Time,
-    ) -> impl Iterator<Item = (NodeId, &WorkerView, &WorkerReport, bool)> {
+    /// The workers that are connected and have reported within the length of a lease.
+    pub(crate) fn present_workers(&self, now: Time) -> impl Iterator<Item = ListedWorker<'_>> {
+        self.listed_workers(now).filter(|worker| !worker.is_lost)
+    }
+
+    pub(crate) fn lost_workers(&self, now: Time) -> impl Iterator<Item = ListedWorker<'_>> {
+        self.listed_workers(now).filter(|worker| worker.is_lost)
+    }
+
+    /// The present and the lost workers. An absent worker is omitted if it was drained or
+    /// dismissed, or may just be reconnecting.
+    fn listed_workers(&self, now: Time) -> impl Iterator<Item = ListedWorker<'_>> {
         self.workers.iter().filter_map(move |(&node, view)| {
-            let (report, is_away) = (view.report.as_ref()?, self.is_away(now, view));
-            let is_lost = is_away
-                && !report.is_draining
-                && !view.is_dismissed
-                && (view.is_connected || now >= view.unlinked_at + RELINKED_WITHIN);
-            (is_lost || !is_away).then_some((node, view, report, is_lost))
+            let report = view.report.as_ref()?;
+            let is_away = self.is_away(now, view);
+            let may_reconnect = !view.is_connected && now < view.unlinked_at + RELINKED_WITHIN;
+            if is_away && (report.is_draining || view.is_dismissed || may_reconnect) {
+                return None;
+            }
+            Some(ListedWorker { node, view, report, is_lost: is_away })
         })
-    }
-
-    /// Worker statuses for gates. Lost workers come first, because the list may be truncated.
-    pub(crate) fn worker_statuses(
-        &self,
-        now: Time,
-        pool: &CorePool,
-        most: usize,
-    ) -> Vec<NodeStatus> {
-        let lost = self.roster(now).filter(|(.., is_lost)| *is_lost).take(most / 2);
-        let all = lost.chain(self.roster(now).filter(|(.., is_lost)| !is_lost)).take(most);
-        // Workers report to the leader alone.
-        let listening_since = match &self.leadership {
-            Leadership::Leading(leading) => leading.since,
-            Leadership::Follower { .. } | Leadership::Barrier { .. } => Time::ZERO,
-        };
-        let moves = longest_gaps(&self.state);
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let status = |(node, view, report, lost): (NodeId, &WorkerView, &WorkerReport, bool)| {
-            let is_alive = self.is_alive(now, view);
-            let state = match (report.is_draining, is_alive) {
-                (true, _) => NodeState::Draining,
-                (false, true) => NodeState::Ready,
-                (false, false) => NodeState::Silent,
-            };
-            let silent = now.since(view.last_heard.max(listening_since));
-            let mut load = NodeLoad {
-                lost,
-                silent_ms: millis(silent),
-                leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent))),
-                moved_within_ms: moves.get(&node).copied().flatten().filter(|_| lost).map(millis),
-                ..NodeLoad::of(view.health.1.signals(is_alive))
-            };
-            let idle = if lost { 0 } else { self.add_load(&mut load, node, pool) };
-            let free_cores = match state == NodeState::Ready {
-                true => (report.cores + idle).saturating_sub(self.assigned_cores(node)),
-                false => 0,
-            };
-            let (software, name) = (report.software.clone(), report.name.clone());
-            let (role, cores) = (Role::Worker, report.cores);
-            NodeStatus { node, role, state, cores, free_cores, software, name, load }
-        };
-        all.map(status).collect()
-    }
-
-    /// Adds the attempts of a worker to `load`. Returns the cores that paused jobs would release.
-    fn add_load(&self, load: &mut NodeLoad, worker: NodeId, pool: &CorePool) -> u32 {
-        let seats = self.by_worker.on(worker).filter_map(|id| Some(self.state.attempt(id)?.seat));
-        let seats: BTreeSet<AttemptId> = seats.collect();
-        let mut idle = 0;
-        for (taken, seat) in seats.iter().filter_map(|id| pool.allocations.get(id)).zip(0..) {
-            if taken.is_idle() {
-                idle += taken.allocation.cores;
-                continue;
-            }
-            let mut busy: BTreeMap<JobId, u16> = BTreeMap::new();
-            for holder in &taken.holders {
-                let usage = self.usage_of(holder.attempt);
-                let most = busy.entry(holder.attempt.shard.job).or_default();
-                *most = usage.busy.max(*most);
-                (load.vus, load.lag_us) = (load.vus + usage.vus, load.lag_us.max(usage.lag_us));
-            }
-            load.seats.extend(busy.into_iter().map(|(job, busy)| {
-                let busy = u8::try_from(busy / 10).unwrap_or(u8::MAX);
-                SeatLoad { seat, job, cores: taken.allocation.cores, busy }
-            }));
-        }
-        idle
     }
 }

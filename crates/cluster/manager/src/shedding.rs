@@ -35,22 +35,29 @@ impl Manager {
         self.config.report * if self.sheds(Class::Progress) { REPORT_INTERVAL_FACTOR } else { 1 }
     }
 
-    /// The attempts that are under backpressure, with its level. Thresholds need timely metrics, so
-    /// only a full buffer holds them back until the end.
+    /// The attempts that are under backpressure, each with its level: that of its buffer of
+    /// metrics, or that of this manager if it is higher.
     pub(crate) fn pressure_on(
         &mut self,
         now: Time,
         attempts: impl Iterator<Item = AttemptId>,
     ) -> Vec<(AttemptId, Pressure)> {
-        let own = self.own_pressure();
+        let own_pressure = self.own_pressure();
         let Leadership::Leading(leading) = &mut self.leadership else { return Vec::new() };
-        let of = |id| Some((id, leading.live_attempts.get_mut(&id)?.relay.pressure(now).max(own)));
-        let pressed: Vec<_> =
-            attempts.filter_map(of).filter(|(_, it)| *it > Pressure::None).collect();
-        if !pressed.is_empty() {
+
+        let mut throttled = Vec::new();
+        for attempt in attempts {
+            let Some(live) = leading.live_attempts.get_mut(&attempt) else { continue };
+            let pressure = live.relay.pressure(now).max(own_pressure);
+            if pressure > Pressure::None {
+                throttled.push((attempt, pressure));
+            }
+        }
+
+        if !throttled.is_empty() {
             self.emit(Event::Shed { class: Class::Bulk });
         }
-        pressed
+        throttled
     }
 
     pub(crate) fn highest_pressure(&self) -> Pressure {
@@ -59,6 +66,8 @@ impl Manager {
         open.map(|live| live.relay.last_pressure()).fold(self.own_pressure(), Pressure::max)
     }
 
+    /// The backpressure from this manager's overload. Thresholds need timely metrics, so it never
+    /// reaches the level that holds them back until the end. Only a full buffer does.
     const fn own_pressure(&self) -> Pressure {
         match self.peers.health().overload {
             OverloadState::Healthy => Pressure::None,

@@ -1,30 +1,36 @@
 //! The datacenter status that gates receive.
 
-use hyperscale_model::{OverloadState, Role, Time};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, JobId, NodeId, OverloadState, Role, Time};
 use hyperscale_resilience::Managers;
 use hyperscale_wire::{
-    DatacenterStatus, Demand, NODES_LISTED_MAX, NodeLoad, NodeState, NodeStatus, SOFTWARE,
+    DatacenterStatus, Demand, NODES_LISTED_MAX, NodeLoad, NodeState, NodeStatus, SOFTWARE, SeatLoad,
 };
 
-use crate::Manager;
-use crate::core_pool::{CorePool, HeldAllocation};
-use crate::state::Part;
+use crate::core_pool::CorePool;
+use crate::gap::longest_gaps;
+use crate::roster::ListedWorker;
+use crate::state::{Part, Shard};
+use crate::{Leadership, Manager};
 
 /// Maximum number of per-core job entries in a status, so that it fits in a frame with the nodes.
 const ALLOCATIONS_REPORTED_MAX: usize = 4_000;
 
-fn count(items: impl Iterator) -> u32 {
-    u32::try_from(items.count()).unwrap_or(u32::MAX)
-}
-
 impl Manager {
+    /// Builds the next version of the datacenter's status.
     pub(crate) fn datacenter_status(&mut self, now: Time) -> DatacenterStatus {
         self.version = self.version.next();
+
         let pool = self.core_pool(now);
-        let there = || self.roster(now).filter(|(.., is_lost)| !is_lost);
-        let workers_lost = count(self.roster(now).filter(|(.., is_lost)| *is_lost));
-        let is_reclaimable =
-            |taken: &HeldAllocation| taken.is_idle() && pool.is_candidate(&taken.allocation);
+        let workers_lost = count(self.lost_workers(now));
+        let lowest_revision = self
+            .present_workers(now)
+            .map(|worker| worker.report.revision)
+            .fold(self.peers.revision(), Ord::min);
+        let lacks_majority = self.peers.reached() < self.peers.majority();
+
         DatacenterStatus {
             datacenter: self.config.datacenter.clone(),
             leading: self.leading_at(now),
@@ -33,18 +39,15 @@ impl Manager {
             managers_healthy: self.manager_health().healthy(),
             voters: self.peers.electorate().voters.clone(),
             queue: count(self.state.parts.values().filter(|part| is_queued(part))),
-            workers: count(there()),
-            cores: there().map(|(_, _, report, _)| report.cores).sum(),
-            free_cores: pool.free() + pool.cores_where(is_reclaimable),
+            workers: count(self.present_workers(now)),
+            cores: self.present_workers(now).map(|worker| worker.report.cores).sum(),
+            free_cores: pool.free() + pool.reclaimable_cores(),
             nodes: self.node_statuses(now, &pool),
             demand: Demand { workers_lost, ..self.demand(&pool) },
             pressure: self.highest_pressure(),
-            revision: there()
-                .map(|(_, _, it, _)| it.revision)
-                .fold(self.peers.revision(), Ord::min),
+            revision: lowest_revision,
             chooses_workers: true,
-            stranded: (self.peers.reached() < self.peers.majority())
-                .then(|| self.stranded_workers(now)),
+            stranded: lacks_majority.then(|| self.stranded_workers(now)),
         }
     }
 
@@ -57,19 +60,40 @@ impl Manager {
             unhealthy: 0,
             is_leader_overloaded: own == OverloadState::Overloaded,
         };
-        let mut there = 0;
+
+        let mut connected = 0;
         let others = self.peers.overloads().filter(|(node, _)| self.peers.votes(*node));
         for state in others.map(|(_, state)| state).chain([own]) {
-            there += 1;
+            connected += 1;
             managers.overloaded += u32::from(state == OverloadState::Overloaded);
             managers.unhealthy += u32::from(state >= OverloadState::Stressed);
         }
-        managers.unhealthy += managers.all.saturating_sub(there);
+        managers.unhealthy += managers.all.saturating_sub(connected);
         managers
     }
 
     /// This node, the managers that are linked, and the workers.
     fn node_statuses(&self, now: Time, pool: &CorePool) -> Vec<NodeStatus> {
+        let mut nodes = self.manager_statuses();
+
+        // Lost workers come first, because the list may be truncated. They get up to half of it.
+        let workers_max = NODES_LISTED_MAX.saturating_sub(nodes.len());
+        let lost = self.lost_workers(now).take(workers_max / 2);
+        let gaps = longest_gaps(&self.state);
+        for worker in lost.chain(self.present_workers(now)).take(workers_max) {
+            let longest_gap = gaps.get(&worker.node).copied().flatten();
+            nodes.push(self.worker_status(now, worker, pool, longest_gap));
+        }
+
+        let mut allocations_left = ALLOCATIONS_REPORTED_MAX;
+        for node in &mut nodes {
+            node.load.seats.truncate(allocations_left);
+            allocations_left -= node.load.seats.len();
+        }
+        nodes
+    }
+
+    fn manager_statuses(&self) -> Vec<NodeStatus> {
         let own = NodeStatus {
             node: self.config.node,
             role: Role::Manager,
@@ -80,6 +104,7 @@ impl Manager {
             name: self.config.name.clone(),
             load: NodeLoad::of(self.peers.health().signals(true)),
         };
+
         let others = self.peers.told().map(|(node, status)| NodeStatus {
             node,
             state: NodeState::Following,
@@ -88,14 +113,91 @@ impl Manager {
             load: NodeLoad::of(status.health.signals(true)),
             ..own.clone()
         });
-        let mut nodes: Vec<NodeStatus> = std::iter::once(own.clone()).chain(others).collect();
-        nodes.extend(self.worker_statuses(now, pool, NODES_LISTED_MAX.saturating_sub(nodes.len())));
-        let mut room = ALLOCATIONS_REPORTED_MAX;
-        for node in &mut nodes {
-            node.load.seats.truncate(room);
-            room -= node.load.seats.len();
+        std::iter::once(own.clone()).chain(others).collect()
+    }
+
+    /// The status of one worker. `longest_gap` is the time within which all load that the worker
+    /// has lost continued elsewhere.
+    fn worker_status(
+        &self,
+        now: Time,
+        worker: ListedWorker<'_>,
+        pool: &CorePool,
+        longest_gap: Option<Duration>,
+    ) -> NodeStatus {
+        let ListedWorker { node, view, report, is_lost } = worker;
+        let is_alive = self.is_alive(now, view);
+        let state = if report.is_draining {
+            NodeState::Draining
+        } else if is_alive {
+            NodeState::Ready
+        } else {
+            NodeState::Silent
+        };
+
+        // Workers report to the leader alone, so silence before this leadership means nothing.
+        let listening_since = match &self.leadership {
+            Leadership::Leading(leading) => leading.since,
+            Leadership::Follower { .. } | Leadership::Barrier { .. } => Time::ZERO,
+        };
+        let silent_for = now.since(view.last_heard.max(listening_since));
+        let mut load = NodeLoad {
+            lost: is_lost,
+            silent_ms: millis(silent_for),
+            leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent_for))),
+            moved_within_ms: if is_lost { longest_gap.map(millis) } else { None },
+            ..NodeLoad::of(view.health.signals(is_alive))
+        };
+
+        let idle_cores = if is_lost { 0 } else { self.add_attempts_to_load(&mut load, node, pool) };
+        let free_cores = if state == NodeState::Ready {
+            (report.cores + idle_cores).saturating_sub(self.assigned_cores(node))
+        } else {
+            0
+        };
+
+        NodeStatus {
+            node,
+            role: Role::Worker,
+            state,
+            cores: report.cores,
+            free_cores,
+            software: report.software.clone(),
+            name: report.name.clone(),
+            load,
         }
-        nodes
+    }
+
+    /// Adds the attempts of a worker to `load`. Returns the cores that paused jobs would release.
+    fn add_attempts_to_load(&self, load: &mut NodeLoad, worker: NodeId, pool: &CorePool) -> u32 {
+        let attempts = self.by_worker.on(worker).filter_map(|id| self.state.attempt(id));
+        let allocation_ids: BTreeSet<AttemptId> = attempts.map(|attempt| attempt.seat).collect();
+        let allocations = allocation_ids.iter().filter_map(|id| pool.allocations.get(id));
+
+        let mut idle_cores = 0;
+        for (held, number) in allocations.zip(0..) {
+            let cores = held.allocation.cores;
+            if held.is_idle() {
+                idle_cores += cores;
+                continue;
+            }
+
+            // Attempts on the same cores measure the same utilization, so it must not be added up.
+            let mut utilization: BTreeMap<JobId, u16> = BTreeMap::new();
+            for holder in &held.holders {
+                let usage = self.usage_of(holder.attempt);
+                let highest = utilization.entry(holder.attempt.shard.job).or_default();
+                *highest = usage.busy.max(*highest);
+                load.vus += usage.vus;
+                load.lag_us = load.lag_us.max(usage.lag_us);
+            }
+
+            for (job, thousandths) in utilization {
+                let percent = u8::try_from(thousandths / 10).unwrap_or(u8::MAX);
+                load.seats.push(SeatLoad { seat: number, job, cores, busy: percent });
+            }
+        }
+        idle_cores
     }
 }
 
@@ -103,5 +205,13 @@ impl Manager {
 fn is_queued(part: &Part) -> bool {
     let mut shards = part.workflows.iter().flat_map(|workflow| &workflow.shards);
     let is_live = part.started.is_some() && part.ended.is_none() && !part.steering.is_paused;
-    is_live && shards.all(|shard| shard.unclosed().next().is_none())
+    is_live && !shards.any(Shard::has_open_attempts)
+}
+
+fn count(items: impl Iterator) -> u32 {
+    u32::try_from(items.count()).unwrap_or(u32::MAX)
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,7 +1,6 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "tests look at a few messages of many")]
 
 use std::collections::BTreeSet;
-
 use std::time::Duration;
 
 use bytes::Bytes;
