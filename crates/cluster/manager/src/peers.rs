@@ -1,11 +1,8 @@
-//! The other managers of the datacenter: messages to them, and the blobs that they have stored.
+//! The other managers of the datacenter: heartbeats, and the choice of the ledger's voters.
 
-use std::collections::BTreeSet;
+use hyperscale_model::{Electorate, NodeId, Time, WantedVoters};
+use hyperscale_wire::{ManagerToGate, ManagerToWorker, PeerStatus};
 
-use hyperscale_model::{BlobHash, NodeId, PartId, Time, WantedVoters};
-use hyperscale_wire::{BetweenPeers, ManagerToGate, ManagerToWorker, PeerStatus};
-
-use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
@@ -14,6 +11,7 @@ impl Manager {
         self.send(manager, status);
     }
 
+    /// Records another manager's heartbeat, which may reveal that this manager must stop.
     pub(crate) fn on_peer_status(&mut self, from: NodeId, status: PeerStatus) {
         if status.is_removed {
             self.outputs.push(Output::Removed);
@@ -39,17 +37,8 @@ impl Manager {
         }
     }
 
-    /// Whether this manager holds the plans and data of all parts.
-    fn holds_all(&mut self) -> bool {
-        let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
-        plans.into_iter().all(|plan| {
-            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
-            named.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
-        })
-    }
-
     /// Creates the datacenter's ledger if this manager is the designated founder.
-    pub(crate) fn found(&mut self) {
+    pub(crate) fn create_ledger_if_founder(&mut self) {
         if let Some(voters) = self.peers.found() {
             self.outputs.push(Output::Found { voters });
         }
@@ -60,38 +49,63 @@ impl Manager {
         (!self.peers.is_alone()).then_some(self.next_heartbeat)
     }
 
+    /// Sends the heartbeats if they are due, and does the chores that have the same interval.
     pub(crate) fn heartbeat(&mut self, now: Time) {
         if self.peers.is_alone() || now < self.next_heartbeat {
             return;
         }
         self.next_heartbeat = now + self.config.report;
-        let holds_all = self.holds_all();
+
+        self.send_status_to_peers();
+        self.fetch_missing_blobs(now);
+        self.alert_on_manager_health(now);
+
+        // Workers and gates hear from a confirmed leader through its lease grants and reports.
+        if self.leading_at(now).is_some() {
+            return;
+        }
+        self.forget_gone_workers(now);
+        self.redirect_workers();
+        if self.leading().is_none() {
+            self.send_status_to_gates(now);
+        }
+    }
+
+    fn send_status_to_peers(&mut self) {
+        let holds_all = self.holds_all_blobs();
         self.peers.set_holdings(holds_all, 0);
+
         let peers: Vec<NodeId> = self.peers.linked().collect();
         for peer in peers {
             let status = self.peers.status(peer);
             self.send(peer, status);
         }
-        self.fetch_missing_blobs(now);
-        let trouble = self.managers().trouble();
+    }
+
+    fn alert_on_manager_health(&mut self, now: Time) {
+        let trouble = self.manager_health().trouble();
         if let Leadership::Leading(leading) = &mut self.leadership
             && let Some(crossing) = leading.alarm.observe(now, trouble)
         {
-            self.event(Event::ManagersAlert(crossing));
+            self.emit(Event::ManagersAlert(crossing));
         }
-        if self.leading_at(now).is_some() {
-            return; // The leader's lease grants and reports serve as its heartbeat.
-        }
-        self.forget_gone_workers(now);
+    }
+
+    /// Tells all connected workers that this manager grants no leases, and which one does.
+    fn redirect_workers(&mut self) {
         let leader = self.other_leader();
-        let linked = self.workers.iter().filter(|(_, view)| view.is_connected);
-        let workers: Vec<NodeId> = linked.map(|(&worker, _)| worker).collect();
-        workers
-            .into_iter()
-            .for_each(|worker| self.send(worker, ManagerToWorker::NotLeader { leader }));
-        if self.leading().is_none() {
-            self.send_status_to_gates(now);
+        let connected = self.workers.iter().filter(|(_, view)| view.is_connected);
+        let workers: Vec<NodeId> = connected.map(|(&worker, _)| worker).collect();
+        for worker in workers {
+            self.send(worker, ManagerToWorker::NotLeader { leader });
         }
+    }
+
+    pub(crate) fn on_electorate(&mut self, electorate: Electorate) {
+        if electorate.voters != self.peers.electorate().voters {
+            self.emit(Event::Electorate(electorate.clone()));
+        }
+        self.peers.set_electorate(electorate);
     }
 
     /// Sends the datacenter's status to all gates.
@@ -99,20 +113,6 @@ impl Manager {
         let status = self.datacenter_status(now);
         for gate in self.gates.keys().copied().collect::<Vec<_>>() {
             self.send(gate, ManagerToGate::DatacenterStatus(status.clone()));
-        }
-    }
-
-    /// Forgets workers that have been disconnected for `forget_after` and have no open attempts.
-    pub(crate) fn forget_gone_workers(&mut self, now: Time) {
-        let after = self.config.forget_after;
-        let busy: BTreeSet<NodeId> = self.state.open_attempts().map(|(_, a)| a.worker).collect();
-        let stays = |worker: &NodeId, view: &WorkerView| {
-            view.is_connected || busy.contains(worker) || now < view.last_heard + after
-        };
-        let gone: Vec<NodeId> =
-            self.workers.extract_if(.., |w, view| !stays(w, view)).map(|(w, _)| w).collect();
-        if let Leadership::Leading(leading) = &mut self.leadership {
-            gone.iter().for_each(|worker| leading.breakers.forget(worker));
         }
     }
 
@@ -125,86 +125,5 @@ impl Manager {
         if let Some(change) = self.peers.review_electorate(now, std::iter::empty()) {
             self.outputs.push(Output::ChangeElectorate(change));
         }
-    }
-
-    pub(crate) fn on_keep_blob(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Some(answer) = self.peers.on_keep(now, from, hash, &mut self.blobs) {
-            self.send(from, answer);
-        }
-    }
-
-    pub(crate) fn on_blob_stored(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Some(answer) = self.peers.on_stored(from, hash) {
-            self.send(from, answer);
-        }
-        self.fetch_missing_blobs(now); // A plan refers to further blobs.
-    }
-
-    pub(crate) fn on_blob_kept(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        if let Leadership::Leading(leading) = &mut self.leadership {
-            leading.blob_holders.entry(hash).or_default().insert(from);
-            self.accept_fetched_offers(now);
-        }
-    }
-
-    pub(crate) fn on_blob_missing(&mut self, now: Time, from: NodeId, hash: BlobHash) {
-        self.peers.on_missing(from, hash);
-        self.fetch_missing_blobs(now);
-    }
-
-    /// Whether a majority of managers, including this one, has stored these blobs. If not, asks
-    /// them to.
-    pub(crate) fn is_stored_by_majority(
-        &mut self,
-        now: Time,
-        part: PartId,
-        hashes: &BTreeSet<BlobHash>,
-    ) -> bool {
-        let Leadership::Leading(leading) = &self.leadership else { return false };
-        // The blobs must not be dropped while the entry is pending.
-        hashes.iter().for_each(|&hash| self.peers.keep(now, hash));
-        let needed = self.peers.others_needed();
-        let holders = |hash| {
-            let others = leading.blob_holders.get(hash).into_iter().flatten();
-            others.filter(|manager| self.peers.votes(**manager)).count()
-        };
-        if hashes.iter().all(|hash| holders(hash) >= needed) {
-            return true;
-        }
-        let Some(offered) = self.offers.get_mut(&part) else { return false };
-        if offered.asked_at.is_none_or(|asked| now >= asked + self.config.resend) {
-            offered.asked_at = Some(now);
-            let peers: Vec<NodeId> = self.peers.linked_voters().collect();
-            for (&hash, peer) in
-                hashes.iter().flat_map(|hash| peers.iter().map(move |p| (hash, *p)))
-            {
-                self.send(peer, BetweenPeers::KeepBlob { hash });
-            }
-        }
-        false
-    }
-
-    /// Fetches missing blobs that the state refers to, from the leader, a peer, or the gate.
-    pub(crate) fn fetch_missing_blobs(&mut self, now: Time) {
-        let parts: Vec<(BlobHash, NodeId)> =
-            self.state.parts.values().map(|part| (part.plan, part.gate)).collect();
-        for (plan, gate) in parts {
-            if self.blobs.get(plan).is_none() {
-                self.fetch_from_any(now, plan, gate);
-                continue;
-            }
-            let named = self.plan(plan).map(|plan| plan.blobs()).unwrap_or_default();
-            for hash in named {
-                self.fetch_from_any(now, hash, gate);
-            }
-        }
-    }
-
-    fn fetch_from_any(&mut self, now: Time, hash: BlobHash, gate: NodeId) {
-        let leader = self.other_leader().filter(|leader| self.peers.is_linked(*leader));
-        let gate = Some(gate).filter(|gate| self.gates.contains_key(gate));
-        let sources: Vec<NodeId> =
-            leader.into_iter().chain(self.peers.linked()).chain(gate).collect();
-        self.peers.fetch(now, hash, &sources, &mut self.blobs);
     }
 }

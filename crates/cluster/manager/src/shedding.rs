@@ -18,47 +18,56 @@ use crate::{Event, Leadership, Manager};
 /// Retry delay for a part that an overloaded manager refuses.
 pub(crate) const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// Factor on the report interval while progress is shed. Gates would treat a longer one as silence.
-const REPORTS_APART: u32 = 3;
+const REPORT_INTERVAL_FACTOR: u32 = 3;
 
 impl Manager {
     /// Whether work of a class is shed now. Counts it if so.
     pub(crate) fn sheds(&mut self, class: Class) -> bool {
         let sheds = is_shed(self.peers.health().overload, class);
         if sheds {
-            self.event(Event::Shed { class });
+            self.emit(Event::Shed { class });
         }
         sheds
     }
 
     /// The time until the next periodic report.
     pub(crate) fn report_interval(&mut self) -> Duration {
-        self.config.report * if self.sheds(Class::Progress) { REPORTS_APART } else { 1 }
+        self.config.report * if self.sheds(Class::Progress) { REPORT_INTERVAL_FACTOR } else { 1 }
     }
 
-    /// The attempts that are under backpressure, with its level. Thresholds need timely metrics, so
-    /// only a full buffer holds them back until the end.
+    /// The attempts that are under backpressure, each with its level: that of its buffer of
+    /// metrics, or that of this manager if it is higher.
     pub(crate) fn pressure_on(
         &mut self,
         now: Time,
         attempts: impl Iterator<Item = AttemptId>,
     ) -> Vec<(AttemptId, Pressure)> {
-        let own = self.own_pressure();
+        let own_pressure = self.own_pressure();
         let Leadership::Leading(leading) = &mut self.leadership else { return Vec::new() };
-        let of = |id| Some((id, leading.live.get_mut(&id)?.relay.pressure(now).max(own)));
-        let pressed: Vec<_> =
-            attempts.filter_map(of).filter(|(_, it)| *it > Pressure::None).collect();
-        if !pressed.is_empty() {
-            self.event(Event::Shed { class: Class::Bulk });
+
+        let mut throttled = Vec::new();
+        for attempt in attempts {
+            let Some(live) = leading.live_attempts.get_mut(&attempt) else { continue };
+            let pressure = live.relay.pressure(now).max(own_pressure);
+            if pressure > Pressure::None {
+                throttled.push((attempt, pressure));
+            }
         }
-        pressed
+
+        if !throttled.is_empty() {
+            self.emit(Event::Shed { class: Class::Bulk });
+        }
+        throttled
     }
 
     pub(crate) fn highest_pressure(&self) -> Pressure {
         let Leadership::Leading(leading) = &self.leadership else { return Pressure::None };
-        let open = self.state.open_attempts().filter_map(|(id, _)| leading.live.get(&id));
+        let open = self.state.open_attempts().filter_map(|(id, _)| leading.live_attempts.get(&id));
         open.map(|live| live.relay.last_pressure()).fold(self.own_pressure(), Pressure::max)
     }
 
+    /// The backpressure from this manager's overload. Thresholds need timely metrics, so it never
+    /// reaches the level that holds them back until the end. Only a full buffer does.
     const fn own_pressure(&self) -> Pressure {
         match self.peers.health().overload {
             OverloadState::Healthy => Pressure::None,

@@ -1,0 +1,115 @@
+//! Builds the pool of cores that a review assigns, and records the requests that it cannot satisfy.
+
+use hyperscale_migrate::WorkerRelease;
+use hyperscale_model::{AttemptId, PartId, Time};
+use hyperscale_plan::Plan;
+use hyperscale_wire::{Lack, is_current};
+
+use crate::Manager;
+use crate::core_pool::{Claimant, CorePool, Holder, SHARED_MAX};
+use crate::placement::Allocation;
+use crate::sizing::Sizing;
+use crate::state::{Attempt, Part};
+
+/// A core admits no other job once an attempt on it has made no progress for this long.
+const STALLED_AFTER_MS: u32 = 3_000;
+
+/// A part's request for cores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CoreDemand {
+    pub(crate) part: PartId,
+    pub(crate) cores: u32,
+    /// Thousandths of a core, if it would share one.
+    pub(crate) portion: Option<u32>,
+    /// The reason why the request was not satisfied.
+    pub(crate) lack: Lack,
+    /// Set if the load is running and only wants more cores.
+    pub(crate) is_running: bool,
+}
+
+/// The cores that one review assigns, and the requests that it cannot satisfy.
+#[derive(Debug, Default)]
+pub(super) struct Allocator {
+    /// Built on first use.
+    pool: Option<CorePool>,
+    pub(super) unserved: Vec<CoreDemand>,
+}
+
+impl Allocator {
+    pub(super) fn core_pool(&mut self, manager: &Manager, now: Time) -> &mut CorePool {
+        self.pool.get_or_insert_with(|| manager.core_pool(now))
+    }
+}
+
+impl Manager {
+    /// The free and the allocated cores of the datacenter.
+    pub(crate) fn core_pool(&self, now: Time) -> CorePool {
+        let capabilities = self
+            .present_workers(now)
+            .map(|worker| (worker.node, worker.report.capabilities.clone()))
+            .collect();
+        let mut pool =
+            CorePool { candidates: self.candidates(now), capabilities, ..CorePool::default() };
+
+        for (id, attempt) in self.state.open_attempts() {
+            self.add_to_pool(&mut pool, id, attempt);
+        }
+        pool
+    }
+
+    fn add_to_pool(&self, pool: &mut CorePool, id: AttemptId, attempt: &Attempt) {
+        let Some(part) = self.state.part_of(id) else { return };
+
+        // Workers of release 0.1.0 can neither release paused cores nor share a core between jobs.
+        let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
+        let is_elastic = report.is_some_and(|report| is_current(&report.software));
+        let usage = self.usage_of(id);
+        let has_headroom =
+            is_elastic && u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < STALLED_AFTER_MS;
+
+        let holder = Holder {
+            attempt: id,
+            client: part.tenant.client.clone(),
+            portion: attempt.portion,
+            is_idle: is_elastic && self.is_idle(id, part),
+            is_handing_over: attempt.relieved_at.is_some(),
+        };
+        let allocation = Allocation {
+            id: attempt.seat,
+            worker: attempt.worker,
+            incarnation: attempt.incarnation,
+            cores: attempt.cores,
+            attempts: 0,
+        };
+        pool.add_holder(allocation, holder, has_headroom);
+    }
+
+    /// The limits and requirements under which a part gets cores.
+    pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &'a Plan) -> Claimant<'a> {
+        let mut release_min = self.releases.get(&part.plan).copied().unwrap_or_default();
+        if !part.stocks.is_empty() {
+            // Older workers cannot draw from work pools.
+            release_min = release_min.max(WorkerRelease::Recovery);
+        }
+
+        Claimant {
+            part: id,
+            client: part.tenant.client.as_ref(),
+            cores_max: plan.run.cores,
+            workers_max: plan.run.workers,
+            allowance: part.tenant.cores_max,
+            needs: &plan.needs,
+            release_min,
+        }
+    }
+
+    /// Whether all gates and managers support shared cores, moves, and extensions.
+    pub(super) fn supports_elastic_cores(&self, part: &Part) -> bool {
+        part.tenant.gates_are_current && self.peers.are_current()
+    }
+
+    /// A load that could not grow later takes all cores at once.
+    pub(super) fn sizing(&self, part: &Part) -> Sizing {
+        if self.supports_elastic_cores(part) { self.config.sizing } else { Sizing::All }
+    }
+}

@@ -1,0 +1,134 @@
+//! Closes the attempts that have ended, were refused, or are lost.
+//!
+//! The closing entry fixes which metrics of an attempt count, and lets its shard continue
+//! elsewhere. A silent worker may still be sending load, so its attempts stay open until its
+//! process has certainly exited or its lease has expired.
+
+use std::collections::BTreeMap;
+
+use hyperscale_model::{AttemptId, NodeId, PartId, Time};
+use hyperscale_wire::{AttemptSummary, LoadCause, ManagerToWorker};
+
+use super::{Leading, LiveAttempt};
+use crate::state::{Attempt, CloseReason, Closed, Entry};
+use crate::{Leadership, Manager};
+
+impl Manager {
+    /// Records a worker's summary of an attempt. The end is acknowledged once it is committed.
+    pub(crate) fn on_attempt_ended(
+        &mut self,
+        worker: NodeId,
+        attempt: AttemptId,
+        end: AttemptSummary,
+    ) {
+        if let Some(live) = self.live_attempt(worker, attempt) {
+            live.ended = Some(end);
+            return;
+        }
+        if self.leading().is_none() {
+            return;
+        }
+
+        // The worker may have missed the acknowledgment. If the attempt was closed for another
+        // reason, or is unknown, a lease grant tells the worker to forget it instead.
+        let closed = self.state.attempt(attempt).and_then(|committed| committed.closed.as_ref());
+        if matches!(closed, Some(Closed { why: CloseReason::Ended(_), .. })) {
+            self.send(worker, ManagerToWorker::AttemptEndedAck { attempt });
+        }
+    }
+
+    /// Proposes the end of each open attempt that has ended, was refused or is lost.
+    pub(super) fn close_attempts(&mut self, now: Time, part: PartId) {
+        let Leadership::Leading(leading) = &self.leadership else { return };
+
+        let mut entries = Vec::new();
+        for (id, attempt) in self.state.open_attempts_of(part) {
+            let Some(live) = leading.live_attempts.get(&id) else { continue };
+            let Some(why) = self.close_reason(now, leading, attempt, live) else { continue };
+
+            let summary = live.ended.as_ref();
+            let published = match summary {
+                Some(summary) if matches!(why, CloseReason::Ended(_)) => summary.published.clone(),
+                Some(_) | None => BTreeMap::new(),
+            };
+            let closed = Closed {
+                why,
+                last_delta: live.relay.through,
+                until: live.relay.until,
+                iterations: live.relay.iterations,
+                load_sent: self.load_sent(now, id, live),
+                draws_made: summary.and_then(|summary| summary.draws_made),
+                published,
+                gave_back: summary.and_then(|summary| summary.gave_back),
+            };
+            entries.push(Entry::AttemptClosed { attempt: id, closed });
+        }
+
+        self.propose_all(entries);
+    }
+
+    /// The reason to close an attempt now; `None` if it stays open.
+    fn close_reason(
+        &self,
+        now: Time,
+        leading: &Leading,
+        attempt: &Attempt,
+        live: &LiveAttempt,
+    ) -> Option<CloseReason> {
+        if let Some(why) = &live.refusal {
+            return Some(CloseReason::Refused(why.clone()));
+        }
+
+        // Metrics that arrive after the closing entry do not count, so wait for the last ones.
+        if let Some(summary) = &live.ended
+            && live.relay.has_all(summary.last_delta)
+        {
+            return Some(CloseReason::Ended(summary.end.clone()));
+        }
+
+        // After a takeover, the gate must first tell this leader which metrics it has counted.
+        if !live.relay.is_certain() {
+            return None;
+        }
+        self.loss_cause(now, leading, attempt, live).map(CloseReason::Lost)
+    }
+
+    /// Why an attempt is lost; `None` while it may still be sending load.
+    fn loss_cause(
+        &self,
+        now: Time,
+        leading: &Leading,
+        attempt: &Attempt,
+        live: &LiveAttempt,
+    ) -> Option<LoadCause> {
+        let worker = self.workers.get(&attempt.worker);
+        if worker.is_some_and(|worker| worker.incarnation > attempt.incarnation) {
+            return Some(LoadCause::WorkerRestarted);
+        }
+
+        let has_exited = worker
+            .is_some_and(|worker| worker.has_ended && worker.incarnation == attempt.incarnation);
+        // Only a confirmed leader knows that no other manager has renewed the lease.
+        let is_expired =
+            now < leading.confirmed_until && now >= self.lease_expired_at(leading, attempt);
+        let is_unreported =
+            live.absent_since.is_some_and(|since| now >= since + self.config.absent_after);
+
+        (has_exited || is_expired || is_unreported).then_some(LoadCause::WorkerLost)
+    }
+
+    /// The time by which an attempt has certainly stopped sending load, unless its lease is
+    /// renewed.
+    pub(super) fn lease_expired_at(&self, leading: &Leading, attempt: &Attempt) -> Time {
+        let lease = self.config.execution_lease;
+        let last_granted = self.workers.get(&attempt.worker).and_then(|view| view.last_granted);
+        let own_lease_end = last_granted.unwrap_or(leading.since) + lease;
+
+        // The previous leader may have granted a lease until shortly after this one took over, and
+        // the worker may not have received any grant since.
+        let inherited_lease_end =
+            leading.since + self.config.leader_lease + lease.max(self.state.lease_max);
+
+        own_lease_end.max(inherited_lease_end) + self.config.lease_margin
+    }
+}

@@ -1,0 +1,106 @@
+//! Describes the running and waiting parts to the forecast, which estimates their waits for cores.
+
+use std::collections::BTreeMap;
+
+use hyperscale_model::{AttemptId, NodeId, PartId, Time};
+use hyperscale_plan::Load;
+use hyperscale_wire::Lack;
+
+use super::Leading;
+use super::workflow_view::WorkflowView;
+use crate::forecast::{SimulatedPart, Stage, Wait, waits};
+use crate::sizing::{Sizing, cores_at_start};
+use crate::state::Shard;
+use crate::{Leadership, Manager};
+
+impl Manager {
+    /// Estimates the wait of each part that is ready to run and has no cores yet.
+    pub(super) fn estimate_waits(&self, now: Time) -> BTreeMap<PartId, Wait> {
+        let Leadership::Leading(leading) = &self.leadership else { return BTreeMap::new() };
+        let active = self
+            .state
+            .parts
+            .iter()
+            .filter(|(_, part)| part.started.is_some() && part.ended.is_none());
+        if active.clone().all(|(_, part)| part.has_placed_workflows()) {
+            return BTreeMap::new();
+        }
+
+        let queue_positions: BTreeMap<PartId, usize> =
+            leading.unserved.iter().map(|demand| demand.part).zip(0..).collect();
+        let simulated = active.filter_map(|(&id, _)| {
+            let turn = queue_positions.get(&id).copied().unwrap_or(0);
+            self.simulated_part(now, leading, id, turn)
+        });
+        waits(&self.candidates(now), simulated.collect(), self.config.start_margin)
+    }
+
+    /// A part as input for the forecast. `turn` is its position in the queue.
+    fn simulated_part(
+        &self,
+        now: Time,
+        leading: &Leading,
+        id: PartId,
+        turn: usize,
+    ) -> Option<SimulatedPart<'_>> {
+        let part = self.state.parts.get(&id)?;
+        let plan = self.plans.get(&part.plan)?;
+        let elapsed = self.elapsed(now, id)?;
+        let clock = part.clock(plan);
+        let workflows: Vec<_> = WorkflowView::all(id, part, plan, elapsed).collect();
+
+        // The forecast knows neither a client's limit nor when workers will join, so it gives an
+        // estimate only for a part that lacks nothing but cores.
+        let mut demands = leading.unserved.iter().filter(|demand| demand.part == id);
+        let needs_estimate = !part.has_placed_workflows()
+            && demands.all(|demand| demand.lack == Lack::Cores)
+            && workflows.iter().any(|view| view.awaits_cores(&clock));
+
+        let cores = plan.workflows.iter().map(|workflow| {
+            plan.run.cores.or(match self.sizing(part) {
+                Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).needed),
+                Sizing::All => None,
+            })
+        });
+
+        Some(SimulatedPart {
+            part: id,
+            plan,
+            slice: &part.slice,
+            elapsed,
+            cores: cores.collect(),
+            turn,
+            needs_estimate,
+            stages: workflows.iter().map(|view| self.stage(view)).collect(),
+        })
+    }
+
+    /// The state of a workflow as input for the forecast.
+    fn stage(&self, view: &WorkflowView<'_>) -> Stage {
+        let WorkflowView { part_id, part, index, workflow, planned, elapsed, .. } = *view;
+        if let Some((_, at)) = part.end_of(index).or(workflow.ended.as_ref()) {
+            return Stage::Ended(*at);
+        }
+        let is_stopping = view.stop().is_some();
+        if !workflow.is_placed() {
+            return if is_stopping { Stage::Ended(elapsed) } else { Stage::Waiting };
+        }
+
+        // Shards that share an allocation must count its cores only once.
+        let open = workflow.shards.iter().filter_map(Shard::open);
+        let allocations: BTreeMap<AttemptId, (NodeId, u32)> =
+            open.map(|(_, attempt)| (attempt.seat, (attempt.worker, attempt.cores))).collect();
+
+        let releases_on_demand = self.stays_paused(part_id, part)
+            && self.supports_elastic_cores(part)
+            && !matches!(planned.load, Load::Once { .. });
+        let duration = planned.load.duration();
+        let until = match workflow.started {
+            _ if is_stopping => Some(elapsed),
+            Some(_) if releases_on_demand => Some(elapsed),
+            Some(started) => part.pauses.job_time(started, duration),
+            None => Some(elapsed + self.config.start_margin + duration),
+        };
+        Stage::Running { cores: allocations.into_values().collect(), until }
+    }
+}
