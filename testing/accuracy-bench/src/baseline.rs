@@ -3,7 +3,7 @@
 use hyperscale_model::{JobId, SplitMix};
 use hyperscale_plan::{Aggregate, BuiltIn, Threshold, Unit};
 use hyperscale_results::JobResult;
-use hyperscale_results::compare::{Comparison, Side, compare};
+use hyperscale_results::compare::{ComparedRun, Comparison, compare};
 
 use crate::draw::{self, Draw as _};
 use crate::run::run;
@@ -127,8 +127,12 @@ pub(crate) fn case(seed: u64) -> Case<2> {
 
     let [worse, equal] = [(&good, &bad), (&build, &build)].map(|(before, after)| {
         let (before, after) = (before.run(random), after.run(random));
-        let before = if is_file { Side::Summary(&before.summary) } else { Side::Result(&before) };
-        compare(before, Side::Result(&after), tolerance, &[])
+        let before = if is_file {
+            ComparedRun::Summary(&before.summary)
+        } else {
+            ComparedRun::Result(&before)
+        };
+        compare(before, ComparedRun::Result(&after), tolerance, &[])
     });
 
     let passes = |it: &Comparison| !it.is_worse && it.inconclusive.is_none();

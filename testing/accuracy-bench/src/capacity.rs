@@ -1,8 +1,10 @@
 //! Searches for the capacity of targets whose limit is known.
 
 use hyperscale_model::{JobId, SplitMix};
-use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Search, SearchEnd, Template, Threshold};
-use hyperscale_results::{Capacity, Overload, conclude_trial};
+use hyperscale_plan::{
+    Aggregate, BuiltIn, Comparison, Search, SearchEnd, Threshold, TrialTemplate,
+};
+use hyperscale_results::{Capacity, OverloadMonitor, conclude_trial};
 
 use crate::draw::{self, Draw as _};
 use crate::run::{Log, run};
@@ -75,7 +77,7 @@ pub(crate) fn case(seed: u64) -> Case<3> {
     let (percentile, less) = (Aggregate::Percentile(95.0), Comparison::Less);
     let latency = Threshold::of(BuiltIn::Latency, percentile, less, p95_max, "latency.p95 < X");
     plan.thresholds.push(latency);
-    let (capacity, seconds) = search(&mut target, Template::of(plan, None).ok(), start_rate);
+    let (capacity, seconds) = search(&mut target, TrialTemplate::of(plan, None).ok(), start_rate);
 
     let holds = capacity.as_ref().and_then(|it| it.holds).unwrap_or(0.0);
     let is_found = capacity.as_ref().is_some_and(|it| it.ended == Some(SearchEnd::Found));
@@ -106,7 +108,7 @@ pub(crate) fn case(seed: u64) -> Case<3> {
 /// Searches with the defaults of the command. Also returns the seconds that it took.
 fn search(
     target: &mut Target,
-    template: Option<Template>,
+    template: Option<TrialTemplate>,
     start_rate: f64,
 ) -> (Option<Capacity>, f64) {
     let Some(template) = template else { return (None, 0.0) };
@@ -122,8 +124,8 @@ fn search(
     };
     let mut capacity = None;
     while let Ok(order) = search.next() {
-        let (plan, mut overload) = (template.plan(&search, order), Overload::of(order));
-        let log = run(target, &plan, |progress| overload.is_clear(progress));
+        let (plan, mut overload) = (template.plan(&search, order), OverloadMonitor::of(order));
+        let log = run(target, &plan, |progress| overload.should_stop(progress));
         target.now += BETWEEN;
         let job = JobId::from_parts(search.trials.len() as u64, 0);
         let mut result = report::result(target, plan, &log, job);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Account, CheckIndex, DatacenterMetrics, Figures, FlowMetric, Histogram, MetricKind, Phases,
-    Recorder, Sample, SeriesKey, StepIndex, Unit, judge,
+    Account, CheckIndex, DatacenterMetrics, FlowMetric, Histogram, MetricKind, Phases, Recorder,
+    Sample, SeriesKey, Stats, StepIndex, Unit, evaluate,
 };
 use hyperscale_model::{EndStatus, JobId, Outcome, Verdict, WorkflowIndex};
 use hyperscale_plan::{
@@ -112,7 +112,7 @@ fn count(recorder: &mut Recorder, target: &Target, counted: &Counted<'_>) {
             recorder.request(index, &sample);
             recorder.check(CheckIndex(index.0), !response.is_wrong);
             let timings = status.map(|_| target.timings(response)).unwrap_or_default();
-            recorder.spend(index, None, |spent| {
+            recorder.update_phases(index, None, |spent| {
                 spent.record(&Phases { wait: latency, ..Phases::default() }, status.is_some());
                 timings.iter().for_each(|(name, it)| spent.record_server(name, time(it.max(0.0))));
             });
@@ -152,7 +152,14 @@ fn series(target: &Target, log: &Log, is_by_start: bool) -> Vec<SeriesPoint> {
             count(&mut recorder, target, &counted);
         }
         let (figures, strain) = (recorder.take(), Default::default());
-        points.push(SeriesPoint { at_ms, length_ms, vus: 1, busiest_core: 100, figures, strain });
+        points.push(SeriesPoint {
+            at_ms,
+            length_ms,
+            vus: 1,
+            busiest_core: 100,
+            stats: figures,
+            strain,
+        });
         at_ms += length_ms;
     }
     points
@@ -161,15 +168,15 @@ fn series(target: &Target, log: &Log, is_by_start: bool) -> Vec<SeriesPoint> {
 /// The result of a job, with its conclusions.
 pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobResult {
     let by_end = series(target, log, false);
-    let mut figures = Figures::<Histogram>::default();
-    by_end.iter().for_each(|point| figures.merge(&point.figures));
+    let mut figures = Stats::<Histogram>::default();
+    by_end.iter().for_each(|point| figures.merge(&point.stats));
     let duration = Duration::from_secs_f64(log.end);
     let view = |threshold: &Threshold| {
-        let scopes = [DatacenterMetrics { datacenter: "", figures: &figures, vus: 0 }];
-        let judged = judge(threshold, plan.names(), &scopes, duration, true);
+        let scopes = [DatacenterMetrics { datacenter: "", stats: &figures, vus: 0 }];
+        let judged = evaluate(threshold, plan.names(), &scopes, duration, true);
         ThresholdView {
             is_about_load: false,
-            passed: judged.holds,
+            passed: judged.passes,
             value: judged.value,
             unit: threshold.unit.clone(),
             ..ThresholdView::of_load(threshold.expression.clone())
@@ -198,7 +205,7 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         is_incomplete: false,
         duration,
         running: &[],
-        figures: &figures,
+        stats: &figures,
         datacenters: &[],
         busiest_core: 100,
         limited: Default::default(),
@@ -226,6 +233,6 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         screenshots: Vec::new(),
         failing_trial: None,
     };
-    result.explain(&series(target, log, true), &[], &log.scraped);
+    result.add_analysis(&series(target, log, true), &[], &log.scraped);
     result
 }

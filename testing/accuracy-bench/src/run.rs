@@ -110,7 +110,7 @@ pub(crate) fn run(
                     failed,
                     in_flight: started as u64 - ended,
                     time_us,
-                    is_broken: failed * 100 > ended,
+                    has_failed_threshold: failed * 100 > ended,
                 };
                 let is_loaded = now < plan.planned_duration().as_secs_f64();
                 if is_loaded && log.stopped.is_none() && stops(progress) {

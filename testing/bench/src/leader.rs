@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use hyperscale_manager::{Input, Manager, ManagerConfig, Output};
-use hyperscale_metrics::{Delta, Figures, Histogram, Sample, StepFigures, WindowFigures};
+use hyperscale_metrics::{Delta, Histogram, Sample, Stats, StepStats, WindowStats};
 use hyperscale_model::{
     AttemptId, DatacenterId, DeltaSeq, Fence, Incarnation, JobId, NodeId, Outcome, OwnHealth,
     PartId, PartIndex, Pressure, SplitMix, Time, Version, WallTime,
@@ -51,7 +51,7 @@ struct Leader {
     version: u64,
     /// The attempt of each worker.
     attempts: BTreeMap<NodeId, AttemptId>,
-    figures: WindowFigures,
+    figures: WindowStats,
     /// Time spent in the manager, including the decoding and encoding of frames.
     took: Duration,
 }
@@ -142,7 +142,7 @@ impl Leader {
                 self.renew(worker)?;
                 let (window, seq) = (second - 1, DeltaSeq(second));
                 let figures = self.figures.clone();
-                let delta = Delta { attempt, seq, window, span: 1, figures };
+                let delta = Delta { attempt, seq, window, span: 1, stats: figures };
                 self.receive(worker, &Message::Delta(Box::new(delta)))?;
                 let acknowledged = Message::DeltaAck {
                     attempt,
@@ -166,7 +166,7 @@ impl Leader {
                 attempt,
                 phase,
                 cores: 1,
-                steered: 0,
+                steering_version: 0,
                 rows_until: 0,
                 rows_wanted: 0,
                 job_time: None,
@@ -239,12 +239,12 @@ impl Leader {
                             accepted.push((to, offer.attempt, offer.fence));
                         }
                     }
-                    Output::Found { .. }
+                    Output::BootstrapLedger { .. }
                     | Output::ChangeElectorate(_)
                     | Output::Removed
                     | Output::Outdated
                     | Output::Leave
-                    | Output::Examine { .. }
+                    | Output::ConfirmExit { .. }
                     | Output::StoreBlob { .. }
                     | Output::DropBlobs { .. }
                     | Output::Snapshot { .. }
@@ -266,9 +266,9 @@ impl Leader {
 }
 
 /// A worker's metrics for one busy second.
-fn figures() -> WindowFigures {
+fn figures() -> WindowStats {
     let mut random = SplitMix::new(7);
-    let mut step = StepFigures::<Histogram>::default();
+    let mut step = StepStats::<Histogram>::default();
     for _ in 0..REQUESTS {
         let latency = Duration::from_micros(500 + random.below(20_000));
         step.record(&Sample {
@@ -283,10 +283,10 @@ fn figures() -> WindowFigures {
             bytes_out: 100,
         });
     }
-    let figures = Figures {
+    let figures = Stats {
         steps: vec![(StepIndex(0), step.take_sparse())],
         iterations: REQUESTS,
-        ..Figures::default()
+        ..Stats::default()
     };
-    WindowFigures { figures, vus: 10, busiest_core: 300, ..WindowFigures::default() }
+    WindowStats { stats: figures, vus: 10, busiest_core: 300, ..WindowStats::default() }
 }

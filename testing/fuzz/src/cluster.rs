@@ -8,7 +8,7 @@ use hyperscale_membership::{
 };
 use hyperscale_model::{BlobHash, Incarnation, NodeId, Time, WallTime};
 use hyperscale_wire::{
-    Assembly, BetweenPeers, BlobTransfer, FrameDecoder, Hello, ManagerToWorker, Message,
+    ChunkAssembler, BetweenPeers, BlobTransfer, FrameDecoder, Hello, ManagerToWorker, Message,
     decode_message, decode_value, encode_frame, encode_value, ledger_chunks,
 };
 
@@ -19,7 +19,7 @@ use crate::conversation::{join, split};
 pub(crate) const FRAMES: Target = Target {
     name: "frames",
     run: |input| {
-        let (mut decoder, mut assembly) = (FrameDecoder::default(), Assembly::default());
+        let (mut decoder, mut assembly) = (FrameDecoder::default(), ChunkAssembler::default());
         let mut is_accepted = false;
         for piece in split(input) {
             is_accepted |= read_frame(piece, &mut assembly);
@@ -36,7 +36,7 @@ pub(crate) const FRAMES: Target = Target {
             Message::ManagerToWorker(ManagerToWorker::NotLeader { leader: Some(NodeId(300)) }),
             Message::Managers {
                 addresses: [(NodeId(1), address)].into(),
-                closed: [address].into(),
+                protected: [address].into(),
             },
             Message::BlobTransfer(BlobTransfer::BlobChunk {
                 hash: BlobHash([7; 32]),
@@ -53,13 +53,13 @@ pub(crate) const FRAMES: Target = Target {
     },
 };
 
-fn read_frame(body: &[u8], assembly: &mut Assembly) -> bool {
+fn read_frame(body: &[u8], assembly: &mut ChunkAssembler) -> bool {
     let Ok(message) = decode_message(body) else { return decode_value::<Hello>(body).is_ok() };
     let written = encode_value(&message).unwrap();
     // Bytes are compared, because NaN differs from itself.
     assert_eq!(encode_value(&decode_message(&written).unwrap()).unwrap(), written);
     if let Message::BetweenPeers(BetweenPeers::Ledger { number, offset, total, bytes }) = message
-        && let Some(whole) = assembly.take(number, offset, total, bytes)
+        && let Some(whole) = assembly.add_chunk(number, offset, total, bytes)
     {
         assert_eq!(whole.len() as u64, total);
     }

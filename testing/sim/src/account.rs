@@ -29,7 +29,7 @@ pub(crate) fn check_account(
         let (load, ran) = (&workflow.load, ran(WorkflowIndex(index)));
         let is_time = load.kind() == LoadKind::Looping;
         let planned =
-            load.due_in_all(&Slice::whole()) as f64 * times / if is_time { 1e6 } else { 1.0 };
+            load.total_due(&Slice::whole()) as f64 * times / if is_time { 1e6 } else { 1.0 };
         // Load that was scaled up beyond the plan counts as planned.
         let ceiling = match load {
             Load::ExternallyControlled { vus, max_vus, .. } => {

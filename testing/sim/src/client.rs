@@ -189,7 +189,7 @@ impl Client {
                 submission.steered = submission.test.steers.len(); // It is stopping or has ended.
                 Observation::Nothing
             }
-            (Purpose::Watch, Reply::News { events, is_over, .. }) => {
+            (Purpose::Watch, Reply::JobUpdate { events, is_over, .. }) => {
                 if let Some(last) = events.last() {
                     submission.last_event = last.id;
                 }

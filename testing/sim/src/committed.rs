@@ -96,13 +96,13 @@ impl DecisionChecker {
             // Attempts of one part, and portions of several, may share cores, which count once.
             let (holder, part) = ((attempt.worker, attempt.cores), id.shard.part_id());
             if let Some((known, other, is_portion)) =
-                seats.insert(attempt.seat, (holder, part, attempt.portion.is_some()))
+                seats.insert(attempt.allocation, (holder, part, attempt.portion.is_some()))
             {
                 if known != holder || (other != part && !(is_portion && attempt.portion.is_some()))
                 {
                     return Err(format!(
                         "INV-5: {id} shares the cores of {} wrongly",
-                        attempt.seat
+                        attempt.allocation
                     ));
                 }
                 continue;
@@ -135,7 +135,7 @@ impl DecisionChecker {
     fn on_turn(&mut self, now: Time, id: PartId, part: &Part) -> CheckResult {
         let turns = self.turns.entry(id).or_default();
         let known = turns.last().map_or(0, |turn| turn.number);
-        if part.turn <= known {
+        if part.load_version <= known {
             return Ok(()); // This manager is behind.
         }
         let version = turns.last().map_or(0, |turn| turn.steering.version);
@@ -143,7 +143,11 @@ impl DecisionChecker {
             let now = part.steering.version;
             return Err(format!("INV-15: part {id} is steered by {now} after {version}"));
         }
-        turns.push(SteeringChange { number: part.turn, at: now, steering: part.steering.clone() });
+        turns.push(SteeringChange {
+            number: part.load_version,
+            at: now,
+            steering: part.steering.clone(),
+        });
         Ok(())
     }
 
@@ -180,7 +184,7 @@ impl DecisionChecker {
                 let id = AttemptId { shard: shard_id, number: AttemptNumber(number) };
                 let Some(closed) = &attempt.closed else {
                     let is_newest = usize::try_from(number).ok() == Some(shard.attempts.len());
-                    if !is_newest && attempt.relieved_at.is_none() {
+                    if !is_newest && attempt.handed_over_at.is_none() {
                         return Err(format!("INV-4: {id} is open beside a later one"));
                     }
                     continue;
@@ -229,7 +233,7 @@ impl DecisionChecker {
         let is_in_time = *at + Duration::from_millis(300) < started + planned.load.duration();
         for shard in &workflow.shards {
             let (done, wanted) =
-                (shard.iterations_used(&planned.load), planned.load.due_in_all(&shard.slice));
+                (shard.iterations_used(&planned.load), planned.load.total_due(&shard.slice));
             // VUs stop when the unique rows are used up.
             let draws = shard.slice.within(&part.rows);
             let has_rows = match part.free_draws(index) {

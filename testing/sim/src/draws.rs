@@ -1,6 +1,6 @@
 //! The draws of a modeled attempt.
 
-use hyperscale_plan::{DataIndex, Holding, RowLease, Slice, Supply, UniqueRows};
+use hyperscale_plan::{DataIndex, LeasedWork, RowLease, Slice, Supply, UniqueRows};
 use hyperscale_worker::Preparation;
 
 /// What one draw has taken.
@@ -18,7 +18,7 @@ pub(crate) struct Draws {
     pub(crate) lease: RowLease,
     unique: UniqueRows,
     /// Present if it draws from stocks.
-    pub(crate) holding: Option<Holding>,
+    pub(crate) holding: Option<LeasedWork>,
     /// The next draw, numbered within the slice. `end` is the first draw beyond a fixed share.
     pub(crate) next: u64,
     end: u64,
@@ -30,8 +30,10 @@ impl Draws {
         let unique = UniqueRows::of(plan, workflow);
         let count = plan.workflow(workflow)?.load.iterations_of(&assignment.slice);
         let is_leased = count.is_some_and(|count| (1..count).contains(&lease.until));
-        let holding =
-            lease.batches.clone().map(|all| Holding::new(plan, workflow, lease.slice.clone(), all));
+        let holding = lease
+            .batches
+            .clone()
+            .map(|all| LeasedWork::new(plan, workflow, lease.slice.clone(), all));
         let end = match count.filter(|_| unique.is_empty()) {
             _ if holding.is_some() => u64::MAX,
             Some(count) => count,
@@ -50,7 +52,7 @@ impl Draws {
         let whole = Slice::whole();
         let made = (self.next..last).map(|local| Draw {
             iteration: self.holding.as_ref().and_then(|holding| holding.iteration(local)),
-            rows: self.unique.ending(&whole).map(|(it, _)| (it, row(it, local))).collect(),
+            rows: self.unique.finite_sources(&whole).map(|(it, _)| (it, row(it, local))).collect(),
         });
         let made = made.collect();
         self.next = self.next.max(last);
@@ -68,7 +70,7 @@ impl Draws {
     }
 
     pub(crate) fn has_iterations(&self) -> bool {
-        self.holding.as_ref().is_some_and(Holding::has_iterations)
+        self.holding.as_ref().is_some_and(LeasedWork::has_iterations)
     }
 
     pub(crate) fn are_used_up(&self) -> bool {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Leftover, LoadCause, LoadCounts, Recorder, Sample, WindowFigures};
+use hyperscale_metrics::{Leftover, LoadCause, LoadCounts, Recorder, Sample, WindowStats};
 use hyperscale_model::{AttemptId, Outcome, SplitMix, Time};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Arrivals, LoadKind, LoadSteering, StepIndex, Supply, Workflow};
@@ -162,7 +162,7 @@ impl Run {
 
     fn skip(&mut self, to: Duration, cause: LoadCause) {
         let due = self.pass(to);
-        self.counts.miss(cause, due);
+        self.counts.count_missing(cause, due);
     }
 
     /// Records the time for which VUs with a fixed number of iterations could not run.
@@ -356,7 +356,7 @@ impl Engine {
         let attempt = preparation.assignment.attempt;
         if self.random.chance(self.behavior.unprepared) {
             let message = "the core threads do not come up".to_owned();
-            self.events.push(EngineEvent::Unprepared { attempt, message });
+            self.events.push(EngineEvent::PreparationFailed { attempt, message });
             return;
         }
         let plan = Arc::clone(&preparation.plan);
@@ -537,12 +537,12 @@ impl Engine {
         run.recorder.count_dropped(if run.arrivals.is_some() { count - iterations } else { 0 });
         match load.kind() {
             LoadKind::Arrivals => {
-                run.counts.miss(LoadCause::ScaledDown, due.saturating_sub(count));
+                run.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(count));
                 run.counts.surplus += count.saturating_sub(due).cast_signed();
-                run.counts.miss(LoadCause::NoFreeVu, dropped);
+                run.counts.count_missing(LoadCause::NoFreeVu, dropped);
                 let is_ample = run.draws.as_ref().is_none_or(|it| it.lease.supply == Supply::Ample);
                 let cause = if is_ample { LoadCause::RowsLate } else { LoadCause::RowsUsedUp };
-                run.counts.miss(cause, count - dropped - iterations);
+                run.counts.count_missing(cause, count - dropped - iterations);
             }
             LoadKind::Looping => {
                 let micros = u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(0);
@@ -552,7 +552,7 @@ impl Engine {
                     None => due,
                 };
                 run.counts.vu_time += time;
-                run.counts.miss(LoadCause::ScaledDown, due.saturating_sub(time));
+                run.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(time));
                 run.counts.surplus += time.saturating_sub(due).cast_signed();
             }
             LoadKind::Iterations => {}
@@ -636,7 +636,7 @@ impl Engine {
             } else {
                 let left = run.left().unwrap_or(0);
                 run.counts.due += left;
-                run.counts.miss(cause, left);
+                run.counts.count_missing(cause, left);
             }
             match run.waits_until(now) {
                 Some(until) => (run.phase, run.is_finishing) = (Phase::Stopping { until }, true),
@@ -717,7 +717,7 @@ fn cut(
 fn attempt_of(event: &EngineEvent) -> Option<AttemptId> {
     match event {
         EngineEvent::Prepared { attempt }
-        | EngineEvent::Unprepared { attempt, .. }
+        | EngineEvent::PreparationFailed { attempt, .. }
         | EngineEvent::Window { attempt, .. }
         | EngineEvent::RowsWanted { attempt, .. }
         | EngineEvent::TakenBack { attempt, .. }
@@ -735,11 +735,11 @@ fn whole(users: u64, each: f64, carry: f64) -> (u64, f64) {
     (wanted as u64, wanted.fract())
 }
 
-fn figures(run: &mut Run, now: Time, users: u64, is_last: bool) -> WindowFigures {
+fn figures(run: &mut Run, now: Time, users: u64, is_last: bool) -> WindowStats {
     let next = LoadCounts { begins_at: run.counts.begins_at, ..LoadCounts::default() };
     let vus = u32::try_from(users).unwrap_or(u32::MAX);
     let (in_flight, oldest) = run.flights.as_ref().map(|it| it.open(now)).unwrap_or_default();
-    WindowFigures {
+    WindowStats {
         in_flight,
         oldest,
         vus,

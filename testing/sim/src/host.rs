@@ -11,7 +11,9 @@ use hyperscale_manager::state::Entry;
 use hyperscale_manager::{Manager, ManagerConfig};
 use hyperscale_model::{AttemptId, ClientId, DatacenterId, Incarnation, NodeId, Role, Time};
 use hyperscale_results::JobResult;
-use hyperscale_wire::{Assembly, BetweenPeers, Message, Process, decode_value, ledger_chunks};
+use hyperscale_wire::{
+    BetweenPeers, ChunkAssembler, Message, ProcessIdentity, decode_value, ledger_chunks,
+};
 use hyperscale_worker::{EngineCommand, Preparation, Worker, WorkerConfig};
 
 use crate::clock::Clock;
@@ -116,7 +118,7 @@ pub(crate) enum Node {
 #[derive(Debug, Default)]
 pub(crate) struct LedgerChannel {
     last_number: u64,
-    assemblies: BTreeMap<NodeId, Assembly>,
+    assemblies: BTreeMap<NodeId, ChunkAssembler>,
 }
 
 impl LedgerChannel {
@@ -129,7 +131,7 @@ impl LedgerChannel {
         bytes: Vec<u8>,
     ) {
         let assemblies = self.assemblies.entry(from).or_default();
-        if let Some(message) = assemblies.take(number, offset, total, bytes) {
+        if let Some(message) = assemblies.add_chunk(number, offset, total, bytes) {
             ledger.handle(now, hyperscale_ledger::Input::Peer { from, message });
         }
     }
@@ -301,7 +303,7 @@ impl Host {
                 match Ledger::open(config, Box::new(self.disk.clone()), seed, Time::ZERO) {
                     Ok(ledger) => {
                         use hyperscale_gate::Input as I;
-                        let input = if ledger.is_founded() { I::Founded } else { I::Tick };
+                        let input = if ledger.is_founded() { I::LedgerExists } else { I::Tick };
                         gate.handle(Time::ZERO, I::Resumed { last_index: ledger.last_index() });
                         gate.handle(Time::ZERO, input);
                         let (gate, channel) = (Box::new(gate), LedgerChannel::default());
@@ -326,7 +328,7 @@ impl Host {
                 match Ledger::open(config, Box::new(self.disk.clone()), seed, Time::ZERO) {
                     Ok(ledger) => {
                         use hyperscale_manager::Input as I;
-                        let input = if ledger.is_founded() { I::Founded } else { I::Tick };
+                        let input = if ledger.is_founded() { I::LedgerExists } else { I::Tick };
                         manager.handle(Time::ZERO, I::Resumed { last_index: ledger.last_index() });
                         manager.handle(Time::ZERO, input);
                         let (manager, channel) = (Box::new(manager), LedgerChannel::default());
@@ -337,7 +339,7 @@ impl Host {
             }
             Role::Worker => {
                 let host = (self.id.0 % 2).to_string();
-                let process = Some(Process { host, token: self.token(), container: None });
+                let process = Some(ProcessIdentity { host, token: self.token(), container: None });
                 let worker = Worker::new(WorkerConfig { process, ..WorkerConfig::new(self.cores) });
                 let (worker, engine) = (Box::new(worker), Box::new(engine));
                 self.node = Some(Node::Worker { worker, engine });
@@ -603,7 +605,7 @@ impl Host {
                 return PumpResult::Stopped;
             }
             match output {
-                O::Found { voters } => {
+                O::BootstrapLedger { voters } => {
                     ledger.handle(now, hyperscale_ledger::Input::Bootstrap { voters });
                 }
                 O::ChangeElectorate(change) => {
@@ -728,7 +730,7 @@ impl Host {
                 return PumpResult::Stopped;
             }
             match output {
-                O::Found { voters } => {
+                O::BootstrapLedger { voters } => {
                     ledger.handle(now, hyperscale_ledger::Input::Bootstrap { voters });
                 }
                 O::ChangeElectorate(change) => {
@@ -737,7 +739,7 @@ impl Host {
                 O::Removed | O::Leave => return PumpResult::Stopped,
                 O::Halt(unreadable) => effects.push(Effect::Broken(format!("{unreadable:?}"))),
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
-                O::Examine { process, asked_by } => {
+                O::ConfirmExit { process, asked_by } => {
                     effects.push(Effect::Examine { token: process.token, asked_by });
                 }
                 O::Propose { proposal, entry } => {
@@ -804,7 +806,7 @@ impl Host {
         for output in outputs {
             match output {
                 O::Send { to, message } => effects.push(Effect::Send { to, message }),
-                O::Examine { process, asked_by } => {
+                O::ConfirmExit { process, asked_by } => {
                     effects.push(Effect::Examine { token: process.token, asked_by });
                 }
                 O::Engine(command) => {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use hyperscale_metrics::{LoadCause, WindowFigures};
+use hyperscale_metrics::{LoadCause, WindowStats};
 use hyperscale_model::{
     AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, Time, Verdict,
 };
@@ -264,7 +264,7 @@ pub(crate) struct Tampering {
     /// The last status from each datacenter's leader.
     statuses: BTreeMap<NodeId, DatacenterStatus>,
     /// Each attempt's last delta that reached the gate, and duplicate metrics to count again.
-    deltas: BTreeMap<AttemptId, (DeltaSeq, Option<WindowFigures>)>,
+    deltas: BTreeMap<AttemptId, (DeltaSeq, Option<WindowStats>)>,
 }
 
 impl Tampering {
@@ -325,12 +325,12 @@ impl Tampering {
                 lost.for_each(|gap| gap.cause = LoadCause::NotPlaced);
             }
             (Mutation::IgnoreUnanswered, Message::Delta(delta)) => {
-                let WindowFigures { figures, due_elsewhere, .. } = &mut delta.figures;
+                let WindowStats { stats: figures, due_elsewhere, .. } = &mut delta.stats;
                 let all = due_elsewhere.iter_mut().map(|(_, part)| part).chain([figures]);
                 all.flat_map(|it| &mut it.steps).for_each(|(_, step)| step.cut.clear());
             }
             (Mutation::ForgetMissing, Message::Delta(delta)) => {
-                delta.figures.load.iter_mut().for_each(|counts| counts.missing.clear());
+                delta.stats.load.iter_mut().for_each(|counts| counts.missing.clear());
             }
             (
                 Mutation::RepeatIterations,
@@ -347,7 +347,7 @@ impl Tampering {
             (
                 Mutation::SplitEarly,
                 Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)),
-            ) if assignment.forerunners > 0 => {
+            ) if assignment.ancestor_attempts > 0 => {
                 assignment.load_sent = std::time::Duration::ZERO;
             }
             (
@@ -376,13 +376,15 @@ impl Tampering {
                     .attempts
                     .iter_mut()
                     .filter(|it| it.phase == hyperscale_wire::AttemptPhase::Preparing);
-                preparing.for_each(|it| it.usage.asks_time = Some(hyperscale_model::SlowWork::Vus));
+                preparing.for_each(|it| {
+                    it.usage.extension_request = Some(hyperscale_model::SlowWork::Vus)
+                });
             }
             (
                 Mutation::RaiseTooFar,
                 Message::ManagerToWorker(ManagerToWorker::SteerAttempt { steering, .. }),
             ) => {
-                if let Some(hyperscale_plan::Amount::Share(share @ 1_000_001..)) =
+                if let Some(hyperscale_plan::ScaleLevel::Share(share @ 1_000_001..)) =
                     &mut steering.amount
                 {
                     *share *= 2;
@@ -408,7 +410,7 @@ impl Tampering {
                 Mutation::KeepStocks,
                 Message::GateToManager(GateToManager::SupplyPart { orders, .. }),
             ) => {
-                orders.iter_mut().for_each(|order| order.cede = None);
+                orders.iter_mut().for_each(|order| order.transfer_request = None);
             }
             (
                 Mutation::AwaitLostLedger,
@@ -506,9 +508,12 @@ impl Tampering {
                     false,
                 ))
             }
-            (Mutation::ForgetCopies, Message::GateToGate(GateToGate::Copy { job, mark, .. })) => {
+            (
+                Mutation::ForgetCopies,
+                Message::GateToGate(GateToGate::ReplicaUpdate { job, mark, .. }),
+            ) => {
                 let (job, fence, mark) = (*job, mark.fence, *mark);
-                Some((Message::GateToGate(GateToGate::CopyHeld { job, fence, mark }), true))
+                Some((Message::GateToGate(GateToGate::ReplicaStatus { job, fence, mark }), true))
             }
             (Mutation::ForgetBlobs, Message::BetweenPeers(BetweenPeers::KeepBlob { hash })) => {
                 Some((Message::BetweenPeers(BetweenPeers::BlobKept { hash: *hash }), true))
@@ -550,11 +555,11 @@ impl Tampering {
         }
         let (last, again) = self.deltas.entry(delta.attempt).or_default();
         if delta.seq <= *last {
-            *again = Some(delta.figures.clone());
+            *again = Some(delta.stats.clone());
         } else {
             *last = delta.seq;
             if let Some(figures) = again.take() {
-                delta.figures.join(figures, true);
+                delta.stats.join(figures, true);
             }
         }
     }

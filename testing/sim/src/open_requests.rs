@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Progress, Recorder, Sample};
+use hyperscale_metrics::{Recorder, RequestProgress, Sample};
 use hyperscale_model::{Outcome, ShardId, Time};
 use hyperscale_plan::StepIndex;
 
@@ -79,7 +79,12 @@ impl OpenRequests {
             recorder.set_due_window(Some(window));
             for request in open {
                 recorder.request(request.step, &sample(Outcome::Cancelled, now - began));
-                recorder.cut(request.step, None, Progress::Silent, now - began);
+                recorder.interrupted_request(
+                    request.step,
+                    None,
+                    RequestProgress::Silent,
+                    now - began,
+                );
             }
             recorder.iteration(true);
         }

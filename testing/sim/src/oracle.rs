@@ -263,7 +263,7 @@ impl Oracle {
         if truth.runs_on.is_none_or(|(worker, _)| worker != node) {
             return Ok(()); // A manager is forwarding the delta.
         }
-        let figures = &delta.figures.figures;
+        let figures = &delta.stats.stats;
         let (requests, iterations) = (figures.requests(), figures.iterations);
         if figures.outcomes().total() != requests {
             return Err(format!("INV-16: {} does not add up", delta.attempt));
@@ -483,7 +483,7 @@ impl Oracle {
                     && it.cores.len() == 1
             };
             let may_share = |other: &Preparation| {
-                other.assignment.seat == assignment.seat
+                other.assignment.allocation == assignment.allocation
                     && (other.assignment.attempt.shard.part_id() == attempt.shard.part_id()
                         || asks_none(other) && asks_none(preparation))
                     && other.cores == *cores
@@ -909,7 +909,7 @@ impl Oracle {
         let totals = &result.summary.totals;
         let outcomes: u64 = totals.outcomes.values().sum();
         let steps: u64 = result.summary.steps.iter().map(|step| step.totals.requests).sum();
-        let series: u64 = result.series.iter().map(|point| point.figures.requests()).sum();
+        let series: u64 = result.series.iter().map(|point| point.stats.requests()).sum();
         let requests = totals.requests;
         if [outcomes, steps, series] != [requests; 3] {
             return Err(format!(
@@ -967,7 +967,7 @@ impl Oracle {
     }
 
     pub(crate) fn on_reply(&mut self, host: &Host, reply: &Reply) -> CheckResult {
-        let Reply::News { view, is_over, .. } = reply else { return Ok(()) };
+        let Reply::JobUpdate { view, is_over, .. } = reply else { return Ok(()) };
         let Some(view) = view else { return Ok(()) };
         let job = view.job;
         let of_job = self.attempts.iter().filter(|(attempt, _)| attempt.shard.job == job);

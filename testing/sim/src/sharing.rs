@@ -182,8 +182,8 @@ impl CheckContext<'_> {
 
 /// The cores of these attempts, without those that hand over.
 fn cores<'a>(attempts: impl Iterator<Item = (AttemptId, &'a Attempt)>) -> u32 {
-    let staying = attempts.filter(|(_, attempt)| attempt.relieved_at.is_none());
-    staying.map(|(_, it)| (it.seat, it.cores)).collect::<BTreeMap<_, _>>().values().sum()
+    let staying = attempts.filter(|(_, attempt)| attempt.handed_over_at.is_none());
+    staying.map(|(_, it)| (it.allocation, it.cores)).collect::<BTreeMap<_, _>>().values().sum()
 }
 
 impl SharingChecker {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_gate::state::State as GateState;
 use hyperscale_manager::state::State;
 use hyperscale_model::{AttemptId, NodeId, PartId, Time};
-use hyperscale_plan::{LoadKind, Stock, Supply};
+use hyperscale_plan::{LoadKind, Supply, WorkPool};
 use hyperscale_worker::Preparation;
 
 use crate::draws::Draws;
@@ -48,10 +48,10 @@ pub(crate) fn check_supply(
         if !(is_starved || is_dismissed) || !counts(id.shard.part_id()) || !is_open(id) {
             continue;
         }
-        let stocks = Stock::of(&own.plan).into_iter().enumerate();
+        let stocks = WorkPool::of(&own.plan).into_iter().enumerate();
         let mut stocks = stocks.filter(|(_, stock)| stock.readers.contains(&id.shard.workflow));
         let is_left = stocks.all(|(index, stock)| {
-            let is_shared = gates.jobs[&id.shard.job].parts[0].0.stocks[index].is_shared;
+            let is_shared = gates.jobs[&id.shard.job].parts[0].0.work_pools[index].is_shared;
             let reaches = |part: PartId| {
                 part == id.shard.part_id()
                     || (is_shared && part.job == id.shard.job && counts(part))
@@ -65,7 +65,7 @@ pub(crate) fn check_supply(
                     && is_open(attempt)
                     && draws.unused() > u64::from(load == Some(LoadKind::Arrivals) && !is_dismissed)
             };
-            parts.any(|(part, it)| reaches(*part) && it.stocks[index].free.count() > 0)
+            parts.any(|(part, it)| reaches(*part) && it.work_pools[index].free.count() > 0)
                 || drawing().any(|(_, (other, draws, _))| can_spare(other, draws))
         });
         if is_left {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use hyperscale_gate::{Reply, Request, RequestId};
 use hyperscale_model::{AttemptId, NodeId, PartId, Role, SplitMix, Time};
 use hyperscale_wire::{
-    FrameDecoder, GateToManager, ManagerToGate, ManagerToWorker, Message, Witness, decode_message,
-    encode_message,
+    ExitProbe, FrameDecoder, GateToManager, ManagerToGate, ManagerToWorker, Message,
+    decode_message, encode_message,
 };
 
 use crate::Options;
@@ -624,7 +624,7 @@ impl World {
         let (from, to) = (frame.from, frame.to);
         let roles = (self.role(from), self.role(to));
         if let (Some(sender), Some(receiver)) = roles
-            && !message.may_pass(sender, receiver)
+            && !message.is_allowed(sender, receiver)
         {
             let name = message.name();
             return self.fail(format!("a {sender} says {name} to a {receiver}"));
@@ -839,7 +839,7 @@ impl World {
         let is_alive = self.hosts.values().any(|host| host.is_up() && host.token() == token);
         let is_seen = self.scenario.has_witnesses && !token.is_multiple_of(3);
         if is_seen && (!is_alive || self.tampering.is(Mutation::TrustClosedLinks)) {
-            let message = Message::from(Witness::ProcessEnded { token });
+            let message = Message::from(ExitProbe::ProcessEnded { token });
             match encode_message(&message) {
                 Ok(bytes) if witness != asked_by => self.send(witness, asked_by, bytes, false),
                 _ => self.stimulate(witness, Stimulus::Message { from: witness, message }),

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use hyperscale_api::Problem;
 use hyperscale_history::{Archive, HistoryError, HistoryRequest};
 use hyperscale_model::JobId;
-use hyperscale_node::ConsultError;
+use hyperscale_node::HistoryQueryError;
 use serde::Deserialize;
 
 use crate::query::query;
@@ -37,9 +37,9 @@ pub(crate) async fn restore(
         archive.ok_or_else(|| invalid("the body is empty; expected a part of a backup"))?;
     match api.gate.restore(client, archive).await {
         Ok(merged) => Ok(Json(merged).into_response()),
-        Err(ConsultError::History(error @ (HistoryError::Damaged(_) | HistoryError::Newer(_)))) => {
-            Err(invalid(&format!("cannot restore the backup: {error}")))
-        }
+        Err(HistoryQueryError::History(
+            error @ (HistoryError::Damaged(_) | HistoryError::Newer(_)),
+        )) => Err(invalid(&format!("cannot restore the backup: {error}"))),
         Err(error) => Err(api.problem_of(error)),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use axum::http::StatusCode;
 use hyperscale_api::{DatacenterView, JobView};
 use hyperscale_model::{EndStatus, JobState};
-use hyperscale_node::{family_head, sample};
+use hyperscale_node::{write_family_header, write_sample};
 
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
@@ -53,12 +53,17 @@ impl Counts {
     pub(crate) fn text(&self, jobs: Option<&[JobView]>) -> String {
         let mut text = String::new();
         let name = "hyperscale_web_requests_total";
-        family_head(&mut text, name, "Responses of the API, by operation and status class.", false);
+        write_family_header(
+            &mut text,
+            name,
+            "Responses of the API, by operation and status class.",
+            false,
+        );
         let ids = self.operation_ids.iter().copied().chain(["none"]);
         for (id, classes) in ids.zip(&self.responses) {
             for (class, count) in CLASSES.iter().zip(classes) {
                 let labels = [("operation", id), ("status", class)];
-                sample(&mut text, name, &labels, count.load(Ordering::Relaxed));
+                write_sample(&mut text, name, &labels, count.load(Ordering::Relaxed));
             }
         }
         let plain = [
@@ -90,8 +95,8 @@ impl Counts {
             ),
         ];
         for (name, help, count) in plain {
-            family_head(&mut text, name, help, !name.ends_with("_total"));
-            sample(&mut text, name, &[], count.load(Ordering::Relaxed));
+            write_family_header(&mut text, name, help, !name.ends_with("_total"));
+            write_sample(&mut text, name, &[], count.load(Ordering::Relaxed));
         }
         if let Some(jobs) = jobs {
             write_jobs(&mut text, jobs);
@@ -117,10 +122,15 @@ pub(crate) fn write_datacenters(text: &mut String, views: &[DatacenterView]) {
         }),
     ];
     for (name, help, value) in gauges {
-        family_head(text, name, help, true);
+        write_family_header(text, name, help, true);
         for view in views.iter().filter(|view| view.is_fresh) {
             let label = view.datacenter.as_str().replace('\\', "\\\\").replace('"', "\\\"");
-            sample(text, name, &[("datacenter", &label.replace('\n', "\\n"))], value(view).into());
+            write_sample(
+                text,
+                name,
+                &[("datacenter", &label.replace('\n', "\\n"))],
+                value(view).into(),
+            );
         }
     }
 }
@@ -149,11 +159,11 @@ fn write_jobs(text: &mut String, jobs: &[JobView]) {
         "timed_out",
     ];
     let name = "hyperscale_gate_known_jobs";
-    family_head(text, name, "Running and recently finished jobs, by status.", true);
+    write_family_header(text, name, "Running and recently finished jobs, by status.", true);
     for wanted in all {
-        sample(text, name, &[("status", wanted)], count(wanted));
+        write_sample(text, name, &[("status", wanted)], count(wanted));
     }
     let name = "hyperscale_gate_live_jobs";
-    family_head(text, name, "Unfinished jobs.", true);
-    sample(text, name, &[], all[..4].iter().map(|wanted| count(wanted)).sum());
+    write_family_header(text, name, "Unfinished jobs.", true);
+    write_sample(text, name, &[], all[..4].iter().map(|wanted| count(wanted)).sum());
 }

@@ -14,7 +14,7 @@ use hyperscale_gate::ChartCursor;
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::ClientId;
 use hyperscale_report::{messages, messages_with};
-use hyperscale_results::{Mark, notes_as_events};
+use hyperscale_results::{Annotation, notes_as_events};
 
 use crate::handlers::{JobPath, result_of};
 use crate::query::is_set;
@@ -132,7 +132,7 @@ impl EventStream {
             Err(problem) => return batch.push(api.sse_event(job, "problem", &problem)),
         };
         // Windows are sent again, because late metrics have completed some.
-        let is_unseen = |(name, _): &(&str, _)| *name != "plan" || seen.is_nothing();
+        let is_unseen = |(name, _): &(&str, _)| *name != "plan" || seen.is_at_start();
         let encode = |(name, value)| api.sse_event(job, name, &value);
         if seen.has_metrics {
             let messages = messages_with(&result, result.windows_with_metrics());
@@ -140,7 +140,7 @@ impl EventStream {
         } else {
             batch.extend(messages(&result).filter(is_unseen).map(encode));
         }
-        match api.consult::<Vec<Mark>>(HistoryRequest::Notes(job)).await {
+        match api.consult::<Vec<Annotation>>(HistoryRequest::Notes(job)).await {
             Ok(notes) => {
                 let notes = notes_as_events(&notes, &result.events);
                 batch.extend(notes.map(|event| api.sse_event(job, "event", &event)));

@@ -13,8 +13,8 @@ use hyperscale_api::{
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::{ClientId, JobId, NodeId};
-use hyperscale_node::Part;
-use hyperscale_results::{ClientVerdict, JobResult, Mark, notes_as_events};
+use hyperscale_node::Component;
+use hyperscale_results::{Annotation, ClientVerdict, JobResult, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::connections::Peer;
@@ -194,14 +194,14 @@ pub(crate) async fn result_of(
         return Err(problem);
     }
     // Another gate may have what this one has missed, or has not applied yet.
-    let found = api.gate.consult_result(job).await.map_err(|error| api.problem_of(error))?;
+    let found = api.gate.query_result(job).await.map_err(|error| api.problem_of(error))?;
     found.map(Arc::new).ok_or(problem)
 }
 
 /// The results of a job, with the notes added after its end among the events.
 async fn with_notes(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
     let mut result = result_of(api, client, job).await?;
-    let notes: Vec<Mark> = api.consult(HistoryRequest::Notes(job)).await?;
+    let notes: Vec<Annotation> = api.consult(HistoryRequest::Notes(job)).await?;
     let notes: Vec<_> = notes_as_events(&notes, &result.events).collect();
     if !notes.is_empty() {
         Arc::make_mut(&mut result).events.extend(notes);
@@ -326,7 +326,9 @@ pub(crate) async fn metrics(State(api): State<Api>) -> Response {
         Ok(Reply::Jobs(jobs)) => Some(jobs),
         Ok(_) => None,
         Err(Problem { kind, detail, .. }) => {
-            if let Some(held_back) = api.shared.observer.trouble(Part::Web, "metrics", &kind) {
+            if let Some(held_back) =
+                api.shared.observer.record_error(Component::Web, "metrics", &kind)
+            {
                 tracing::warn!(
                     kind,
                     detail,
@@ -337,7 +339,7 @@ pub(crate) async fn metrics(State(api): State<Api>) -> Response {
             None
         }
     };
-    let mut text = api.shared.observer.text() + &api.shared.counts.text(jobs.as_deref());
+    let mut text = api.shared.observer.prometheus_text() + &api.shared.counts.text(jobs.as_deref());
     // A gate that does not respond has been reported above.
     if jobs.is_some()
         && let Ok(Reply::Datacenters(views)) =

@@ -40,7 +40,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyperscale_api::Problem;
 use hyperscale_gate::{Reply, Request as GateRequest};
-use hyperscale_model::{Class, ClientId};
+use hyperscale_model::{ClientId, PriorityClass};
 use hyperscale_node::{ApiCertificate, GateHandle, Observer};
 pub use hyperscale_resilience::Rate;
 use hyperscale_resilience::{Shed, ShedReason, Shedder, ShedderConfig};
@@ -114,7 +114,7 @@ pub async fn serve_tls(
     tokens: Tokens,
     limits: Limits,
 ) -> std::io::Result<()> {
-    let renewals = certificate.clone().follow(Arc::clone(gate.observer()));
+    let renewals = certificate.clone().reload_on_change(Arc::clone(gate.observer()));
     let api = Api::new(gate, compiler, tokens, limits);
     tokio::select! {
         served = server::serve(listener, Some(certificate), router(&api), api.shared) => served,
@@ -136,7 +136,7 @@ pub async fn serve_metrics(
     let shared = ServerState::new(limits, Arc::clone(&observer));
     let probes = probes::router(Arc::clone(&observer));
     let show = async move |headers: HeaderMap| {
-        tokens.check(&headers, Access::View).map(|_caller| as_metrics(observer.text()))
+        tokens.check(&headers, Access::View).map(|_caller| as_metrics(observer.prometheus_text()))
     };
     let router = probes.route("/metrics", get(show)).fallback(async || {
         let message = "unknown path; this address only serves /metrics, /livez, and /readyz";
@@ -210,7 +210,7 @@ async fn guard(
 #[derive(Debug)]
 struct InFlight {
     shedder: Arc<Mutex<Shedder>>,
-    class: Class,
+    class: PriorityClass,
 }
 
 impl Drop for InFlight {
@@ -256,7 +256,7 @@ impl Api {
     }
 
     /// Admits a request, unless it must be shed because of overload.
-    fn shed_or_admit(&self, class: Class) -> Result<InFlight, Problem> {
+    fn shed_or_admit(&self, class: PriorityClass) -> Result<InFlight, Problem> {
         let state = self.shared.observer.overload();
         let mut shedder = self.shedder.lock().unwrap_or_else(PoisonError::into_inner);
         match shedder.admit(state, class) {

@@ -2,7 +2,7 @@
 //! documentation.
 
 use axum::routing::{MethodRouter, get, post};
-use hyperscale_model::Class;
+use hyperscale_model::PriorityClass;
 
 use crate::tokens::Access;
 use crate::{Api, backups, drafts, events, handlers, letters, openapi, probes, runs};
@@ -18,7 +18,7 @@ pub(crate) struct Operation {
     /// Rate limits apply. They never do to operations that stop load, or to health checks.
     pub(crate) is_limited: bool,
     /// Priority for load shedding.
-    pub(crate) class: Class,
+    pub(crate) class: PriorityClass,
     pub(crate) summary: &'static str,
     /// Query parameters: names and descriptions.
     pub(crate) query: &'static [(&'static str, &'static str)],
@@ -61,7 +61,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs",
         needs: Some(Access::Run),
         is_limited: true,
-        class: Class::Dispatch,
+        class: PriorityClass::Dispatch,
         summary: "Submit a compiled test. Submitting again with the same key returns the same job.",
         query: &[],
         body: Some("Submission"),
@@ -78,7 +78,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "List running and recently finished jobs.",
         query: &[],
         body: None,
@@ -95,7 +95,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Show the status of a job.",
         query: &[],
         body: None,
@@ -108,7 +108,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/cancel",
         needs: Some(Access::Run),
         is_limited: false,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Cancel a job or one of its workflows. For a finished job, the response contains \
                   its final status.",
         query: &[],
@@ -126,7 +126,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/steer",
         needs: Some(Access::Run),
         is_limited: false,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Pause, resume, or scale the load of a running job. While the load is paused, no \
                   iterations start and its timer stops; the job's deadline still applies.",
         query: &[],
@@ -145,7 +145,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/letters",
         needs: Some(Access::Run),
         is_limited: false,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Send letters to the Python processes of a locustfile, as its coordinator does. \
                   Without any, wait up to a second for letters from them.",
         query: &[],
@@ -163,7 +163,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/results",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Show the results of a finished job. Responds with 409 while the job is running.",
         query: &[
             ("notes", "Include the notes written after the job's end in `events`."),
@@ -186,7 +186,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/report",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Download the report of a finished job: one HTML file that needs no network.",
         query: &[],
         body: None,
@@ -203,7 +203,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/events",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Follow a job through server-sent events: `event` (EventRecord), `view` \
                   (LiveView), `end` (job ID), and `problem` (Problem). To resume a stream, send \
                   the `Last-Event-ID` header. With `?charts`, the stream also contains `plan` \
@@ -229,7 +229,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/history",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "List finished runs, the newest first, with what tests ran last.",
         query: &[
             ("test", "Only runs of tests with this name."),
@@ -254,7 +254,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/compare",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Compare a finished run with the baseline of its test, or with the run before it.",
         query: &[
             ("with", "Job ID of another run to compare it with."),
@@ -277,7 +277,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/baseline",
         needs: Some(Access::Run),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Compare later runs of this test with this one. Without an `admin` token, the run and \
                   the test's current baseline must both be the client's own.",
         query: &[],
@@ -295,7 +295,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/jobs/{job}/notes",
         needs: Some(Access::Run),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Add a note to a run, for its charts.",
         query: &[],
         body: Some("Note"),
@@ -312,7 +312,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/tests",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "List test files to start from: those that ran last, and templates.",
         query: &[],
         body: None,
@@ -325,7 +325,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/tests/check",
         needs: Some(Access::Run),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Check a test file or a k6 script: mistakes with their places, the planned load, and the cores that it needs.",
         query: &[],
         body: Some("Draft"),
@@ -342,7 +342,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/tests/run",
         needs: Some(Access::Run),
         is_limited: true,
-        class: Class::Dispatch,
+        class: PriorityClass::Dispatch,
         summary: "Submit a test file or a k6 script as text, with the files that it reads.",
         query: &[],
         body: Some("Draft"),
@@ -359,7 +359,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/datacenters",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "List the datacenters known to the gate.",
         query: &[],
         body: None,
@@ -376,7 +376,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/nodes",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "List the nodes known to the gate: the gate itself, then the leader and workers \
                   of each datacenter (at most 1,000 per datacenter).",
         query: &[],
@@ -390,7 +390,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/cluster",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Show the status of the cluster, as seen by this gate: gates, quorum, datacenters \
                   with their leaders, and jobs by owner. The gate does not contact other nodes for \
                   this, so it also responds without a quorum.",
@@ -409,7 +409,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/cluster/remove",
         needs: Some(Access::Admin),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Permanently remove a gate or manager, so that a spare can vote in its \
                   place. The removed node cannot return; with an empty data directory, it joins as \
                   a new node.",
@@ -428,7 +428,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/cluster/resize",
         needs: Some(Access::Admin),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Set the number of voting gates, or of voting managers of a datacenter. Spares get \
                   a vote once they have caught up; nodes that lose theirs become spares.",
         query: &[],
@@ -446,7 +446,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/cluster/backup",
         needs: Some(Access::Admin),
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Download finished runs with their notes and baselines, the oldest first.",
         query: &[("after", "Only runs after this job ID: `next` of the part before.")],
         body: None,
@@ -463,7 +463,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/cluster/restore",
         needs: Some(Access::Admin),
         is_limited: true,
-        class: Class::Dispatch,
+        class: PriorityClass::Dispatch,
         summary: "Add a part of a backup to the history of all gates. Nothing is removed, and a \
                   baseline replaces only an earlier one.",
         query: &[],
@@ -481,7 +481,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/cluster/drain",
         needs: Some(Access::Admin),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Drain a node, as SIGTERM does: a worker finishes its load or hands it back; a \
                   manager or gate hands over its leadership and jobs. The request is not stored: \
                   repeat it if the node does not leave.",
@@ -500,7 +500,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/login",
         needs: None,
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Sign in a web page. The response sets a cookie, which the API accepts in place of the \
                   token.",
         query: &[],
@@ -514,7 +514,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/health",
         needs: None,
         is_limited: false,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Check that the gate responds.",
         query: &[],
         body: None,
@@ -527,7 +527,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/livez",
         needs: None,
         is_limited: false,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Check that no role of this process hangs. Responds with 503 and the reason if one \
                   does.",
         query: &[],
@@ -545,7 +545,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/readyz",
         needs: None,
         is_limited: false,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Check that all roles of this process are linked, have caught up, and can decide. \
                   Responds with 503 and the reason if one is not ready.",
         query: &[],
@@ -563,7 +563,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/api/v1/openapi.json",
         needs: None,
         is_limited: true,
-        class: Class::Progress,
+        class: PriorityClass::Progress,
         summary: "Show this OpenAPI document.",
         query: &[],
         body: None,
@@ -580,7 +580,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         path: "/metrics",
         needs: Some(Access::View),
         is_limited: true,
-        class: Class::Control,
+        class: PriorityClass::Control,
         summary: "Show the metrics of this process in the Prometheus text format.",
         query: &[],
         body: None,

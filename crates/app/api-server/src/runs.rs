@@ -8,8 +8,8 @@ use hyperscale_api::{Note, Page, Problem, Run};
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_node::{ConsultError, History, HistoryError, Part};
-use hyperscale_results::Remark;
+use hyperscale_node::{Component, History, HistoryError, HistoryQueryError};
+use hyperscale_results::AnnotationContent;
 use hyperscale_results::compare::{Comparison, Tolerance};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -57,17 +57,17 @@ impl Api {
         &self,
         question: HistoryRequest,
     ) -> Result<T, Problem> {
-        self.gate.consult(question).await.map_err(|error| self.problem_of(error))
+        self.gate.query_history(question).await.map_err(|error| self.problem_of(error))
     }
 
-    pub(crate) fn problem_of(&self, error: ConsultError) -> Problem {
+    pub(crate) fn problem_of(&self, error: HistoryQueryError) -> Problem {
         let unavailable =
             |kind| Problem::new(StatusCode::SERVICE_UNAVAILABLE, kind, &error.to_string());
         match &error {
-            ConsultError::Refused(refusal) => Problem::from(refusal.clone()),
-            ConsultError::Unanswered { .. } => unavailable("not-ready").retry_after(1),
-            ConsultError::Stopped => unavailable("stopped"),
-            ConsultError::History(_) | ConsultError::Unreadable(_) => {
+            HistoryQueryError::Refused(refusal) => Problem::from(refusal.clone()),
+            HistoryQueryError::Unanswered { .. } => unavailable("not-ready").retry_after(1),
+            HistoryQueryError::Stopped => unavailable("stopped"),
+            HistoryQueryError::History(_) | HistoryQueryError::Unreadable(_) => {
                 let cause = std::error::Error::source(&error);
                 self.unreadable(
                     &cause.map_or(error.to_string(), |cause| format!("{error}: {cause}")),
@@ -77,7 +77,7 @@ impl Api {
     }
 
     fn unreadable(&self, error: &str) -> Problem {
-        if let Some(held_back) = self.shared.observer.trouble(Part::Web, "history", "") {
+        if let Some(held_back) = self.shared.observer.record_error(Component::Web, "history", "") {
             tracing::error!(error, held_back, "cannot read the history");
         }
         let message = "the gate cannot read its history; see its log";
@@ -88,7 +88,12 @@ impl Api {
         self.consult(HistoryRequest::Run(job)).await
     }
 
-    async fn mark(&self, client: ClientId, job: JobId, what: Remark) -> Result<(), Problem> {
+    async fn mark(
+        &self,
+        client: ClientId,
+        job: JobId,
+        what: AnnotationContent,
+    ) -> Result<(), Problem> {
         match self.ask(client, GateRequest::Mark { job, what }).await? {
             Reply::Marked => Ok(()),
             _ => Err(unexpected()),
@@ -137,7 +142,7 @@ pub(crate) async fn set_baseline(
             }
         }
     }
-    api.mark(client, job, Remark::Baseline { name: run.name.clone() }).await?;
+    api.mark(client, job, AnnotationContent::Baseline { name: run.name.clone() }).await?;
     run.is_baseline = true;
     Ok(Json(run).into_response())
 }
@@ -158,6 +163,6 @@ pub(crate) async fn add_note(
         // The job may still be running.
         api.ask(client.clone(), GateRequest::Get { job }).await?;
     }
-    api.mark(client, job, Remark::Note { at_ms, text: text.trim().to_owned() }).await?;
+    api.mark(client, job, AnnotationContent::Note { at_ms, text: text.trim().to_owned() }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

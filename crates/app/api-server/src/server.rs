@@ -19,7 +19,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyperscale_api::Problem;
-use hyperscale_node::{ApiCertificate, Observer, Part};
+use hyperscale_node::{ApiCertificate, Component, Observer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -123,7 +123,7 @@ pub(crate) async fn serve(
                 Ok(accepted) => accepted,
                 Err(error) => {
                     // Most likely out of file descriptors; wait for connections to end.
-                    if let Some(held_back) = shared.observer.trouble(Part::Web, "accept", "") {
+                    if let Some(held_back) = shared.observer.record_error(Component::Web, "accept", "") {
                         tracing::error!(%error, held_back, "failed to accept a client connection");
                     }
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -132,7 +132,7 @@ pub(crate) async fn serve(
             },
             Some(ended) = running.join_next() => {
                 if let Err(error) = ended
-                    && let Some(held_back) = shared.observer.trouble(Part::Web, "panic", "")
+                    && let Some(held_back) = shared.observer.record_error(Component::Web, "panic", "")
                 {
                     tracing::error!(%error, held_back, "connection task failed");
                 }
@@ -204,7 +204,7 @@ async fn serve_connection(
         served = served => match served {
             Ok(served) => served,
             Err(error) => {
-                if let Some(held_back) = shared.observer.trouble(Part::Web, "tls", from.ip()) {
+                if let Some(held_back) = shared.observer.record_error(Component::Web, "tls", from.ip()) {
                     tracing::info!(%from, %error, held_back, "TLS handshake with a client failed");
                 }
                 return;
@@ -226,7 +226,9 @@ async fn serve_connection(
             tracing::debug!(%from, %error, "connection closed");
         }
         Err(error) => {
-            if let Some(held_back) = shared.observer.trouble(Part::Web, "connection", from.ip()) {
+            if let Some(held_back) =
+                shared.observer.record_error(Component::Web, "connection", from.ip())
+            {
                 tracing::info!(%from, %error, held_back, "client connection failed");
             }
         }

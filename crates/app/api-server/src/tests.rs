@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use hyperscale_api::{
-    Accepted, Cancellation, DatacenterView, JobView, KINDS, NodeView, RequestError,
+    Accepted, Cancellation, DatacenterView, JobView, NodeView, PROBLEM_KINDS, RequestError,
     RequestErrorKind,
 };
 use hyperscale_model::{
@@ -67,7 +67,7 @@ impl RawResponse {
         let problem = self.json();
         assert_fits("Problem", &problem);
         let kind = problem["type"].as_str().unwrap().to_owned();
-        let known = KINDS.iter().find(|(known, _, _)| *known == kind).unwrap();
+        let known = PROBLEM_KINDS.iter().find(|(known, _, _)| *known == kind).unwrap();
         assert_eq!(known.1, self.status, "{kind} has another status in the reference");
         kind
     }
@@ -403,7 +403,7 @@ fn met_02_the_page_of_metrics_is_current() {
         | metric | type | labels | meaning |\n|---|---|---|---|\n"
         .to_owned();
     let counts = counts::Counts::new(OPERATIONS.iter().map(|operation| operation.id));
-    let mut text = hyperscale_node::Observer::start().text() + &counts.text(Some(&[]));
+    let mut text = hyperscale_node::Observer::start().prometheus_text() + &counts.text(Some(&[]));
     counts::write_datacenters(&mut text, &[]);
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
@@ -449,7 +449,7 @@ fn met_02_the_page_of_metrics_is_current() {
 fn api_06_the_page_of_the_api_is_current_and_knows_every_problem() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/api.md");
     let mut current = include_str!("page.md").to_owned();
-    for (kind, status, meaning) in KINDS {
+    for (kind, status, meaning) in PROBLEM_KINDS {
         current += &format!("| `{kind}` | {status} | {meaning} |\n");
     }
     if std::env::var_os("HYPERSCALE_WRITE_DOCS").is_some() {
@@ -470,7 +470,7 @@ fn api_06_the_page_of_the_api_is_current_and_knows_every_problem() {
     ];
     for made in sources.iter().flat_map(|source| source.split("Problem::new(").skip(1)) {
         let kind = made.split('"').nth(1).unwrap();
-        let is_known = KINDS.iter().any(|(known, _, _)| *known == kind);
+        let is_known = PROBLEM_KINDS.iter().any(|(known, _, _)| *known == kind);
         assert!(is_known, "`{kind}` is not in the reference of problems");
     }
     use RequestErrorKind::*;
@@ -493,7 +493,7 @@ fn api_06_the_page_of_the_api_is_current_and_knows_every_problem() {
         let is_known = |(known, status, _): &(&str, u16, &str)| {
             (*known, *status) == (problem.kind.as_str(), problem.status)
         };
-        assert!(KINDS.iter().any(is_known), "{problem:?} is not in the reference");
+        assert!(PROBLEM_KINDS.iter().any(is_known), "{problem:?} is not in the reference");
     }
 }
 
@@ -648,7 +648,7 @@ async fn bpr_02_an_overloaded_gate_still_stops_load_and_sends_retry_after() {
 
     let one = server.get("/api/v1/jobs").await;
     let many: Vec<InFlight> =
-        (0..10).map(|_| server.api.shed_or_admit(Class::Progress).unwrap()).collect();
+        (0..10).map(|_| server.api.shed_or_admit(PriorityClass::Progress).unwrap()).collect();
     let listed = server.get("/api/v1/jobs").await;
     drop(many);
 

@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, Shared, WeakShared};
 use hyperscale_api::Problem;
 use hyperscale_gate::{ChartCursor, Reply, Request};
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_node::Part;
+use hyperscale_node::Component;
 use serde::Serialize;
 
 use crate::Api;
@@ -84,7 +84,7 @@ impl Api {
     async fn request_update(&self, client: ClientId, cursor: Cursor) -> Result<JobUpdate, Problem> {
         let Cursor { job, after, charts } = cursor;
         let reply = self.watch(client, Request::Watch { job, after, charts }).await?;
-        let Reply::News { events, view, charts: new, is_over } = reply else {
+        let Reply::JobUpdate { events, view, charts: new, is_over } = reply else {
             return Err(unexpected());
         };
         let mut update = JobUpdate { is_over, charts, ..JobUpdate::default() };
@@ -111,7 +111,9 @@ impl Api {
             Ok(event) => event,
             Err(error) => {
                 self.shared.counts.events_dropped.fetch_add(1, Ordering::Relaxed);
-                if let Some(held_back) = self.shared.observer.trouble(Part::Web, "event", name) {
+                if let Some(held_back) =
+                    self.shared.observer.record_error(Component::Web, "event", name)
+                {
                     tracing::error!(%job, name, %error, held_back, "failed to encode an event");
                 }
                 Event::default().comment("unwritable")

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyperscale_api::DatacenterView;
 use hyperscale_client::Api;
-use hyperscale_results::many;
+use hyperscale_results::pluralize;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Cause, ClusterSpec, Error, NodeKind, Platform, Wait};
@@ -44,7 +44,7 @@ pub async fn until_ready(
         let reasons = || tracker.all().map(|(wait, _)| format!("\n  {wait}")).collect::<String>();
         let all = u64::from(wanted.workers) * ready.len() as u64;
         let some: u64 = ready.iter().copied().map(u64::from).sum();
-        let state = format!("{some} of {} after {}", many(all, "worker"), seconds(elapsed));
+        let state = format!("{some} of {} after {}", pluralize(all, "worker"), seconds(elapsed));
         match (decide(wanted, &ready, &tracker, elapsed), gate) {
             (Decision::Start, Some(gate)) => return Ok(gate),
             (Decision::StartWithFewer, Some(gate)) => {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use hyperscale_results::many;
+use hyperscale_results::pluralize;
 
 /// The processes of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -115,7 +115,7 @@ impl fmt::Display for Wait {
             (NodeKind::Gate, _) => "the gate".to_owned(),
             (NodeKind::Manager, _) => "the manager".to_owned(),
             (NodeKind::Worker, 0) => "a worker".to_owned(),
-            (NodeKind::Worker, count) => many(count.into(), "worker"),
+            (NodeKind::Worker, count) => pluralize(count.into(), "worker"),
         };
         write!(f, "{who} in {}: {}", self.datacenter, self.cause.as_str())?;
         if self.detail.is_empty() { Ok(()) } else { write!(f, ": {}", self.detail) }

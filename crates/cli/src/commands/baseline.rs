@@ -1,7 +1,7 @@
 //! `hyperscale baseline`: chooses the run with which later ones are compared.
 
 use hyperscale_api::Run;
-use hyperscale_results::{Mark, Remark, plain};
+use hyperscale_results::{Annotation, AnnotationContent, plain};
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
@@ -29,8 +29,8 @@ pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
     let run = run.map_err(|error| history::unreadable(&error))?.flatten();
     let (name, scope) = match (history, run) {
         (Some(history), Some(Run { name, .. })) => {
-            let what = Remark::Baseline { name: name.clone() };
-            let mark = Mark { job, by: "local".into(), at: history::now(), what };
+            let what = AnnotationContent::Baseline { name: name.clone() };
+            let mark = Annotation { job, by: "local".into(), at: history::now(), what };
             history.mark(&mark).map_err(|error| history::unreadable(&error))?;
             (name, "on this machine")
         }

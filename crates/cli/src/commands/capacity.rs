@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{Search, Template};
+use hyperscale_plan::{Search, TrialTemplate};
 use hyperscale_provision::Keys;
 use hyperscale_provision::kubernetes::Kubernetes;
 use hyperscale_results::{JobResult, exact_rate, threshold_label};
@@ -215,8 +215,8 @@ impl CapacityArgs {
     }
 
     fn searcher(&self, test: Compiled, load: LoadArgs) -> Result<Searcher, Failure> {
-        let template =
-            Template::of(test.plan.clone(), self.vus).map_err(|why| invalid(why.to_string()))?;
+        let template = TrialTemplate::of(test.plan.clone(), self.vus)
+            .map_err(|why| invalid(why.to_string()))?;
         let max_rate = self.max_rate;
         if let Some(start) = self.start_rate.filter(|start| *start > max_rate) {
             let (start, max) = (exact_rate(start), exact_rate(max_rate));

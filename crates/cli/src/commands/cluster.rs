@@ -15,7 +15,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use hyperscale_api::{ClusterView, GateView, LedDatacenterView, Standing};
 use hyperscale_model::{DatacenterHealth, Fence, NodeId};
-use hyperscale_results::{count, many, plain};
+use hyperscale_results::{count, plain, pluralize};
 
 use crate::console::print::{print, print_json};
 use crate::exit::{Exit, Failure};
@@ -166,14 +166,14 @@ fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
     let LedDatacenterView { view, leader, fence, standing, heard_ms_ago, voters, wanted, reached } =
         known;
     let mut managers =
-        many(voters.len() as u64, "voting manager") + &wanted_suffix(*wanted, voters.len());
+        pluralize(voters.len() as u64, "voting manager") + &wanted_suffix(*wanted, voters.len());
     let (missing, spares) =
         (voters.difference(reached).count(), reached.difference(voters).count());
     if missing > 0 && !reached.is_empty() {
         managers += &format!(", {missing} of them unreachable");
     }
     if spares > 0 {
-        managers += &format!(", {}", many(spares as u64, "spare"));
+        managers += &format!(", {}", pluralize(spares as u64, "spare"));
     }
     let leader = match (leader, fence) {
         (Some(leader), Some(Fence(fence))) => {
@@ -205,7 +205,7 @@ fn datacenter_line(known: &LedDatacenterView, view_of: &ClusterView) -> String {
     format!(
         "{:<16} {leader}  {managers}, {}, {} of {} cores free{wanted}  {heard}{standing}{stale}{health}",
         view.datacenter.as_str(),
-        many(u64::from(view.workers), "worker"),
+        pluralize(u64::from(view.workers), "worker"),
         view.free_cores,
         view.cores,
     )

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use hyperscale_api::{Page, Query, Run};
-use hyperscale_results::{RunOutcome, many, plain, share, utc};
+use hyperscale_results::{RunOutcome, plain, pluralize, share, utc};
 
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
@@ -122,7 +122,7 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
         print(&line(run))?;
     }
     match page.runs.len() {
-        0 if page.counts.all() == 0 => say("nothing has run here yet"),
+        0 if page.counts.total() == 0 => say("nothing has run here yet"),
         0 => say("no runs match"),
         shown if page.has_more => {
             say(&format!("there are older runs: --last {} lists more", shown * 5));
@@ -137,7 +137,7 @@ fn line(run: &Run) -> String {
     let started = run.started.map_or_else(|| "-".to_owned(), |at| utc(at.as_millis()));
     let started = started.char_indices().nth(16).map_or(&*started, |(end, _)| &started[..end]);
     let Run { job, name, outcome, .. } = run;
-    let (requests, failed) = (many(run.requests, "request"), share(run.failed, run.requests));
+    let (requests, failed) = (pluralize(run.requests, "request"), share(run.failed, run.requests));
     let baseline = if run.is_baseline { ", baseline" } else { "" };
     let outcome = outcome.as_str();
     plain(&format!("{job}  {started}  {outcome:<8}  {name}  {requests}, {failed} failed{baseline}"))

@@ -113,7 +113,7 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     // `runner.quit()` and Ctrl-C are normal ends in Locust, but they excuse no threshold or rate.
     let exit = match (exit, result.summary.verdict) {
         _ if !is_judged && args.rate.is_none() => exit,
-        (Exit::Aborted, Verdict::Broken) => Exit::ThresholdFailed,
+        (Exit::Aborted, Verdict::Failed) => Exit::ThresholdFailed,
         (Exit::Aborted | Exit::Interrupted, Verdict::Inconclusive) => Exit::Inconclusive,
         _ => exit,
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_report::{Assumptions, Estimate, Outline, Point, WorkflowOutline, outline};
-use hyperscale_results::{bytes, count, many, plain};
+use hyperscale_results::{bytes, count, plain, pluralize};
 
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
@@ -93,7 +93,7 @@ fn about(estimate: Estimate) -> String {
 
 fn of_about(estimate: Estimate, noun: &str) -> String {
     let sign = if estimate.exact { "" } else { "~" };
-    format!("{sign}{}", many(estimate.count, noun))
+    format!("{sign}{}", pluralize(estimate.count, noun))
 }
 
 fn load_profile(workflow: &WorkflowOutline) -> String {
@@ -150,7 +150,7 @@ fn shown(outline: &Outline) -> String {
     let mut lines = vec![format!(
         "{}: {}, {}, at most {} (deadline {})",
         outline.name,
-        many(outline.workflows.len() as u64, "workflow"),
+        pluralize(outline.workflows.len() as u64, "workflow"),
         of_about(outline.requests, "request"),
         time(outline.planned_ms),
         time(outline.deadline_ms)
@@ -189,7 +189,7 @@ fn shown(outline: &Outline) -> String {
         lines.push(format!(
             "data          {}: {}, {}",
             data.name,
-            many(data.rows, "row"),
+            pluralize(data.rows, "row"),
             data.pick
         ));
         lines.extend(data.detected.iter().map(|form| format!("              {}", plain(form))));
@@ -206,9 +206,9 @@ fn shown(outline: &Outline) -> String {
     } = outline.assumptions;
     lines.push(format!(
         "needs         ~{} at its peak: {} with {}",
-        many(u64::from(outline.cores), "core"),
-        many(u64::from(outline.workers), "worker"),
-        many(u64::from(cores_per_worker), "core")
+        pluralize(u64::from(outline.cores), "core"),
+        pluralize(u64::from(outline.workers), "worker"),
+        pluralize(u64::from(cores_per_worker), "core")
     ));
     lines.push(format!(
         "~ estimated for a request latency of {latency_ms} ms (--latency), and {} requests per \

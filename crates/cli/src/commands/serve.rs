@@ -200,7 +200,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     let mut interrupts = 0;
     loop {
         tokio::select! {
-            () = node.left() => break,
+            () = node.wait_until_left() => break,
             () = &mut owner => break,
             () = signals.next() => {
                 interrupts += 1;
@@ -211,7 +211,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
                     }
                     2 => {
                         say("stopping at once");
-                        node.hurry();
+                        node.shorten_drain();
                     }
                     _ => break,
                 }

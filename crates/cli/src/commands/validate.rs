@@ -1,7 +1,7 @@
 //! `hyperscale validate`: checks tests without running them.
 
 use hyperscale_loader::Purpose;
-use hyperscale_results::many;
+use hyperscale_results::pluralize;
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::print;
@@ -62,13 +62,13 @@ fn verdict(file: &str, compiled: &Compiled) -> String {
     let plan = &compiled.plan;
     let but = match compiled.warnings.len() {
         0 => String::new(),
-        warnings => format!(", with {}", many(warnings as u64, "warning")),
+        warnings => format!(", with {}", pluralize(warnings as u64, "warning")),
     };
     format!(
         "{}{file}: valid{but} ({}, {}, {})",
         warnings.collect::<String>(),
-        many(plan.workflows.len() as u64, "workflow"),
-        many(plan.steps.len() as u64, "step"),
-        many(plan.thresholds.len() as u64, "threshold")
+        pluralize(plan.workflows.len() as u64, "workflow"),
+        pluralize(plan.steps.len() as u64, "step"),
+        pluralize(plan.thresholds.len() as u64, "threshold")
     )
 }

@@ -10,7 +10,7 @@ use hyperscale_import::{
     Accounts, Format, INPUT_BYTES_MAX, Imported, Options, Replay, Replayed, Report, SCHEMA_FILE,
     STACK_BYTES,
 };
-use hyperscale_results::{many, plain};
+use hyperscale_results::{plain, pluralize};
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
@@ -261,13 +261,13 @@ fn print_report(imported: &Imported, shown: &str) {
         format!(
             "{} of {}",
             hyperscale_results::count(count.translated as u64),
-            many(count.found as u64, what)
+            pluralize(count.found as u64, what)
         )
     };
     let mut parts = vec![of(requests, "request")];
     parts.extend((elements.found > 0).then(|| of(elements, "other element")));
-    parts.push(many(*captures as u64, "capture"));
-    parts.push(many(imported.secrets.len() as u64, "secret"));
+    parts.push(pluralize(*captures as u64, "capture"));
+    parts.push(pluralize(imported.secrets.len() as u64, "secret"));
     say(&format!("created {shown} from {}: {}", format.words(), parts.join(", ")));
     for (heading, lines) in imported.report.sections() {
         say(&format!("{heading}:"));

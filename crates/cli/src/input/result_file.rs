@@ -7,7 +7,7 @@ use std::path::Path;
 
 use hyperscale_migrate::ReadError;
 use hyperscale_model::Outcome;
-use hyperscale_results::compare::Side;
+use hyperscale_results::compare::ComparedRun;
 use hyperscale_results::{JobResult, Latency, SUMMARY_SCHEMA, Summary};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -25,10 +25,10 @@ pub(crate) enum StoredRun {
 }
 
 impl StoredRun {
-    pub(crate) fn side(&self) -> Side<'_> {
+    pub(crate) fn side(&self) -> ComparedRun<'_> {
         match self {
-            Self::Summary(summary) => Side::Summary(summary),
-            Self::Result(result) => Side::Result(result),
+            Self::Summary(summary) => ComparedRun::Summary(summary),
+            Self::Result(result) => ComparedRun::Result(result),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_results::{bytes, many};
+use hyperscale_results::{bytes, pluralize};
 use hyperscale_yaml::Compiled;
 use serde::Serialize;
 
@@ -28,5 +28,5 @@ pub(crate) fn uploads_of(test: &Compiled) -> Result<Vec<Upload>, Failure> {
 /// Returns the number and the size of the files, such as "3 files (1.2 MB)".
 pub(crate) fn total_of(uploads: &[Upload]) -> String {
     let size = uploads.iter().map(|upload| upload.bytes).sum();
-    format!("{} ({})", many(uploads.len() as u64, "file"), bytes(size))
+    format!("{} ({})", pluralize(uploads.len() as u64, "file"), bytes(size))
 }

@@ -6,7 +6,7 @@ use hyperscale_api::Note;
 use hyperscale_client::Api;
 use hyperscale_model::JobId;
 use hyperscale_plan::Plan;
-use hyperscale_results::compare::{Comparison, Flaw, MismatchKind, Side, Tolerance};
+use hyperscale_results::compare::{ComparedRun, Comparison, Flaw, MismatchKind, Tolerance};
 use hyperscale_results::{ClientVerdict, JobResult, plain, shortened};
 
 use crate::console::print::{print, say};
@@ -131,7 +131,7 @@ impl Baseline {
         result.summary.forget_comparison();
         let found = match (&self.file, location) {
             (Some((_, before)), _) => {
-                let after = Side::Result(result);
+                let after = ComparedRun::Result(result);
                 Ok(hyperscale_results::compare::compare(before.side(), after, self.tolerance, &[]))
             }
             (None, HistoryLocation::Local) => self.compare_here(job)?,
@@ -179,7 +179,7 @@ impl Baseline {
     }
 }
 
-fn check(file: &str, before: Side<'_>, plan: &Plan) -> Result<(), Failure> {
+fn check(file: &str, before: ComparedRun<'_>, plan: &Plan) -> Result<(), Failure> {
     let before = before.summary();
     // A URL is named after its host, which may be another one in each build.
     let is_same_url = plan.source.is_none()

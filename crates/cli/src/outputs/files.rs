@@ -405,8 +405,10 @@ pub(crate) fn exit_of(summary: &Summary) -> Exit {
     match (summary.status.as_str(), summary.verdict) {
         // As in k6, an aborted script takes precedence over thresholds.
         _ if let Some(exit) = summary.abort.and_then(exit_of_script) => exit,
-        ("completed", Verdict::Broken) if summary.is_only_rejected() => Exit::MarkedFailed,
-        (_, Verdict::Broken) => Exit::ThresholdFailed,
+        ("completed", Verdict::Failed) if summary.has_failed_only_by_exit_code() => {
+            Exit::MarkedFailed
+        }
+        (_, Verdict::Failed) => Exit::ThresholdFailed,
         ("completed", Verdict::Inconclusive) => Exit::Inconclusive,
         ("completed", _) => Exit::Passed,
         ("cancelled", _) => Exit::Interrupted,
@@ -436,9 +438,9 @@ fn is_gone(error: &std::io::Error) -> bool {
 fn colored(text: &str, verdict: Verdict, is_completed: bool) -> String {
     let color = match (is_completed, verdict) {
         (true, Verdict::Passed) => "32",
-        (true, Verdict::NotJudged) => "1",
+        (true, Verdict::NotEvaluated) => "1",
         (true, Verdict::Inconclusive) => "33",
-        (true, Verdict::Broken) | (false, _) => "31",
+        (true, Verdict::Failed) | (false, _) => "31",
     };
     let mut colored = String::with_capacity(text.len() + 64);
     for (number, line) in text.lines().enumerate() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_metrics::Values;
 use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
 use hyperscale_outputs::{SampleOutput, SampleWriter, Site};
-use hyperscale_results::{JobResult, many};
+use hyperscale_results::{JobResult, pluralize};
 use hyperscale_yaml::Compiled;
 use tokio::time::{sleep, timeout};
 
@@ -58,7 +58,7 @@ pub(crate) async fn finish_here(mut writer: SampleWriter) {
 }
 
 fn warn_of_loss(output: &str, samples: u64, reason: &str) {
-    let missing = if samples == 0 { "its end".to_owned() } else { many(samples, "sample") };
+    let missing = if samples == 0 { "its end".to_owned() } else { pluralize(samples, "sample") };
     say(&format!("warning: {output} lacks {missing}: {reason}"));
 }
 
@@ -123,8 +123,8 @@ pub(crate) fn refuse_late(outs: &[Out]) -> Result<(), Failure> {
 pub(crate) fn report_worker_losses(result: &JobResult) {
     let (mut requests, mut confirmed, mut lost) = (0, 0, BTreeMap::<_, u64>::new());
     for point in &result.series {
-        requests += point.figures.requests();
-        for (key, values) in &point.figures.series {
+        requests += point.stats.requests();
+        for (key, values) in &point.stats.series {
             let Values::Counter(sum) = values else { continue };
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts")]
             let count = sum.get() as u64;
@@ -144,7 +144,7 @@ pub(crate) fn report_worker_losses(result: &JobResult) {
             _ => say(&format!(
                 "warning: {output} lacks {} at the end of the load: {reason}; workers try for \
                  another 10 s, and log what they lose",
-                many(samples, "sample")
+                pluralize(samples, "sample")
             )),
         }
     }
@@ -152,7 +152,7 @@ pub(crate) fn report_worker_losses(result: &JobResult) {
         say(&format!(
             "warning: the samples of {} may be missing: their worker was lost, or its release \
              has no outputs of samples",
-            many(requests - confirmed, "request")
+            pluralize(requests - confirmed, "request")
         ));
     }
 }

@@ -16,7 +16,7 @@ use hyperscale_plan::{
     TranscriptEntry,
 };
 use hyperscale_report::flow_lines;
-use hyperscale_results::{duration, many, plain};
+use hyperscale_results::{duration, plain, pluralize};
 use hyperscale_yaml::{Compiled, nearest};
 
 use crate::console::print::{Display, say};
@@ -38,7 +38,11 @@ pub(crate) async fn debug(
     compiled.warnings.iter().for_each(|warning| say(&format!("{warning}\n")));
     for source in &compiled.plan.data {
         if let Some(form) = compiled.detected.get(&source.name) {
-            say(&plain(&format!("data {}: {}; {form}", source.name, many(source.rows, "row"))));
+            say(&plain(&format!(
+                "data {}: {}; {form}",
+                source.name,
+                pluralize(source.rows, "row")
+            )));
         }
     }
     run_each_once(&mut compiled.plan);

@@ -8,7 +8,7 @@ use hyperscale_api::{NodeView, Submission};
 use hyperscale_client::{Api, PROPAGATION_TIMEOUT};
 use hyperscale_model::JobId;
 use hyperscale_provision::{ClusterSpec, Platform, until_lost, until_ready};
-use hyperscale_results::{JobResult, duration, many};
+use hyperscale_results::{JobResult, duration, pluralize};
 use hyperscale_terminal::{Interrupt, Log};
 use hyperscale_wire::SOFTWARE;
 use hyperscale_yaml::Compiled;
@@ -126,7 +126,7 @@ impl<P: Platform> Remote<P> {
     async fn start(&mut self, compiled: &Compiled, display: Display) -> Result<Api, Failure> {
         if display != Display::Quiet {
             let (workers, datacenters) =
-                (many(self.wanted.workers.into(), "worker"), &self.wanted.datacenters);
+                (pluralize(self.wanted.workers.into(), "worker"), &self.wanted.datacenters);
             let each = if datacenters.len() > 1 { "each of " } else { "" };
             say(&format!("starting {workers} in {each}{}", datacenters.join(", ")));
         }

@@ -116,7 +116,7 @@ pub(crate) async fn add_exit_code(
     code: Option<u8>,
     location: HistoryLocation<'_>,
 ) {
-    let lost = || Some(ClientVerdict::Unattended("the locustfile's master was lost".to_owned()));
+    let lost = || Some(ClientVerdict::MasterLost("the locustfile's master was lost".to_owned()));
     let verdict = code.map_or_else(lost, ClientVerdict::of_exit_code);
     // A job that has not completed keeps its own cause.
     if let Some(verdict) = verdict.filter(|_| result.summary.status == "completed")

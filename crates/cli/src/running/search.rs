@@ -5,10 +5,10 @@ use std::time::Duration;
 use hyperscale_api::{Cancellation, JobView};
 use hyperscale_client::{Api, Follower, PROPAGATION_TIMEOUT, Progress};
 use hyperscale_model::JobId;
-use hyperscale_plan::{Order, Search, SearchEnd, Template, TrialKind};
+use hyperscale_plan::{Order, Search, SearchEnd, TrialKind, TrialTemplate};
 use hyperscale_results::{
-    JobResult, Overload, TrialProgress, conclude_trial, end_search, exact_rate, job_time, plain,
-    trial_text,
+    JobResult, OverloadMonitor, TrialProgress, conclude_trial, end_search, exact_rate, job_time,
+    plain, trial_text,
 };
 use hyperscale_yaml::Compiled;
 use tokio::time::{Instant, sleep_until};
@@ -29,7 +29,7 @@ pub(crate) struct Searcher {
     /// The path and the flags of a locustfile, which each trial imports again.
     pub(crate) locustfile: Option<(String, LoadArgs)>,
     pub(crate) test: Compiled,
-    pub(crate) template: Template,
+    pub(crate) template: TrialTemplate,
     pub(crate) search: Search,
     /// Its first trial.
     pub(crate) order: Order,
@@ -129,12 +129,12 @@ async fn watch(
     signals: &mut Signals,
 ) -> Result<Option<CancelReason>, Failure> {
     let mut follower = Follower::start(api.clone(), job, PROPAGATION_TIMEOUT);
-    let (mut overload, mut cancelled) = (Overload::of(order), None);
+    let (mut overload, mut cancelled) = (OverloadMonitor::of(order), None);
     loop {
         let is_ending = matches!(cancelled, Some(CancelReason::Ends(_)));
         let why = tokio::select! {
             progress = follower.next() => match progress {
-                Progress::View(view) if cancelled.is_none() && TrialProgress::of(&view).is_some_and(|it| overload.is_clear(it)) => CancelReason::Overloaded,
+                Progress::View(view) if cancelled.is_none() && TrialProgress::of(&view).is_some_and(|it| overload.should_stop(it)) => CancelReason::Overloaded,
                 Progress::View(_) | Progress::Event(_) | Progress::Trouble(_) | Progress::Waiting(_) => continue,
                 Progress::End => return Ok(cancelled),
                 Progress::Lost(error) | Progress::Refused(error) => return Err(refused(&error)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
 use hyperscale_model::{ClientId, JobId, Time, WallTime};
-use hyperscale_results::{Mark, Remark};
+use hyperscale_results::{Annotation, AnnotationContent};
 
 use crate::reply::{Reply, RequestId};
 use crate::waiting::Awaited;
@@ -21,7 +21,7 @@ impl Gate {
         id: RequestId,
         by: ClientId,
         job: JobId,
-        what: Remark,
+        what: AnnotationContent,
     ) {
         if let Some(message) = self.why_not_ready() {
             return self.reply_error(id, RequestErrorKind::NotReady, &message);
@@ -30,23 +30,23 @@ impl Gate {
         // The latest baseline must win, even if the previous one came from a gate with a fast
         // clock.
         let earlier = self.state.marks.iter().filter(|annotation| {
-            matches!(what, Remark::Baseline { .. }) && annotation.what == what
+            matches!(what, AnnotationContent::Baseline { .. }) && annotation.what == what
         });
         let at = earlier
             .map(|annotation| WallTime(annotation.at.0 + 1))
             .fold(self.wall_time(now), Ord::max);
 
-        let annotation = Mark { job, by, at, what };
+        let annotation = Annotation { job, by, at, what };
         self.waiting.add(now, id, Awaited::Annotation(annotation));
         self.review_waiting(now);
     }
 
     /// Adds a committed annotation to the history, and to the events of a running job.
-    pub(crate) fn on_annotated(&mut self, annotation: &Mark) {
+    pub(crate) fn on_annotated(&mut self, annotation: &Annotation) {
         self.outputs.push(Output::StoreMark { mark: annotation.clone() });
 
         let has_ended = self.state.is_over(annotation.job);
-        if let Remark::Note { at_ms, text } = &annotation.what
+        if let AnnotationContent::Note { at_ms, text } = &annotation.what
             && !has_ended
             && let Some(owned) = self.owned_jobs.get_mut(&annotation.job)
         {

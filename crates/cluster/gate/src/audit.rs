@@ -1,7 +1,7 @@
 //! Audit trail entries for the decisions of the gates.
 
 use hyperscale_model::{Decision, JobId};
-use hyperscale_results::{Mark, Remark};
+use hyperscale_results::{Annotation, AnnotationContent};
 
 use crate::state::Entry;
 
@@ -71,10 +71,10 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
             Decision { detail: status.as_str().to_owned(), ..about_job("job_ended", job) }
         }
 
-        Entry::Marked(Mark { job, by, what, .. }) => {
+        Entry::Marked(Annotation { job, by, what, .. }) => {
             let (what, detail) = match what {
-                Remark::Baseline { name } => ("baseline_set", name.clone()),
-                Remark::Note { text, .. } => ("run_noted", text.clone()),
+                AnnotationContent::Baseline { name } => ("baseline_set", name.clone()),
+                AnnotationContent::Note { text, .. } => ("run_noted", text.clone()),
             };
             Decision { by: Some(by.to_string()), detail, ..about_job(what, job) }
         }

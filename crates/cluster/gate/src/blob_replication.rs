@@ -64,7 +64,7 @@ impl Gate {
     /// Asks other gates to store blobs that an entry will refer to. True once a majority has them.
     pub(crate) fn replicate_blobs(&mut self, now: Time, replication: &mut BlobReplication) -> bool {
         for &hash in &replication.hashes {
-            self.peers.keep(now, hash);
+            self.peers.keep_blob(now, hash);
         }
 
         let wanted = self.peers.others_needed();
@@ -98,7 +98,7 @@ impl Gate {
         let mut needed: BTreeSet<BlobHash> =
             self.referenced_blobs().into_iter().map(|(hash, _)| hash).collect();
         self.plan_blobs.retain(|plan, _| needed.contains(plan));
-        needed.extend(self.peers.kept(now));
+        needed.extend(self.peers.kept_blobs(now));
         self.blobs.retain(|hash| needed.contains(&hash));
         self.outputs.push(Output::DropBlobs { needed });
     }

@@ -24,8 +24,7 @@ impl ChartCursor {
 
     /// Whether nothing has been received yet.
     #[must_use]
-    // RENAME: is_at_start
-    pub const fn is_nothing(self) -> bool {
+    pub const fn is_at_start(self) -> bool {
         self.until.is_zero() && self.changed.is_zero()
     }
 }

@@ -59,7 +59,7 @@ impl Gate {
     /// This gate, then all gates with a session, a link, or a recent message.
     fn gate_views(&self, now: Time) -> Vec<GateView> {
         let own = self.config.node;
-        let statuses: BTreeMap<NodeId, &PeerStatus> = self.peers.told().collect();
+        let statuses: BTreeMap<NodeId, &PeerStatus> = self.peers.statuses().collect();
         let mut others: BTreeSet<NodeId> = self.state.sessions.keys().copied().collect();
         others.extend(self.peers.linked());
         others.extend(
@@ -137,9 +137,9 @@ impl Gate {
     }
 
     fn quorum_view(&self) -> QuorumView {
-        let voters = self.peers.voters();
+        let voters = self.peers.voter_count();
         let needed = self.peers.majority();
-        let reached = self.peers.reached();
+        let reached = self.peers.reachable_voter_count();
 
         let why = match needed.checked_sub(reached).filter(|missing| (1..=voters).contains(missing))
         {

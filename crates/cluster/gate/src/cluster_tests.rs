@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
-use hyperscale_metrics::{Delta, Figures, WindowFigures};
+use hyperscale_metrics::{Delta, Stats, WindowStats};
 use hyperscale_model::{
     AttemptId, AttemptNumber, ClientId, DatacenterId, DeltaSeq, Electorate, ElectorateChange,
     EndStatus, Fence, Incarnation, JobId, NodeId, PartId, PartIndex, ProgressSeq, Role, ShardId,
@@ -17,8 +17,9 @@ use hyperscale_model::{
 use hyperscale_plan::{Datacenters, Plan, RunSettings, Secrets, Slice, Split};
 use hyperscale_testkit::{plan, workflow};
 use hyperscale_wire::{
-    BlobTransfer, DatacenterStatus, GateToGate, GateToManager, ManagerToGate, Message, NodeState,
-    NodeStatus, PartReport, PartResult, Revision, StopMode, Subject, WorkflowReport, WorkflowState,
+    BlobTransfer, DatacenterStatus, FenceSubject, GateToGate, GateToManager, ManagerToGate,
+    Message, NodeState, NodeStatus, PartReport, PartResult, Revision, StopMode, WorkflowReport,
+    WorkflowState,
 };
 
 use crate::Gate;
@@ -415,13 +416,13 @@ impl Cluster {
         let shard =
             ShardId { job, part: index, workflow: Default::default(), shard: Default::default() };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
-        let figures = WindowFigures {
-            figures: Figures { iterations: 3, ..Figures::default() },
+        let figures = WindowStats {
+            stats: Stats { iterations: 3, ..Stats::default() },
             vus: 1,
-            ..WindowFigures::default()
+            ..WindowStats::default()
         };
         let (window, span) = (seq - 1, 1);
-        let delta = Delta { attempt, seq: DeltaSeq(seq), window, span, figures };
+        let delta = Delta { attempt, seq: DeltaSeq(seq), window, span, stats: figures };
         let manager = if index.0 == 0 { EU } else { US };
         self.manager_sends(manager, Message::Delta(Box::new(delta)));
         attempt
@@ -465,17 +466,17 @@ fn report(part: PartId, seq: u64, state: WorkflowState) -> PartReport {
         started: Some(WallTime(1_000)),
         published: Default::default(),
         settled: Default::default(),
-        steered: Default::default(),
+        steering_version: Default::default(),
         pauses: Default::default(),
         job_time: None,
         wait: None,
-        inquire: Vec::new(),
-        share: Default::default(),
+        progress_requests: Vec::new(),
+        scheduling: Default::default(),
         lease: None,
         extended_by: Duration::ZERO,
         may_move: false,
         needs_offer: false,
-        stocks: Vec::new(),
+        work_pools: Vec::new(),
     }
 }
 
@@ -498,7 +499,7 @@ fn reg_01_every_gate_is_active_and_knows_both_datacenters() {
     let mut cluster = Cluster::new();
 
     for gate in [A, B, C] {
-        assert!(cluster.gates[&gate].takes_part(), "{gate}");
+        assert!(cluster.gates[&gate].has_session(), "{gate}");
         let id = cluster.ask(gate, Request::Datacenters);
         let Some(Reply::Datacenters(views)) = cluster.replies.get(&id) else { panic!() };
         assert_eq!(views.iter().filter(|view| view.is_fresh).count(), 2, "{gate}: {views:?}");
@@ -619,7 +620,7 @@ fn ldr_11_lse_03_a_gate_that_comes_back_finds_that_it_owns_nothing() {
     cluster.wait(2);
 
     assert_eq!(cluster.gates[&first].owned().count(), 0);
-    assert!(cluster.gates[&first].takes_part(), "it may own jobs to come");
+    assert!(cluster.gates[&first].has_session(), "it may own jobs to come");
     let owners = cluster.gates.values().filter(|gate| gate.owned().count() > 0).count();
     assert_eq!(owners, 1);
 }
@@ -636,7 +637,7 @@ fn ldr_08_an_owner_that_sees_a_higher_fence_redirects_its_watchers() {
     let id = cluster.ask(owner, Request::Watch { job, after: u64::MAX, charts: None });
 
     // A manager that it still reaches knows of the next owner.
-    let (subject, held) = (Subject::Job(job), Fence(1_000));
+    let (subject, held) = (FenceSubject::Job(job), Fence(1_000));
     let message = Message::StaleFence { subject, held };
     cluster.input(owner, Input::Message { from: EU, message });
 
@@ -811,7 +812,7 @@ fn prg_01_an_older_report_changes_nothing() {
     cluster.wait(1);
 
     match cluster.replies.get(&id) {
-        Some(Reply::News { view: Some(view), .. }) => {
+        Some(Reply::JobUpdate { view: Some(view), .. }) => {
             assert_eq!(view.workflows[0].1, "running");
         }
         other => panic!("no view: {other:?}"),
@@ -855,7 +856,7 @@ fn prg_03_reports_of_a_new_leader_supersede_those_of_the_old_one() {
         let id = cluster.ask(owner, Request::Watch { job, after: 0, charts: None });
         cluster.wait(1);
         match cluster.replies.remove(&id) {
-            Some(Reply::News { view: Some(view), .. }) => view.workflows[0].1.clone(),
+            Some(Reply::JobUpdate { view: Some(view), .. }) => view.workflows[0].1.clone(),
             other => panic!("no view: {other:?}"),
         }
     };
@@ -901,7 +902,7 @@ fn prg_03_updates_from_a_previous_owner_are_not_forwarded() {
     let news =
         crate::watching::JobUpdate { events: Vec::new(), view: None, charts: None, is_over: false };
     let answer = hyperscale_wire::encode_value(&Ok::<_, RequestError>(news)).unwrap();
-    let message = Message::GateToGate(GateToGate::Answer { number: 1, answer });
+    let message = Message::GateToGate(GateToGate::ClientResponse { number: 1, answer });
     cluster.input(other, Input::Message { from: owner, message });
 
     let reply = &cluster.replies[&asked];
@@ -975,7 +976,7 @@ fn orp_07_a_job_can_be_watched_through_any_gate() {
         let id = cluster.ask(gate, Request::Watch { job, after: 0, charts: None });
         cluster.wait(1);
         let reply = cluster.replies.get(&id);
-        let is_news = matches!(reply, Some(Reply::News { view: Some(_), is_over: false, .. }));
+        let is_news = matches!(reply, Some(Reply::JobUpdate { view: Some(_), is_over: false, .. }));
         assert!(is_news, "{gate}: {reply:?}");
     }
     let gate = [A, B, C].into_iter().find(|gate| *gate != cluster.owner(job)).unwrap();
@@ -1015,7 +1016,7 @@ fn a_lost_gate_is_removed_and_replaced_by_a_spare() {
     cluster.wait(5);
     cluster.start(D);
     cluster.wait(2);
-    assert_eq!(cluster.changes.pop(), Some(ElectorateChange::Learn(D)));
+    assert_eq!(cluster.changes.pop(), Some(ElectorateChange::AddLearner(D)));
     cluster.electorate(&[A, B, C], &[D]);
     cluster.wait(2);
     let spare = cluster.gates[&D].state().sessions.clone();
@@ -1029,7 +1030,7 @@ fn a_lost_gate_is_removed_and_replaced_by_a_spare() {
 
     assert_eq!(cluster.replies[&removed], Reply::Removed { node: C });
     cluster.wait(1);
-    assert_eq!(cluster.changes.pop(), Some(ElectorateChange::Vote([A, B, D].into())));
+    assert_eq!(cluster.changes.pop(), Some(ElectorateChange::SetVoters([A, B, D].into())));
     cluster.electorate(&[A, B, D], &[]);
     cluster.wait(2);
     assert!(cluster.gates[&A].state().sessions.contains_key(&D), "it takes part now");
@@ -1151,7 +1152,7 @@ fn an_unreachable_gate_is_reaped_only_if_there_is_a_spare() {
     cluster.wait(2);
     assert_eq!(removed(&cluster), [missed]);
     let rest: Vec<NodeId> = [A, B, C, D].into_iter().filter(|gate| *gate != missed).collect();
-    let vote = ElectorateChange::Vote(rest.iter().copied().collect());
+    let vote = ElectorateChange::SetVoters(rest.iter().copied().collect());
     assert_eq!(cluster.changes.pop(), Some(vote));
     cluster.electorate(&rest, &[]);
 

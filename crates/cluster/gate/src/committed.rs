@@ -75,7 +75,7 @@ impl Gate {
             }
             Entry::NodeRemoved { node, by, .. } => {
                 // The removal is not logged again when the ledger is replayed after a restart.
-                if self.takes_part() {
+                if self.has_session() {
                     self.event(Event::NodeRemoved { node: *node, by: by.clone() });
                 }
                 self.sync_owned_jobs(now);
@@ -197,7 +197,7 @@ impl Gate {
     /// Whether the ledger assigns a job to this gate. Always false while this gate is catching up.
     fn is_owner(&self, job: JobId) -> bool {
         let owner = self.state.jobs.get(&job).map(|job| job.gate);
-        self.takes_part() && owner == Some(self.config.node)
+        self.has_session() && owner == Some(self.config.node)
     }
 
     /// Replaces the state by a snapshot, and catches up on the effects of the skipped entries.

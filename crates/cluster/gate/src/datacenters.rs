@@ -284,7 +284,7 @@ impl DatacenterRegistry {
 
         let linked = record.managers.keys().filter(|manager| self.managers.contains(manager));
         let breakers_open =
-            linked.clone().filter(|manager| self.breakers.rests(now, manager)).count();
+            linked.clone().filter(|manager| self.breakers.is_blocked(now, manager)).count();
         // A detour reaches the leader even if all direct links are down or hang.
         let has_detour = detector.leader().is_some_and(|leader| self.detour(leader.node).is_some());
         let managers = linked.count() + usize::from(has_detour);
@@ -321,14 +321,14 @@ impl DatacenterRegistry {
     /// Whether a datacenter has sent a status recently and is reachable.
     fn is_fresh(&self, now: Time, datacenter: &DatacenterId, record: &DatacenterRecord) -> bool {
         let is_recent = now < record.last_status_at + self.stale_after;
-        self.standing(now, datacenter).answers()
+        self.standing(now, datacenter).is_responding()
             && is_recent
             && self.leader_of(datacenter).is_some()
     }
 
     pub(crate) fn reached(&self, now: Time) -> impl Iterator<Item = &DatacenterId> {
         let watched = self.federation.iter();
-        let reached = watched.filter(move |(_, detector)| detector.standing(now).answers());
+        let reached = watched.filter(move |(_, detector)| detector.standing(now).is_responding());
         reached.map(|(datacenter, _)| datacenter)
     }
 
@@ -397,7 +397,9 @@ impl Gate {
         let leader = self.datacenters.known_leader(datacenter);
         let has_detour =
             leader.is_some_and(|leader| self.datacenters.detour(leader.node).is_some());
-        is_lost_here && !has_detour && 1 + self.peers.lost_by(datacenter) >= self.peers.majority()
+        is_lost_here
+            && !has_detour
+            && 1 + self.peers.voters_that_lost(datacenter) >= self.peers.majority()
     }
 
     /// Records the time from an offer to its acceptance.

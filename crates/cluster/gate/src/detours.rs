@@ -50,13 +50,13 @@ impl Gate {
     /// Relays a manager's message to the gate that owns its job. Returns it if it is to be handled
     /// here.
     pub(crate) fn pass_up(&mut self, from: NodeId, message: Message) -> Option<Message> {
-        if message.may_pass(Role::Manager, Role::Gate)
+        if message.is_allowed(Role::Manager, Role::Gate)
             && let Some(state) = message.job().and_then(|job| self.state.jobs.get(&job))
             && state.ended.is_none()
             && state.gate != self.config.node
             && self.peers.is_linked(state.gate)
         {
-            self.send(state.gate, GateToGate::PassUp { from, message: Box::new(message) });
+            self.send(state.gate, GateToGate::ForwardToOwner { from, message: Box::new(message) });
             return None;
         }
         Some(message)
@@ -64,7 +64,8 @@ impl Gate {
 
     /// Relays another gate's command to a manager that it cannot reach.
     pub(crate) fn pass_down(&mut self, to: NodeId, message: Message) {
-        let is_for_manager = message.may_pass(Role::Gate, Role::Manager) && message.job().is_some();
+        let is_for_manager =
+            message.is_allowed(Role::Gate, Role::Manager) && message.job().is_some();
         if is_for_manager && self.datacenters.is_linked(to) {
             // Only over this gate's own link: a message is relayed at most once.
             self.outputs.push(Output::Send { to, message });
@@ -73,7 +74,7 @@ impl Gate {
 
     /// Handles a manager's message that another gate has relayed.
     pub(crate) fn on_passed_up(&mut self, now: Time, from: NodeId, message: Message) {
-        if !message.may_pass(Role::Manager, Role::Gate) {
+        if !message.is_allowed(Role::Manager, Role::Gate) {
             return;
         }
         match message {
@@ -86,10 +87,10 @@ impl Gate {
             | Message::GateToGate(_)
             | Message::BlobTransfer(_)
             | Message::DeltaAck { .. }
-            | Message::Witness(_)
+            | Message::ExitProbe(_)
             | Message::Drain { .. }
             | Message::Managers { .. }
-            | Message::Letter(_)
+            | Message::Coordinator(_)
             | Message::StaleFence { .. } => {}
         }
     }

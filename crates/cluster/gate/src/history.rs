@@ -127,7 +127,7 @@ impl Gate {
         let voters = &self.peers.electorate().voters;
         // Releases before 0.2.0 cannot be asked.
         let is_too_old = |gate| {
-            self.peers.told().any(|(peer, status)| peer == gate && status.progress.is_none())
+            self.peers.statuses().any(|(peer, status)| peer == gate && status.progress.is_none())
         };
         let is_asked = |gate: NodeId| {
             gate == self.config.node || gap.fetched.contains(&gate) || is_too_old(gate)
@@ -135,7 +135,7 @@ impl Gate {
 
         let counted = voters.iter().copied().filter(|gate| self.state.has_had_session(*gate));
         let needed = self.peers.majority().min(counted.clone().count());
-        self.takes_part()
+        self.has_session()
             && !voters.is_empty()
             && self.peers.linked_voters().all(is_asked)
             && counted.filter(|gate| is_asked(*gate)).count() >= needed
@@ -164,7 +164,7 @@ impl Gate {
     /// Queues a client until an up-to-date history is found.
     pub(crate) fn read_history(&mut self, now: Time, id: RequestId) {
         // The only voter has applied all that was committed.
-        let is_current = self.peers.is_only_voter() && self.takes_part();
+        let is_current = self.peers.is_only_voter() && self.has_session();
         let after = (!is_current).then(|| self.proposals.last());
         self.waiting.add(now, id, Awaited::History { after });
     }
@@ -206,7 +206,7 @@ impl Gate {
         }
 
         let is_whole = self.has_whole_history();
-        let must_redirect = self.repair.gap.is_some() || !self.takes_part();
+        let must_redirect = self.repair.gap.is_some() || !self.has_session();
         let can_serve =
             |gate: &NodeId| self.has_history(*gate) == Some(true) && self.peers.votes(*gate);
         let others = self.peers.linked().filter(can_serve);

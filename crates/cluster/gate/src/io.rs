@@ -9,8 +9,8 @@ use hyperscale_model::{
     BlobHash, ClientId, DatacenterHealth, DatacenterId, Decision, Electorate, ElectorateChange,
     EndStatus, Fence, JobId, NodeId, ProposalId, WallTime,
 };
-use hyperscale_results::{JobResult, Mark};
-use hyperscale_wire::{Message, ReplicaPosition, Subject};
+use hyperscale_results::{Annotation, JobResult};
+use hyperscale_wire::{FenceSubject, Message, ReplicaPosition};
 
 use crate::DatacenterChange as Change;
 use crate::reply::{Reply, RequestId};
@@ -29,8 +29,7 @@ pub enum Input {
     /// A link to another gate is up.
     GateConnected { gate: NodeId },
     /// The gates' ledger already existed when the node started.
-    // RENAME: LedgerExists
-    Founded,
+    LedgerExists,
     /// The node has started with a log that ends at this index.
     Resumed { last_index: u64 },
     /// Expiry time of the node's certificate.
@@ -96,8 +95,7 @@ pub enum Input {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum Output {
     /// Create the gates' ledger.
-    // RENAME: BootstrapLedger
-    Found { voters: Vec<NodeId> },
+    BootstrapLedger { voters: Vec<NodeId> },
     /// Change the voters or spares of the gates' ledger.
     ChangeElectorate(ElectorateChange),
     /// Stop permanently, because this gate was removed from the cluster.
@@ -139,7 +137,7 @@ pub enum Output {
     /// Store a job's results before carrying out the next output. They replace earlier ones.
     StoreResult { result: Arc<JobResult> },
     /// Store an annotation of a run. It may be stored already.
-    StoreMark { mark: Mark },
+    StoreMark { mark: Annotation },
     /// The requested snapshot.
     Snapshot {
         /// Index of the last applied entry.
@@ -228,7 +226,7 @@ pub enum Event {
     /// Another node has a higher fencing token for something that this gate considered its own.
     Deposed {
         /// Subject of the fencing token.
-        subject: Subject,
+        subject: FenceSubject,
         /// Fencing token of the other node.
         held: Fence,
     },

@@ -248,7 +248,7 @@ impl Gate {
             }
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
             Input::Health(health) => self.peers.set_health(health),
-            Input::Founded => self.peers.note_founded(),
+            Input::LedgerExists => self.peers.note_founded(),
             Input::Resumed { last_index } => self.peers.resume_at(last_index),
             Input::Certificate { ends } => self.peers.set_certificate_ends(ends),
             Input::HistoryFetched { is_done } => self.on_history_fetched(now, is_done),
@@ -282,7 +282,7 @@ impl Gate {
             Input::Blob { bytes } => {
                 // Before the restart, this gate may have promised to keep it for a pending entry.
                 let hash = self.blobs.insert(bytes);
-                self.peers.keep(now, hash);
+                self.peers.keep_blob(now, hash);
             }
             Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
             Input::Checkpoint { job, kept } => self.read_checkpoint(job, &kept),
@@ -323,8 +323,7 @@ impl Gate {
     /// Whether this incarnation has a session, which implies that it has applied all earlier
     /// entries.
     #[must_use]
-    // RENAME: has_session
-    pub fn takes_part(&self) -> bool {
+    pub fn has_session(&self) -> bool {
         self.state.sessions.get(&self.config.node) == Some(&self.config.incarnation)
     }
 
@@ -332,7 +331,7 @@ impl Gate {
     #[must_use]
     pub fn has_left(&self) -> bool {
         let is_alone = self.peers.is_only_voter();
-        self.is_leaving && (is_alone || (!self.takes_part() && self.owned_jobs.is_empty()))
+        self.is_leaving && (is_alone || (!self.has_session() && self.owned_jobs.is_empty()))
     }
 
     /// The jobs that this gate owns and has loaded, with their fencing tokens.
@@ -352,7 +351,7 @@ impl Gate {
         if let Some(relay) = self.datacenters.detour(to)
             && message.job().is_some()
         {
-            let message = GateToGate::PassDown { to, message: Box::new(message) }.into();
+            let message = GateToGate::ForwardToManager { to, message: Box::new(message) }.into();
             self.outputs.push(Output::Send { to: relay, message });
         } else {
             self.outputs.push(Output::Send { to, message });
@@ -407,12 +406,12 @@ impl Gate {
                 self.on_deposed(subject, held);
             }
             // The driver connects to these managers itself.
-            Message::Managers { .. } | Message::Letter(_) => {}
+            Message::Managers { .. } | Message::Coordinator(_) => {}
             // Not for this role; the link has already rejected them.
             Message::GateToManager(_)
             | Message::WorkerToManager(_)
             | Message::ManagerToWorker(_)
-            | Message::Witness(_)
+            | Message::ExitProbe(_)
             | Message::DeltaAck { .. } => {}
         }
     }
@@ -436,24 +435,30 @@ impl Gate {
         match message {
             GateToGate::Propose { proposal, entry } => self.on_propose(from, proposal, entry),
             GateToGate::ProposalRefused { proposal } => self.on_proposal_refused(now, proposal),
-            GateToGate::Copy { job, mark, changes } => {
+            GateToGate::ReplicaUpdate { job, mark, changes } => {
                 self.on_replica_changes(from, job, mark, &changes)
             }
-            GateToGate::WholeCopy { job, mark, hash } => {
+            GateToGate::ReplicaSnapshot { job, mark, hash } => {
                 self.on_full_replica(now, from, job, mark, hash);
             }
-            GateToGate::CopyAsked { job, fence } => self.on_position_request(from, job, fence),
-            GateToGate::CopyHeld { job, fence, mark } => {
+            GateToGate::ReplicaStatusRequest { job, fence } => {
+                self.on_position_request(from, job, fence)
+            }
+            GateToGate::ReplicaStatus { job, fence, mark } => {
                 self.on_replica_position(now, from, job, fence, mark);
             }
-            GateToGate::CopyWanted { job } => self.on_replica_request(now, from, job),
-            GateToGate::PassDown { to, message } => self.pass_down(to, *message),
-            GateToGate::PassUp { from, message } => self.on_passed_up(now, from, *message),
-            GateToGate::Ask { number, question } => {
+            GateToGate::ReplicaSnapshotRequest { job } => self.on_replica_request(now, from, job),
+            GateToGate::ForwardToManager { to, message } => self.pass_down(to, *message),
+            GateToGate::ForwardToOwner { from, message } => self.on_passed_up(now, from, *message),
+            GateToGate::ClientRequest { number, question } => {
                 self.on_forwarded_watch(now, from, number, &question)
             }
-            GateToGate::AskDropped { number } => self.on_forwarded_watch_dropped(from, number),
-            GateToGate::Answer { number, answer } => self.on_owner_response(from, number, &answer),
+            GateToGate::ClientRequestCancelled { number } => {
+                self.on_forwarded_watch_dropped(from, number)
+            }
+            GateToGate::ClientResponse { number, answer } => {
+                self.on_owner_response(from, number, &answer)
+            }
             // The driver keeps the history.
             GateToGate::History(_) => {}
         }

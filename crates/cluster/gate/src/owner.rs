@@ -157,7 +157,7 @@ impl PartProgress {
 
     /// Whether its datacenter has applied this version of the load changes.
     fn is_steered(&self, version: u64) -> bool {
-        self.report.as_ref().map_or(0, |report| report.steered) >= version
+        self.report.as_ref().map_or(0, |report| report.steering_version) >= version
     }
 
     /// Whether a workflow may still run there, as far as is known.
@@ -326,7 +326,7 @@ impl OwnedJob {
 fn are_queued<'a>(reports: impl Iterator<Item = &'a PartReport>) -> bool {
     let states = reports.flat_map(|report| {
         report.workflows.iter().map(|workflow| {
-            let waits = report.share.is_resuming && workflow.state == WorkflowState::Running;
+            let waits = report.scheduling.is_resuming && workflow.state == WorkflowState::Running;
             if waits { &WorkflowState::Ready } else { &workflow.state }
         })
     });

@@ -97,7 +97,7 @@ impl Gate {
     /// jobs that it accepts get a voter as their owner.
     pub(crate) fn may_propose(&self) -> bool {
         let is_going = self.is_leaving || self.state.is_removed(self.config.node);
-        self.takes_part() || (self.is_current() && !is_going)
+        self.has_session() || (self.is_current() && !is_going)
     }
 
     /// Proposes an entry, unless one with the same subject is pending. Does nothing while the

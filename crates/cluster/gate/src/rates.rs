@@ -75,11 +75,11 @@ impl RateTracker {
         }
 
         let Some(last) = recent.windows.back_mut() else { return };
-        let reported = &delta.figures;
-        last.iterations += reported.figures.iterations;
+        let reported = &delta.stats;
+        last.iterations += reported.stats.iterations;
         last.in_flight += reported.in_flight;
         last.oldest = last.oldest.max(reported.oldest);
-        last.requests.extend(reported.figures.steps_and_parts().map(|(index, part, step)| {
+        last.requests.extend(reported.stats.steps_and_parts().map(|(index, part, step)| {
             // Nodes before 0.2.0 count a request only at its end.
             let started =
                 if reported.load.is_some() { step.started } else { step.outcomes.total() };
@@ -120,7 +120,7 @@ impl RateTracker {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_metrics::{LoadCounts, Recorder, WindowFigures};
+    use hyperscale_metrics::{LoadCounts, Recorder, WindowStats};
     use hyperscale_model::{AttemptNumber, DeltaSeq, JobId, PartIndex, ShardId};
 
     use super::*;
@@ -135,14 +135,14 @@ mod tests {
     fn delta(part: u16, window: u64) -> Delta {
         let mut recorder = Recorder::new(1, 0);
         (0..25).for_each(|_| recorder.start(StepIndex(0), None));
-        let figures = WindowFigures {
-            figures: recorder.take(),
+        let figures = WindowStats {
+            stats: recorder.take(),
             load: Some(LoadCounts::default()),
             in_flight: 25,
             oldest: SECOND * u32::from(part + 1),
-            ..WindowFigures::default()
+            ..WindowStats::default()
         };
-        Delta { attempt: attempt(part), seq: DeltaSeq(window), window, span: 1, figures }
+        Delta { attempt: attempt(part), seq: DeltaSeq(window), window, span: 1, stats: figures }
     }
 
     #[test]

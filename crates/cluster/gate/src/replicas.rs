@@ -25,7 +25,7 @@ use bytes::Bytes;
 use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, JobId, NodeId, Pressure, Time};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
 use hyperscale_wire::{
-    EncodeError, GateToGate, Message, ReplicaPosition, Subject, decode_value, encode_value,
+    EncodeError, FenceSubject, GateToGate, Message, ReplicaPosition, decode_value, encode_value,
 };
 use serde::Serialize;
 
@@ -111,7 +111,7 @@ impl Replication {
 
     /// Backpressure from the acknowledgments that wait for a majority.
     fn pressure(&mut self, now: Time) -> Pressure {
-        self.gauge.read(now, self.acknowledgments.len() as u64, BATCHES_KEPT as u64)
+        self.gauge.update(now, self.acknowledgments.len() as u64, BATCHES_KEPT as u64)
     }
 
     pub(crate) fn connect(&mut self, gate: NodeId) {
@@ -293,7 +293,10 @@ impl Gate {
                 ReplicaUpdate::Changes(changes) => {
                     messages.extend(changes.into_iter().map(|(position, changes)| {
                         let mark = ReplicaPosition { fence, position };
-                        (gate, Message::GateToGate(GateToGate::Copy { job, mark, changes }))
+                        (
+                            gate,
+                            Message::GateToGate(GateToGate::ReplicaUpdate { job, mark, changes }),
+                        )
                     }));
                 }
             }
@@ -344,8 +347,8 @@ impl Gate {
         match bytes {
             Ok(bytes) => {
                 let hash = self.blobs.insert(Bytes::from(bytes));
-                self.peers.keep(now, hash);
-                Some(Message::GateToGate(GateToGate::WholeCopy { job, mark, hash }))
+                self.peers.keep_blob(now, hash);
+                Some(Message::GateToGate(GateToGate::ReplicaSnapshot { job, mark, hash }))
             }
             Err(error) => {
                 self.log_malformed("checkpoint", &error);
@@ -472,7 +475,7 @@ impl Gate {
 
     fn send_position(&mut self, to: NodeId, job: JobId, fence: Fence) {
         let mark = self.replicas.position_of(job);
-        self.send(to, GateToGate::CopyHeld { job, fence, mark });
+        self.send(to, GateToGate::ReplicaStatus { job, fence, mark });
     }
 
     pub(crate) fn on_position_request(&mut self, from: NodeId, job: JobId, fence: Fence) {
@@ -587,7 +590,7 @@ impl Gate {
 
     pub(crate) fn refuse_stale(&mut self, from: NodeId, job: JobId, fence: Fence, held: Fence) {
         self.event(Event::StaleFence { from, fence, held });
-        self.send(from, Message::StaleFence { subject: Subject::Job(job), held });
+        self.send(from, Message::StaleFence { subject: FenceSubject::Job(job), held });
     }
 }
 

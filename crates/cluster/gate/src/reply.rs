@@ -32,8 +32,7 @@ pub enum Reply {
         otherwise: RequestError,
     },
     /// New events of a job, and its current view.
-    // RENAME: JobUpdate
-    News {
+    JobUpdate {
         /// New events in order.
         events: Vec<EventRecord>,
         /// Current view, if this gate owns the job.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hyperscale_api::Resize;
 use hyperscale_model::{Fence, JobId, NodeId};
 use hyperscale_plan::Secrets;
-use hyperscale_results::Remark;
+use hyperscale_results::AnnotationContent;
 use hyperscale_wire::StopMode;
 
 use crate::chart_update::ChartCursor;
@@ -60,7 +60,7 @@ pub enum Request {
     /// Get the windows of an owned job that the gate's outputs may send now.
     Export { job: JobId, fence: Fence, after: ChartCursor },
     /// Annotate a run, which may have ended long ago.
-    Mark { job: JobId, what: Remark },
+    Mark { job: JobId, what: AnnotationContent },
     /// List datacenters.
     Datacenters,
     /// List nodes.

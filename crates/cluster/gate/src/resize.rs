@@ -156,7 +156,7 @@ impl Gate {
         let mut members: BTreeMap<NodeId, &str> = match datacenter {
             None => {
                 let others =
-                    self.peers.told().map(|(node, status)| (node, status.software.as_str()));
+                    self.peers.statuses().map(|(node, status)| (node, status.software.as_str()));
                 others.chain([(self.config.node, hyperscale_wire::SOFTWARE)]).collect()
             }
             Some(datacenter) => {

@@ -16,7 +16,7 @@ impl Gate {
             || self.has_forgotten_jobs
             || !self.pending.is_empty()
             || !self.waiting.is_empty()
-            || (self.proposals.leader().is_some() && !self.takes_part())
+            || (self.proposals.leader().is_some() && !self.has_session())
             || self.has_unlinked_session()
     }
 
@@ -48,7 +48,7 @@ impl Gate {
         // Finding unused blobs visits all jobs, so forgotten jobs share one pass per timed review.
         let has_forgotten_jobs =
             self.next_review <= now && std::mem::take(&mut self.has_forgotten_jobs);
-        if has_forgotten_jobs || self.peers.has_expired(now) {
+        if has_forgotten_jobs || self.peers.has_expired_blobs(now) {
             self.drop_blobs(now);
         }
         self.blobs.tick(now);

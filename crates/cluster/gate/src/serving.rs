@@ -155,8 +155,8 @@ impl Gate {
 
     /// The reason why this gate cannot commit entries at the moment, if any.
     pub(crate) fn why_not_ready(&self) -> Option<String> {
-        let voters = self.peers.voters();
-        let reached = self.peers.reached();
+        let voters = self.peers.voter_count();
+        let reached = self.peers.reachable_voter_count();
         let majority = self.peers.majority();
 
         if voters == 0 {
@@ -219,7 +219,7 @@ impl Gate {
         }
         for waiting in self.waiting.take(|waiting| waiting.id == id) {
             if let Awaited::OwnerResponse { owner, number, .. } = waiting.awaited {
-                self.send(owner, GateToGate::AskDropped { number });
+                self.send(owner, GateToGate::ClientRequestCancelled { number });
             }
         }
     }

@@ -133,7 +133,7 @@ impl Gate {
         let leader = self.proposals.leader().and_then(|leader| self.peers.progress_of(leader));
         let is_as_far =
             leader.is_some_and(|leader| (1..=self.state.applied).contains(&leader.applied));
-        self.takes_part() || (is_as_far && !self.peers.votes(self.config.node))
+        self.has_session() || (is_as_far && !self.peers.votes(self.config.node))
     }
 
     /// Restarts a gate's silence timer, after a message or a change of its link.
@@ -159,7 +159,7 @@ impl Gate {
         let gate = self.config.node;
         let incarnation = self.config.incarnation;
         if self.is_leaving {
-            if self.takes_part() && !self.peers.is_only_voter() {
+            if self.has_session() && !self.peers.is_only_voter() {
                 let entry = Entry::SessionEnded { gate, incarnation, has_left: true };
                 self.propose(now, ProposalSubject::Session(gate), &entry);
             }
@@ -167,7 +167,7 @@ impl Gate {
         }
 
         // A spare owns nothing. A removed gate may still lead, until it has lost its vote.
-        if !self.takes_part() && self.peers.votes(gate) && !self.state.is_removed(gate) {
+        if !self.has_session() && self.peers.votes(gate) && !self.state.is_removed(gate) {
             self.propose(
                 now,
                 ProposalSubject::Session(gate),
@@ -216,8 +216,8 @@ impl Gate {
     /// Bootstraps the ledger when that is possible, and sends this gate's status to the other gates
     /// when a heartbeat is due.
     pub(crate) fn send_heartbeats(&mut self, now: Time) {
-        if let Some(voters) = self.peers.found() {
-            self.outputs.push(Output::Found { voters });
+        if let Some(voters) = self.peers.try_bootstrap() {
+            self.outputs.push(Output::BootstrapLedger { voters });
         }
         if self.peers.is_alone() || now < self.sessions.next_beat {
             return;
@@ -225,8 +225,8 @@ impl Gate {
         self.sessions.next_beat = now + self.config.beat;
 
         let is_settled = self.is_ready_for_voter_change();
-        self.peers.set_holdings(is_settled, self.history_whole_until());
-        if !self.takes_part() {
+        self.peers.set_replication_progress(is_settled, self.history_whole_until());
+        if !self.has_session() {
             self.drop_replicas(); // Voters do this when their session opens.
         }
 

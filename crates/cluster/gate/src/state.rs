@@ -24,9 +24,9 @@ use hyperscale_model::{
     AttemptId, BlobHash, ClientId, DatacenterId, DeltaSeq, EndStatus, Fence, Incarnation, JobId,
     NodeId, PartIndex, Verdict, WallTime, WantedVoters, WorkflowIndex,
 };
-use hyperscale_plan::{Slice, Steering, StockShare};
-use hyperscale_results::Mark;
-use hyperscale_wire::{Gap, Inherited, RowsUsed, StopMode, StopReason};
+use hyperscale_plan::{Slice, Steering, WorkPoolShare};
+use hyperscale_results::Annotation;
+use hyperscale_wire::{Gap, InheritedProgress, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
 pub use self::steer::Steer;
@@ -89,7 +89,7 @@ pub enum Entry {
         part: PartIndex,
         end: PartEnd,
         to: DatacenterId,
-        workflows: Vec<Inherited>,
+        workflows: Vec<InheritedProgress>,
     },
     /// A datacenter started to send load.
     JobStarted {
@@ -151,7 +151,7 @@ pub enum Entry {
         at: WallTime,
     },
     /// A client annotated a run, which may have ended long ago.
-    Marked(Mark),
+    Marked(Annotation),
     /// The retention time of the job ended.
     JobForgotten { job: JobId },
     /// Has no effect. A gate proposes this when it receives a message about an unknown job: after
@@ -214,11 +214,10 @@ pub struct Target {
     pub rows: Slice,
     /// Its first share of each work pool; empty if counted work has fixed shares.
     #[serde(rename = "stocks", default, skip_serializing_if = "Vec::is_empty")]
-    // RENAME: work_pools
-    pub stocks: Vec<StockShare>,
+    pub work_pools: Vec<WorkPoolShare>,
     /// The part whose load it continues, with the progress of each workflow there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub continues: Option<(PartIndex, Vec<Inherited>)>,
+    pub continues: Option<(PartIndex, Vec<InheritedProgress>)>,
 }
 
 /// The reason that a datacenter was given up.
@@ -316,7 +315,7 @@ pub struct State {
     pub removed: Vec<(NodeId, Option<DatacenterId>)>,
     /// Annotations of runs, most recent last.
     #[serde(default)]
-    pub marks: Vec<Mark>,
+    pub marks: Vec<Annotation>,
     /// The voters that the gates and each datacenter shall have, once they were changed.
     #[serde(default)]
     wanted: Vec<(Option<DatacenterId>, WantedVoters)>,
@@ -445,7 +444,7 @@ impl Job {
 
     /// The part that continues the load of a part that was given up, with the progress it inherits.
     #[must_use]
-    pub fn successor(&self, part: PartIndex) -> Option<(PartIndex, &[Inherited])> {
+    pub fn successor(&self, part: PartIndex) -> Option<(PartIndex, &[InheritedProgress])> {
         (0..).map(PartIndex).zip(&self.parts).find_map(|(index, (target, _))| {
             let (predecessor, workflows) = target.continues.as_ref()?;
             (*predecessor == part).then_some((index, workflows.as_slice()))

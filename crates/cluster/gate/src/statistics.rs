@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Figures, Histogram, LoadCause, LoadCounts,
-    PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, Timeline,
-    Watermark, WindowFigures,
+    Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, LoadCause, LoadCounts,
+    PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, Stats,
+    Timeline, Watermark, WindowStats,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
@@ -83,9 +83,9 @@ impl NewestWindow {
     /// Adds a delta that lasts until `end`. A large window comes as several deltas, of which only
     /// the first has the requests in flight.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn add(&mut self, window: &WindowFigures, end: Duration, length: Duration) {
+    fn add(&mut self, window: &WindowStats, end: Duration, length: Duration) {
         let steps =
-            window.figures.steps.iter().map(|(_, step)| step.started.max(step.outcomes.total()));
+            window.stats.steps.iter().map(|(_, step)| step.started.max(step.outcomes.total()));
         let rate = steps.sum::<u64>() as f64 / length.as_secs_f64().max(1e-3);
         if end == self.until && !window.is_last {
             self.rate += rate;
@@ -99,19 +99,19 @@ impl AttemptProgress {
     /// Adds a delta that lasts until `end` to the account of load.
     fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
-        self.reported.add(&delta.figures, delta.seq == DeltaSeq::NONE.next(), micros);
-        let stats = &delta.figures.figures;
+        self.reported.add(&delta.stats, delta.seq == DeltaSeq::NONE.next(), micros);
+        let stats = &delta.stats.stats;
         if stats.iterations + stats.iterations_cut > 0 {
             self.active_until = self.active_until.max(end);
         }
-        self.has_ended |= delta.figures.is_last;
+        self.has_ended |= delta.stats.is_last;
 
         // A large window comes as several deltas, of which only the first has these requests.
-        if end != self.newest.until || delta.figures.is_last {
-            self.pending.clone_from(&delta.figures.pending);
+        if end != self.newest.until || delta.stats.is_last {
+            self.pending.clone_from(&delta.stats.pending);
         }
-        self.newest.add(&delta.figures, end, length);
-        if let Some(counts) = &delta.figures.load {
+        self.newest.add(&delta.stats, end, length);
+        if let Some(counts) = &delta.stats.load {
             self.record_stall(counts, end, length);
         }
     }
@@ -146,7 +146,7 @@ impl AttemptProgress {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Statistics {
     sources: BTreeMap<AttemptId, AttemptProgress>,
-    totals: BTreeMap<PartIndex, Figures<Histogram>>,
+    totals: BTreeMap<PartIndex, Stats<Histogram>>,
     series: Timeline,
     /// The same for each datacenter, if thresholds need that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -200,7 +200,7 @@ impl Statistics {
     /// workflow has reported there, they enter its account; with several, they cannot be
     /// attributed.
     pub(crate) fn account_for_totals(&mut self) {
-        for (part, &Figures { iterations_cut, dropped, dropped_late, .. }) in &self.totals {
+        for (part, &Stats { iterations_cut, dropped, dropped_late, .. }) in &self.totals {
             let mut attempts = self.sources.iter_mut().filter(|(id, source)| {
                 id.shard.part == *part && source.watermark.contiguous() > DeltaSeq::NONE
             });
@@ -213,10 +213,9 @@ impl Statistics {
                     id.shard.workflow == first.shard.workflow && has_no_account(other)
                 })
             {
-                let figures =
-                    Figures { iterations_cut, dropped, dropped_late, ..Figures::default() };
+                let figures = Stats { iterations_cut, dropped, dropped_late, ..Stats::default() };
                 source.reported.add(
-                    &WindowFigures { figures, ..WindowFigures::default() },
+                    &WindowStats { stats: figures, ..WindowStats::default() },
                     false,
                     0,
                 );
@@ -246,21 +245,21 @@ impl Statistics {
         self.is_dirty = true;
 
         // A piece of a screenshot comes in a delta of its own, without metrics.
-        if let [piece] = &delta.figures.screenshots[..] {
+        if let [piece] = &delta.stats.screenshots[..] {
             self.screenshots.add(delta.attempt, piece);
             return true;
         }
 
-        source.iterations += delta.figures.figures.iterations;
+        source.iterations += delta.stats.stats.iterations;
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
         source.account_for(delta, end, self.series.window().saturating_mul(delta.span));
         if end >= source.until {
             source.until = end;
-            source.vus = delta.figures.vus;
+            source.vus = delta.stats.vus;
         }
 
-        self.totals.entry(delta.attempt.shard.part).or_default().merge(&delta.figures.figures);
+        self.totals.entry(delta.attempt.shard.part).or_default().merge(&delta.stats.stats);
         self.add_shortfalls(delta, end);
         self.add_to_timelines(delta);
         self.add_diagnostics(delta);
@@ -272,7 +271,7 @@ impl Statistics {
         if let Some(by_part) = &mut self.series_by_part {
             let series = by_part.entry(delta.attempt.shard.part).or_insert_with(|| {
                 let mut series = Timeline::new(self.series.window());
-                series.keep(&self.series.periods());
+                series.track_periods(&self.series.periods());
                 series
             });
             series.add_by_due(delta);
@@ -283,15 +282,15 @@ impl Statistics {
     /// Keeps what helps to explain a result: the generator's load, examples, slow requests, and the
     /// target's own metrics.
     fn add_diagnostics(&mut self, delta: &Delta) {
-        self.busiest_core = self.busiest_core.max(delta.figures.busiest_core);
-        for exchange in &delta.figures.exchanges {
+        self.busiest_core = self.busiest_core.max(delta.stats.busiest_core);
+        for exchange in &delta.stats.exchanges {
             self.keep_exchange(exchange);
         }
-        if !delta.figures.slowest.is_empty() {
-            self.slowest.extend_from_slice(&delta.figures.slowest);
+        if !delta.stats.slowest.is_empty() {
+            self.slowest.extend_from_slice(&delta.stats.slowest);
             SlowRequest::trim_to_limits(&mut self.slowest, SlowRequest::PER_JOB_MAX);
         }
-        for reading in &delta.figures.readings {
+        for reading in &delta.stats.readings {
             self.scraped.add(reading);
         }
     }
@@ -299,14 +298,15 @@ impl Statistics {
     /// Records the period of the missing load that a delta reports. The delta's window ends at
     /// `to`.
     fn add_shortfalls(&mut self, delta: &Delta, to: Duration) {
-        let Some(counts) = &delta.figures.load else { return };
+        let Some(counts) = &delta.stats.load else { return };
         let begin = to.saturating_sub(self.series.window().saturating_mul(delta.span));
         let from = counts.missing_since.map_or(begin, |since| since.min(begin));
 
         let key = (delta.attempt.shard.part, delta.attempt.shard.workflow);
-        for (amounts, periods) in
-            [(&counts.missing, &mut self.shortfalls), (&counts.stood_still, &mut self.standstills)]
-        {
+        for (amounts, periods) in [
+            (&counts.missing, &mut self.shortfalls),
+            (&counts.paused_vu_time, &mut self.standstills),
+        ] {
             for &(cause, amount) in amounts {
                 periods.entry(key).or_default().add(Shortfall { from, to, cause, amount });
             }
@@ -356,11 +356,11 @@ impl Statistics {
             self.series_by_part = Some(BTreeMap::new());
         }
         let by_part = self.series_by_part.iter_mut().flat_map(BTreeMap::values_mut);
-        by_part.chain([&mut self.series]).for_each(|series| series.keep(periods));
+        by_part.chain([&mut self.series]).for_each(|series| series.track_periods(periods));
 
         // A threshold on VUs reads the last window of its period from the charts.
         let ends: Vec<Period> = periods.iter().map(|(_, to)| self.window_before(*to)).collect();
-        self.charts.keep(&ends);
+        self.charts.track_periods(&ends);
         true
     }
 
@@ -377,8 +377,9 @@ impl Statistics {
         }
 
         let is_replaceable =
-            |known: &Exchange| known.is_like(&exchange) && known.screenshot.is_empty();
-        if self.exchanges.iter().filter(|known| known.is_like(&exchange)).count() >= EXCHANGES_KEPT
+            |known: &Exchange| known.is_same_failure(&exchange) && known.screenshot.is_empty();
+        if self.exchanges.iter().filter(|known| known.is_same_failure(&exchange)).count()
+            >= EXCHANGES_KEPT
             && let Some(last) = self.exchanges.iter().rposition(is_replaceable)
         {
             self.exchanges[last] = exchange;
@@ -484,7 +485,7 @@ impl Statistics {
                     cause: LoadCause::NoLeader,
                     worker: NodeId(0),
                     worker_name: String::new(),
-                    stretch: None,
+                    range: None,
                 };
                 Some(gap.with_amount(plan.workflow(id.shard.workflow)?.load.kind(), missing))
             })
@@ -498,17 +499,17 @@ impl Statistics {
 
     /// Whether an attempt has reported nothing after the end of a gap.
     pub(crate) fn precedes(&self, attempt: AttemptId, gap: &Gap) -> bool {
-        gap.stretch.is_some()
+        gap.range.is_some()
             || self.sources.get(&attempt).is_none_or(|source| source.until <= gap.to)
     }
 
-    pub(crate) fn of_part(&self, part: PartIndex) -> Option<&Figures<Histogram>> {
+    pub(crate) fn of_part(&self, part: PartIndex) -> Option<&Stats<Histogram>> {
         self.totals.get(&part)
     }
 
     /// Totals over all datacenters.
-    pub(crate) fn merged(&self) -> Figures<Histogram> {
-        let mut merged = Figures::default();
+    pub(crate) fn merged(&self) -> Stats<Histogram> {
+        let mut merged = Stats::default();
         for totals in self.totals.values() {
             merged.merge(&totals.to_sparse());
         }
@@ -569,7 +570,7 @@ impl Statistics {
 
     pub(crate) fn live_steps(
         plan: &Plan,
-        merged: &Figures<Histogram>,
+        merged: &Stats<Histogram>,
         current: &CurrentRates,
     ) -> Vec<LiveStep> {
         merged
@@ -593,7 +594,7 @@ impl Statistics {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_metrics::{Account, Evidence, LoadMeasure};
+    use hyperscale_metrics::{Account, AccountInputs, LoadMeasure};
     use hyperscale_model::{AttemptNumber, JobId, ShardId};
     use hyperscale_wire::{decode_value, encode_value};
 
@@ -612,9 +613,9 @@ mod tests {
             seq: DeltaSeq(seq),
             window: seq - 1,
             span: 1,
-            figures: WindowFigures {
-                figures: Figures { iterations: 2, ..Figures::default() },
-                ..WindowFigures::default()
+            stats: WindowStats {
+                stats: Stats { iterations: 2, ..Stats::default() },
+                ..WindowStats::default()
             },
         }
     }
@@ -688,7 +689,7 @@ mod tests {
         let mut checkpoint = Checkpoint::empty(Duration::from_secs(1));
         let statistics = checkpoint.statistics.to_mut();
         let (mut drained, mut next) = (delta(1), delta(1));
-        let figures = &mut drained.figures.figures;
+        let figures = &mut drained.stats.stats;
         (figures.iterations_cut, figures.dropped, figures.dropped_late) = (3, 5, 1);
         (next.attempt.number, next.attempt.shard.workflow) = (AttemptNumber(2), second);
         assert!(statistics.add(&drained) && statistics.add(&next));
@@ -697,12 +698,12 @@ mod tests {
             checkpoint = decode_value(&encode_value(&checkpoint).unwrap()).unwrap();
         }
         let all: Vec<_> = checkpoint.statistics.reported(PartIndex(0), WorkflowIndex(0)).collect();
-        let evidence = Evidence {
-            counting: LoadMeasure::Iterations,
+        let evidence = AccountInputs {
+            measure: LoadMeasure::Iterations,
             planned: 12,
             attempts: all.iter().map(|(id, it)| ((0, id.number.0), it)).collect(),
             interruptions: Vec::new(),
-            rest: LoadCause::Unexplained,
+            remainder_cause: LoadCause::Unexplained,
         };
         Account::of(&evidence).0
     }

@@ -7,7 +7,7 @@
 
 use hyperscale_api::{RequestError, RequestErrorKind};
 use hyperscale_model::{JobId, Time, WorkflowIndex};
-use hyperscale_plan::{Amount, Plan};
+use hyperscale_plan::{Plan, ScaleLevel};
 
 use crate::Gate;
 use crate::reply::{Reply, RequestId};
@@ -40,7 +40,7 @@ impl Gate {
         &self,
         job: JobId,
         scale: &[(String, String)],
-    ) -> Result<Vec<(WorkflowIndex, Amount)>, RequestError> {
+    ) -> Result<Vec<(WorkflowIndex, ScaleLevel)>, RequestError> {
         let state = self.steerable_job(job)?;
         if let Some(message) = self.why_not_ready() {
             return Err(RequestError { kind: RequestErrorKind::NotReady, message });
@@ -133,7 +133,7 @@ fn parse_amount(
     plan: &Plan,
     name: &str,
     text: &str,
-) -> Result<(WorkflowIndex, Amount), RequestError> {
+) -> Result<(WorkflowIndex, ScaleLevel), RequestError> {
     let known = plan.workflows.iter().zip(0..).find(|(workflow, _)| workflow.name == name);
     let Some((workflow, index)) = known else {
         let names: Vec<&str> =
@@ -142,7 +142,7 @@ fn parse_amount(
         return Err(RequestError { kind: RequestErrorKind::NotFound, message });
     };
 
-    match Amount::parse(text, &workflow.load, workflow.ceiling) {
+    match ScaleLevel::parse(text, &workflow.load, workflow.ceiling) {
         Ok(amount) => Ok((WorkflowIndex(index), amount)),
         Err(error) => {
             let message = format!("cannot scale workflow `{name}`: {error}");

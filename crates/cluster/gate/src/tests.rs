@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyperscale_api::RequestErrorKind;
-use hyperscale_metrics::{Delta, Recorder, Sample, WindowFigures};
+use hyperscale_metrics::{Delta, Recorder, Sample, WindowStats};
 use hyperscale_model::{
     AttemptId, AttemptNumber, ClientId, DatacenterId, DeltaSeq, EndStatus, FailureCause, Outcome,
     PartId, PartIndex, Role, ShardId, Verdict,
 };
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Plan, Secrets, StepIndex, Threshold};
-use hyperscale_results::{EventRecord, Remark};
+use hyperscale_results::{AnnotationContent, EventRecord};
 pub(crate) use hyperscale_testkit::{plan, workflow};
 use hyperscale_wire::{
     DatacenterStatus, Gap, GateToManager, ManagerToGate, Message, NodeState, NodeStatus,
@@ -210,7 +210,7 @@ impl Rig {
     fn news(&mut self, job: JobId, after: u64) -> Vec<EventRecord> {
         self.now += Duration::from_secs(1);
         let reply = self.ask(Request::Watch { job, after, charts: None });
-        let Some(Reply::News { events, .. }) = reply else { panic!("no news: {reply:?}") };
+        let Some(Reply::JobUpdate { events, .. }) = reply else { panic!("no news: {reply:?}") };
         events
     }
 
@@ -246,19 +246,19 @@ impl Rig {
             cores: 2,
             late_requests: 0,
             started: Some(WallTime(1_000)),
-            inquire: Vec::new(),
+            progress_requests: Vec::new(),
             published: Default::default(),
             settled: Default::default(),
-            steered: 0,
+            steering_version: 0,
             pauses: self.pauses.clone(),
             job_time: None,
             wait: None,
-            share: Default::default(),
+            scheduling: Default::default(),
             lease: None,
             extended_by: Duration::ZERO,
             may_move: false,
             needs_offer: false,
-            stocks: Vec::new(),
+            work_pools: Vec::new(),
         };
         self.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report.clone()))));
         report
@@ -294,9 +294,15 @@ impl Rig {
         };
         recorder.request(StepIndex(0), &sample);
         recorder.iteration(false);
-        let figures = WindowFigures { figures: recorder.take(), vus: 1, ..Default::default() };
+        let figures = WindowStats { stats: recorder.take(), vus: 1, ..Default::default() };
         let seq = DeltaSeq(seq);
-        self.message(Message::Delta(Box::new(Delta { attempt, seq, window, span: 1, figures })));
+        self.message(Message::Delta(Box::new(Delta {
+            attempt,
+            seq,
+            window,
+            span: 1,
+            stats: figures,
+        })));
         attempt
     }
 
@@ -327,7 +333,7 @@ fn a_job_that_awaits_its_takeover_is_not_reported_as_ended() {
     let is_not_ready =
         |reply: &Reply| matches!(reply, Reply::Error(e) if e.kind == RequestErrorKind::NotReady);
     assert!(before.as_ref().is_some_and(is_not_ready), "{before:?}");
-    assert!(matches!(news, Some(Reply::News { is_over: false, .. })), "{news:?}");
+    assert!(matches!(news, Some(Reply::JobUpdate { is_over: false, .. })), "{news:?}");
 }
 
 #[test]
@@ -350,7 +356,7 @@ fn a_gate_that_is_catching_up_does_not_take_its_history_for_complete() {
 fn a_note_that_a_snapshot_brings_again_is_shown_once() {
     let mut rig = Rig::new();
     let job = rig.submit(&plan(vec![workflow("a")])).job;
-    let what = Remark::Note { at_ms: 500, text: "deployed".to_owned() };
+    let what = AnnotationContent::Note { at_ms: 500, text: "deployed".to_owned() };
 
     assert_eq!(rig.ask(Request::Mark { job, what }), Some(Reply::Marked));
     let snapshot = encode_value(rig.gate.state()).unwrap();
@@ -370,7 +376,7 @@ fn a_lost_worker_is_called_by_its_name() {
     let (job, number) = (part.job, part.part);
     let gap = |worker| Gap {
         worker_name: String::new(),
-        stretch: None,
+        range: None,
         shard: ShardId {
             job,
             part: number,
@@ -406,7 +412,7 @@ fn a_move_that_costs_each_vu_a_millisecond_is_not_a_gap() {
         let attempt = rig.delta(part, 1);
         report.gaps = vec![Gap {
             worker_name: String::new(),
-            stretch: None,
+            range: None,
             shard: attempt.shard,
             from: Duration::from_secs(1),
             to: Duration::from_secs(2),
@@ -467,7 +473,7 @@ fn thresholds_that_cost_more_than_a_gate_has_time_for_are_judged_in_turns() {
 
 #[test]
 fn a_test_that_has_sent_no_request_never_passes() {
-    for (is_sent, verdict) in [(true, Verdict::Passed), (false, Verdict::Broken)] {
+    for (is_sent, verdict) in [(true, Verdict::Passed), (false, Verdict::Failed)] {
         let mut rig = Rig::new();
         let mut plan = plan(vec![workflow("a")]);
         let (dropped, count) = (BuiltIn::Dropped, Aggregate::Count);
@@ -544,7 +550,7 @@ fn a_test_of_which_no_request_was_answered_never_passes() {
     rig.end(part, 2, attempts);
 
     let ended = rig.gate.state().jobs[&part.job].ended.as_ref();
-    assert_eq!(ended.map(|end| end.verdict), Some(Verdict::Broken));
+    assert_eq!(ended.map(|end| end.verdict), Some(Verdict::Failed));
 }
 
 #[test]
@@ -889,7 +895,7 @@ fn prg_01_a_start_that_is_due_only_for_lack_of_a_pause_is_not_shown() {
     rig.report(part, 1, 2, WorkflowState::Ready);
 
     let news = rig.ask(Request::Watch { job: part.job, after: 0, charts: None });
-    let Some(Reply::News { view: Some(view), .. }) = news else { panic!("no view: {news:?}") };
+    let Some(Reply::JobUpdate { view: Some(view), .. }) = news else { panic!("no view: {news:?}") };
     assert_eq!(view.workflows[0].1, "waiting");
 }
 
@@ -906,7 +912,7 @@ fn dat_02_a_change_is_resent_until_the_datacenter_reports_it() {
     let again = rig.steered();
     let version = rig.gate.state().jobs[&part.job].steering_version();
     let seq = hyperscale_model::ProgressSeq(2);
-    let report = PartReport { seq, steered: version, ..report };
+    let report = PartReport { seq, steering_version: version, ..report };
     rig.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report))));
     rig.steered();
     rig.wait(Duration::from_secs(3));
@@ -1018,7 +1024,7 @@ fn sta_05_checkpoints_are_incremental_and_survive_a_restart() {
     rig.restart();
     rig.lead();
     rig.connect(1);
-    let Some(Reply::News { view, .. }) =
+    let Some(Reply::JobUpdate { view, .. }) =
         rig.ask(Request::Watch { job: part.job, after: 0, charts: None })
     else {
         panic!("no news")
@@ -1094,7 +1100,9 @@ fn chs_06_an_ended_job_keeps_its_results_and_not_its_metrics() {
     let attempt = rig.delta(part, 1);
     rig.end(part, 2, vec![(attempt, DeltaSeq(1))]);
     let view = |reply| match reply {
-        Some(Reply::News { view, events, is_over: true, .. }) => (view.is_some(), events.len()),
+        Some(Reply::JobUpdate { view, events, is_over: true, .. }) => {
+            (view.is_some(), events.len())
+        }
         other => panic!("the job is over: {other:?}"),
     };
 
@@ -1200,7 +1208,7 @@ fn a_pause_does_not_bring_an_abort_closer_and_a_recovery_does_not_take_it_back()
 
     assert_eq!(is_stopping, [false, true]);
     let summary = &rig.gate.results[&part.job].summary;
-    assert_eq!((summary.verdict, summary.thresholds[0].value), (Verdict::Broken, Some(1.0)));
+    assert_eq!((summary.verdict, summary.thresholds[0].value), (Verdict::Failed, Some(1.0)));
 }
 
 #[test]
@@ -1252,7 +1260,7 @@ fn partial_and_gaps_after(cause: hyperscale_wire::LoadCause) -> (bool, usize) {
         cause,
         worker: NodeId(7),
         worker_name: String::new(),
-        stretch: Some(stretch),
+        range: Some(stretch),
     });
     let result =
         hyperscale_wire::PartResult { report, status, attempts: vec![(attempt, DeltaSeq(1))] };

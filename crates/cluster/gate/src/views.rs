@@ -24,7 +24,7 @@ impl Gate {
             load: NodeLoad::of(self.peers.health().signals(true)),
         };
 
-        let gates = self.peers.told().map(|(node, status)| NodeView {
+        let gates = self.peers.statuses().map(|(node, status)| NodeView {
             node,
             role: Role::Gate,
             datacenter: None,

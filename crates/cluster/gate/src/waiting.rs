@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
 use hyperscale_model::{ClientId, JobId, NodeId, ProposalId, Time, WallTime, WorkflowIndex};
-use hyperscale_results::Mark;
+use hyperscale_results::Annotation;
 use hyperscale_wire::StopMode;
 
 use crate::config::GateConfig;
@@ -35,7 +35,7 @@ pub(crate) enum Awaited {
     /// The commit of a load change. `base` is the version on which it was last proposed.
     Steer { job: JobId, steer: Steer, base: Option<u64> },
     /// The commit of an annotation.
-    Annotation(Mark),
+    Annotation(Annotation),
     /// The commit of a node's removal.
     Removal { node: NodeId, entry: Entry },
     /// The commit of the wanted voters.

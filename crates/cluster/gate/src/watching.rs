@@ -76,7 +76,8 @@ impl Gate {
             let result = self.results.get(&job);
             let events = result.iter().flat_map(|result| &result.events);
             let events = events.filter(|event| event.id > after).cloned().collect();
-            return self.reply(id, Reply::News { events, view: None, charts: None, is_over: true });
+            return self
+                .reply(id, Reply::JobUpdate { events, view: None, charts: None, is_over: true });
         }
 
         let owner = state.gate;
@@ -87,7 +88,7 @@ impl Gate {
         match encode_value(&question) {
             Ok(question) => {
                 let number = self.waiting.ask(now, id, job, owner);
-                self.send(owner, GateToGate::Ask { number, question });
+                self.send(owner, GateToGate::ClientRequest { number, question });
             }
             Err(error) => self.log_malformed("question", &error),
         }
@@ -158,7 +159,7 @@ impl Gate {
                 id,
                 match answer {
                     Ok(JobUpdate { events, view, charts, is_over }) => {
-                        Reply::News { events, view, charts, is_over }
+                        Reply::JobUpdate { events, view, charts, is_over }
                     }
                     Err(error) => Reply::Error(error),
                 },
@@ -169,7 +170,7 @@ impl Gate {
                 // Drops what exceeds a frame, but never the events or the end.
                 let bytes = whole.map_or_else(|| encode_value(&answer.map(JobUpdate::smaller)), Ok);
                 match bytes {
-                    Ok(answer) => self.send(gate, GateToGate::Answer { number, answer }),
+                    Ok(answer) => self.send(gate, GateToGate::ClientResponse { number, answer }),
                     Err(error) => self.log_malformed("answer", &error),
                 }
             }

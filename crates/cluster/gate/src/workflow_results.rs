@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, PartId, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Plan, Split};
-use hyperscale_wire::{PartReport, StopMode, StopReason, WorkflowState, end_publishing};
+use hyperscale_wire::{PartReport, StopMode, StopReason, WorkflowState, enforce_publish_limit};
 
 use crate::Gate;
 use crate::state::PartEnd;
@@ -125,7 +125,7 @@ fn combine_ends(
         })
         .collect();
 
-    let (status, published) = end_publishing(status, &Context::default(), published);
+    let (status, published) = enforce_publish_limit(status, &Context::default(), published);
     Some(WorkflowResult { workflow, status, published })
 }
 

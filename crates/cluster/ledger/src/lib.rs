@@ -62,7 +62,7 @@ pub use crate::io::{Freshness, Input, Output, Status};
 use crate::members::{electorate, successor, voters};
 use crate::raft::{Log, Network, Node, StateMachine};
 use crate::records::decode;
-pub use crate::records::{LEDGER_FORMAT, migrated};
+pub use crate::records::{LEDGER_FORMAT, migration_writes};
 use crate::runtime::{Executor, spawn};
 pub use crate::store::{DiskStore, MemoryStore, Recovered, Store, StoreError, Write};
 use crate::tasks::{elect_if_silent, propose, receive, send_heartbeats};
@@ -227,14 +227,14 @@ impl Ledger {
         // These calls fail on a follower; the caller sees that the electorate does not change.
         let raft = self.raft.clone();
         match change {
-            ElectorateChange::Learn(learner) => spawn(async move {
+            ElectorateChange::AddLearner(learner) => spawn(async move {
                 drop(raft.add_learner(learner.0, EmptyNode {}, false).await);
             }),
-            ElectorateChange::Forget(learner) => spawn(async move {
+            ElectorateChange::RemoveLearner(learner) => spawn(async move {
                 let change = ChangeMembers::RemoveNodes(BTreeSet::from([learner.0]));
                 drop(raft.change_membership(change, false).await);
             }),
-            ElectorateChange::Vote(voters) => spawn(async move {
+            ElectorateChange::SetVoters(voters) => spawn(async move {
                 let voters: BTreeSet<u64> = voters.into_iter().map(|voter| voter.0).collect();
                 drop(raft.change_membership(voters, false).await);
             }),
@@ -292,8 +292,7 @@ impl Ledger {
 
     /// The freshness of this node's state. Entries in flight do not count as being behind.
     #[must_use]
-    // RENAME: freshness
-    pub fn standing(&self, now: Time) -> Freshness {
+    pub fn freshness(&self, now: Time) -> Freshness {
         let is_recent = |at: Time| now < at + self.config.election * 2;
         if now < self.confirmed_until || self.caught_up_at.is_some_and(is_recent) {
             Freshness::Current

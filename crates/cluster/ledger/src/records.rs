@@ -137,8 +137,7 @@ pub(crate) struct Snapshot {
 /// # Errors
 ///
 /// If a record is damaged.
-// RENAME: migration_writes
-pub fn migrated(log: &Recovered) -> io::Result<Vec<Write>> {
+pub fn migration_writes(log: &Recovered) -> io::Result<Vec<Write>> {
     fn reencode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> io::Result<Vec<u8>> {
         encode(&decode::<T>(bytes)?)
     }

@@ -138,7 +138,7 @@ impl Manager {
 
         let has_all_plans = needed.iter().all(|&plan| self.plan(plan).is_some());
         needed.extend(self.plans.values().flat_map(|plan| plan.blobs()));
-        needed.extend(self.peers.kept(now));
+        needed.extend(self.peers.kept_blobs(now));
 
         // A pending offer, or a plan that has not arrived yet, may need any blob.
         if !self.offers.is_empty() || !has_all_plans {

@@ -30,14 +30,12 @@ pub struct ManagerConfig {
     /// Time without a report after which a worker gets no new load.
     pub stale_after: Duration,
     /// Time until an unacknowledged message is sent again.
-    // RENAME: resend_interval
-    pub resend: Duration,
+    pub resend_interval: Duration,
     /// Time without a link after which a worker is forgotten. A worker without a disk has a new ID
     /// after each start.
     pub forget_after: Duration,
     /// Interval of the reports to gates about parts and the datacenter.
-    // RENAME: report_interval
-    pub report: Duration,
+    pub report_interval: Duration,
     /// Lead time of a start command, so that all attempts start together.
     pub start_margin: Duration,
     /// Time for which an attempt may be missing from its worker's reports before it is lost.
@@ -75,9 +73,9 @@ impl ManagerConfig {
             leader_lease: Duration::from_secs(2),
             lease_margin: Duration::from_millis(510),
             stale_after: Duration::from_secs(5),
-            resend: Duration::from_secs(1),
+            resend_interval: Duration::from_secs(1),
             forget_after: Duration::from_secs(900),
-            report: Duration::from_secs(1),
+            report_interval: Duration::from_secs(1),
             start_margin: Duration::from_millis(200),
             absent_after: Duration::from_secs(5),
             job_silence: Duration::from_secs(10),

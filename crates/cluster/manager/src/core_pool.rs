@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, ClientId, NodeId, PartId, ShardIndex, WorkflowIndex};
-use hyperscale_plan::{Capabilities, Need, Slice};
+use hyperscale_plan::{Capabilities, CoreEstimate, Slice};
 use hyperscale_wire::Lack;
 
 use crate::placement::{Allocation, Candidate, take_cores, total_cores};
@@ -270,7 +270,7 @@ impl CorePool {
         };
 
         let has_allocation = self.allocations_of(claimant.part).next().is_some();
-        let placement = if has_allocation || Need::of(workflow, slice).is_known {
+        let placement = if has_allocation || CoreEstimate::of(workflow, slice).is_known {
             on_shared_core().or_else(on_free_core)?
         } else {
             on_free_core().or_else(on_shared_core)?

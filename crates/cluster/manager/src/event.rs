@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use hyperscale_model::{
-    AttemptId, Class, Electorate, EndStatus, Fence, Incarnation, NodeId, PartId, WallTime,
+    AttemptId, Electorate, EndStatus, Fence, Incarnation, NodeId, PartId, PriorityClass, WallTime,
     WorkflowIndex,
 };
-use hyperscale_resilience::{Crossing, ManagersAlert};
+use hyperscale_resilience::{LevelChange, ManagersAlert};
 use hyperscale_wire::{LoadCause, RefuseAttempt, RefusePart};
 
 /// Event that is logged and counted.
@@ -20,7 +20,7 @@ pub enum Event {
     /// The voters or spares of the datacenter's ledger changed.
     Electorate(Electorate),
     /// The health of the datacenter's managers crossed an alert level.
-    ManagersAlert(Crossing<ManagersAlert>),
+    ManagersAlert(LevelChange<ManagersAlert>),
     /// A part was accepted.
     PartAccepted { part: PartId },
     /// A part was refused.
@@ -57,7 +57,7 @@ pub enum Event {
     /// Slow work that shows progress got more time.
     DeadlineExtended { part: PartId, by: Duration },
     /// Work of a class was refused or thinned out, because this manager is overloaded.
-    Shed { class: Class },
+    Shed { class: PriorityClass },
     /// A part ended.
     PartEnded {
         part: PartId,
@@ -76,8 +76,7 @@ pub enum Event {
     /// A node has proved that a worker's process has ended.
     WorkerEnded { worker: NodeId, witness: NodeId },
     /// Other nodes follow a silent leader of another ledger, whose place this ledger takes.
-    // RENAME: LostLedgerReplaced
-    LedgerSucceeds { leader: NodeId, fence: Fence },
+    LostLedgerReplaced { leader: NodeId, fence: Fence },
     /// A message with a stale fencing token was rejected.
     StaleFence {
         from: NodeId,

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptNumber, NodeId, PartId, ShardId};
-use hyperscale_plan::{Amount, Load, LoadKind, Pauses, Plan};
+use hyperscale_plan::{Load, LoadKind, Pauses, Plan, ScaleLevel};
 use hyperscale_wire::{Gap, GapRange, LoadCause};
 
 use crate::state::{Attempt, CloseReason, Part, Shard, State, shard_id};
@@ -76,7 +76,7 @@ struct ShardTimeline<'a> {
     load: &'a Load,
     pauses: &'a Pauses,
     /// Set if the user has scaled the workflow.
-    scaled_to: Option<Amount>,
+    scaled_to: Option<ScaleLevel>,
     /// Load time from which the workflow continues the load of a lost datacenter.
     inherited_at: Option<Duration>,
     /// Job time at which the workflow started.
@@ -256,7 +256,7 @@ impl ShardTimeline<'_> {
             cause: interruption.cause,
             worker: interruption.attempt.worker,
             worker_name: interruption.attempt.worker_name.clone(),
-            stretch: Some(GapRange {
+            range: Some(GapRange {
                 attempt: interruption.after,
                 begins_at,
                 until: interruption.missing.until,

@@ -7,7 +7,7 @@ use hyperscale_model::{
     BlobHash, Decision, Electorate, ElectorateChange, Incarnation, NodeId, OwnHealth, ProposalId,
     Time, Unreadable, Version,
 };
-use hyperscale_wire::{Message, Process};
+use hyperscale_wire::{Message, ProcessIdentity};
 
 use crate::Event;
 
@@ -18,12 +18,7 @@ pub enum Input {
     /// Gossip reports that a node has died or left. This can be wrong.
     MemberGone { node: NodeId },
     /// Gossip reports a worker's health, as of the given version of the worker's report.
-    MemberHealth {
-        node: NodeId,
-        // RENAME: as_of
-        said: (Incarnation, Version),
-        health: OwnHealth,
-    },
+    MemberHealth { node: NodeId, as_of: (Incarnation, Version), health: OwnHealth },
     /// A link to a gate is up.
     GateConnected { gate: NodeId },
     /// A link to a worker is up.
@@ -31,8 +26,7 @@ pub enum Input {
     /// A link to another manager of the datacenter is up.
     ManagerConnected { manager: NodeId },
     /// The datacenter's ledger exists.
-    // RENAME: LedgerCreated
-    Founded,
+    LedgerExists,
     /// The node has started with a log that ends at this index.
     Resumed { last_index: u64 },
     /// The link to a node is down.
@@ -84,8 +78,7 @@ pub enum Input {
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum Output {
     /// Create the datacenter's ledger.
-    // RENAME: CreateLedger
-    Found { voters: Vec<NodeId> },
+    BootstrapLedger { voters: Vec<NodeId> },
     /// Change the voters or spares of the datacenter's ledger.
     ChangeElectorate(ElectorateChange),
     /// Stop permanently, because this manager was removed from the cluster.
@@ -101,8 +94,7 @@ pub enum Output {
     Send { to: NodeId, message: Message },
     /// Send a `ProcessEnded` message to `asked_by` if this process has certainly ended. If that is
     /// this manager, also ask Kubernetes, and pass the message as input.
-    // RENAME: CheckProcessExit
-    Examine { process: Process, asked_by: NodeId },
+    ConfirmExit { process: ProcessIdentity, asked_by: NodeId },
     /// Propose an entry to the datacenter's ledger.
     Propose { proposal: ProposalId, entry: Vec<u8> },
     /// Store a blob before carrying out the next output.

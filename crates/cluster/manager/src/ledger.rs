@@ -203,7 +203,7 @@ impl Manager {
             && self.peers.revision() >= Revision::RECOVERY
         {
             self.start_barrier(leading.confirmed_until, epoch_after(fence));
-            self.emit(Event::LedgerSucceeds { leader, fence });
+            self.emit(Event::LostLedgerReplaced { leader, fence });
         }
     }
 

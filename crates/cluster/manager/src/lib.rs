@@ -179,7 +179,7 @@ impl Manager {
         }
 
         // Any input may have made one of these tasks due. Each checks that for itself.
-        if self.peers.has_expired(now) {
+        if self.peers.has_expired_blobs(now) {
             self.drop_blobs(now);
         }
         self.blobs.tick(now);
@@ -205,12 +205,12 @@ impl Manager {
             Input::Message { from, message } => self.on_message(now, from, message),
 
             Input::MemberGone { node } => self.on_member_gone(now, node),
-            Input::MemberHealth { node, said: (incarnation, version), health } => {
+            Input::MemberHealth { node, as_of: (incarnation, version), health } => {
                 self.on_worker_health(node, incarnation, version, health);
             }
             Input::Health(health) => self.peers.set_health(health),
 
-            Input::Founded => self.peers.note_founded(),
+            Input::LedgerExists => self.peers.note_founded(),
             Input::Resumed { last_index } => self.peers.resume_at(last_index),
             Input::Committed { index, entry, proposal } => {
                 self.on_committed(now, index, &entry, proposal);
@@ -226,11 +226,11 @@ impl Manager {
                 // Keep the blob for now: the log replay may delete unused blobs before it reaches
                 // the entry that needs this one.
                 let hash = self.blobs.insert(bytes);
-                self.peers.keep(now, hash);
+                self.peers.keep_blob(now, hash);
             }
             Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
             Input::BlobShared { from, hash, bytes } => {
-                if let Some(bytes) = self.blobs.on_whole(hash, bytes) {
+                if let Some(bytes) = self.blobs.on_verified_blob(hash, bytes) {
                     self.on_blob(now, from, hash, bytes);
                 }
             }

@@ -2,7 +2,8 @@
 
 use hyperscale_model::{AttemptId, Fence, JobId, NodeId, PartId, Time};
 use hyperscale_wire::{
-    BetweenPeers, GateToManager, ManagerToGate, Message, RefuseAttempt, Subject, WorkerToManager,
+    BetweenPeers, FenceSubject, GateToManager, ManagerToGate, Message, RefuseAttempt,
+    WorkerToManager,
 };
 
 use crate::state::Entry;
@@ -24,7 +25,7 @@ impl Manager {
             Message::WorkerToManager(message) => self.on_worker_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
-            Message::Witness(message) => self.on_exit_message(from, message),
+            Message::ExitProbe(message) => self.on_exit_message(from, message),
             Message::Delta(delta) => self.on_delta(now, delta),
             Message::DeltaAck { attempt, through, iterations, until, pressure } => {
                 if let Some(worker) = self.on_delta_ack(attempt, through, iterations, until) {
@@ -43,7 +44,7 @@ impl Manager {
             | Message::ManagerToWorker(_)
             | Message::GateToGate(_)
             | Message::Managers { .. }
-            | Message::Letter(_) => {}
+            | Message::Coordinator(_) => {}
         }
     }
 
@@ -127,7 +128,7 @@ impl Manager {
         held: Fence,
     ) {
         self.emit(Event::StaleFence { from, fence, held });
-        self.send(from, Message::StaleFence { subject: Subject::Job(job), held });
+        self.send(from, Message::StaleFence { subject: FenceSubject::Job(job), held });
     }
 
     fn on_worker_message(&mut self, now: Time, from: NodeId, message: WorkerToManager) {

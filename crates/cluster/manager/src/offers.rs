@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_model::{BlobHash, Class, Fence, NodeId, PartId, Time, WallTime};
+use hyperscale_model::{BlobHash, Fence, NodeId, PartId, PriorityClass, Time, WallTime};
 use hyperscale_plan::Plan;
 use hyperscale_replication::blobs::TransferError;
 use hyperscale_wire::{BetweenPeers, ManagerToGate, PartOffer, RefusePart};
@@ -37,7 +37,7 @@ impl Manager {
         if self.leading_at(now).is_none() {
             let why = match self.other_leader() {
                 Some(leader) => RefusePart::NotLeader { leader: Some(leader) },
-                None => RefusePart::NotReady { retry_after: self.config.resend },
+                None => RefusePart::NotReady { retry_after: self.config.resend_interval },
             };
             self.send(from, ManagerToGate::PartRefused { part, fence, why });
             return;
@@ -71,7 +71,7 @@ impl Manager {
         }
 
         let is_new = !self.state.parts.contains_key(&part) && !self.offers.contains_key(&part);
-        if is_new && self.sheds(Class::Dispatch) {
+        if is_new && self.sheds(PriorityClass::Dispatch) {
             let why = RefusePart::NotReady { retry_after: OFFER_AGAIN_AFTER };
             return self.send(from, ManagerToGate::PartRefused { part, fence, why });
         }
@@ -158,7 +158,7 @@ impl Manager {
 
         // The blobs must not be dropped while the entry is pending.
         for &hash in hashes {
-            self.peers.keep(now, hash);
+            self.peers.keep_blob(now, hash);
         }
 
         let copies_needed = self.peers.others_needed();
@@ -171,7 +171,7 @@ impl Manager {
         }
 
         let Some(pending) = self.offers.get_mut(&part) else { return false };
-        if pending.asked_at.is_none_or(|asked_at| now >= asked_at + self.config.resend) {
+        if pending.asked_at.is_none_or(|asked_at| now >= asked_at + self.config.resend_interval) {
             pending.asked_at = Some(now);
             let voters: Vec<NodeId> = self.peers.linked_voters().collect();
             for &hash in hashes {

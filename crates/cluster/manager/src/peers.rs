@@ -32,15 +32,15 @@ impl Manager {
         if let Some(wanted) = wanted {
             self.peers.set_wanted(now, wanted);
         }
-        if self.peers.is_out(self.config.node) {
+        if self.peers.is_removal_complete(self.config.node) {
             self.outputs.push(Output::Removed);
         }
     }
 
     /// Creates the datacenter's ledger if this manager is the designated founder.
     pub(crate) fn create_ledger_if_founder(&mut self) {
-        if let Some(voters) = self.peers.found() {
-            self.outputs.push(Output::Found { voters });
+        if let Some(voters) = self.peers.try_bootstrap() {
+            self.outputs.push(Output::BootstrapLedger { voters });
         }
     }
 
@@ -54,7 +54,7 @@ impl Manager {
         if self.peers.is_alone() || now < self.next_heartbeat {
             return;
         }
-        self.next_heartbeat = now + self.config.report;
+        self.next_heartbeat = now + self.config.report_interval;
 
         self.send_status_to_peers();
         self.fetch_missing_blobs(now);
@@ -73,7 +73,7 @@ impl Manager {
 
     fn send_status_to_peers(&mut self) {
         let holds_all = self.holds_all_blobs();
-        self.peers.set_holdings(holds_all, 0);
+        self.peers.set_replication_progress(holds_all, 0);
 
         let peers: Vec<NodeId> = self.peers.linked().collect();
         for peer in peers {
@@ -83,7 +83,7 @@ impl Manager {
     }
 
     fn alert_on_manager_health(&mut self, now: Time) {
-        let trouble = self.manager_health().trouble();
+        let trouble = self.manager_health().worst_alert();
         if let Leadership::Leading(leading) = &mut self.leadership
             && let Some(crossing) = leading.alarm.observe(now, trouble)
         {

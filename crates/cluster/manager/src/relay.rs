@@ -123,8 +123,8 @@ impl Relay {
 
             self.through = delta.seq;
             self.until = self.until.max(end_time);
-            self.iterations += delta.figures.figures.iterations;
-            self.reached = match (self.reached, &delta.figures.load) {
+            self.iterations += delta.stats.stats.iterations;
+            self.reached = match (self.reached, &delta.stats.load) {
                 (Some(reached), Some(load)) => Some(reached.max(load.begins_at) + load.due),
                 (None, _) | (_, None) => None,
             };
@@ -171,7 +171,7 @@ impl Relay {
 
     /// The backpressure level for the number of deltas that wait for a gate.
     pub(crate) fn pressure(&mut self, now: Time) -> Pressure {
-        self.gauge.read(now, self.waiting.len() as u64, WAITING_FULL)
+        self.gauge.update(now, self.waiting.len() as u64, WAITING_FULL)
     }
 
     pub(crate) const fn last_pressure(&self) -> Pressure {

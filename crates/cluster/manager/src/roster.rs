@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Incarnation, NodeId, OwnHealth, Time, Version};
-use hyperscale_wire::{AttemptPhase, Message, Process, WorkerReport};
+use hyperscale_wire::{AttemptPhase, Message, ProcessIdentity, WorkerReport};
 
 use crate::placement::Candidate;
 use crate::state::{Attempt, Entry, State, cores_held_by};
@@ -54,7 +54,7 @@ impl WorkerView {
         }
     }
 
-    pub(crate) fn process(&self) -> Option<&Process> {
+    pub(crate) fn process(&self) -> Option<&ProcessIdentity> {
         self.report.as_ref()?.process.as_ref()
     }
 }
@@ -141,7 +141,7 @@ impl Manager {
     /// Gossip declared a node dead. A worker then gets no new load until its next report.
     pub(crate) fn on_member_gone(&mut self, now: Time, node: NodeId) {
         // Gossip can be wrong, so a recent report from the worker overrules it.
-        let recent = self.config.report * 2;
+        let recent = self.config.report_interval * 2;
         if let Some(view) = self.workers.get_mut(&node)
             && now >= view.last_heard + recent
         {
@@ -268,7 +268,7 @@ impl Manager {
             return None;
         }
         if let Leadership::Leading(leading) = &self.leadership
-            && leading.breakers.rests(now, &worker)
+            && leading.breakers.is_blocked(now, &worker)
         {
             return None; // Refused offers have opened the worker's circuit breaker.
         }

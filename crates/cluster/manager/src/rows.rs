@@ -102,7 +102,7 @@ impl Manager {
         }
 
         // After a handover, the following rows belong to the next attempt.
-        let needs_more = reported.rows_wanted > lease_end && attempt.relieved_at.is_none();
+        let needs_more = reported.rows_wanted > lease_end && attempt.handed_over_at.is_none();
         if has_missed_lease {
             self.send_row_lease(id, attempt.worker, lease_end);
         }
@@ -187,7 +187,7 @@ pub(crate) fn rows_used(leading: &Leading, id: PartId, part: &Part, plan: &Plan)
 
         // Each draw takes one row from every source of the workflow that can run out.
         let unique_rows = UniqueRows::of(plan, index);
-        for (source, _) in unique_rows.ending(&Slice::whole()) {
+        for (source, _) in unique_rows.finite_sources(&Slice::whole()) {
             by_source.entry(source).or_default().add(counts);
         }
     }
@@ -254,12 +254,12 @@ mod tests {
         );
         Attempt {
             worker_name: String::new(),
-            relieved_at: None,
+            handed_over_at: None,
             held: None,
             worker: NodeId(1),
             incarnation: Incarnation(1),
             cores: 1,
-            seat: AttemptId { shard, number: hyperscale_model::AttemptNumber(1) },
+            allocation: AttemptId { shard, number: hyperscale_model::AttemptNumber(1) },
             rows,
             started: started.then_some(Duration::ZERO),
             closed: Some(Closed {

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, Class, OverloadState, Pressure, Time};
+use hyperscale_model::{AttemptId, OverloadState, Pressure, PriorityClass, Time};
 use hyperscale_resilience::is_shed;
 
 use crate::{Event, Leadership, Manager};
@@ -22,7 +22,7 @@ const REPORT_INTERVAL_FACTOR: u32 = 3;
 
 impl Manager {
     /// Whether work of a class is shed now. Counts it if so.
-    pub(crate) fn sheds(&mut self, class: Class) -> bool {
+    pub(crate) fn sheds(&mut self, class: PriorityClass) -> bool {
         let sheds = is_shed(self.peers.health().overload, class);
         if sheds {
             self.emit(Event::Shed { class });
@@ -32,7 +32,8 @@ impl Manager {
 
     /// The time until the next periodic report.
     pub(crate) fn report_interval(&mut self) -> Duration {
-        self.config.report * if self.sheds(Class::Progress) { REPORT_INTERVAL_FACTOR } else { 1 }
+        self.config.report_interval
+            * if self.sheds(PriorityClass::Progress) { REPORT_INTERVAL_FACTOR } else { 1 }
     }
 
     /// The attempts that are under backpressure, each with its level: that of its buffer of
@@ -55,7 +56,7 @@ impl Manager {
         }
 
         if !throttled.is_empty() {
-            self.emit(Event::Shed { class: Class::Bulk });
+            self.emit(Event::Shed { class: PriorityClass::Bulk });
         }
         throttled
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{Load, LoadKind, Need, Plan, Slice, Workflow};
+use hyperscale_plan::{CoreEstimate, Load, LoadKind, Plan, Slice, Workflow};
 use hyperscale_wire::Saturation;
 
 /// Estimates and portions of shared cores count in thousandths of a core.
@@ -50,7 +50,7 @@ pub(crate) fn useful_cores(load: &Load, slice: &Slice) -> u32 {
 
 /// Sizes a slice of a workflow in a datacenter that has `free` free cores.
 pub(crate) fn cores_at_start(workflow: &Workflow, slice: &Slice, free: u32) -> InitialCores {
-    let estimate = Need::of(workflow, slice);
+    let estimate = CoreEstimate::of(workflow, slice);
     let least = estimate.least.div_ceil(WHOLE_CORE);
     let most = estimate.most.div_ceil(WHOLE_CORE);
 
@@ -70,7 +70,7 @@ pub(crate) fn cores_at_start(workflow: &Workflow, slice: &Slice, free: u32) -> I
 
 /// Thousandths of a shared core that a workflow of a small job counts for.
 pub(crate) fn portion(workflow: &Workflow, slice: &Slice) -> u32 {
-    Need::of(workflow, slice).least.max(PORTION_MIN)
+    CoreEstimate::of(workflow, slice).least.max(PORTION_MIN)
 }
 
 /// Whether a part may share a core with other jobs. One that requests cores or workers never does.
@@ -78,7 +78,7 @@ pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
     let estimate = plan
         .workflows
         .iter()
-        .map(|workflow| Need::of(workflow, slice).least)
+        .map(|workflow| CoreEstimate::of(workflow, slice).least)
         .fold(0, u32::saturating_add);
     let has_explicit_size = plan.run.cores.is_some()
         || plan.run.workers.is_some()

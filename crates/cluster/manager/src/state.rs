@@ -93,8 +93,7 @@ pub struct Origin {
     pub at: Duration,
     /// Number of attempts of the shards that it descends from.
     #[serde(rename = "forerunners")]
-    // RENAME: earlier_attempts
-    pub forerunners: u32,
+    pub ancestor_attempts: u32,
 }
 
 /// End of an attempt, and which of its metrics count.
@@ -194,8 +193,7 @@ pub struct Part {
     pub pauses: Pauses,
     /// Version of the pauses and the scale. Workers apply the highest one that they receive.
     #[serde(rename = "turn")]
-    // RENAME: load_version
-    pub turn: u64,
+    pub load_version: u64,
     /// Workflows in the order of the plan.
     pub workflows: Vec<Workflow>,
     /// Values published for dependent workflows.
@@ -212,8 +210,7 @@ pub struct Part {
     pub extended_by: Duration,
     /// The pools of shared iterations and unique rows; empty if each shard has a fixed share.
     #[serde(default, rename = "stocks")]
-    // RENAME: work_pools
-    pub stocks: Vec<WorkPool>,
+    pub work_pools: Vec<WorkPool>,
     /// Maximum time for which a prepared workflow waits for the other datacenters.
     #[serde(default)]
     pub start_wait: Duration,
@@ -274,8 +271,7 @@ pub struct Attempt {
     pub cores: u32,
     /// Identifies its cores by the attempt that first got them: itself, unless it shares them.
     #[serde(rename = "seat")]
-    // RENAME: allocation
-    pub seat: AttemptId,
+    pub allocation: AttemptId,
     /// Thousandths of its core that it needs, if other jobs may share that core.
     #[serde(default)]
     pub portion: Option<u32>,
@@ -288,8 +284,7 @@ pub struct Attempt {
     pub started: Option<Duration>,
     /// Load time at which the next attempt takes over, if both were open at once.
     #[serde(default, rename = "relieved_at")]
-    // RENAME: handed_over_at
-    pub relieved_at: Option<Duration>,
+    pub handed_over_at: Option<Duration>,
     /// Set once it is closed.
     pub closed: Option<Closed>,
 }
@@ -347,16 +342,17 @@ impl Part {
 
         // The load has waited if the test clock has not advanced for a whole window.
         let clock = self.clock(plan);
-        let has_waited =
-            at.checked_sub(self.window).is_some_and(|earlier| clock.at(earlier) == clock.at(at));
-        if has_waited { clock.next_in_step(at, self.window) } else { at }
+        let has_waited = at
+            .checked_sub(self.window)
+            .is_some_and(|earlier| clock.test_time(earlier) == clock.test_time(at));
+        if has_waited { clock.next_aligned_time(at, self.window) } else { at }
     }
 
     /// The pauses and scale of a workflow's load, as sent to workers.
     #[must_use]
     pub fn load_steering(&self, workflow: WorkflowIndex) -> LoadSteering {
         LoadSteering {
-            version: self.turn,
+            version: self.load_version,
             pauses: self.pauses.clone(),
             amount: self.steering.amounts.get(&workflow).copied(),
         }
@@ -442,7 +438,9 @@ impl Shard {
 
     pub(crate) fn load_sent_by(attempts: &[Attempt]) -> Duration {
         let sent = |attempt: &Attempt| {
-            attempt.relieved_at.or_else(|| attempt.closed.as_ref().map(|closed| closed.load_sent))
+            attempt
+                .handed_over_at
+                .or_else(|| attempt.closed.as_ref().map(|closed| closed.load_sent))
         };
         attempts.iter().filter_map(sent).max().unwrap_or_default()
     }
@@ -578,9 +576,9 @@ impl Attempt {
             worker_name: placement.worker_name.clone(),
             incarnation: placement.incarnation,
             cores: placement.cores,
-            seat: allocation,
+            allocation,
             portion: placement.portion,
-            relieved_at: None,
+            handed_over_at: None,
             rows: (rows_from, rows_from.saturating_add(placement.rows)),
             held: None,
             started: None,
@@ -621,7 +619,7 @@ pub(crate) const fn first_attempt(shard: ShardId) -> AttemptId {
 /// The number of cores that these attempts hold. Shared cores count once.
 pub(crate) fn cores_held_by<'a>(attempts: impl Iterator<Item = &'a Attempt>) -> u32 {
     let by_allocation: BTreeMap<AttemptId, u32> =
-        attempts.map(|attempt| (attempt.seat, attempt.cores)).collect();
+        attempts.map(|attempt| (attempt.allocation, attempt.cores)).collect();
     by_allocation.values().sum()
 }
 

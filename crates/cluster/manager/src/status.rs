@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, JobId, NodeId, OverloadState, Role, Time};
-use hyperscale_resilience::Managers;
+use hyperscale_resilience::ManagerHealthCounts;
 use hyperscale_wire::{
     DatacenterStatus, Demand, NODES_LISTED_MAX, NodeLoad, NodeState, NodeStatus, SOFTWARE, SeatLoad,
 };
@@ -29,13 +29,13 @@ impl Manager {
             .present_workers(now)
             .map(|worker| worker.report.revision)
             .fold(self.peers.revision(), Ord::min);
-        let lacks_majority = self.peers.reached() < self.peers.majority();
+        let lacks_majority = self.peers.reachable_voter_count() < self.peers.majority();
 
         DatacenterStatus {
             datacenter: self.config.datacenter.clone(),
             leading: self.leading_at(now),
             version: self.version,
-            managers: u32::try_from(self.peers.voters()).unwrap_or(u32::MAX),
+            managers: u32::try_from(self.peers.voter_count()).unwrap_or(u32::MAX),
             managers_healthy: self.manager_health().healthy(),
             voters: self.peers.electorate().voters.clone(),
             queue: count(self.state.parts.values().filter(|part| is_queued(part))),
@@ -52,10 +52,10 @@ impl Manager {
     }
 
     /// Counts the managers by health. Disconnected ones count as unhealthy.
-    pub(crate) fn manager_health(&self) -> Managers {
+    pub(crate) fn manager_health(&self) -> ManagerHealthCounts {
         let own = self.peers.health().overload;
-        let mut managers = Managers {
-            all: u32::try_from(self.peers.voters()).unwrap_or(u32::MAX),
+        let mut managers = ManagerHealthCounts {
+            all: u32::try_from(self.peers.voter_count()).unwrap_or(u32::MAX),
             overloaded: 0,
             unhealthy: 0,
             is_leader_overloaded: own == OverloadState::Overloaded,
@@ -105,7 +105,7 @@ impl Manager {
             load: NodeLoad::of(self.peers.health().signals(true)),
         };
 
-        let others = self.peers.told().map(|(node, status)| NodeStatus {
+        let others = self.peers.statuses().map(|(node, status)| NodeStatus {
             node,
             state: NodeState::Following,
             software: status.software.clone(),
@@ -171,7 +171,8 @@ impl Manager {
     /// Adds the attempts of a worker to `load`. Returns the cores that paused jobs would release.
     fn add_attempts_to_load(&self, load: &mut NodeLoad, worker: NodeId, pool: &CorePool) -> u32 {
         let attempts = self.by_worker.on(worker).filter_map(|id| self.state.attempt(id));
-        let allocation_ids: BTreeSet<AttemptId> = attempts.map(|attempt| attempt.seat).collect();
+        let allocation_ids: BTreeSet<AttemptId> =
+            attempts.map(|attempt| attempt.allocation).collect();
         let allocations = allocation_ids.iter().filter_map(|id| pool.allocations.get(id));
 
         let mut idle_cores = 0;

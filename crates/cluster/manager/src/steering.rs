@@ -86,7 +86,7 @@ impl Manager {
         confirmed_version: u64,
     ) -> Option<LoadSteering> {
         let part = self.state.part_of(attempt)?;
-        (part.turn > confirmed_version).then(|| part.load_steering(attempt.shard.workflow))
+        (part.load_version > confirmed_version).then(|| part.load_steering(attempt.shard.workflow))
     }
 
     /// Records the steering versions that a worker's report confirms.
@@ -98,9 +98,9 @@ impl Manager {
             let Leadership::Leading(leading) = &mut self.leadership else { return };
 
             if let Some(live) = leading.live_attempts.get_mut(&reported.attempt)
-                && reported.steered > live.steering_version
+                && reported.steering_version > live.steering_version
             {
-                live.steering_version = reported.steered;
+                live.steering_version = reported.steering_version;
                 live.steering_confirmed_at = elapsed;
             }
         }
@@ -142,7 +142,7 @@ impl Manager {
         let part = self.state.part_of(attempt)?;
         let started = part.workflow(attempt.shard.workflow)?.started?;
         let elapsed = self.elapsed(now, attempt.shard.part_id())?;
-        let knows_all_pauses = live.steering_version >= part.turn;
+        let knows_all_pauses = live.steering_version >= part.load_version;
         let last_pause = part.pauses.iter().last();
         // A worker that hears nothing loses its lease before this, even allowing for slow commits.
         let overrun_max = self.config.execution_lease * 2;

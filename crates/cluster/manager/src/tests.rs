@@ -14,12 +14,12 @@ use hyperscale_plan::{
     RunSettings, Slice, Step, Workflow,
 };
 use hyperscale_replication::blobs::TransferError;
-use hyperscale_resilience::{Crossing, ManagersAlert};
+use hyperscale_resilience::{LevelChange, ManagersAlert};
 pub(crate) use hyperscale_testkit::plan;
 use hyperscale_wire::{
     AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BetweenPeers, BlobTransfer,
-    GateToManager, ManagerToGate, ManagerToWorker, Message, PartOffer, PeerStatus, RefuseAttempt,
-    RefusePart, Revision, StopMode, StopReason, Subject, WorkerReport, WorkerToManager,
+    FenceSubject, GateToManager, ManagerToGate, ManagerToWorker, Message, PartOffer, PeerStatus,
+    RefuseAttempt, RefusePart, Revision, StopMode, StopReason, WorkerReport, WorkerToManager,
     decode_value, encode_value,
 };
 
@@ -52,7 +52,7 @@ fn running(attempt: AttemptId) -> AttemptReport {
         attempt,
         phase: AttemptPhase::Running,
         cores: 2,
-        steered: 0,
+        steering_version: 0,
         rows_until: 0,
         rows_wanted: 0,
         job_time: None,
@@ -226,9 +226,9 @@ impl Bench {
     }
 
     fn delta(&mut self, attempt: AttemptId, seq: u64) {
-        let figures = hyperscale_metrics::WindowFigures { vus: 4, ..Default::default() };
+        let figures = hyperscale_metrics::WindowStats { vus: 4, ..Default::default() };
         let (window, seq) = (seq - 1, DeltaSeq(seq));
-        let delta = hyperscale_metrics::Delta { attempt, seq, window, span: 1, figures };
+        let delta = hyperscale_metrics::Delta { attempt, seq, window, span: 1, stats: figures };
         self.message(WORKER, Message::Delta(Box::new(delta)));
     }
 
@@ -348,7 +348,7 @@ fn one_of_three(node: NodeId, are_founded: bool) -> Manager {
     for peer in [2, 3, 4].map(NodeId).into_iter().filter(|peer| *peer != node) {
         manager.handle(Time::ZERO, Input::ManagerConnected { manager: peer });
         assert_eq!(founded_by(&mut manager), None, "{peer} has not sent its status");
-        let status = PeerStatus { is_founded: are_founded, ..PeerStatus::default() };
+        let status = PeerStatus { is_bootstrapped: are_founded, ..PeerStatus::default() };
         let message = Message::BetweenPeers(BetweenPeers::PeerStatus(status));
         manager.handle(Time::ZERO, Input::Message { from: peer, message });
     }
@@ -357,7 +357,7 @@ fn one_of_three(node: NodeId, are_founded: bool) -> Manager {
 
 fn founded_by(manager: &mut Manager) -> Option<Vec<NodeId>> {
     manager.drain().find_map(|output| match output {
-        Output::Found { voters } => Some(voters),
+        Output::BootstrapLedger { voters } => Some(voters),
         _ => None,
     })
 }
@@ -629,7 +629,7 @@ fn orp_04_a_lost_shard_goes_on_beside_a_sibling_if_no_core_is_free() {
     bench.start();
     let open = |bench: &Bench| -> Vec<(AttemptId, NodeId, AttemptId)> {
         let open = bench.manager.state().open_attempts();
-        open.map(|(id, attempt)| (id, attempt.worker, attempt.seat)).collect()
+        open.map(|(id, attempt)| (id, attempt.worker, attempt.allocation)).collect()
     };
     let first = open(&bench);
     assert_eq!(first.len(), 2, "one shard a worker, each with both cores");
@@ -752,7 +752,7 @@ fn dat_02_a_change_goes_to_workers_at_once_and_with_each_lease_until_they_have_i
     let (reported, _) = bench.steered();
     bench.renew(WORKER, vec![running(attempt)]);
     let (_, missed) = bench.steered();
-    bench.renew(WORKER, vec![AttemptReport { steered: 1, ..running(attempt) }]);
+    bench.renew(WORKER, vec![AttemptReport { steering_version: 1, ..running(attempt) }]);
     let (_, heard) = bench.steered();
 
     assert!(reported.iter().all(|steering| steering.pauses.is_paused(Duration::from_secs(5))));
@@ -769,7 +769,7 @@ fn dat_02_an_older_value_never_comes_back_after_a_takeover() {
     bench.take();
 
     bench.steer(steering(7, true));
-    bench.renew(WORKER, vec![AttemptReport { steered: 1, ..running(attempt) }]);
+    bench.renew(WORKER, vec![AttemptReport { steering_version: 1, ..running(attempt) }]);
 
     let (reported, granted) = bench.steered();
     let part = &bench.manager.state().parts[&part()];
@@ -801,7 +801,7 @@ fn dat_02_a_paused_load_is_not_over_when_its_time_would_be() {
 
     for _ in 0..60 {
         bench.wait(Duration::from_secs(1));
-        bench.renew(WORKER, vec![AttemptReport { steered: 1, ..running(attempt) }]);
+        bench.renew(WORKER, vec![AttemptReport { steering_version: 1, ..running(attempt) }]);
     }
     // Then its worker is lost, and the remaining load runs elsewhere.
     let other = NodeId(11);
@@ -925,8 +925,10 @@ fn obs_04_an_overloaded_leader_raises_one_alert_and_clears_it_once() {
     }
 
     let (none, trouble) = (None, Some(ManagersAlert::AllUnhealthy));
-    let expected =
-        [(15, Crossing { from: none, to: trouble }), (35, Crossing { from: trouble, to: none })];
+    let expected = [
+        (15, LevelChange { from: none, to: trouble }),
+        (35, LevelChange { from: trouble, to: none }),
+    ];
     assert_eq!(reported, expected, "it is the only one, and so all of them");
 }
 

@@ -89,8 +89,7 @@ pub enum Output {
         /// The node that published it.
         node: NodeId,
         /// The new metadata, with its version.
-        // RENAME: update
-        said: Versioned,
+        update: Versioned,
     },
     /// Drop all state about a node, because it was reaped or never responded. If it returns, it is
     /// a new member.

@@ -427,7 +427,7 @@ impl Membership {
 
         self.metadata.insert(node, update.clone());
         self.metadata_updates.insert(node, ());
-        self.outputs.push_back(Output::Metadata { node, said: update });
+        self.outputs.push_back(Output::Metadata { node, update });
     }
 
     fn on_leave(&mut self, now: Time) {

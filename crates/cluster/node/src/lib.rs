@@ -51,19 +51,18 @@ pub use crate::discovery::gossip;
 pub use crate::error::NodeError;
 pub use crate::node::Node;
 pub use crate::roles::gate::handle::GateHandle;
-pub use crate::roles::histories::ConsultError;
+pub use crate::roles::histories::HistoryQueryError;
 pub use crate::roles::samples::{
     LostSamples, SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING, SampleOutputs,
     SampleWriter, Sampling,
 };
 pub use crate::security::api_certificate::ApiCertificate;
 pub use crate::security::tls::Certificates;
-pub use crate::telemetry::exposition::{family_head, sample};
-pub use crate::telemetry::observe::{Count, Observer, Part};
+pub use crate::telemetry::exposition::{write_family_header, write_sample};
+pub use crate::telemetry::observe::{Component, Count, Observer};
 pub use crate::telemetry::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
 pub use crate::telemetry::readiness::{ProbeError, Unready};
 pub use crate::timers::Timers;
 
 /// Log target of the message that a worker is ready for work, which users wait for.
-// RENAME: JOINED_LOG_TARGET
-pub const JOINED: &str = "joined";
+pub const JOINED_LOG_TARGET: &str = "joined";

@@ -85,8 +85,7 @@ impl Node {
     }
 
     /// Waits until all roles have ended, normally or with an error.
-    // RENAME: wait_until_left
-    pub async fn left(&self) {
+    pub async fn wait_until_left(&self) {
         let mut has_left = self.has_left.clone();
         // A dropped sender means that the thread has ended.
         drop(has_left.wait_for(|has_left| *has_left).await);
@@ -100,8 +99,7 @@ impl Node {
     }
 
     /// Shortens a drain: the worker interrupts its load, and leaves once it has reported that load.
-    // RENAME: shorten_drain
-    pub fn hurry(&self) {
+    pub fn shorten_drain(&self) {
         self.request_leave(LeaveMode::ShortenDrain);
     }
 

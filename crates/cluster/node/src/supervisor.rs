@@ -34,7 +34,7 @@ use crate::roles::worker::Command as WorkerCommand;
 use crate::startup::{Hosts, OpenGate, OpenManager, OpenWorker, Roles};
 use crate::storage::directory::Storage;
 use crate::storage::identity::Identity;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 use crate::telemetry::otlp::Export;
 use crate::telemetry::overload;
 use crate::transport::clones::CloneGuard;
@@ -387,7 +387,7 @@ async fn remove_expired_runs(history: History, retention: Retention, observer: A
             Ok(Ok(0)) => {}
             Ok(Ok(runs)) => tracing::info!(runs, "old runs removed"),
             Ok(Err(error)) => {
-                if let Some(held_back) = observer.trouble(Part::Gate, "old runs", "") {
+                if let Some(held_back) = observer.record_error(Component::Gate, "old runs", "") {
                     let error = chain(&error);
                     tracing::error!(error, held_back, "failed to remove old runs");
                 }

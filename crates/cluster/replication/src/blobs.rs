@@ -302,13 +302,12 @@ impl Blobs {
             return fetch.on_damage(now).map(|()| None);
         }
         let bytes = std::mem::take(&mut fetch.received).into();
-        Ok(self.on_whole(hash, bytes))
+        Ok(self.on_verified_blob(hash, bytes))
     }
 
     /// Accepts a whole blob that another role of this process has verified. Returns it if it was
     /// being fetched.
-    // RENAME: on_verified_blob
-    pub fn on_whole(&mut self, hash: BlobHash, bytes: Bytes) -> Option<Bytes> {
+    pub fn on_verified_blob(&mut self, hash: BlobHash, bytes: Bytes) -> Option<Bytes> {
         self.fetching.remove(&hash)?;
         self.held.insert(hash, bytes.clone());
         Some(bytes)

@@ -170,12 +170,12 @@ impl Peers {
     #[must_use]
     pub fn status(&self, peer: NodeId) -> Message {
         Message::BetweenPeers(BetweenPeers::PeerStatus(PeerStatus {
-            is_founded: self.is_founded,
+            is_bootstrapped: self.is_founded,
             lost: self.lost.clone(),
             reached: self.reached.clone(),
             software: SOFTWARE.to_owned(),
             name: self.name.clone(),
-            is_removed: self.is_out(peer),
+            is_removed: self.is_removal_complete(peer),
             overload: self.health.overload,
             health: self.health,
             progress: Some(PeerProgress {
@@ -190,8 +190,7 @@ impl Peers {
     /// Whether a node was removed and may stop. Until it has lost its vote, the others may need it
     /// for just that change.
     #[must_use]
-    // RENAME: is_removal_complete
-    pub fn is_out(&self, node: NodeId) -> bool {
+    pub fn is_removal_complete(&self, node: NodeId) -> bool {
         self.removed.contains(&node) && !self.electorate.voters.contains(&node)
     }
 
@@ -209,8 +208,7 @@ impl Peers {
     ///
     /// A node is *settled* if it has all data that it should, and a majority of the current voters
     /// has its own data. `history` is the index up to which its history is complete.
-    // RENAME: set_replication_progress
-    pub fn set_holdings(&mut self, is_settled: bool, history: u64) {
+    pub fn set_replication_progress(&mut self, is_settled: bool, history: u64) {
         self.progress.settled = is_settled.then_some(self.electorate.version);
         self.progress.history = history;
     }
@@ -253,7 +251,7 @@ impl Peers {
 
     /// The overload state of each linked peer that has sent a status.
     pub fn overloads(&self) -> impl Iterator<Item = (NodeId, OverloadState)> {
-        self.told().map(|(node, status)| (node, status.overload))
+        self.statuses().map(|(node, status)| (node, status.overload))
     }
 
     /// Records the status of a linked peer.
@@ -265,7 +263,7 @@ impl Peers {
 
         // This is remembered, because the peer may be gone by the time that enough nodes without a
         // ledger connect.
-        self.is_founded |= status.is_founded;
+        self.is_founded |= status.is_bootstrapped;
 
         let applied = status.progress.map_or(0, |progress| progress.applied);
         let highest_applied = self.applied_by_peer.entry(from).or_default();
@@ -275,29 +273,26 @@ impl Peers {
     }
 
     /// Sets the unreachable and the reachable datacenters for the next status.
-    // RENAME: set_reachability
-    pub fn set_reach(&mut self, lost: Vec<DatacenterId>, reached: Vec<ReachedLeader>) {
+    pub fn set_reachability(&mut self, lost: Vec<DatacenterId>, reached: Vec<ReachedLeader>) {
         self.lost = lost;
         self.reached = reached;
     }
 
     /// The datacenters that each peer reports as reachable.
     pub fn reached_by(&self) -> impl Iterator<Item = (NodeId, &[ReachedLeader])> {
-        self.told().map(|(node, status)| (node, status.reached.as_slice()))
+        self.statuses().map(|(node, status)| (node, status.reached.as_slice()))
     }
 
     /// Number of other voters that report a datacenter as lost.
     #[must_use]
-    // RENAME: voters_that_lost
-    pub fn lost_by(&self, datacenter: &DatacenterId) -> usize {
-        self.told()
+    pub fn voters_that_lost(&self, datacenter: &DatacenterId) -> usize {
+        self.statuses()
             .filter(|(peer, status)| self.votes(*peer) && status.lost.contains(datacenter))
             .count()
     }
 
     /// The last status of each linked peer that has sent one.
-    // RENAME: statuses
-    pub fn told(&self) -> impl Iterator<Item = (NodeId, &PeerStatus)> {
+    pub fn statuses(&self) -> impl Iterator<Item = (NodeId, &PeerStatus)> {
         self.linked.iter().filter_map(|(&node, status)| Some((node, status.as_ref()?)))
     }
 
@@ -314,7 +309,8 @@ impl Peers {
     pub fn are_current(&self) -> bool {
         // The additional voter is this node.
         let known_voters = self.versions().filter(|(node, _)| self.votes(*node)).count() + 1;
-        known_voters >= self.voters() && self.versions().all(|(_, version)| is_current(version))
+        known_voters >= self.voter_count()
+            && self.versions().all(|(_, version)| is_current(version))
     }
 
     /// The lowest revision of all voters and spares; 0 while that of a voter is unknown.
@@ -332,8 +328,7 @@ impl Peers {
     }
 
     /// The initial voters, if this node must found the ledger now. Returns them only once.
-    // RENAME: try_bootstrap
-    pub fn found(&mut self) -> Option<Vec<NodeId>> {
+    pub fn try_bootstrap(&mut self) -> Option<Vec<NodeId>> {
         let are_founders_linked = self.linked.len() + 1 == self.founders;
         if self.is_founded || !are_founders_linked {
             return None;
@@ -343,7 +338,7 @@ impl Peers {
         let all_report_no_ledger = self
             .linked
             .values()
-            .all(|status| status.as_ref().is_some_and(|status| !status.is_founded));
+            .all(|status| status.as_ref().is_some_and(|status| !status.is_bootstrapped));
         if !all_report_no_ledger {
             return None;
         }
@@ -390,7 +385,7 @@ impl Peers {
     /// Whether this node commits entries without any other.
     #[must_use]
     pub fn is_only_voter(&self) -> bool {
-        self.voters() == 1 && self.votes(self.node)
+        self.voter_count() == 1 && self.votes(self.node)
     }
 
     /// Whether this node is the only voter and has no linked spare.
@@ -407,8 +402,7 @@ impl Peers {
 
     /// Number of voters, or of founders while the voters are unknown.
     #[must_use]
-    // RENAME: voter_count
-    pub fn voters(&self) -> usize {
+    pub fn voter_count(&self) -> usize {
         match self.electorate.voters.len() {
             0 => self.founders,
             voters => voters,
@@ -425,13 +419,12 @@ impl Peers {
     /// Number of voters in a quorum.
     #[must_use]
     pub fn majority(&self) -> usize {
-        self.voters() / 2 + 1
+        self.voter_count() / 2 + 1
     }
 
     /// Number of voters that this node reaches, including itself if it votes.
     #[must_use]
-    // RENAME: reachable_voter_count
-    pub fn reached(&self) -> usize {
+    pub fn reachable_voter_count(&self) -> usize {
         let all = std::iter::once(self.node).chain(self.linked());
         all.filter(|node| self.votes(*node)).count()
     }
@@ -462,7 +455,7 @@ mod tests {
     }
 
     fn vote(nodes: &[u64]) -> Option<ElectorateChange> {
-        Some(ElectorateChange::Vote(nodes.iter().copied().map(NodeId).collect()))
+        Some(ElectorateChange::SetVoters(nodes.iter().copied().map(NodeId).collect()))
     }
 
     #[test]
@@ -485,7 +478,7 @@ mod tests {
         let mut peers = leader(&[2, 4], &[]);
         assert_eq!(
             peers.review_electorate(second(1), empty()),
-            Some(ElectorateChange::Learn(NodeId(4)))
+            Some(ElectorateChange::AddLearner(NodeId(4)))
         );
 
         let mut peers = leader(&[2, 4], &[(4, true)]);
@@ -534,7 +527,7 @@ mod tests {
     fn a_removed_node_neither_follows_nor_votes_again() {
         let mut peers = leader(&[2, 4], &[(4, true)]);
         peers.set_removed(vec![NodeId(3), NodeId(4)]);
-        assert!(!peers.is_out(NodeId(3)), "it must not stop while it votes");
+        assert!(!peers.is_removal_complete(NodeId(3)), "it must not stop while it votes");
         assert_eq!(peers.review_electorate(second(1), empty()), vote(&[1, 2]));
         let voters = [1, 2].map(NodeId).into();
         let learners = BTreeMap::from([(NodeId(4), true)]);
@@ -542,7 +535,7 @@ mod tests {
 
         assert_eq!(
             peers.review_electorate(second(2), empty()),
-            Some(ElectorateChange::Forget(NodeId(4)))
+            Some(ElectorateChange::RemoveLearner(NodeId(4)))
         );
         let voters = [1, 2].map(NodeId).into();
         peers.set_electorate(Electorate { voters, ..Electorate::default() });
@@ -562,7 +555,7 @@ mod tests {
 
         assert_eq!(
             peers.review_electorate(second(61), empty()),
-            Some(ElectorateChange::Forget(NodeId(4)))
+            Some(ElectorateChange::RemoveLearner(NodeId(4)))
         );
     }
 
@@ -595,19 +588,25 @@ mod tests {
         let mut peers = Peers::new(NodeId(1), 3);
         for (peer, is_founded) in [(9, true), (2, false), (3, false)] {
             peers.connect(NodeId(peer));
-            peers.on_status(NodeId(peer), PeerStatus { is_founded, ..PeerStatus::default() });
+            peers.on_status(
+                NodeId(peer),
+                PeerStatus { is_bootstrapped: is_founded, ..PeerStatus::default() },
+            );
         }
         peers.disconnect(NodeId(9));
 
-        assert_eq!(peers.found(), None);
-        assert_eq!(Peers::new(NodeId(1), 0).found(), None);
+        assert_eq!(peers.try_bootstrap(), None);
+        assert_eq!(Peers::new(NodeId(1), 0).try_bootstrap(), None);
     }
 
     #[test]
     fn spares_do_not_count_toward_a_majority() {
         let peers = leader(&[2, 4], &[(4, true)]);
 
-        assert_eq!((peers.voters(), peers.majority(), peers.reached()), (3, 2, 2));
+        assert_eq!(
+            (peers.voter_count(), peers.majority(), peers.reachable_voter_count()),
+            (3, 2, 2)
+        );
         assert_eq!(peers.linked_voters().collect::<Vec<_>>(), [NodeId(2)]);
     }
 }

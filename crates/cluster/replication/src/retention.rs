@@ -17,21 +17,18 @@ const BLOB_RETENTION: Duration = Duration::from_secs(600);
 
 impl Peers {
     /// Keeps a blob for a while, even if nothing refers to it.
-    // RENAME: keep_blob
-    pub fn keep(&mut self, now: Time, hash: BlobHash) {
+    pub fn keep_blob(&mut self, now: Time, hash: BlobHash) {
         self.kept.insert(hash, now + BLOB_RETENTION);
     }
 
     /// Whether the time to keep some blob has ended since the last call of [`Peers::kept_blobs`].
     #[must_use]
-    // RENAME: has_expired_blobs
-    pub fn has_expired(&self, now: Time) -> bool {
+    pub fn has_expired_blobs(&self, now: Time) -> bool {
         self.kept.values().any(|until| now >= *until)
     }
 
     /// Blobs that must not be dropped, even if nothing refers to them.
-    // RENAME: kept_blobs
-    pub fn kept(&mut self, now: Time) -> impl Iterator<Item = BlobHash> {
+    pub fn kept_blobs(&mut self, now: Time) -> impl Iterator<Item = BlobHash> {
         self.kept.retain(|_, until| now < *until);
         self.kept.keys().copied()
     }
@@ -44,7 +41,7 @@ impl Peers {
         hash: BlobHash,
         blobs: &mut Blobs,
     ) -> Option<Message> {
-        self.keep(now, hash);
+        self.keep_blob(now, hash);
         if blobs.get(hash).is_some() {
             return Some(Message::BetweenPeers(BetweenPeers::BlobKept { hash }));
         }

@@ -59,18 +59,18 @@ impl Peers {
             owners: &owners.collect(),
         });
         if let Some(next) = next {
-            return Some(ElectorateChange::Vote(next));
+            return Some(ElectorateChange::SetVoters(next));
         }
 
         self.track_unlinked_spares(now);
         if let Some(spare) = self.spare_to_forget(now) {
-            return Some(ElectorateChange::Forget(spare));
+            return Some(ElectorateChange::RemoveLearner(spare));
         }
 
         if self.electorate.learners.len() >= LEARNERS_MAX {
             return None;
         }
-        self.new_peer().map(ElectorateChange::Learn)
+        self.new_peer().map(ElectorateChange::AddLearner)
     }
 
     /// The nodes, including this one, whose data is fully replicated under the current voters.
@@ -80,7 +80,7 @@ impl Peers {
         // A release that reports no progress counts as settled. Such releases only replace voters,
         // and never wait for their data.
         let mut settled: BTreeSet<NodeId> = self
-            .told()
+            .statuses()
             .filter(|(_, status)| status.progress.is_none_or(is_settled))
             .map(|(node, _)| node)
             .collect();

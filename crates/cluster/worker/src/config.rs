@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_plan::Capabilities;
-use hyperscale_wire::Process;
+use hyperscale_wire::ProcessIdentity;
 
 /// Settings of a worker.
 #[derive(Debug, Clone)]
@@ -11,7 +11,7 @@ pub struct WorkerConfig {
     /// Node name; empty if it has none.
     pub name: String,
     /// Set if others can tell when its process has ended.
-    pub process: Option<Process>,
+    pub process: Option<ProcessIdentity>,
     /// Number of cores for load.
     pub cores: u32,
     /// What it can run, and advertises to its leader.

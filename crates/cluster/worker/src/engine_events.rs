@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::WindowFigures;
+use hyperscale_metrics::WindowStats;
 use hyperscale_model::{AttemptId, Pressure, Time};
 use hyperscale_wire::WorkerToManager;
 
@@ -23,7 +23,7 @@ impl Worker {
             }
 
             EngineEvent::Prepared { attempt } => self.on_prepared(attempt),
-            EngineEvent::Unprepared { attempt, message } => {
+            EngineEvent::PreparationFailed { attempt, message } => {
                 if self.preparing_attempt(attempt).is_none() {
                     return self.log_unexpected_event(attempt, "unprepared");
                 }
@@ -76,7 +76,7 @@ impl Worker {
         now: Time,
         id: AttemptId,
         window: u64,
-        stats: WindowFigures,
+        stats: WindowStats,
         draws_made: u64,
     ) {
         // No window may follow the end, whose summary names the last delta.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_metrics::WindowFigures;
+use hyperscale_metrics::WindowStats;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, OverloadState, Time};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Batch, Capabilities, LoadSteering, Plan, Supply};
-use hyperscale_wire::{Assignment, AttemptEnd, Message, Process, RefuseAttempt, StopMode};
+use hyperscale_wire::{Assignment, AttemptEnd, Message, ProcessIdentity, RefuseAttempt, StopMode};
 
 /// Input of a worker.
 #[derive(Debug)]
@@ -39,8 +39,7 @@ pub enum Input {
     /// Drain: accept no new load, finish within the limit, then leave.
     Drain,
     /// Interrupt all load at once, report it, then leave.
-    // RENAME: LeaveNow
-    Hurry,
+    LeaveNow,
     /// The deadline that the role requested has passed.
     Tick,
 }
@@ -54,8 +53,7 @@ pub enum Output {
     /// Send a command to the load engine.
     Engine(EngineCommand),
     /// Check whether a process has certainly ended, and if so, confirm that to the manager.
-    // RENAME: ConfirmExit
-    Examine { process: Process, asked_by: NodeId },
+    ConfirmExit { process: ProcessIdentity, asked_by: NodeId },
     /// Log an event and count it.
     Event(Event),
     /// Leave, because everything is finished after [`Input::Drain`].
@@ -143,15 +141,14 @@ pub enum EngineEvent {
     /// The attempt is prepared.
     Prepared { attempt: AttemptId },
     /// The attempt cannot run on this worker.
-    // RENAME: PreparationFailed
-    Unprepared { attempt: AttemptId, message: String },
+    PreparationFailed { attempt: AttemptId, message: String },
     /// Metrics of an attempt for one window, from all of its cores. Each window is reported once,
     /// in order.
     Window {
         attempt: AttemptId,
         /// Index of the window since the start of the job.
         window: u64,
-        figures: Box<WindowFigures>,
+        figures: Box<WindowStats>,
         /// Number of unique rows used so far.
         draws_made: u64,
     },

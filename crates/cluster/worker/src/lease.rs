@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Fence, NodeId, Time};
 use hyperscale_wire::{
-    AttemptPhase, AttemptReport, Message, Revision, SOFTWARE, StopMode, Subject, WorkerReport,
+    AttemptPhase, AttemptReport, FenceSubject, Message, Revision, SOFTWARE, StopMode, WorkerReport,
     WorkerToManager,
 };
 
@@ -106,7 +106,7 @@ impl Worker {
             attempt: id,
             phase,
             cores: attempt.held_cores(),
-            steered: attempt.assignment.steering.version,
+            steering_version: attempt.assignment.steering.version,
             job_time: attempt.job_time(now),
             rows_until: attempt.assignment.rows.until,
             rows_wanted: attempt.draws.wanted,
@@ -140,7 +140,7 @@ impl Worker {
         let held = self.leader.map_or(Fence::NONE, |leader| leader.fence);
         if fence < held {
             self.outputs.push(Output::Event(Event::StaleFence { from, fence, held }));
-            self.send(from, Message::StaleFence { subject: Subject::Leadership, held });
+            self.send(from, Message::StaleFence { subject: FenceSubject::Leadership, held });
             return false;
         }
 

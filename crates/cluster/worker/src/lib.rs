@@ -139,7 +139,7 @@ impl Worker {
             }
             Input::Message { from, message } => self.on_message(now, from, message),
             Input::BlobShared { hash, bytes } => {
-                if self.blobs.on_whole(hash, bytes).is_some() {
+                if self.blobs.on_verified_blob(hash, bytes).is_some() {
                     self.prepare_fetched(now);
                 }
             }
@@ -148,7 +148,7 @@ impl Worker {
             Input::Memory { used, limit } => self.on_memory(now, Memory { used, limit }),
             Input::Overload(state) => self.overload = state,
             Input::Drain => self.on_drain(now),
-            Input::Hurry => self.on_leave_now(now),
+            Input::LeaveNow => self.on_leave_now(now),
             Input::Tick => {}
         }
 

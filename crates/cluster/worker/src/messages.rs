@@ -4,7 +4,7 @@
 //! the worker rejects commands with a lower token than the highest that it has seen.
 
 use hyperscale_model::{Fence, NodeId, Time};
-use hyperscale_wire::{ManagerToWorker, Message, Witness};
+use hyperscale_wire::{ExitProbe, ManagerToWorker, Message};
 
 use crate::Worker;
 use crate::io::Output;
@@ -21,14 +21,14 @@ impl Worker {
                 }
                 self.remove_acknowledged();
             }
-            Message::Witness(Witness::ProcessSought { process }) => {
-                self.outputs.push(Output::Examine { process, asked_by: from });
+            Message::ExitProbe(ExitProbe::ProcessSought { process }) => {
+                self.outputs.push(Output::ConfirmExit { process, asked_by: from });
             }
             // Managers forward this only to the worker that it names.
             Message::Drain { .. } => self.on_drain(now),
 
             // The driver connects to these managers itself.
-            Message::Managers { .. } | Message::Letter(_) => {}
+            Message::Managers { .. } | Message::Coordinator(_) => {}
             // Not for this role; the link has already rejected them.
             Message::GateToManager(_)
             | Message::ManagerToGate(_)
@@ -36,7 +36,7 @@ impl Worker {
             | Message::BetweenPeers(_)
             | Message::GateToGate(_)
             | Message::Delta(_)
-            | Message::Witness(Witness::ProcessEnded { .. })
+            | Message::ExitProbe(ExitProbe::ProcessEnded { .. })
             | Message::StaleFence { .. } => {}
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::WindowFigures;
+use hyperscale_metrics::WindowStats;
 use hyperscale_model::{SlowWork, Time};
 use hyperscale_wire::{Saturation, Usage};
 
@@ -78,10 +78,10 @@ impl ProgressMonitor {
     }
 
     /// Updates the usage from a window of metrics, whose planned duration is `length`.
-    pub(crate) fn on_window(&mut self, now: Time, window: &WindowFigures, length: Duration) {
+    pub(crate) fn on_window(&mut self, now: Time, window: &WindowStats, length: Duration) {
         self.on_progress();
 
-        let stats = &window.figures;
+        let stats = &window.stats;
         let lag = (!stats.lag.is_empty()).then(|| stats.lag.to_dense().percentile(99.0));
         self.usage = Usage {
             busy: window.busiest_core,
@@ -98,7 +98,7 @@ impl ProgressMonitor {
     }
 
     /// Adds a window to the totals if its cores were near their limit, and resets them otherwise.
-    fn update_strain(&mut self, window: &WindowFigures, length: Duration) {
+    fn update_strain(&mut self, window: &WindowStats, length: Duration) {
         let is_near_limit = window.busiest_core >= BUSY_PERMILLE
             || window.strain.runnable >= RUNNABLE_PERMILLE
             || window.strain.throttled >= THROTTLED_PERMILLE;
@@ -112,8 +112,8 @@ impl ProgressMonitor {
         let totals = self.strain.get_or_insert_default();
         totals.time += length;
         totals.vu_time += length * window.vus;
-        totals.iterations += window.figures.iterations;
-        totals.dropped += window.figures.dropped;
+        totals.iterations += window.stats.iterations;
+        totals.dropped += window.stats.dropped;
     }
 
     pub(crate) const fn stalled(&self) -> Duration {
@@ -129,9 +129,9 @@ impl ProgressMonitor {
         };
 
         Usage {
-            strain: self.strain.map(StrainTotals::saturation),
+            saturation: self.strain.map(StrainTotals::saturation),
             stalled_ms: saturating_u32(self.stalled.as_millis()),
-            asks_time: work.filter(is_progressing),
+            extension_request: work.filter(is_progressing),
             ..self.usage
         }
     }

@@ -122,7 +122,8 @@ impl Worker {
     /// first of them takes free ones.
     fn cores_for(&self, assignment: &Assignment) -> Vec<u32> {
         let mut holders = self.attempts.values().filter(|other| {
-            other.assignment.seat == assignment.seat && other.held_cores() == assignment.cores
+            other.assignment.allocation == assignment.allocation
+                && other.held_cores() == assignment.cores
         });
         match holders.next() {
             Some(holder) => holder.cores.clone(),

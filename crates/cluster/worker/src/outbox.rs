@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use hyperscale_metrics::{Delta, Figures, LoadCounts, SparseHistogram, Values, WindowFigures};
+use hyperscale_metrics::{Delta, LoadCounts, SparseHistogram, Stats, Values, WindowStats};
 use hyperscale_model::{AttemptId, DeltaSeq, Time};
 
 /// Metrics with more histogram buckets than this are split into several deltas, each far below the
@@ -54,7 +54,7 @@ impl Outbox {
         &mut self,
         attempt: AttemptId,
         window: u64,
-        mut stats: WindowFigures,
+        mut stats: WindowStats,
         span_max: u32,
     ) {
         let pieces = std::mem::take(&mut stats.screenshots);
@@ -64,10 +64,10 @@ impl Outbox {
             self.seal();
             // Older nodes drop the screenshot. With explicit counts of zero, the rest of the delta
             // does not change their account of the load.
-            let stats = WindowFigures {
+            let stats = WindowStats {
                 screenshots: vec![piece],
                 load: Some(LoadCounts::default()),
-                ..WindowFigures::default()
+                ..WindowStats::default()
             };
             let delta = self.next_delta(attempt, window, stats);
             self.waiting.push_back(Entry {
@@ -80,18 +80,12 @@ impl Outbox {
     }
 
     /// Merges metrics into the newest delta if that is unsent and has room, or adds new deltas.
-    fn push_metrics(
-        &mut self,
-        attempt: AttemptId,
-        window: u64,
-        stats: WindowFigures,
-        span_max: u32,
-    ) {
+    fn push_metrics(&mut self, attempt: AttemptId, window: u64, stats: WindowStats, span_max: u32) {
         if let Some(newest) = self.waiting.back_mut()
             && newest.has_room(window, span_max)
         {
             newest.delta.span = span_to(newest.delta.window, window);
-            newest.delta.figures.join(stats, false);
+            newest.delta.stats.join(stats, false);
             newest.span_max = span_max;
             newest.is_sealed = newest.delta.span >= span_max;
             return;
@@ -111,9 +105,9 @@ impl Outbox {
     }
 
     /// Creates a delta for one window, with the next sequence number.
-    fn next_delta(&mut self, attempt: AttemptId, window: u64, stats: WindowFigures) -> Delta {
+    fn next_delta(&mut self, attempt: AttemptId, window: u64, stats: WindowStats) -> Delta {
         self.last = self.last.next();
-        Delta { attempt, seq: self.last, window, span: 1, figures: stats }
+        Delta { attempt, seq: self.last, window, span: 1, stats }
     }
 
     /// Closes the newest delta for merging, so that it can be sent.
@@ -167,14 +161,14 @@ impl Outbox {
 
     /// Number of requests in the unacknowledged deltas.
     pub(crate) fn requests(&self) -> u64 {
-        self.waiting.iter().map(|entry| entry.delta.figures.figures.requests()).sum()
+        self.waiting.iter().map(|entry| entry.delta.stats.stats.requests()).sum()
     }
 
     /// Approximate size of all deltas.
     pub(crate) fn bytes(&self) -> usize {
         self.waiting
             .iter()
-            .map(|entry| window_buckets(&entry.delta.figures) * BYTES_PER_BUCKET + BYTES_PER_DELTA)
+            .map(|entry| window_buckets(&entry.delta.stats) * BYTES_PER_BUCKET + BYTES_PER_DELTA)
             .sum()
     }
 }
@@ -194,16 +188,16 @@ fn span_to(first: u64, last: u64) -> u32 {
 }
 
 /// Estimated size of a window, including the requests that were due in other windows.
-fn window_buckets(window: &WindowFigures) -> usize {
+fn window_buckets(window: &WindowStats) -> usize {
     let other_windows: usize = window
         .due_elsewhere
         .iter()
         .map(|(_, stats)| stats_buckets(stats) + BUCKETS_PER_OTHER_WINDOW)
         .sum();
-    stats_buckets(&window.figures) + other_windows
+    stats_buckets(&window.stats) + other_windows
 }
 
-fn stats_buckets(stats: &Figures<SparseHistogram>) -> usize {
+fn stats_buckets(stats: &Stats<SparseHistogram>) -> usize {
     let mut total = stats.lag.buckets().len() + stats.checks.len();
 
     let steps = stats.steps.iter().map(|(_, step)| step);
@@ -233,18 +227,18 @@ fn split_off_half<T>(list: &mut Vec<T>) -> Vec<T> {
 }
 
 /// Removes half of the steps, parts, and series, and returns them.
-fn split_off_stats(stats: &mut Figures<SparseHistogram>) -> Figures<SparseHistogram> {
-    Figures {
+fn split_off_stats(stats: &mut Stats<SparseHistogram>) -> Stats<SparseHistogram> {
+    Stats {
         steps: split_off_half(&mut stats.steps),
         parts: split_off_half(&mut stats.parts),
         series: split_off_half(&mut stats.series),
-        ..Figures::default()
+        ..Stats::default()
     }
 }
 
 /// Splits metrics that are too large for one frame. Totals that belong to no step or series stay in
 /// the first piece.
-fn split(mut stats: WindowFigures) -> Vec<WindowFigures> {
+fn split(mut stats: WindowStats) -> Vec<WindowStats> {
     if window_buckets(&stats) <= BUCKETS_MAX {
         return vec![stats];
     }
@@ -255,17 +249,17 @@ fn split(mut stats: WindowFigures) -> Vec<WindowFigures> {
         [(window, only)] => vec![(*window, split_off_stats(only))],
         _ => split_off_half(&mut stats.due_elsewhere),
     };
-    due_elsewhere.retain(|(_, part)| *part != Figures::default());
+    due_elsewhere.retain(|(_, part)| *part != Stats::default());
 
-    let half = split_off_stats(&mut stats.figures);
-    if half == Figures::default() && due_elsewhere.is_empty() {
+    let half = split_off_stats(&mut stats.stats);
+    if half == Stats::default() && due_elsewhere.is_empty() {
         return vec![stats]; // A single step or series cannot be divided.
     }
-    let rest = WindowFigures {
-        figures: half,
+    let rest = WindowStats {
+        stats: half,
         due_elsewhere,
         load: stats.load.as_ref().map(|_| LoadCounts::default()),
-        ..WindowFigures::default()
+        ..WindowStats::default()
     };
 
     let mut pieces = split(stats);
@@ -279,9 +273,9 @@ mod tests {
 
     #[test]
     fn all_pieces_of_a_large_window_are_sent_under_backpressure() {
-        let mut window = WindowFigures::default();
+        let mut window = WindowStats::default();
         let step_count = u16::try_from(3 * BUCKETS_MAX / BUCKETS_PER_STEP).unwrap();
-        window.figures.steps = (0..step_count)
+        window.stats.steps = (0..step_count)
             .map(|index| (hyperscale_metrics::StepIndex(index), Default::default()))
             .collect();
         let mut outbox = Outbox::default();
@@ -290,7 +284,7 @@ mod tests {
         outbox.seal();
 
         let sent = outbox.due(Time::ZERO, Duration::from_secs(2));
-        let sent_steps: usize = sent.iter().map(|delta| delta.figures.figures.steps.len()).sum();
+        let sent_steps: usize = sent.iter().map(|delta| delta.stats.stats.steps.len()).sum();
         assert!(outbox.last() > DeltaSeq(1), "the window was split");
         assert_eq!(sent_steps, usize::from(step_count));
     }

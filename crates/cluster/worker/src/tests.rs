@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Recorder, Sample, WindowFigures};
+use hyperscale_metrics::{Recorder, Sample, WindowStats};
 use hyperscale_model::{
     AttemptNumber, DatacenterId, DeltaSeq, JobId, Outcome, Pressure, ShardId, WorkflowIndex,
 };
 use hyperscale_plan::{Context, Load, Plan, RowLease, Secrets, Slice, StepIndex, Workflow};
 use hyperscale_wire::{
-    Assignment, AttemptEnd, AttemptPhase, BlobTransfer, ManagerToWorker, Message, StopMode,
-    Subject, WorkerToManager,
+    Assignment, AttemptEnd, AttemptPhase, BlobTransfer, FenceSubject, ManagerToWorker, Message,
+    StopMode, WorkerToManager,
 };
 
 use super::*;
@@ -50,7 +50,7 @@ fn assignment(number: u32, cores: u32) -> Assignment {
         plan: hyperscale_model::BlobHash::of(&plan().to_bytes()),
         slice: Slice::whole(),
         cores,
-        seat: attempt(number),
+        allocation: attempt(number),
         iterations_done: 0,
         load_sent: Duration::ZERO,
         rows: RowLease {
@@ -65,7 +65,7 @@ fn assignment(number: u32, cores: u32) -> Assignment {
         secrets: Secrets::default(),
         window: Duration::from_secs(1),
         datacenter: DatacenterId::from("eu"),
-        forerunners: 0,
+        ancestor_attempts: 0,
     }
 }
 
@@ -162,7 +162,7 @@ impl Bench {
                 bytes_out: 0,
             },
         );
-        let figures = Box::new(WindowFigures { figures: recorder.take(), ..Default::default() });
+        let figures = Box::new(WindowStats { stats: recorder.take(), ..Default::default() });
         let draws_made = self.draws_made;
         self.input(Input::Engine(EngineEvent::Window { attempt, window, figures, draws_made }))
     }
@@ -173,7 +173,7 @@ fn deltas(outputs: &[Output]) -> Vec<(u64, u32, u64)> {
         .iter()
         .filter_map(|output| match output {
             Output::Send { message: Message::Delta(delta), .. } => {
-                Some((delta.seq.0, delta.span, delta.figures.figures.requests()))
+                Some((delta.seq.0, delta.span, delta.stats.stats.requests()))
             }
             _ => None,
         })
@@ -239,7 +239,7 @@ fn ldr_08_a_lower_fence_is_refused_with_the_one_held() {
     let message = Message::ManagerToWorker(ManagerToWorker::OfferAttempt(Box::new(offer)));
     let outputs = bench.input(Input::Message { from: deposed, message });
 
-    let message = Message::StaleFence { subject: Subject::Leadership, held: FENCE };
+    let message = Message::StaleFence { subject: FenceSubject::Leadership, held: FENCE };
     assert!(outputs.contains(&Output::Send { to: deposed, message }));
     assert_eq!(bench.worker.free_cores(), 2);
 }
@@ -413,10 +413,10 @@ fn orp_04_an_attempt_beside_another_of_its_workflow_has_the_same_cores() {
     let first = bench.run(2);
     let mut beside = assignment(1, 2);
     beside.attempt.shard.shard = hyperscale_model::ShardIndex(1);
-    beside.seat = first;
+    beside.allocation = first;
     let mut alone = assignment(1, 1);
     alone.attempt.shard.shard = hyperscale_model::ShardIndex(2);
-    alone.seat = alone.attempt;
+    alone.allocation = alone.attempt;
 
     let taken =
         bench.receive(Message::ManagerToWorker(ManagerToWorker::OfferAttempt(Box::new(beside))));
@@ -489,11 +489,11 @@ fn dat_02_a_worker_applies_the_newest_steering_from_any_message() {
 
 #[test]
 fn more_load_that_arrives_with_a_pause_waits_for_its_end() {
-    use hyperscale_plan::{Amount, LoadSteering, Pauses};
+    use hyperscale_plan::{LoadSteering, Pauses, ScaleLevel};
     let mut bench = Bench::new();
     bench.run(2);
     let mut steer = |version, pauses: &Pauses, share| {
-        let amount = Some(Amount::Share(share));
+        let amount = Some(ScaleLevel::Share(share));
         let steering = LoadSteering { version, pauses: pauses.clone(), amount };
         let message = ManagerToWorker::SteerAttempt { attempt: attempt(1), fence: FENCE, steering };
         let outputs = bench.receive(Message::ManagerToWorker(message));
@@ -504,11 +504,11 @@ fn more_load_that_arrives_with_a_pause_waits_for_its_end() {
     };
     let mut pauses = Pauses::default();
 
-    assert_eq!(steer(1, &pauses, 360_000), Some(Amount::Share(360_000)));
+    assert_eq!(steer(1, &pauses, 360_000), Some(ScaleLevel::Share(360_000)));
     pauses.pause(Duration::from_secs(9));
-    assert_eq!(steer(2, &pauses, 970_000), Some(Amount::Share(360_000)));
+    assert_eq!(steer(2, &pauses, 970_000), Some(ScaleLevel::Share(360_000)));
     pauses.resume(Duration::from_secs(12));
-    assert_eq!(steer(3, &pauses, 970_000), Some(Amount::Share(970_000)));
+    assert_eq!(steer(3, &pauses, 970_000), Some(ScaleLevel::Share(970_000)));
 }
 
 /// The ends of the leased and the requested rows in the last report.

@@ -206,8 +206,7 @@ pub enum Standing {
 impl Standing {
     /// Whether the datacenter currently responds, even if unreliably.
     #[must_use]
-    // RENAME: is_responding
-    pub const fn answers(self) -> bool {
+    pub const fn is_responding(self) -> bool {
         match self {
             Self::Reachable | Self::Recovering | Self::Flapping => true,
             Self::Unknown | Self::Suspected | Self::Unreachable => false,

@@ -58,8 +58,7 @@ pub struct Counts {
 impl Counts {
     /// Total number of runs.
     #[must_use]
-    // RENAME: total
-    pub const fn all(&self) -> u64 {
+    pub const fn total(&self) -> u64 {
         self.passed + self.failed + self.finished + self.stopped + self.inconclusive
     }
 }

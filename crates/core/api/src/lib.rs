@@ -31,7 +31,7 @@ pub use drafts::{Checked, KnownTest, Mistake, Needed};
 pub use history::{Counts, Page, Query, Run, TestRuns};
 pub use job::JobView;
 pub use letters::{Letter, Letters};
-pub use problem::{KINDS, Problem};
+pub use problem::{PROBLEM_KINDS, Problem};
 pub use refusal::{RequestError, RequestErrorKind};
 pub use requests::{
     Accepted, Cancellation, Draft, Login, NodeRef, Note, Resize, Steering, Submission,

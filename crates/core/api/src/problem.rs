@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::refusal::{RequestError, RequestErrorKind};
 
 /// Reference of all problem types: name, HTTP status, and meaning.
-// RENAME: PROBLEM_KINDS
-pub const KINDS: &[(&str, u16, &str)] = &[
+pub const PROBLEM_KINDS: &[(&str, u16, &str)] = &[
     ("bad-json", 400, "the body is not valid JSON; the error includes the position"),
     ("bad-query", 400, "the part of the URL after `?` is invalid"),
     ("bad-job-id", 400, "the path contains an invalid job ID"),

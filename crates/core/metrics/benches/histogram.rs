@@ -9,7 +9,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Figures, Histogram, Recorder, Sample, StepIndex};
+use hyperscale_metrics::{Histogram, Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{Outcome, SplitMix};
 
 fn per_item(items: u64, mut run: impl FnMut()) -> f64 {
@@ -110,7 +110,7 @@ fn main() {
             recorder.take()
         })
         .collect();
-    let mut totals = Figures::<Histogram>::default();
+    let mut totals = Stats::<Histogram>::default();
     let merge = per_item(1, || windows.iter().for_each(|window| totals.merge(window)));
     println!("figure merge_1000_windows_of_50_steps {:.1} ms", merge / 1e6);
 }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::load_counts::add_to;
-use crate::{Leftover, LoadCause, LoadCounts, OwnLimit, WindowFigures};
+use crate::{Leftover, LoadCause, LoadCounts, OwnLimit, WindowStats};
 
 /// A shard's index, and the number of one of its attempts.
 pub type AttemptKey = (u16, u32);
@@ -73,8 +73,8 @@ impl AttemptTotals {
     }
 
     /// Adds the next window, which lasted `micros`.
-    pub fn add(&mut self, window: &WindowFigures, is_first: bool, micros: u64) {
-        let stats = &window.figures;
+    pub fn add(&mut self, window: &WindowStats, is_first: bool, micros: u64) {
+        let stats = &window.stats;
         self.finished += stats.iterations;
         self.cut += stats.iterations_cut;
         self.is_exact = window.load.is_some() && (is_first || self.is_exact);
@@ -91,8 +91,8 @@ impl AttemptTotals {
             None => {
                 // The node is too old to count its load, so estimate it from the other metrics.
                 let without_free_vu = stats.dropped.saturating_sub(stats.dropped_late);
-                self.counts.miss(LoadCause::NoFreeVu, without_free_vu);
-                self.counts.miss(LoadCause::GeneratorLate, stats.dropped_late);
+                self.counts.count_missing(LoadCause::NoFreeVu, without_free_vu);
+                self.counts.count_missing(LoadCause::GeneratorLate, stats.dropped_late);
                 self.counts.vu_time += u64::from(window.vus).saturating_mul(micros);
             }
         }
@@ -119,8 +119,7 @@ pub struct Interruption {
     pub cause: LoadCause,
     /// The attempt, and the positions in the shard's planned load at which the attempt began and
     /// the interruption ended. Leaders before 0.2.0 do not report it.
-    // RENAME: range
-    pub stretch: Option<(AttemptKey, u64, u64)>,
+    pub range: Option<(AttemptKey, u64, u64)>,
     /// The leader's estimate of the missing load.
     pub estimate: u64,
     /// The factor by which the user had scaled the planned load.
@@ -130,7 +129,7 @@ pub struct Interruption {
 impl Interruption {
     /// The attempt that was closed, if the leader reported it.
     fn attempt(&self) -> Option<AttemptKey> {
-        self.stretch.map(|(attempt, ..)| attempt)
+        self.range.map(|(attempt, ..)| attempt)
     }
 }
 
@@ -147,11 +146,9 @@ pub enum LoadMeasure {
 
 /// The inputs of the account of one workflow in one datacenter.
 #[derive(Debug)]
-// RENAME: AccountInputs
-pub struct Evidence<'a> {
+pub struct AccountInputs<'a> {
     /// The unit of the load.
-    // RENAME: measure
-    pub counting: LoadMeasure,
+    pub measure: LoadMeasure,
     /// The datacenter's share of the plan.
     pub planned: u64,
     /// Each attempt that has reported.
@@ -159,20 +156,19 @@ pub struct Evidence<'a> {
     /// Each attempt that was closed early.
     pub interruptions: Vec<Interruption>,
     /// The cause of any load that neither an attempt nor an interruption accounts for.
-    // RENAME: remainder_cause
-    pub rest: LoadCause,
+    pub remainder_cause: LoadCause,
 }
 
 impl Account {
     /// Computes the account of one datacenter. Also returns the actual cause and the missing load
     /// of each interruption, in the order of [`AccountInputs::interruptions`].
     #[must_use]
-    pub fn of(inputs: &Evidence<'_>) -> (Self, Vec<(LoadCause, u64)>) {
+    pub fn of(inputs: &AccountInputs<'_>) -> (Self, Vec<(LoadCause, u64)>) {
         let is_exact = inputs.is_exact();
         let mut account = Self { planned: inputs.planned, ..Self::default() };
 
         for totals in inputs.attempts.values() {
-            account.count_attempt(totals, inputs.counting);
+            account.count_attempt(totals, inputs.measure);
         }
         let mut losses = Vec::with_capacity(inputs.interruptions.len());
         for gap in &inputs.interruptions {
@@ -186,7 +182,7 @@ impl Account {
 
         // Balance the account. If the reports add up to less than the plan, assign the remainder.
         let remainder = account.planned.saturating_sub(account.accounted());
-        match (inputs.rest, inputs.counting) {
+        match (inputs.remainder_cause, inputs.measure) {
             // Without exact counts, assume that VUs ran except during gaps.
             (LoadCause::Unexplained, LoadMeasure::VuTime) if !is_exact => account.done += remainder,
             (LoadCause::Unexplained, _) if !is_exact => {
@@ -209,10 +205,10 @@ impl Account {
 
     /// The load that attempts and interruptions account for, regardless of the planned amount.
     #[must_use]
-    pub fn explained(inputs: &Evidence<'_>) -> u64 {
+    pub fn explained(inputs: &AccountInputs<'_>) -> u64 {
         let mut account = Self::default();
         for totals in inputs.attempts.values() {
-            account.count_attempt(totals, inputs.counting);
+            account.count_attempt(totals, inputs.measure);
         }
         for gap in &inputs.interruptions {
             account.count_interruption(inputs, gap);
@@ -229,8 +225,7 @@ impl Account {
 
     /// Removes up to `amount` of a cause's missing load, as if it had never been planned. Returns
     /// the amount removed.
-    // RENAME: remove_from_plan
-    pub fn unplan(&mut self, from: LoadCause, amount: u64) -> u64 {
+    pub fn remove_from_plan(&mut self, from: LoadCause, amount: u64) -> u64 {
         let amount = self.remove_missing(from, amount);
         self.planned -= amount;
         amount
@@ -311,7 +306,7 @@ impl Account {
 
     /// Attributes iterations that missed `max_duration` to an earlier loss in their shard. The loss
     /// used up some of their time, so the target should not get the blame.
-    fn attribute_overruns_to_losses(&mut self, inputs: &Evidence<'_>) {
+    fn attribute_overruns_to_losses(&mut self, inputs: &AccountInputs<'_>) {
         for (&attempt, totals) in &inputs.attempts {
             let Some(loss) = inputs.loss_before(attempt) else { continue };
             let overrun = totals.counts.missing_for(LoadCause::MaxDuration);
@@ -345,14 +340,14 @@ impl Account {
     /// Returns the actual cause and the amount of the missing load.
     fn count_interruption(
         &mut self,
-        inputs: &Evidence<'_>,
+        inputs: &AccountInputs<'_>,
         gap: &Interruption,
     ) -> (LoadCause, u64) {
-        let Some((attempt, attempt_start, gap_end)) = gap.stretch else {
+        let Some((attempt, attempt_start, gap_end)) = gap.range else {
             return self.count_estimate(gap);
         };
         let totals = inputs.attempts.get(&attempt).copied();
-        let unresolved = totals.map_or(0, |totals| totals.unresolved_load(inputs.counting));
+        let unresolved = totals.map_or(0, |totals| totals.unresolved_load(inputs.measure));
 
         // The workers' reports give the exact ends of the gap. The leader's positions apply only
         // where an attempt has never reported.
@@ -368,12 +363,12 @@ impl Account {
 
         // A single iteration that starts over may have run before without being reported, unless
         // no worker ever accepted it.
-        let may_have_run_twice = inputs.counting == LoadMeasure::Once
+        let may_have_run_twice = inputs.measure == LoadMeasure::Once
             && successor.is_some()
             && resumed_at == 0
             && gap.cause != LoadCause::NotPlaced;
         // VUs that paused slightly late for a move have not repeated any load.
-        let is_moved_time = gap.cause == LoadCause::Moved && inputs.counting == LoadMeasure::VuTime;
+        let is_moved_time = gap.cause == LoadCause::Moved && inputs.measure == LoadMeasure::VuTime;
         if !is_moved_time {
             self.repeated += overlap.max(u64::from(may_have_run_twice));
         }
@@ -426,11 +421,11 @@ impl Account {
     }
 }
 
-impl Evidence<'_> {
+impl AccountInputs<'_> {
     /// Whether all attempts and interruptions have known positions in the planned load.
     fn is_exact(&self) -> bool {
         self.attempts.values().all(|totals| totals.is_exact)
-            && self.interruptions.iter().all(|gap| gap.stretch.is_some())
+            && self.interruptions.iter().all(|gap| gap.range.is_some())
     }
 
     /// The next attempt of the same shard that has reported or was interrupted.

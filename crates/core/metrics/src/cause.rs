@@ -113,8 +113,7 @@ impl LoadCause {
 
     /// The responsible side, the description, and the advice.
     #[must_use]
-    // RENAME: description
-    pub const fn words(self) -> CauseDescription {
+    pub const fn description(self) -> CauseDescription {
         use Side::{Cluster, Generator, Target, Test, User};
 
         let (side, sentence, advice) = match self {
@@ -261,7 +260,7 @@ impl LoadCause {
     /// Whether the user or the test chose to omit this load, so the job stays conclusive.
     #[must_use]
     pub const fn is_intended(self) -> bool {
-        matches!(self.words().side, Side::User)
+        matches!(self.description().side, Side::User)
             || matches!(self, Self::VuStopped | Self::RowsUsedUp)
     }
 }
@@ -287,8 +286,7 @@ impl OwnLimit {
 
     /// The description and the advice.
     #[must_use]
-    // RENAME: description
-    pub const fn words(self) -> CauseDescription {
+    pub const fn description(self) -> CauseDescription {
         let (sentence, advice) = match self {
             Self::ComputeTime => (
                 "the script computed for too long without a pause",
@@ -318,10 +316,10 @@ mod tests {
     #[test]
     fn the_manual_lists_each_cause() {
         let page = include_str!("../../../../docs/results.md");
-        let causes = LoadCause::ALL.map(LoadCause::words);
+        let causes = LoadCause::ALL.map(LoadCause::description);
 
         for CauseDescription { sentence, .. } in
-            causes.into_iter().chain(OwnLimit::ALL.map(OwnLimit::words))
+            causes.into_iter().chain(OwnLimit::ALL.map(OwnLimit::description))
         {
             assert!(page.contains(&format!("| {sentence} |")), "docs/results.md lacks: {sentence}");
         }

@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
 use crate::timeline::IntervalData;
-use crate::{
-    CheckCounts, CheckIndex, Delta, Figures, Fixed, SparseHistogram, StepFigures, StepIndex,
-};
+use crate::{CheckCounts, CheckIndex, Delta, Fixed, SparseHistogram, Stats, StepIndex, StepStats};
 
 /// A histogram with 16 buckets per power of two. The first starts at 256 ns and also holds shorter
 /// times. Each covers whole buckets of a [`SparseHistogram`], so merging is lossless.
@@ -22,8 +20,7 @@ impl CoarseHistogram {
     /// Lower bound of the first bucket.
     pub const LOWEST: Duration = Duration::from_nanos(256);
     /// Buckets for each power of two.
-    // RENAME: BUCKETS_PER_OCTAVE
-    pub const PARTS: u16 = 16;
+    pub const BUCKETS_PER_OCTAVE: u16 = 16;
     /// Number of buckets. The last also holds all longer times.
     pub const COUNT: u16 = 512;
 
@@ -75,12 +72,12 @@ impl CoarseHistogram {
 
     /// The start of a bucket. Each octave, or power of two, is divided into buckets of equal width.
     fn lower_bound(bucket: u16) -> Duration {
-        let octave = bucket / Self::PARTS;
-        let index_in_octave = bucket % Self::PARTS;
+        let octave = bucket / Self::BUCKETS_PER_OCTAVE;
+        let index_in_octave = bucket % Self::BUCKETS_PER_OCTAVE;
 
         let octave_start = Self::LOWEST * 2u32.saturating_pow(octave.into());
-        let bucket_width = octave_start / u32::from(Self::PARTS);
-        bucket_width * u32::from(Self::PARTS + index_in_octave)
+        let bucket_width = octave_start / u32::from(Self::BUCKETS_PER_OCTAVE);
+        bucket_width * u32::from(Self::BUCKETS_PER_OCTAVE + index_in_octave)
     }
 }
 
@@ -171,10 +168,10 @@ impl ChartCell {
         }
     }
 
-    fn count(&mut self, stats: &StepFigures<SparseHistogram>) {
+    fn count(&mut self, stats: &StepStats<SparseHistogram>) {
         self.outcomes += &stats.outcomes;
         self.latency.merge_fine(&stats.latency);
-        let (sum, _, longest) = stats.latency.extremes();
+        let (sum, _, longest) = stats.latency.sum_min_max();
         self.time += duration(sum);
         self.longest = self.longest.max(duration(longest));
     }
@@ -183,7 +180,7 @@ impl ChartCell {
 impl ChartPoint {
     /// A point from metrics that are not broken down by datacenter.
     #[must_use]
-    pub fn of(stats: &Figures<SparseHistogram>, vus: u32, busiest_core: u16) -> Self {
+    pub fn of(stats: &Stats<SparseHistogram>, vus: u32, busiest_core: u16) -> Self {
         let mut point = Self::default();
         point.add(PartIndex(0), stats, vus, busiest_core);
         point
@@ -192,7 +189,7 @@ impl ChartPoint {
     fn add(
         &mut self,
         datacenter: PartIndex,
-        stats: &Figures<SparseHistogram>,
+        stats: &Stats<SparseHistogram>,
         vus: u32,
         busiest_core: u16,
     ) {
@@ -248,13 +245,13 @@ impl IntervalData for ChartPoint {
     fn count(&mut self, delta: &Delta, newest: Duration) {
         self.changed_ms = u64::try_from(newest.as_millis()).unwrap_or(u64::MAX);
 
-        let window = &delta.figures;
+        let window = &delta.stats;
         let datacenter = delta.attempt.shard.part;
-        self.add(datacenter, &window.figures, window.vus, window.busiest_core);
+        self.add(datacenter, &window.stats, window.vus, window.busiest_core);
 
         // Nodes before 0.2.0 report neither their load nor the starts of requests.
         let reports_starts = window.load.is_some();
-        for (step, part, stats) in window.figures.steps_and_parts() {
+        for (step, part, stats) in window.stats.steps_and_parts() {
             let sent = if reports_starts { stats.started } else { stats.outcomes.total() };
             *self.cell(step, part, datacenter).sent.get_or_insert(0) += sent;
         }

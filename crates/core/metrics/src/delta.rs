@@ -7,21 +7,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
 use crate::{
-    Exchange, Figures, LoadCounts, PendingRequests, Reading, ScreenshotPiece, SlowRequest,
-    SparseHistogram, Strain,
+    Exchange, LoadCounts, PendingRequests, Reading, ScreenshotPiece, SlowRequest, SparseHistogram,
+    Stats, Strain,
 };
 
 /// The metrics of one attempt in one interval of job time.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-// RENAME: WindowStats
-pub struct WindowFigures {
+pub struct WindowStats {
     /// Counts and histograms.
     #[serde(rename = "figures")]
-    // RENAME: stats
-    pub figures: Figures<SparseHistogram>,
+    pub stats: Stats<SparseHistogram>,
     /// The subsets of `stats` that were due in other windows, sorted by window number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub due_elsewhere: Vec<(u64, Figures<SparseHistogram>)>,
+    pub due_elsewhere: Vec<(u64, Stats<SparseHistogram>)>,
     /// Active VUs at the end of the window.
     pub vus: u32,
     /// Utilization of the busiest core, in thousandths.
@@ -70,15 +68,14 @@ pub struct Delta {
     pub span: u32,
     /// The metrics of these windows.
     #[serde(rename = "figures")]
-    // RENAME: stats
-    pub figures: WindowFigures,
+    pub stats: WindowStats,
 }
 
-impl WindowFigures {
+impl WindowStats {
     /// Whether there is nothing to report.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.figures == Figures::default()
+        self.stats == Stats::default()
             && self.exchanges.is_empty()
             && self.screenshots.is_empty()
             && self.vus == 0
@@ -88,7 +85,7 @@ impl WindowFigures {
     /// Merges more metrics of the same attempt: those of another core if `same_window` is set, and
     /// otherwise those of a later window.
     pub fn join(&mut self, other: Self, same_window: bool) {
-        self.figures.merge(&other.figures);
+        self.stats.merge(&other.stats);
         for (window, stats) in &other.due_elsewhere {
             entry(&mut self.due_elsewhere, *window).merge(stats);
         }
@@ -122,6 +119,6 @@ impl WindowFigures {
         // The merged window must still fit into one frame.
         Exchange::trim_to_limits(&mut self.exchanges);
         SlowRequest::trim_to_limits(&mut self.slowest, SlowRequest::PER_DELTA_MAX);
-        Reading::limit(&mut self.readings);
+        Reading::trim_to_limit(&mut self.readings);
     }
 }

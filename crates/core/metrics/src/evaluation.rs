@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::threshold::matches_any;
 use crate::{
     AddToHistogram, Aggregate, BuiltIn, Comparison, DatacenterFilter, DatacenterMetrics, Histogram,
-    Names, Threshold, Values, read,
+    Names, Threshold, Values, read_metric,
 };
 
 /// With fewer samples, a result is tentative until the job ends.
@@ -17,8 +17,7 @@ pub struct ThresholdResult {
     /// The observed value, in the threshold's unit. `None` if there is no data yet.
     pub value: Option<f64>,
     /// Whether it passes. A threshold without data passes while the job runs and fails at its end.
-    // RENAME: passes
-    pub holds: bool,
+    pub passes: bool,
     /// Whether there are too few samples to act on it before the end.
     pub is_tentative: bool,
 }
@@ -26,8 +25,7 @@ pub struct ThresholdResult {
 /// Evaluates `threshold` on the metrics that the datacenters have collected during `elapsed`.
 /// `is_final` means that the job has ended, so that no more data will arrive.
 #[must_use]
-// RENAME: evaluate
-pub fn judge<H: AddToHistogram>(
+pub fn evaluate<H: AddToHistogram>(
     threshold: &Threshold,
     names: Names<'_>,
     datacenters: &[DatacenterMetrics<'_, H>],
@@ -35,7 +33,7 @@ pub fn judge<H: AddToHistogram>(
     is_final: bool,
 ) -> ThresholdResult {
     let evaluate_merged = |datacenters: &[DatacenterMetrics<'_, H>]| {
-        let values = read(&threshold.metric, &threshold.filter, names, datacenters);
+        let values = read_metric(&threshold.metric, &threshold.filter, names, datacenters);
         threshold.evaluate_values(values.as_ref(), elapsed, is_final)
     };
 
@@ -50,8 +48,8 @@ pub fn judge<H: AddToHistogram>(
         DatacenterFilter::Each => datacenters
             .iter()
             .map(|metrics| evaluate_merged(&[*metrics]))
-            .reduce(|result, next| if result.holds { next } else { result })
-            .unwrap_or(ThresholdResult { value: None, holds: !is_final, is_tentative: true }),
+            .reduce(|result, next| if result.passes { next } else { result })
+            .unwrap_or(ThresholdResult { value: None, passes: !is_final, is_tentative: true }),
     }
 }
 
@@ -64,12 +62,12 @@ impl Threshold {
         is_final: bool,
     ) -> ThresholdResult {
         let value = self.value_of(values, elapsed);
-        if self.as_counted {
+        if self.uses_k6_rules {
             return self.evaluate_as_k6(value, is_final);
         }
 
         let passes = match value {
-            Some(value) => self.op.holds(value, self.value),
+            Some(value) => self.op.passes(value, self.value),
             None => !is_final,
         };
         let needs_more_data = match self.aggregate {
@@ -86,7 +84,7 @@ impl Threshold {
 
         // An explicit `after` overrides the wait for more data.
         let is_tentative = needs_more_data && self.after.is_zero();
-        ThresholdResult { value, holds: passes, is_tentative }
+        ThresholdResult { value, passes, is_tentative }
     }
 
     /// Applies k6's rules, in which any number of samples is enough. A metric without data passes
@@ -94,9 +92,9 @@ impl Threshold {
     fn evaluate_as_k6(&self, value: Option<f64>, is_final: bool) -> ThresholdResult {
         let may_lack_data = self.aggregate == Aggregate::Share || !is_final;
         let observed = value.unwrap_or(0.0);
-        let passes = self.op.holds(observed, self.value) || (value.is_none() && may_lack_data);
+        let passes = self.op.passes(observed, self.value) || (value.is_none() && may_lack_data);
 
-        ThresholdResult { value: Some(observed), holds: passes, is_tentative: false }
+        ThresholdResult { value: Some(observed), passes, is_tentative: false }
     }
 
     /// Whether requests that are still in flight can make this threshold stop the job. Their ages
@@ -104,7 +102,7 @@ impl Threshold {
     #[must_use]
     pub fn aborts_on_pending_requests(&self) -> bool {
         self.abort
-            && !self.as_counted
+            && !self.uses_k6_rules
             && BuiltIn::named(&self.metric) == Some(BuiltIn::Latency)
             && matches!(self.op, Comparison::Less | Comparison::LessEqual)
             && self.aggregate != Aggregate::Deviation
@@ -114,7 +112,7 @@ impl Threshold {
     #[must_use]
     pub fn value_of(&self, values: Option<&Values<Histogram>>, over: Duration) -> Option<f64> {
         match values {
-            Some(values) if self.as_counted => values.aggregate_as_k6(self.aggregate, over),
+            Some(values) if self.uses_k6_rules => values.aggregate_as_k6(self.aggregate, over),
             Some(values) => values.aggregate(self.aggregate, over),
             None => self.starts_at_zero.then_some(0.0),
         }
@@ -124,7 +122,7 @@ impl Threshold {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Figures;
+    use crate::Stats;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -133,16 +131,16 @@ mod tests {
         let names = Names { steps: &[], checks: &[] };
         let mut threshold =
             Threshold::of(BuiltIn::Lag, Aggregate::Max, Comparison::Less, 1.0, "lag.max < 1s");
-        let mut figures = Figures::<Histogram>::default();
-        let judged = |threshold: &Threshold, figures: &Figures<Histogram>, is_final| {
-            let scopes = [DatacenterMetrics { datacenter: "dc", figures, vus: 0 }];
-            judge(threshold, names, &scopes, SECOND, is_final)
+        let mut figures = Stats::<Histogram>::default();
+        let judged = |threshold: &Threshold, figures: &Stats<Histogram>, is_final| {
+            let scopes = [DatacenterMetrics { datacenter: "dc", stats: figures, vus: 0 }];
+            evaluate(threshold, names, &scopes, SECOND, is_final)
         };
 
-        assert!(judged(&threshold, &figures, false).holds);
-        assert!(!judged(&threshold, &figures, true).holds, "nothing was measured");
+        assert!(judged(&threshold, &figures, false).passes);
+        assert!(!judged(&threshold, &figures, true).passes, "nothing was measured");
         figures.lag.record(Duration::from_millis(1));
-        assert!(judged(&threshold, &figures, true).holds);
+        assert!(judged(&threshold, &figures, true).passes);
         assert!(judged(&threshold, &figures, false).is_tentative);
         threshold.aggregate = Aggregate::Count;
         assert!(!judged(&threshold, &figures, false).is_tentative, "a count may be small");

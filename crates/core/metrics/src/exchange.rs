@@ -46,8 +46,7 @@ impl Exchange {
 
     /// Whether both exchanges belong to the same step and have the same outcome.
     #[must_use]
-    // RENAME: is_same_failure
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn is_same_failure(&self, other: &Self) -> bool {
         (self.step, self.outcome) == (other.step, other.outcome)
     }
 
@@ -63,7 +62,8 @@ impl Exchange {
         let is_new_outcome = with_screenshot.clone().all(|other| other.outcome != self.outcome);
         let limit = if is_new_outcome { Self::SCREENSHOTS_MAX } else { Self::SCREENSHOTS_MAX / 2 };
 
-        with_screenshot.clone().count() < limit && !with_screenshot.any(|other| other.is_like(self))
+        with_screenshot.clone().count() < limit
+            && !with_screenshot.any(|other| other.is_same_failure(self))
     }
 
     const fn has_screenshot(&self) -> bool {

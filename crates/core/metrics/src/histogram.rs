@@ -453,8 +453,7 @@ impl SparseHistogram {
 
     /// The exact sum, smallest and largest value.
     #[must_use]
-    // RENAME: sum_min_max
-    pub const fn extremes(&self) -> (Fixed, Fixed, Fixed) {
+    pub const fn sum_min_max(&self) -> (Fixed, Fixed, Fixed) {
         (self.sum, self.min, self.max)
     }
 

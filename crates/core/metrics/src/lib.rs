@@ -62,11 +62,11 @@ mod threshold;
 mod timeline;
 mod watermark;
 
-pub use account::{Account, AttemptKey, AttemptTotals, Evidence, Interruption, LoadMeasure};
+pub use account::{Account, AccountInputs, AttemptKey, AttemptTotals, Interruption, LoadMeasure};
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
-pub use delta::{Delta, WindowFigures};
-pub use evaluation::{ThresholdResult, judge};
+pub use delta::{Delta, WindowStats};
+pub use evaluation::{ThresholdResult, evaluate};
 pub use exchange::Exchange;
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
@@ -74,11 +74,11 @@ pub use load_counts::{Leftover, LoadCounts, vu_micros};
 pub use merge::Merge;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
-pub use overdue::{Overdue, Progress, Unfinished};
+pub use overdue::{OverdueClassifier, RequestProgress, Unfinished};
 pub use pending::PendingRequests;
-pub use phases::{Phases, ServerTime, Spent};
-pub use query::{AddToHistogram, DatacenterMetrics, of_requests, of_series, read};
-pub use recorder::{PartIndex, Recorder, SeriesIndex};
+pub use phases::{PhaseTotals, Phases, ServerTime};
+pub use query::{AddToHistogram, DatacenterMetrics, read_metric, request_values, series_values};
+pub use recorder::{Recorder, SeriesIndex, StepPartIndex};
 pub use samples::{
     SampleBatch, SampleBuffer, SampleMetric, SampleSink, SampleTags, SampleUnit, SampleValue,
     SampledTest, TagWriter,
@@ -88,7 +88,7 @@ pub use screenshots::{Screenshot, ScreenshotPiece, Screenshots};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
 pub use shortfalls::{Shortfall, Shortfalls};
 pub use slowest::SlowRequest;
-pub use stats::{CheckCounts, Figures, PartKey, Sample, StepFigures};
+pub use stats::{CheckCounts, PartKey, Sample, Stats, StepStats};
 pub use strain::{Strain, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,

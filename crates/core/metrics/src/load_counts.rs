@@ -32,8 +32,7 @@ pub struct LoadCounts {
     /// VU-microseconds for which VUs with a fixed number of iterations were paused. Their
     /// iterations run later, so they are not missing, but the target had less load.
     #[serde(rename = "stood_still", skip_serializing_if = "Vec::is_empty")]
-    // RENAME: paused_vu_time
-    pub stood_still: Vec<(LoadCause, u64)>,
+    pub paused_vu_time: Vec<(LoadCause, u64)>,
     /// Set in the last window of an attempt that drew shared iterations and left some to others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leftover: Option<Box<Leftover>>,
@@ -50,25 +49,22 @@ pub struct Leftover {
 
 impl LoadCounts {
     /// Counts missing load.
-    // RENAME: count_missing
-    pub fn miss(&mut self, cause: LoadCause, amount: u64) {
+    pub fn count_missing(&mut self, cause: LoadCause, amount: u64) {
         add_to(&mut self.missing, cause, amount);
     }
 
     /// Records a pause of VUs that have a fixed number of iterations.
     pub fn record_pause(&mut self, cause: LoadCause, vus: u64, time: Duration) {
-        add_to(&mut self.stood_still, cause, vu_micros(vus, time));
+        add_to(&mut self.paused_vu_time, cause, vu_micros(vus, time));
     }
 
     /// Notes that missing load was due at this time of the job.
-    // RENAME: mark_missing_since
-    pub fn miss_since(&mut self, due: Duration) {
+    pub fn mark_missing_since(&mut self, due: Duration) {
         self.missing_since = Some(self.missing_since.map_or(due, |since| since.min(due)));
     }
 
     /// Counts an iteration that reached a limit.
-    // RENAME: count_limited
-    pub fn limit(&mut self, limit: OwnLimit) {
+    pub fn count_limited(&mut self, limit: OwnLimit) {
         add_to(&mut self.limited, limit, 1);
     }
 
@@ -86,17 +82,17 @@ impl LoadCounts {
         self.vu_time += other.vu_time;
 
         for &(cause, amount) in &other.missing {
-            self.miss(cause, amount);
+            self.count_missing(cause, amount);
         }
         for &(limit, iterations) in &other.limited {
             add_to(&mut self.limited, limit, iterations);
         }
-        for &(cause, vu_time) in &other.stood_still {
-            add_to(&mut self.stood_still, cause, vu_time);
+        for &(cause, vu_time) in &other.paused_vu_time {
+            add_to(&mut self.paused_vu_time, cause, vu_time);
         }
 
         if let Some(due) = other.missing_since {
-            self.miss_since(due);
+            self.mark_missing_since(due);
         }
         if self.leftover.is_none() {
             self.leftover = other.leftover.clone();

@@ -122,8 +122,7 @@ pub fn number_attribute(key: &str, number: i64) -> Message {
 /// The value of a data point.
 #[derive(Debug, Clone, Copy)]
 #[expect(missing_docs, reason = "the fields have OTLP's names")]
-// RENAME: PointValue
-pub enum Reading<'a> {
+pub enum PointValue<'a> {
     /// The integer value of a sum or a gauge.
     Count(u64),
     /// The floating-point value of a sum or a gauge.
@@ -139,7 +138,7 @@ pub enum Reading<'a> {
 pub fn point(
     attributes: Vec<Message>,
     [start_ns, end_ns]: [u64; 2],
-    value: Reading<'_>,
+    value: PointValue<'_>,
 ) -> Message {
     let mut fields = vec![
         (2, "startTimeUnixNano", Value::Fixed64(start_ns)),
@@ -150,7 +149,7 @@ pub fn point(
     Message(fields)
 }
 
-impl Reading<'_> {
+impl PointValue<'_> {
     /// OTLP has three message types for data points, and each numbers `attributes` differently.
     const fn attributes_field_number(self) -> u64 {
         match self {

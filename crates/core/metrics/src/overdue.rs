@@ -18,8 +18,8 @@ use crate::ordinary_duration::{SuccessTimes, ordinary_duration};
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
 use crate::stats::entry;
 use crate::{
-    BuiltIn, CheckIndex, Comparison, Figures, Fixed, Histogram, Merge, Names, PartKey, SeriesKey,
-    SparseHistogram, StepFigures, StepIndex, Threshold, Unit, Values,
+    BuiltIn, CheckIndex, Comparison, Fixed, Histogram, Merge, Names, PartKey, SeriesKey,
+    SparseHistogram, Stats, StepIndex, StepStats, Threshold, Unit, Values,
 };
 
 /// Minimum ordinary duration of a step without a successful request.
@@ -28,8 +28,7 @@ const ORDINARY_WITHOUT_SUCCESS: Duration = Duration::from_secs(1);
 /// The progress of a request when it was interrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-// RENAME: RequestProgress
-pub enum Progress {
+pub enum RequestProgress {
     /// No byte had been sent or received, for example because the connection was still opening.
     Unwritten,
     /// No byte of the response had arrived.
@@ -43,7 +42,7 @@ pub enum Progress {
     Begun,
 }
 
-impl Progress {
+impl RequestProgress {
     /// Whether the first byte of the response was still to come.
     #[must_use]
     pub const fn is_silent(self) -> bool {
@@ -52,8 +51,7 @@ impl Progress {
 
     /// Whether it was a stream that showed no sign of trouble.
     #[must_use]
-    // RENAME: is_healthy_stream
-    pub const fn is_alive(self) -> bool {
+    pub const fn is_healthy_stream(self) -> bool {
         matches!(self, Self::Flowing | Self::Held)
     }
 }
@@ -140,8 +138,7 @@ impl AgeLimits {
 
 /// The age limits for each step, part, and series of a job in which something was interrupted.
 #[derive(Debug, Clone, Default)]
-// RENAME: OverdueClassifier
-pub struct Overdue {
+pub struct OverdueClassifier {
     steps: BTreeMap<StepIndex, AgeLimits>,
     parts: BTreeMap<PartKey, AgeLimits>,
     series: BTreeMap<Arc<SeriesKey>, AgeLimits>,
@@ -149,17 +146,17 @@ pub struct Overdue {
     step_of_check: Vec<StepIndex>,
 }
 
-impl Overdue {
+impl OverdueClassifier {
     /// Derives the limits from a job's totals and the duration of its load.
     #[must_use]
     pub fn of(
-        totals: &Figures<SparseHistogram>,
+        totals: &Stats<SparseHistogram>,
         load_duration: Duration,
         thresholds: &[Threshold],
         names: Names<'_>,
     ) -> Self {
         let fallback = ordinary_without_success(totals, load_duration);
-        let step_limits = |index: StepIndex, step: &StepFigures<SparseHistogram>| {
+        let step_limits = |index: StepIndex, step: &StepStats<SparseHistogram>| {
             let measured = ordinary_latency(step, load_duration);
             AgeLimits::new(measured, fallback, lowest_latency_limit(thresholds, names, index))
         };
@@ -176,14 +173,13 @@ impl Overdue {
 
     /// Adds the ages that exceed their limits to the latencies, fails the checks of unanswered
     /// requests, and discards the other ages. `stats` may be any subset of the job's metrics.
-    // RENAME: classify
-    pub fn settle(&self, stats: &mut Figures<SparseHistogram>) {
+    pub fn classify(&self, stats: &mut Stats<SparseHistogram>) {
         self.classify_requests(stats);
         self.classify_series(stats);
     }
 
-    fn classify_requests(&self, stats: &mut Figures<SparseHistogram>) {
-        let mut added_to_parts = BTreeMap::<StepIndex, StepFigures<SparseHistogram>>::new();
+    fn classify_requests(&self, stats: &mut Stats<SparseHistogram>) {
+        let mut added_to_parts = BTreeMap::<StepIndex, StepStats<SparseHistogram>>::new();
         for (key, part) in stats.parts.iter_mut().filter(|(_, part)| !part.cut.is_empty()) {
             let limits = self.parts.get(key).or(self.steps.get(&key.step));
             let addition = take_interrupted_requests(part, limits);
@@ -208,7 +204,7 @@ impl Overdue {
     }
 
     /// Classifies interrupted iterations and groups, whose durations are kept in series.
-    fn classify_series(&self, stats: &mut Figures<SparseHistogram>) {
+    fn classify_series(&self, stats: &mut Stats<SparseHistogram>) {
         for (key, values) in std::mem::take(&mut stats.unfinished.cut) {
             let Values::Distribution(ages) = values else { continue };
             let Some(limits) = self.series.get(&key) else { continue };
@@ -232,11 +228,11 @@ fn add_to_series(
 
 /// Removes the ages of a step's interrupted requests, and returns what they add to its metrics.
 fn take_interrupted_requests(
-    step: &mut StepFigures<SparseHistogram>,
+    step: &mut StepStats<SparseHistogram>,
     limits: Option<&AgeLimits>,
-) -> StepFigures<SparseHistogram> {
+) -> StepStats<SparseHistogram> {
     let interrupted = std::mem::take(&mut step.cut);
-    let mut addition = StepFigures::<SparseHistogram>::default();
+    let mut addition = StepStats::<SparseHistogram>::default();
     let Some(limits) = limits else { return addition };
 
     for (progress, ages) in interrupted {
@@ -249,8 +245,8 @@ fn take_interrupted_requests(
 
         // A stream that far outlasts all others may never send what its step waits for, so it
         // counts as an unfinished response instead of a healthy stream.
-        let is_endless = progress == Progress::Flowing && limits.is_measured;
-        let progress = if is_endless { Progress::Begun } else { progress };
+        let is_endless = progress == RequestProgress::Flowing && limits.is_measured;
+        let progress = if is_endless { RequestProgress::Begun } else { progress };
         if !overdue.is_empty() {
             entry(&mut addition.overdue, progress).merge(&overdue);
         }
@@ -260,7 +256,7 @@ fn take_interrupted_requests(
 
 /// The limits for each series that has interrupted iterations or groups.
 fn series_limits(
-    totals: &Figures<SparseHistogram>,
+    totals: &Stats<SparseHistogram>,
     load_duration: Duration,
     thresholds: &[Threshold],
 ) -> BTreeMap<Arc<SeriesKey>, AgeLimits> {
@@ -275,7 +271,7 @@ fn series_limits(
         let measured =
             finished.and_then(|times| ordinary_duration(times, times.len(), ages, load_duration));
         let threshold_limit = lowest_limit(thresholds, |threshold| {
-            threshold.metric == key.metric && threshold.filter.chooses_series(key)
+            threshold.metric == key.metric && threshold.filter.matches_series(key)
         });
 
         // If no iteration finished, each may be meant to last until the end, so none is overdue.
@@ -291,7 +287,7 @@ fn lowest_latency_limit(thresholds: &[Threshold], names: Names<'_>, step: StepIn
     let Some(name) = names.steps.get(step.get()) else { return Duration::MAX };
     lowest_limit(thresholds, |threshold| {
         matches!(BuiltIn::named(&threshold.metric), Some(Latency | ServiceTime | FirstByte))
-            && threshold.filter.chooses(name)
+            && threshold.filter.matches_step(name)
     })
 }
 
@@ -310,10 +306,7 @@ fn lowest_limit(thresholds: &[Threshold], applies: impl Fn(&Threshold) -> bool) 
 }
 
 /// The ordinary duration for steps without a success, which is borrowed from the slowest step.
-fn ordinary_without_success(
-    totals: &Figures<SparseHistogram>,
-    load_duration: Duration,
-) -> Duration {
+fn ordinary_without_success(totals: &Stats<SparseHistogram>, load_duration: Duration) -> Duration {
     let steps = totals.steps.iter().map(|(_, step)| step);
     let parts = totals.parts.iter().map(|(_, part)| part);
 
@@ -331,12 +324,12 @@ fn ordinary_without_success(
 
 /// The ordinary duration of a step's requests; `None` without a success.
 fn ordinary_latency(
-    step: &StepFigures<SparseHistogram>,
+    step: &StepStats<SparseHistogram>,
     load_duration: Duration,
 ) -> Option<Duration> {
     let mut unanswered = SparseHistogram::default();
     for (progress, ages) in &step.cut {
-        if !progress.is_alive() {
+        if !progress.is_healthy_stream() {
             unanswered.merge(ages);
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
-use crate::{Figures, SparseHistogram, StepIndex};
+use crate::{SparseHistogram, Stats, StepIndex};
 
 /// Ages are rounded down to this many binary digits, so by at most 6%.
 const SIGNIFICANT_BITS: u32 = 5;
@@ -46,7 +46,7 @@ impl PendingRequests {
     /// Records the selected ages as latencies, as if those requests ended now.
     pub fn add_to_latencies(
         &self,
-        stats: &mut Figures<SparseHistogram>,
+        stats: &mut Stats<SparseHistogram>,
         is_selected: impl Fn(Duration) -> bool,
     ) {
         for &((step, millis), count) in &self.0 {

@@ -53,8 +53,7 @@ pub struct ServerTime {
 
 /// The total time that requests spent in each phase, in seconds. Nodes before 0.2.0 omit it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-// RENAME: PhaseTotals
-pub struct Spent {
+pub struct PhaseTotals {
     /// Number of requests.
     pub requests: u64,
     /// Number of requests that got a response.
@@ -66,7 +65,7 @@ pub struct Spent {
     pub server: Vec<ServerTime>,
 }
 
-impl Spent {
+impl PhaseTotals {
     /// Whether nothing was counted.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -146,7 +145,7 @@ mod tests {
             cut in 0..200usize,
         ) {
             let of = |times: &[(u8, u64)]| {
-                let mut spent = Spent::default();
+                let mut spent = PhaseTotals::default();
                 for (name, ms) in times {
                     spent.record_server(&name.to_string(), Duration::from_millis(*ms));
                 }

@@ -6,8 +6,8 @@ use hyperscale_model::OutcomeCounts;
 
 use crate::threshold::matches_any;
 use crate::{
-    AllSeries, BuiltIn, Figures, Filter, Fixed, Gauge, Histogram, Merge, Names, SeriesKey,
-    SparseHistogram, StepFigures, StepIndex, StepName, Values,
+    AllSeries, BuiltIn, Filter, Fixed, Gauge, Histogram, Merge, Names, SeriesKey, SparseHistogram,
+    Stats, StepIndex, StepName, StepStats, Values,
 };
 
 /// The metrics of one datacenter.
@@ -16,8 +16,7 @@ pub struct DatacenterMetrics<'a, H> {
     /// The datacenter's name.
     pub datacenter: &'a str,
     /// Its merged metrics.
-    // RENAME: stats
-    pub figures: &'a Figures<H>,
+    pub stats: &'a Stats<H>,
     /// Active VUs.
     pub vus: u32,
 }
@@ -50,8 +49,7 @@ impl AddToHistogram for SparseHistogram {
 
 /// The values of a metric that match a filter; `None` if there is no such metric.
 #[must_use]
-// RENAME: read_metric
-pub fn read<H: AddToHistogram>(
+pub fn read_metric<H: AddToHistogram>(
     metric: &str,
     filter: &Filter,
     names: Names<'_>,
@@ -69,7 +67,7 @@ fn read_built_in<H: AddToHistogram>(
     names: Names<'_>,
     datacenters: &[DatacenterMetrics<'_, H>],
 ) -> Values<Histogram> {
-    let all_stats = datacenters.iter().map(|metrics| metrics.figures);
+    let all_stats = datacenters.iter().map(|metrics| metrics.stats);
 
     match metric {
         BuiltIn::Latency
@@ -86,7 +84,7 @@ fn read_built_in<H: AddToHistogram>(
                 .flat_map(|stats| &stats.steps)
                 .filter(|(index, _)| step_matches(filter, names, *index))
                 .map(|(_, step)| step);
-            of_requests(metric, &filter.status, matching_steps)
+            request_values(metric, &filter.status, matching_steps)
         }
 
         BuiltIn::Checks => read_checks(filter, names, datacenters),
@@ -110,7 +108,7 @@ fn read_checks<H: AddToHistogram>(
 ) -> Values<Histogram> {
     let mut passed = 0;
     let mut total = 0;
-    for (index, counts) in datacenters.iter().flat_map(|metrics| &metrics.figures.checks) {
+    for (index, counts) in datacenters.iter().flat_map(|metrics| &metrics.stats.checks) {
         let Some(check) = names.checks.get(index.get()) else { continue };
         if matches_any(&filter.check, &check.name) && step_matches(filter, names, check.step) {
             passed += counts.passed;
@@ -128,11 +126,10 @@ fn read_checks<H: AddToHistogram>(
 }
 
 /// The values of a request metric; empty for any other metric.
-// RENAME: request_values
-pub fn of_requests<'a, H: AddToHistogram + 'a>(
+pub fn request_values<'a, H: AddToHistogram + 'a>(
     metric: BuiltIn,
     statuses: &[String],
-    steps: impl Iterator<Item = &'a StepFigures<H>>,
+    steps: impl Iterator<Item = &'a StepStats<H>>,
 ) -> Values<Histogram> {
     match metric {
         BuiltIn::Latency => distribution(steps.map(|step| &step.latency)),
@@ -167,19 +164,18 @@ fn read_series<H: AddToHistogram>(
     filter: &Filter,
     datacenters: &[DatacenterMetrics<'_, H>],
 ) -> Option<Values<Histogram>> {
-    of_series(metric, filter, datacenters.iter().map(|metrics| &metrics.figures.series))
+    series_values(metric, filter, datacenters.iter().map(|metrics| &metrics.stats.series))
 }
 
 /// The merged series of a metric that match a filter; `None` if there are none.
-// RENAME: series_values
-pub fn of_series<'a, H: AddToHistogram + 'a>(
+pub fn series_values<'a, H: AddToHistogram + 'a>(
     metric: &str,
     filter: &Filter,
     series: impl IntoIterator<Item = &'a AllSeries<H>>,
 ) -> Option<Values<Histogram>> {
     let mut all: Option<Values<Histogram>> = None;
     for (key, values) in series.into_iter().flatten() {
-        if key.metric == metric && filter.chooses_series(key) {
+        if key.metric == metric && filter.matches_series(key) {
             all.get_or_insert_with(|| Values::new(values.kind())).add(values);
         }
     }
@@ -213,7 +209,7 @@ fn distribution<'a, H: AddToHistogram + 'a>(
 /// Counts the requests whose status matches the patterns, or all requests without patterns.
 fn count_requests<'a, H: 'a>(
     statuses: &[String],
-    steps: impl Iterator<Item = &'a StepFigures<H>>,
+    steps: impl Iterator<Item = &'a StepStats<H>>,
 ) -> u64 {
     if statuses.is_empty() {
         return steps.map(|step| step.outcomes.total()).sum();
@@ -226,14 +222,13 @@ fn count_requests<'a, H: 'a>(
 }
 
 fn step_matches(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {
-    names.steps.get(index.get()).is_some_and(|step| filter.chooses(step))
+    names.steps.get(index.get()).is_some_and(|step| filter.matches_step(step))
 }
 
 impl Filter {
     /// Whether the tags of a series match. The metric's name is not compared.
     #[must_use]
-    // RENAME: matches_series
-    pub fn chooses_series(&self, key: &SeriesKey) -> bool {
+    pub fn matches_series(&self, key: &SeriesKey) -> bool {
         let tag = |name: &str| key.tags.get(name).unwrap_or_default();
         matches_any(&self.workflow, tag("workflow"))
             && matches_any(&self.step, tag("step"))
@@ -242,8 +237,7 @@ impl Filter {
 
     /// Whether the requests of a step match.
     #[must_use]
-    // RENAME: matches_step
-    pub fn chooses(&self, step: &StepName) -> bool {
+    pub fn matches_step(&self, step: &StepName) -> bool {
         let tag = |name: &str| step.tags.get(name).unwrap_or_default();
         matches_any(&self.step, &step.name)
             && matches_any(&self.workflow, step.workflow_name())
@@ -276,7 +270,7 @@ mod tests {
     }
 
     /// 200 requests of two steps, one of which fails often, and a custom metric.
-    fn figures() -> Figures<Histogram> {
+    fn figures() -> Stats<Histogram> {
         let mut recorder = Recorder::new(2, 1);
         for n in 0..100 {
             recorder.request(StepIndex(0), &sample(Outcome::Ok, 10));
@@ -290,7 +284,7 @@ mod tests {
             let cart = recorder.series(key, MetricKind::Distribution);
             recorder.record(cart, SECOND, value);
         }
-        let mut figures = Figures::default();
+        let mut figures = Stats::default();
         figures.merge(&recorder.take());
         figures
     }
@@ -333,8 +327,8 @@ mod tests {
             ("unknown", Aggregate::Count, all(), None),
         ];
         for (metric, aggregate, filter, expected) in rows {
-            let scopes = [DatacenterMetrics { datacenter: "dc", figures: &figures, vus: 7 }];
-            let found = read(metric, &filter, names, &scopes)
+            let scopes = [DatacenterMetrics { datacenter: "dc", stats: &figures, vus: 7 }];
+            let found = read_metric(metric, &filter, names, &scopes)
                 .and_then(|values| values.aggregate(aggregate, SECOND * 2));
             assert_eq!(found, expected, "{metric} {aggregate:?} {filter:?}");
         }

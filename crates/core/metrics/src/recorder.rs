@@ -13,10 +13,10 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 
 use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
-use crate::stats::{CheckCounts, Figures, PartKey, Sample, StepFigures, entry, part_entry};
+use crate::stats::{CheckCounts, PartKey, Sample, Stats, StepStats, entry, part_entry};
 use crate::{
-    CheckIndex, Histogram, MetricKind, Progress, SparseHistogram, Spent, StepIndex, Unfinished,
-    WindowFigures,
+    CheckIndex, Histogram, MetricKind, PhaseTotals, RequestProgress, SparseHistogram, StepIndex,
+    Unfinished, WindowStats,
 };
 
 /// Index of a series within its recorder.
@@ -25,10 +25,9 @@ pub struct SeriesIndex(usize);
 
 /// Index of a part of a step within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: StepPartIndex
-pub struct PartIndex(u32);
+pub struct StepPartIndex(u32);
 
-impl PartIndex {
+impl StepPartIndex {
     /// The index as a position in a slice.
     #[must_use]
     pub const fn get(self) -> usize {
@@ -46,7 +45,7 @@ impl PartIndex {
 macro_rules! count {
     ($recorder:ident, $step:expr, $part:expr, |$stats:ident| $count:expr) => {{
         let step: StepIndex = $step;
-        let part: Option<PartIndex> = $part;
+        let part: Option<StepPartIndex> = $part;
         let part = part.map(|part| &mut $recorder.parts[part.get()]);
 
         if let Some(window) = $recorder.due_in {
@@ -79,8 +78,8 @@ struct RecordedSeries {
 /// The metrics that one core has recorded for one attempt since its last window.
 #[derive(Debug, Default)]
 pub struct Recorder {
-    steps: Vec<StepFigures<Histogram>>,
-    parts: Vec<(PartKey, StepFigures<Histogram>)>,
+    steps: Vec<StepStats<Histogram>>,
+    parts: Vec<(PartKey, StepStats<Histogram>)>,
     checks: Vec<CheckCounts>,
     series: Vec<RecordedSeries>,
     iterations: u64,
@@ -93,7 +92,7 @@ pub struct Recorder {
     /// The window in which the values now recorded were due, unless it is the open one.
     due_in: Option<u64>,
     /// The subsets of the above that were due in other windows.
-    due_elsewhere: Vec<(u64, Figures<SparseHistogram>)>,
+    due_elsewhere: Vec<(u64, Stats<SparseHistogram>)>,
 }
 
 impl Recorder {
@@ -101,7 +100,7 @@ impl Recorder {
     #[must_use]
     pub fn new(steps: usize, checks: usize) -> Self {
         Self {
-            steps: std::iter::repeat_with(StepFigures::default).take(steps).collect(),
+            steps: std::iter::repeat_with(StepStats::default).take(steps).collect(),
             checks: vec![CheckCounts::default(); checks],
             ..Self::default()
         }
@@ -113,12 +112,12 @@ impl Recorder {
     }
 
     /// The subset for the window in which the current values were due, unless that window is open.
-    fn due_subset(&mut self) -> Option<&mut Figures<SparseHistogram>> {
+    fn due_subset(&mut self) -> Option<&mut Stats<SparseHistogram>> {
         Some(entry(&mut self.due_elsewhere, self.due_in?))
     }
 
     /// Counts the start of a request, also for its part if it has one.
-    pub fn start(&mut self, step: StepIndex, part: Option<PartIndex>) {
+    pub fn start(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         self.steps[step.get()].started += 1;
         if let Some(part) = part {
             let (_, stats) = &mut self.parts[part.get()];
@@ -127,8 +126,7 @@ impl Recorder {
     }
 
     /// Undoes the start of a request that counts under another name.
-    // RENAME: undo_start
-    pub fn unstart(&mut self, step: StepIndex, part: Option<PartIndex>) {
+    pub fn undo_start(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         if let Some(part) = part {
             let (_, stats) = &mut self.parts[part.get()];
             stats.started = stats.started.saturating_sub(1);
@@ -144,30 +142,33 @@ impl Recorder {
     }
 
     /// Counts one request, also for its part if it has one.
-    pub fn request_of_part(&mut self, step: StepIndex, part: Option<PartIndex>, sample: &Sample) {
+    pub fn request_of_part(
+        &mut self,
+        step: StepIndex,
+        part: Option<StepPartIndex>,
+        sample: &Sample,
+    ) {
         count!(self, step, part, |stats| stats.record(sample));
     }
 
     /// Counts the age of a request that was cancelled.
-    // RENAME: interrupted_request
-    pub fn cut(
+    pub fn interrupted_request(
         &mut self,
         step: StepIndex,
-        part: Option<PartIndex>,
-        progress: Progress,
+        part: Option<StepPartIndex>,
+        progress: RequestProgress,
         age: Duration,
     ) {
         count!(self, step, part, |stats| stats.record_cut(progress, age));
     }
 
     /// Counts a request that followed a redirect.
-    pub fn redirected(&mut self, step: StepIndex, part: Option<PartIndex>) {
+    pub fn redirected(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         count!(self, step, part, |stats| stats.redirected += 1);
     }
 
     /// Undoes the start of a request that the generator could not send.
-    // RENAME: withdraw_unsent
-    pub fn withdraw(&mut self, step: StepIndex, part: Option<PartIndex>) {
+    pub fn withdraw_unsent(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         count!(self, step, part, |stats| {
             stats.unsent += 1;
             stats.started = stats.started.saturating_sub(1);
@@ -175,18 +176,17 @@ impl Recorder {
     }
 
     /// Counts a request that failed before anything was sent, without recording a latency.
-    // RENAME: failed_before_sending
-    pub fn unsent(&mut self, step: StepIndex, outcome: Outcome) {
+    pub fn failed_before_sending(&mut self, step: StepIndex, outcome: Outcome) {
         self.untimed(step, None, outcome);
     }
 
     /// Counts a request that has no latency.
-    pub fn untimed(&mut self, step: StepIndex, part: Option<PartIndex>, outcome: Outcome) {
+    pub fn untimed(&mut self, step: StepIndex, part: Option<StepPartIndex>, outcome: Outcome) {
         count!(self, step, part, |stats| stats.outcomes[outcome] += 1);
     }
 
     /// Finds or adds a part of a step. Parts beyond [`PartKey::MAX`] share one overflow part.
-    pub fn part(&mut self, step: StepIndex, name: &str) -> PartIndex {
+    pub fn part(&mut self, step: StepIndex, name: &str) -> StepPartIndex {
         if let Some(index) = self.find_part(step, name) {
             return index;
         }
@@ -200,33 +200,37 @@ impl Recorder {
 
         // The overflow part may exist already.
         self.find_part(step, &key.name).unwrap_or_else(|| {
-            self.parts.push((key, StepFigures::default()));
-            PartIndex::at(self.parts.len() - 1)
+            self.parts.push((key, StepStats::default()));
+            StepPartIndex::at(self.parts.len() - 1)
         })
     }
 
     #[inline]
-    fn find_part(&self, step: StepIndex, name: &str) -> Option<PartIndex> {
+    fn find_part(&self, step: StepIndex, name: &str) -> Option<StepPartIndex> {
         let position =
             self.parts.iter().position(|(key, _)| key.step == step && *key.name == *name);
-        position.map(PartIndex::at)
+        position.map(StepPartIndex::at)
     }
 
     /// Records the phases of a request, also for its part if it has one.
-    // RENAME: update_phases
-    pub fn spend(&mut self, step: StepIndex, part: Option<PartIndex>, count: impl Fn(&mut Spent)) {
+    pub fn update_phases(
+        &mut self,
+        step: StepIndex,
+        part: Option<StepPartIndex>,
+        count: impl Fn(&mut PhaseTotals),
+    ) {
         count!(self, step, part, |stats| count(&mut stats.spent));
     }
 
     /// The name of a part.
     #[must_use]
-    pub fn part_name(&self, part: PartIndex) -> Arc<str> {
+    pub fn part_name(&self, part: StepPartIndex) -> Arc<str> {
         let (key, _) = &self.parts[part.get()];
         Arc::clone(&key.name)
     }
 
     /// Counts a retry.
-    pub fn retry(&mut self, step: StepIndex, part: Option<PartIndex>) {
+    pub fn retry(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         count!(self, step, part, |stats| stats.retries += 1);
     }
 
@@ -292,8 +296,7 @@ impl Recorder {
     }
 
     /// Counts the age of an interrupted iteration or group, for the series of its duration.
-    // RENAME: interrupted_duration
-    pub fn cut_short(&mut self, series: SeriesIndex, age: Duration) {
+    pub fn interrupted_duration(&mut self, series: SeriesIndex, age: Duration) {
         let kind = MetricKind::Distribution;
         self.count_unfinished(series, kind, age.as_secs_f64(), |unfinished| &mut unfinished.cut);
     }
@@ -362,8 +365,8 @@ impl Recorder {
 
     /// Returns the recorded metrics and resets them.
     #[expect(clippy::cast_possible_truncation, reason = "a plan has fewer than 2^16 of each")]
-    pub fn take(&mut self) -> Figures<SparseHistogram> {
-        Figures {
+    pub fn take(&mut self) -> Stats<SparseHistogram> {
+        Stats {
             steps: (self.steps.iter_mut().enumerate())
                 .filter(|(_, step)| !step.is_empty())
                 .map(|(index, step)| (StepIndex(index as u16), step.take_sparse()))
@@ -387,7 +390,7 @@ impl Recorder {
     /// Returns the metrics to report as window `reported`, with the subsets that were due in other
     /// windows. Values not attributed elsewhere were due in `open`, which is an earlier window if
     /// the core stalled.
-    pub fn take_window(&mut self, open: u64, reported: u64) -> WindowFigures {
+    pub fn take_window(&mut self, open: u64, reported: u64) -> WindowStats {
         let stats = self.take();
         let mut due_elsewhere = std::mem::take(&mut self.due_elsewhere);
 
@@ -400,12 +403,11 @@ impl Recorder {
         }
 
         // Values that were due in the reported window are already in the right place.
-        due_elsewhere
-            .retain(|(window, subset)| *window != reported && *subset != Figures::default());
-        WindowFigures { figures: stats, due_elsewhere, ..WindowFigures::default() }
+        due_elsewhere.retain(|(window, subset)| *window != reported && *subset != Stats::default());
+        WindowStats { stats, due_elsewhere, ..WindowStats::default() }
     }
 
-    fn take_parts(&mut self) -> Vec<(PartKey, StepFigures<SparseHistogram>)> {
+    fn take_parts(&mut self) -> Vec<(PartKey, StepStats<SparseHistogram>)> {
         let counted = self.parts.iter_mut().filter(|(_, part)| !part.is_empty());
         let mut taken: Vec<_> =
             counted.map(|(key, part)| (key.clone(), part.take_sparse())).collect();

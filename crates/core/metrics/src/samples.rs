@@ -240,7 +240,7 @@ impl SampleBuffer {
         }
 
         if self.text_bytes >= BATCH_TEXT_BYTES {
-            self.hand_over(0, 0);
+            self.flush(0, 0);
         }
     }
 
@@ -272,8 +272,7 @@ impl SampleBuffer {
     }
 
     /// Passes the batch to the sink, with an update of the core's VU counts.
-    // RENAME: flush
-    pub fn hand_over(&mut self, vus_change: i64, vus_max: u64) {
+    pub fn flush(&mut self, vus_change: i64, vus_max: u64) {
         let empty = SampleBatch::new(Arc::clone(&self.batch.test));
         let batch = std::mem::replace(&mut self.batch, empty);
         self.tag_indices.clear();

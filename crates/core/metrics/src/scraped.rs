@@ -33,8 +33,7 @@ pub enum Reading {
 
 impl Reading {
     /// Truncates readings to the limit of one delta, and adds a problem if any were dropped.
-    // RENAME: trim_to_limit
-    pub fn limit(all: &mut Vec<Self>) {
+    pub fn trim_to_limit(all: &mut Vec<Self>) {
         const PER_DELTA_MAX: usize = 1_000;
         if all.len() > PER_DELTA_MAX {
             all.truncate(PER_DELTA_MAX - 1);

@@ -144,8 +144,7 @@ impl Screenshots {
     }
 
     /// The screenshots of which all pieces have arrived.
-    // RENAME: complete
-    pub fn whole(&self) -> impl Iterator<Item = &Screenshot> {
+    pub fn complete(&self) -> impl Iterator<Item = &Screenshot> {
         self.uploads.iter().filter(|upload| upload.is_complete()).map(|upload| &upload.screenshot)
     }
 
@@ -183,13 +182,13 @@ mod tests {
         let mut all = Screenshots::default();
 
         lost.pieces().take(1).for_each(|piece| all.add(attempt(1), &piece));
-        assert_eq!(all.whole().count(), 0);
+        assert_eq!(all.complete().count(), 0);
         whole.pieces().take(1).for_each(|piece| all.add(attempt(2), &piece));
         lost.pieces().skip(1).for_each(|piece| all.add(attempt(1), &piece));
         whole.pieces().skip(1).for_each(|piece| all.add(attempt(2), &piece));
         late.pieces().for_each(|piece| all.add(attempt(2), &piece));
 
-        assert!(all.whole().eq([&whole]) && all.warning().is_none());
+        assert!(all.complete().eq([&whole]) && all.warning().is_none());
     }
 
     #[test]
@@ -199,6 +198,6 @@ mod tests {
 
         images.iter().flat_map(Screenshot::pieces).for_each(|piece| all.add(attempt(1), &piece));
 
-        assert!(all.whole().eq([&images[0], &images[2]]) && all.warning().is_some());
+        assert!(all.complete().eq([&images[0], &images[2]]) && all.warning().is_some());
     }
 }

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
 use crate::{
-    CheckIndex, Histogram, Merge, MetricKind, Progress, SparseHistogram, Spent, StepIndex,
-    Unfinished,
+    CheckIndex, Histogram, Merge, MetricKind, PhaseTotals, RequestProgress, SparseHistogram,
+    StepIndex, Unfinished,
 };
 
 /// One finished request, as the engine saw it.
@@ -40,8 +40,7 @@ pub struct Sample {
 
 /// The metrics of one step. `H` is [`Histogram`] for recording and [`SparseHistogram`] for sending.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-// RENAME: StepStats
-pub struct StepFigures<H> {
+pub struct StepStats<H> {
     /// Requests by outcome.
     pub outcomes: OutcomeCounts,
     /// Response counts, sorted by status.
@@ -66,10 +65,10 @@ pub struct StepFigures<H> {
     pub unwritten: u64,
     /// Ages of cancelled requests, until [`crate::OverdueClassifier::classify`] runs.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    pub cut: Vec<(Progress, H)>,
+    pub cut: Vec<(RequestProgress, H)>,
     /// Ages of overdue requests. The histograms below include them.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    pub overdue: Vec<(Progress, H)>,
+    pub overdue: Vec<(RequestProgress, H)>,
     /// From the intended start to the end. Excludes unsent requests, and cancelled requests that
     /// had not waited unusually long.
     pub latency: H,
@@ -82,8 +81,8 @@ pub struct StepFigures<H> {
     /// TLS handshakes.
     pub tls: H,
     /// Breakdown of `latency` by phase.
-    #[serde(default, skip_serializing_if = "Spent::is_empty")]
-    pub spent: Spent,
+    #[serde(default, skip_serializing_if = "PhaseTotals::is_empty")]
+    pub spent: PhaseTotals,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
@@ -102,14 +101,13 @@ pub struct CheckCounts {
 
 /// A set of metrics: of one attempt in one window, or merged over any sources and times.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-// RENAME: Stats
-pub struct Figures<H> {
+pub struct Stats<H> {
     /// Steps that had requests, ascending.
-    pub steps: Vec<(StepIndex, StepFigures<H>)>,
+    pub steps: Vec<(StepIndex, StepStats<H>)>,
     /// Parts of steps, which are named at run time, as in scripts; ascending. Their requests are
     /// also counted in their steps.
     #[serde(default = "Vec::new")]
-    pub parts: Vec<(PartKey, StepFigures<H>)>,
+    pub parts: Vec<(PartKey, StepStats<H>)>,
     /// Evaluated checks, ascending.
     pub checks: Vec<(CheckIndex, CheckCounts)>,
     /// Series of all metrics that are not built in.
@@ -154,7 +152,7 @@ impl PartKey {
     }
 }
 
-impl<H: Merge> StepFigures<H> {
+impl<H: Merge> StepStats<H> {
     /// Counts one request.
     pub fn record(&mut self, sample: &Sample) {
         self.outcomes[sample.outcome] += 1;
@@ -184,12 +182,12 @@ impl<H: Merge> StepFigures<H> {
     }
 
     /// Counts the age of a request that was cancelled.
-    pub(crate) fn record_cut(&mut self, progress: Progress, age: Duration) {
+    pub(crate) fn record_cut(&mut self, progress: RequestProgress, age: Duration) {
         entry(&mut self.cut, progress).record(age);
     }
 }
 
-impl StepFigures<SparseHistogram> {
+impl StepStats<SparseHistogram> {
     /// Removes a subset of the counts.
     fn subtract(&mut self, subset: &Self) {
         for (outcome, count) in subset.outcomes.iter() {
@@ -234,11 +232,11 @@ fn subtract_all<K: Ord, V>(all: &mut [(K, V)], subset: &[(K, V)], subtract: impl
     }
 }
 
-impl Figures<SparseHistogram> {
+impl Stats<SparseHistogram> {
     /// Removes a subset of the counts. Gauges are unchanged.
     pub fn subtract(&mut self, subset: &Self) {
-        subtract_all(&mut self.steps, &subset.steps, StepFigures::subtract);
-        subtract_all(&mut self.parts, &subset.parts, StepFigures::subtract);
+        subtract_all(&mut self.steps, &subset.steps, StepStats::subtract);
+        subtract_all(&mut self.parts, &subset.parts, StepStats::subtract);
         subtract_all(&mut self.checks, &subset.checks, |total, subset| {
             decrease(&mut total.passed, subset.passed);
             decrease(&mut total.failed, subset.failed);
@@ -262,9 +260,12 @@ impl Figures<SparseHistogram> {
     }
 }
 
-impl<H: Merge> StepFigures<H> {
+impl<H: Merge> StepStats<H> {
     /// Ages of the overdue requests whose progress matches the predicate.
-    pub fn overdue_ages(&self, is_selected: impl Fn(Progress) -> bool) -> impl Iterator<Item = &H> {
+    pub fn overdue_ages(
+        &self,
+        is_selected: impl Fn(RequestProgress) -> bool,
+    ) -> impl Iterator<Item = &H> {
         self.overdue
             .iter()
             .filter(move |(progress, _)| is_selected(*progress))
@@ -274,11 +275,11 @@ impl<H: Merge> StepFigures<H> {
     /// Overdue requests with an unknown outcome, excluding streams that may be meant to last.
     #[must_use]
     pub fn unanswered(&self) -> u64 {
-        self.overdue_ages(|progress| !progress.is_alive()).map(Merge::samples).sum()
+        self.overdue_ages(|progress| !progress.is_healthy_stream()).map(Merge::samples).sum()
     }
 }
 
-impl StepFigures<Histogram> {
+impl StepStats<Histogram> {
     /// Whether nothing was counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -287,8 +288,8 @@ impl StepFigures<Histogram> {
 
     /// A copy with sparse histograms, for sending.
     #[must_use]
-    pub fn to_sparse(&self) -> StepFigures<SparseHistogram> {
-        StepFigures {
+    pub fn to_sparse(&self) -> StepStats<SparseHistogram> {
+        StepStats {
             outcomes: self.outcomes,
             statuses: self.statuses.clone(),
             started: self.started,
@@ -310,8 +311,8 @@ impl StepFigures<Histogram> {
     }
 
     /// Returns the counts and resets them.
-    pub fn take_sparse(&mut self) -> StepFigures<SparseHistogram> {
-        StepFigures {
+    pub fn take_sparse(&mut self) -> StepStats<SparseHistogram> {
+        StepStats {
             outcomes: std::mem::take(&mut self.outcomes),
             statuses: std::mem::take(&mut self.statuses),
             started: std::mem::take(&mut self.started),
@@ -333,7 +334,7 @@ impl StepFigures<Histogram> {
     }
 }
 
-fn sparse_ages(ages: &[(Progress, Histogram)]) -> Vec<(Progress, SparseHistogram)> {
+fn sparse_ages(ages: &[(RequestProgress, Histogram)]) -> Vec<(RequestProgress, SparseHistogram)> {
     ages.iter().map(|(progress, ages)| (*progress, ages.to_sparse())).collect()
 }
 
@@ -348,9 +349,9 @@ fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
     }
 }
 
-impl<H: Merge> StepFigures<H> {
+impl<H: Merge> StepStats<H> {
     /// Adds the counts of `other`.
-    pub fn merge(&mut self, other: &StepFigures<SparseHistogram>) {
+    pub fn merge(&mut self, other: &StepStats<SparseHistogram>) {
         self.outcomes += &other.outcomes;
         for &(status, count) in &other.statuses {
             add_status(&mut self.statuses, status, count);
@@ -380,9 +381,9 @@ impl<H: Merge> StepFigures<H> {
     }
 }
 
-impl<H: Merge> Figures<H> {
+impl<H: Merge> Stats<H> {
     /// Adds the counts of `other`.
-    pub fn merge(&mut self, other: &Figures<SparseHistogram>) {
+    pub fn merge(&mut self, other: &Stats<SparseHistogram>) {
         for (step, stats) in &other.steps {
             entry(&mut self.steps, *step).merge(stats);
         }
@@ -406,13 +407,13 @@ impl<H: Merge> Figures<H> {
     }
 }
 
-impl Figures<Histogram> {
+impl Stats<Histogram> {
     /// A copy with sparse histograms, for sending.
     #[must_use]
-    pub fn to_sparse(&self) -> Figures<SparseHistogram> {
+    pub fn to_sparse(&self) -> Stats<SparseHistogram> {
         let steps = self.steps.iter().map(|(index, step)| (*index, step.to_sparse()));
         let parts = self.parts.iter().map(|(key, step)| (key.clone(), step.to_sparse()));
-        Figures {
+        Stats {
             parts: parts.collect(),
             steps: steps.collect(),
             checks: self.checks.clone(),
@@ -428,7 +429,7 @@ impl Figures<Histogram> {
     }
 }
 
-impl<H> Figures<H> {
+impl<H> Stats<H> {
     /// All requests of all steps.
     #[must_use]
     pub fn requests(&self) -> u64 {
@@ -438,7 +439,7 @@ impl<H> Figures<H> {
     /// The metrics of each step, or of its named parts if it has any.
     pub fn steps_and_parts(
         &self,
-    ) -> impl Iterator<Item = (StepIndex, Option<&str>, &StepFigures<H>)> {
+    ) -> impl Iterator<Item = (StepIndex, Option<&str>, &StepStats<H>)> {
         self.steps.iter().flat_map(|(index, step)| {
             let start = self.parts.partition_point(|(key, _)| key.step < *index);
             let parts = self.parts[start..].iter().take_while(|(key, _)| key.step == *index);
@@ -462,7 +463,7 @@ impl<H> Figures<H> {
 
     /// The metrics of one step, if it had requests.
     #[must_use]
-    pub fn step(&self, step: StepIndex) -> Option<&StepFigures<H>> {
+    pub fn step(&self, step: StepIndex) -> Option<&StepStats<H>> {
         self.steps.iter().find(|(index, _)| *index == step).map(|(_, stats)| stats)
     }
 }

@@ -40,8 +40,7 @@ pub struct Threshold {
     pub for_at_least: Duration,
     /// Evaluate regardless of the sample size, and treat missing data as 0, as in k6.
     #[serde(rename = "as_counted", default, skip_serializing_if = "std::ops::Not::not")]
-    // RENAME: uses_k6_rules
-    pub as_counted: bool,
+    pub uses_k6_rules: bool,
     /// The metric is a counter that the test declares, so it is 0 until it is incremented. A
     /// protocol's counter has no data until the protocol reports it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -153,7 +152,7 @@ impl Threshold {
             after: Duration::ZERO,
             during: None,
             for_at_least: Duration::ZERO,
-            as_counted: false,
+            uses_k6_rules: false,
             starts_at_zero: false,
         }
     }
@@ -172,8 +171,7 @@ impl Comparison {
     /// True if the comparison of `observed` with `value` succeeds.
     #[must_use]
     #[expect(clippy::float_cmp, reason = "the author asked for equality")]
-    // RENAME: passes
-    pub fn holds(self, observed: f64, value: f64) -> bool {
+    pub fn passes(self, observed: f64, value: f64) -> bool {
         match self {
             Self::Less => observed < value,
             Self::LessEqual => observed <= value,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Delta, Figures, SparseHistogram, Strain};
+use crate::{Delta, SparseHistogram, Stats, Strain};
 
 /// One resolution at which points are stored.
 struct Tier {
@@ -42,8 +42,7 @@ struct Location {
 pub struct Point {
     /// Requests and iterations that ended in the interval.
     #[serde(rename = "figures")]
-    // RENAME: stats
-    pub figures: Figures<SparseHistogram>,
+    pub stats: Stats<SparseHistogram>,
     /// The correction from grouping by end time to grouping by due time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shift: Option<Box<DueTimeCorrection>>,
@@ -61,16 +60,16 @@ pub struct Point {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct DueTimeCorrection {
     /// Values that ended in this interval, but were due in another window.
-    ended_here: Figures<SparseHistogram>,
+    ended_here: Stats<SparseHistogram>,
     /// Values that were due in this interval, but ended in another window.
-    due_here: Figures<SparseHistogram>,
+    due_here: Stats<SparseHistogram>,
 }
 
 impl Point {
     /// The metrics of everything that was due in the interval, regardless of when it ended.
     #[must_use]
-    pub fn due(&self) -> Figures<SparseHistogram> {
-        let mut stats = self.figures.clone();
+    pub fn due(&self) -> Stats<SparseHistogram> {
+        let mut stats = self.stats.clone();
         if let Some(shift) = &self.shift {
             stats.subtract(&shift.ended_here);
             stats.merge(&shift.due_here);
@@ -78,7 +77,7 @@ impl Point {
         stats
     }
 
-    fn count_due(&mut self, stats: &Figures<SparseHistogram>) {
+    fn count_due(&mut self, stats: &Stats<SparseHistogram>) {
         self.shift.get_or_insert_default().due_here.merge(stats);
     }
 }
@@ -94,8 +93,8 @@ pub trait IntervalData: Default {
 
 impl IntervalData for Point {
     fn count(&mut self, delta: &Delta, _newest: Duration) {
-        let window = &delta.figures;
-        self.figures.merge(&window.figures);
+        let window = &delta.stats;
+        self.stats.merge(&window.stats);
         for (_, subset) in &window.due_elsewhere {
             self.shift.get_or_insert_default().ended_here.merge(subset);
         }
@@ -106,7 +105,7 @@ impl IntervalData for Point {
     }
 
     fn join(&mut self, other: &Self) {
-        self.figures.merge(&other.figures);
+        self.stats.merge(&other.stats);
         if let Some(other) = &other.shift {
             let shift = self.shift.get_or_insert_default();
             shift.ended_here.merge(&other.ended_here);
@@ -180,8 +179,7 @@ impl<P: IntervalData> Timeline<P> {
     ///
     /// Later calls must list the periods in the same order. A period's bounds may change while
     /// they are recent or in the future, because the points there are still exact.
-    // RENAME: track_periods
-    pub fn keep(&mut self, periods: &[Period]) {
+    pub fn track_periods(&mut self, periods: &[Period]) {
         let mut previous = std::mem::take(&mut self.periods).into_iter();
 
         for &(from, to) in periods {
@@ -210,8 +208,7 @@ impl<P: IntervalData> Timeline<P> {
 
     /// The sum of a period, if the period is tracked.
     #[must_use]
-    // RENAME: period_sum
-    pub fn kept(&self, period: Period) -> Option<&P> {
+    pub fn period_sum(&self, period: Period) -> Option<&P> {
         self.periods.iter().find(|(known, _)| *known == period).map(|(_, sum)| sum)
     }
 
@@ -271,7 +268,7 @@ impl Timeline {
     pub fn add_by_due(&mut self, delta: &Delta) {
         self.add(delta);
 
-        for (window, subset) in &delta.figures.due_elsewhere {
+        for (window, subset) in &delta.stats.due_elsewhere {
             let Location { window_start, tier, mut number } = self.locate(*window);
 
             // A delta that spans several windows is stored in the point of its first window. So if
@@ -307,8 +304,8 @@ impl Timeline {
 
     /// The metrics of everything due between two job times, exact to the stored resolution.
     #[must_use]
-    pub fn between(&self, from: Duration, to: Duration) -> Figures<SparseHistogram> {
-        if let Some(sum) = self.kept((from, to)) {
+    pub fn between(&self, from: Duration, to: Duration) -> Stats<SparseHistogram> {
+        if let Some(sum) = self.period_sum((from, to)) {
             return sum.due();
         }
 
@@ -333,7 +330,7 @@ mod tests {
     use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, Outcome, ShardId};
 
     use super::*;
-    use crate::{Recorder, Sample, StepIndex, WindowFigures};
+    use crate::{Recorder, Sample, StepIndex, WindowStats};
 
     fn delta(window: u64, requests: u64) -> Delta {
         let shard = ShardId {
@@ -351,7 +348,7 @@ mod tests {
             seq: DeltaSeq(1),
             window,
             span: 1,
-            figures: WindowFigures { figures: recorder.take(), vus: 1, ..Default::default() },
+            stats: WindowStats { stats: recorder.take(), vus: 1, ..Default::default() },
         }
     }
 
@@ -380,7 +377,7 @@ mod tests {
 
         let points = timeline.iter().count();
         assert!(points < 1_500, "{points} points are kept");
-        let requests: u64 = timeline.iter().map(|(_, _, point)| point.figures.requests()).sum();
+        let requests: u64 = timeline.iter().map(|(_, _, point)| point.stats.requests()).sum();
         assert_eq!(requests, windows, "aging must move counts, not drop them");
         let starts: Vec<Duration> = timeline.iter().map(|(at, ..)| at).collect();
         assert!(starts.is_sorted(), "points must come in the order of time");
@@ -408,7 +405,7 @@ mod tests {
 
         for window in 0..5_000 {
             for (_, from, to) in moves.into_iter().filter(|(at, ..)| *at == window) {
-                timeline.keep(&[(second * from, second * to)]);
+                timeline.track_periods(&[(second * from, second * to)]);
             }
             timeline.add(&delta(window, 1));
         }

@@ -24,8 +24,7 @@ const PROTOCOLS: [(&str, &[&str]); 8] = [
 
 /// Names a part of the test that workers of 0.1.0 do not know, if it has one.
 #[must_use]
-// RENAME: feature_added_in_0_2
-pub fn addition_in(plan: &Plan) -> Option<String> {
+pub fn feature_added_in_0_2(plan: &Plan) -> Option<String> {
     if let Some(setting) = addition_in_settings(plan) {
         return Some(setting.to_owned());
     }

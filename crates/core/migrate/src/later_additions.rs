@@ -25,8 +25,7 @@ const KEYS: [(&str, &[&str]); 8] = [
 
 /// Names a part of the test that workers before revision 2 do not know, if it has one.
 #[must_use]
-// RENAME: feature_added_in_revision_2
-pub fn later_addition_in(plan: &Plan) -> Option<String> {
+pub fn feature_added_in_revision_2(plan: &Plan) -> Option<String> {
     let name = plan.workflows.iter().find_map(|workflow| {
         if workflow.load.recording().is_some() {
             return Some("replay".to_owned());
@@ -54,9 +53,9 @@ fn addition_in_request(request: &RequestStep) -> Option<&str> {
 
     if retry.iter().flat_map(|retry| &retry.on).any(|on| is_error_code(on)) {
         Some("retry")
-    } else if checks.iter().any(|check| check.is_late) {
+    } else if checks.iter().any(|check| check.runs_after_captures) {
         Some("after_capture")
-    } else if captures.iter().any(|capture| capture.keeps) {
+    } else if captures.iter().any(|capture| capture.keeps_previous) {
         Some("keep")
     } else if captures.iter().any(|capture| matches!(capture.from, CaptureFrom::Value(_))) {
         Some("value")

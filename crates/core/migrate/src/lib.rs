@@ -28,8 +28,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub use crate::additions::addition_in;
-pub use crate::later_additions::later_addition_in;
+pub use crate::additions::feature_added_in_0_2;
+pub use crate::later_additions::feature_added_in_revision_2;
 use crate::untyped::Untyped;
 pub use crate::worker_release::{WorkerRelease, unknown_at_revision};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{BuiltIn, ChartPoint, Figures, Histogram, StepFigures};
+use hyperscale_metrics::{BuiltIn, ChartPoint, Histogram, Stats, StepStats};
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Pauses, Unit};
 use hyperscale_results::{
@@ -50,8 +50,8 @@ fn convert_thresholds(JobResult { summary, plan, .. }: &mut JobResult) {
 /// Fills in the lists of metrics, which format 1 lacks, for each step and for the whole test.
 fn derive_metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
     let duration = Duration::from_millis(summary.duration_ms);
-    let mut figures = Figures::<Histogram>::default();
-    series.iter().for_each(|point| figures.merge(&point.figures));
+    let mut figures = Stats::<Histogram>::default();
+    series.iter().for_each(|point| figures.merge(&point.stats));
 
     for step in &mut summary.steps {
         count_failures(&mut step.totals);
@@ -67,7 +67,7 @@ fn derive_metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
 
     count_failures(&mut summary.totals);
     // The summary has these three times only for each step.
-    let mut all = StepFigures::<Histogram>::default();
+    let mut all = StepStats::<Histogram>::default();
     figures.steps.iter().for_each(|(_, step)| all.merge(&step.to_sparse()));
     let [first_byte, connect, tls] = [&all.first_byte, &all.connect, &all.tls].map(Latency::of);
     let times = [summary.latency_us, summary.service_time_us, first_byte, connect, tls];
@@ -120,7 +120,7 @@ fn derive_charts(result: &JobResult) -> Charts {
         Schedule::new(&result.plan, starts.collect(), Pauses::default(), Vec::new(), &datacenters);
     let windows = result.series.iter().map(|point| {
         let [at, length] = [point.at_ms, point.length_ms].map(Duration::from_millis);
-        schedule.window(at, length, &ChartPoint::of(&point.figures, point.vus, point.busiest_core))
+        schedule.window(at, length, &ChartPoint::of(&point.stats, point.vus, point.busiest_core))
     });
     Charts { windows: windows.collect(), datacenters }
 }

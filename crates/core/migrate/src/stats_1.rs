@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    CheckCounts, CheckIndex, Figures, Fixed, Gauge, MetricKind, SeriesKey, SparseHistogram,
-    StepFigures, StepIndex, Tags, Values,
+    CheckCounts, CheckIndex, Fixed, Gauge, MetricKind, SeriesKey, SparseHistogram, Stats,
+    StepIndex, StepStats, Tags, Values,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
@@ -116,8 +116,8 @@ fn histogram(
 }
 
 impl Step {
-    fn convert(self) -> Result<StepFigures<SparseHistogram>, ReadError> {
-        Ok(StepFigures {
+    fn convert(self) -> Result<StepStats<SparseHistogram>, ReadError> {
+        Ok(StepStats {
             outcomes: OUTCOMES.into_iter().zip(self.outcomes).collect::<Vec<_>>().into(),
             statuses: self.statuses,
             retries: self.retries,
@@ -128,7 +128,7 @@ impl Step {
             first_byte: self.first_byte.histogram()?,
             connect: self.connect.histogram()?,
             tls: self.tls.histogram()?,
-            ..StepFigures::default()
+            ..StepStats::default()
         })
     }
 }
@@ -158,14 +158,14 @@ impl Custom {
 impl Point {
     pub(crate) fn convert(self, plan: &Plan) -> Result<SeriesPoint, ReadError> {
         let Self { at_ms, length_ms, vus, busiest_core, figures: counted } = self;
-        let mut figures = Figures {
+        let mut figures = Stats {
             checks: counted.checks,
             iterations: counted.iterations,
             iterations_cut: counted.iterations_cut,
             dropped: counted.dropped,
             dropped_late: counted.dropped_late,
             lag: counted.lag.histogram()?,
-            ..Figures::default()
+            ..Stats::default()
         };
 
         for (index, step) in counted.steps {
@@ -183,6 +183,13 @@ impl Point {
         }
         figures.series.sort_by(|(one, _), (other, _)| one.cmp(other));
 
-        Ok(SeriesPoint { at_ms, length_ms, vus, busiest_core, figures, strain: Default::default() })
+        Ok(SeriesPoint {
+            at_ms,
+            length_ms,
+            vus,
+            busiest_core,
+            stats: figures,
+            strain: Default::default(),
+        })
     }
 }

@@ -3,8 +3,8 @@
 use hyperscale_plan::{Plan, RuntimeName};
 use hyperscale_wire::{Revision, WorkerReport, is_current};
 
-use crate::additions::addition_in;
-use crate::later_additions::later_addition_in;
+use crate::additions::feature_added_in_0_2;
+use crate::later_additions::feature_added_in_revision_2;
 
 /// The releases of workers, as far as they differ in the load that they can run. The list is
 /// complete, because later additions are [`Capabilities`](hyperscale_plan::Capabilities).
@@ -46,11 +46,11 @@ impl WorkerRelease {
             Self::Advertising
         } else if plan.uses_runtime(RuntimeName::Locust) {
             Self::Python
-        } else if later_addition_in(plan).is_some() {
+        } else if feature_added_in_revision_2(plan).is_some() {
             Self::Language
         } else if plan.scripts.iter().any(|script| script.has_additions) {
             Self::Recovery
-        } else if addition_in(plan).is_some() {
+        } else if feature_added_in_0_2(plan).is_some() {
             Self::V0_2
         } else {
             Self::V0_1
@@ -68,7 +68,7 @@ pub fn unknown_at_revision(plan: &Plan, revision: Revision) -> Option<String> {
     } else if revision < Revision::PYTHON && plan.uses_runtime(RuntimeName::Locust) {
         Some("Python".to_owned())
     } else if revision < Revision::LANGUAGE {
-        later_addition_in(plan)
+        feature_added_in_revision_2(plan)
     } else {
         None
     }

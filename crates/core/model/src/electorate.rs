@@ -56,12 +56,9 @@ impl WantedVoters {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ElectorateChange {
     /// Add a learner.
-    // RENAME: AddLearner
-    Learn(NodeId),
+    AddLearner(NodeId),
     /// Remove a learner.
-    // RENAME: RemoveLearner
-    Forget(NodeId),
+    RemoveLearner(NodeId),
     /// Replace the set of voters. Each node must already be a voter or a learner.
-    // RENAME: SetVoters
-    Vote(BTreeSet<NodeId>),
+    SetVoters(BTreeSet<NodeId>),
 }

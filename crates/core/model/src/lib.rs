@@ -53,7 +53,7 @@ pub use id::{
     AttemptId, AttemptNumber, ClientId, DatacenterId, JobId, NodeId, ParseIdError, PartId,
     PartIndex, Role, ShardId, ShardIndex, WorkflowIndex,
 };
-pub use load::{Class, OverloadState, Pressure};
+pub use load::{OverloadState, Pressure, PriorityClass};
 pub use order::{DeltaSeq, Fence, Incarnation, ProgressSeq, ProposalId, Version};
 pub use random::SplitMix;
 pub use signals::{Fitness, OwnHealth, Signals};

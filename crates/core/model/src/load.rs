@@ -4,8 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Priority class for load shedding, ordered from most to least important.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-// RENAME: PriorityClass
-pub enum Class {
+pub enum PriorityClass {
     /// Leases, stops, final statuses, acknowledgments: never dropped.
     Control,
     /// Offers and starts.

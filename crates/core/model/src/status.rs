@@ -214,12 +214,10 @@ pub enum Verdict {
     Passed,
     /// At least one threshold failed.
     #[serde(rename = "broken")]
-    // RENAME: Failed
-    Broken,
+    Failed,
     /// There were no thresholds, or nothing to evaluate.
     #[serde(rename = "not_judged")]
-    // RENAME: NotEvaluated
-    NotJudged,
+    NotEvaluated,
     /// No threshold failed, but the test did not run as written.
     Inconclusive,
 }

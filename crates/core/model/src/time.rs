@@ -140,8 +140,7 @@ impl JobClock {
     }
 
     /// Applies a report. Reports can only be late, so the most advanced is the most accurate.
-    // RENAME: apply_report
-    pub fn hear(&mut self, now: Time, job: Duration) {
+    pub fn apply_report(&mut self, now: Time, job: Duration) {
         if job > self.read(now) {
             *self = Self::new(now, job);
         }

@@ -388,7 +388,7 @@ impl Dialer {
     /// Checks the test's own block list. Without `ip`, this works before the DNS lookup.
     fn check_blocked(&self, origin: &Origin, ip: Option<IpAddr>) -> Result<(), Failure> {
         let Origin { host, port, .. } = origin;
-        match self.settings.blocked.iter().find(|rule| rule.fits(host, ip, *port)) {
+        match self.settings.blocked.iter().find(|rule| rule.matches(host, ip, *port)) {
             Some(rule) => {
                 let why =
                     format!("{} is blocked by the test: {rule}", describe_target(host, ip, *port));

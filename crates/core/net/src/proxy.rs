@@ -137,7 +137,7 @@ impl Environment {
         let ip = host.parse::<IpAddr>().ok();
         let is_direct = host == "localhost"
             || ip.is_some_and(|ip| ip.to_canonical().is_loopback())
-            || self.exceptions.iter().any(|rule| rule.fits(host, ip, *port));
+            || self.exceptions.iter().any(|rule| rule.matches(host, ip, *port));
         (!is_direct).then_some(proxy)
     }
 }

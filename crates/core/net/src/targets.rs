@@ -89,7 +89,7 @@ impl Targets {
 
         // A name may resolve to anything, so only an address rule overrides the default denials.
         let is_allowed_by_address =
-            self.allow.iter().any(|rule| rule.is_network() && rule.fits(host, Some(ip), port));
+            self.allow.iter().any(|rule| rule.is_network() && rule.matches(host, Some(ip), port));
         if is_allowed_by_address {
             return Ok(());
         }
@@ -113,7 +113,7 @@ impl Targets {
             Some("a link-local address")
         } else if self.own_ports.contains(&port) && is_this_machine(ip) {
             Some("a port of this node")
-        } else if self.nodes.iter().any(|node| node.fits(host, Some(ip), port))
+        } else if self.nodes.iter().any(|node| node.matches(host, Some(ip), port))
             || self.cluster.contains(ip, port)
         {
             Some("a node of this cluster")
@@ -139,7 +139,7 @@ impl Targets {
     }
 
     fn check_denied(&self, host: &str, ip: Option<IpAddr>, port: u16) -> Result<(), TargetDenied> {
-        match self.deny.iter().find(|rule| rule.fits(host, ip, port)) {
+        match self.deny.iter().find(|rule| rule.matches(host, ip, port)) {
             Some(rule) => Err(TargetDenied::ByRule {
                 target: describe_target(host, ip, port),
                 rule: rule.clone(),
@@ -149,7 +149,7 @@ impl Targets {
     }
 
     fn check_allowed(&self, host: &str, ip: Option<IpAddr>, port: u16) -> Result<(), TargetDenied> {
-        if self.allow.is_empty() || self.allow.iter().any(|rule| rule.fits(host, ip, port)) {
+        if self.allow.is_empty() || self.allow.iter().any(|rule| rule.matches(host, ip, port)) {
             return Ok(());
         }
         Err(TargetDenied::NotListed { target: describe_target(host, ip, port) })

@@ -86,7 +86,7 @@ impl TestClock {
                 if let Some(workflow) = workflow
                     && workflow.at == from
                 {
-                    let due = clock.at(workflow.delay_from) + workflow.delay;
+                    let due = clock.test_time(workflow.delay_from) + workflow.delay;
                     clock.starts[index] = Some(PlannedStart { unblocked_at: from, due });
                 }
             }
@@ -95,7 +95,7 @@ impl TestClock {
                 clock.push_idle(Idle { from, to, cause: IdleCause::Paused });
             } else if let Some(due) = clock.awaited_start(times, from) {
                 // A planned delay is part of the test, so the clock runs until the start is due.
-                let due_at = from + due.saturating_sub(clock.at(from));
+                let due_at = from + due.saturating_sub(clock.test_time(from));
                 clock.push_idle(Idle { from: due_at, to, cause: IdleCause::Waiting });
             }
         }
@@ -145,15 +145,13 @@ impl TestClock {
 
     /// Whether the clock is stopped at a job time.
     #[must_use]
-    // RENAME: is_stopped
-    pub fn stands(&self, at: Duration) -> bool {
+    pub fn is_stopped(&self, at: Duration) -> bool {
         self.idle.iter().any(|idle| (idle.from..idle.to).contains(&at))
     }
 
     /// Converts job time to test time.
     #[must_use]
-    // RENAME: test_time
-    pub fn at(&self, at: Duration) -> Duration {
+    pub fn test_time(&self, at: Duration) -> Duration {
         let idle_time =
             self.idle.iter().map(|idle| idle.to.min(at).saturating_sub(idle.from)).sum();
         at.saturating_sub(idle_time)
@@ -161,8 +159,7 @@ impl TestClock {
 
     /// Converts test time to job time. The offset is rounded to whole metric windows.
     #[must_use]
-    // RENAME: job_time
-    pub fn in_job(&self, time: Duration, window: Duration) -> Duration {
+    pub fn job_time(&self, time: Duration, window: Duration) -> Duration {
         let mut shift = Duration::ZERO;
         for idle in &self.idle {
             if idle.from <= time.saturating_add(shift) {
@@ -178,9 +175,8 @@ impl TestClock {
     /// The first job time, from `at` on, at which a stopped clock is behind by whole windows.
     /// If the clock resumes then, the metric windows of job time and test time line up.
     #[must_use]
-    // RENAME: next_aligned_time
-    pub fn next_in_step(&self, at: Duration, window: Duration) -> Duration {
-        let over = remainder(at.saturating_sub(self.at(at)), window);
+    pub fn next_aligned_time(&self, at: Duration, window: Duration) -> Duration {
+        let over = remainder(at.saturating_sub(self.test_time(at)), window);
         at + remainder(window.saturating_sub(over), window)
     }
 
@@ -194,7 +190,7 @@ impl TestClock {
     #[must_use]
     pub fn due_in(&self, workflow: WorkflowIndex, at: Duration) -> Option<Duration> {
         let start = self.planned_start(workflow)?;
-        (start.unblocked_at <= at).then(|| start.due.saturating_sub(self.at(at)))
+        (start.unblocked_at <= at).then(|| start.due.saturating_sub(self.test_time(at)))
     }
 
     fn planned_start(&self, workflow: WorkflowIndex) -> Option<PlannedStart> {
@@ -242,7 +238,7 @@ impl Unblocked {
         // A skipped or cancelled dependency can end before its own dependencies. This workflow may
         // read the values that those publish, so it must wait for them too.
         let mut publishers =
-            if workflow.after.any_end { plan.before(index) } else { BTreeSet::new() };
+            if workflow.after.any_end { plan.dependencies_of(index) } else { BTreeSet::new() };
         publishers.retain(|index| {
             plan.workflow(*index).is_some_and(|dependency| !dependency.publish.is_empty())
         });
@@ -300,7 +296,8 @@ mod tests {
         }
         assert!(times.iter().all(|it| it.ended.is_some()));
         let clock = TestClock::of(&plan, &times, &pauses);
-        let second = |time| usize::try_from(clock.in_job(SECOND * time, SECOND).as_secs()).unwrap();
+        let second =
+            |time| usize::try_from(clock.job_time(SECOND * time, SECOND).as_secs()).unwrap();
         (0..60).map(|time| history[second(time)].clone()).collect()
     }
 

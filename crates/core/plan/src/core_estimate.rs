@@ -4,7 +4,7 @@
 //! response time for VUs that never pause, are unknown until the load runs, so the estimate is a
 //! range.
 
-use crate::{Pass, Slice, Workflow};
+use crate::{IterationEstimate, Slice, Workflow};
 
 /// Assumed rate of one core: small requests with checks and captures over a reused connection.
 pub const CORE_RATE: f64 = 10_000.0;
@@ -21,8 +21,7 @@ const HEADROOM: f64 = 2.0;
 
 /// The cores that a slice of a load needs, in thousandths of a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: CoreEstimate
-pub struct Need {
+pub struct CoreEstimate {
     /// Lower bound.
     pub least: u32,
     /// Upper bound, with headroom.
@@ -31,12 +30,12 @@ pub struct Need {
     pub is_known: bool,
 }
 
-impl Need {
+impl CoreEstimate {
     /// The estimate for a slice of a workflow's load, at its peak.
     #[must_use]
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
     pub fn of(workflow: &Workflow, slice: &Slice) -> Self {
-        let iteration = Pass::of(&workflow.steps);
+        let iteration = IterationEstimate::of(&workflow.steps);
         let is_paced = workflow.load.peak_rate().is_some() || iteration.pause_s > 0.0;
         let thousandths = |cores: f64| (cores * slice.share() * 1e3).ceil() as u32;
 
@@ -60,7 +59,7 @@ struct Assumptions {
 
 impl Assumptions {
     /// Returns the cores that a whole workflow needs for its requests or its VUs, whichever is more.
-    fn cores_for(&self, workflow: &Workflow, iteration: &Pass) -> f64 {
+    fn cores_for(&self, workflow: &Workflow, iteration: &IterationEstimate) -> f64 {
         let vus = f64::from(workflow.load.vus_max());
         let iteration_s =
             (iteration.pause_s + iteration.requests() * self.latency_s).max(self.latency_s);

@@ -77,9 +77,8 @@ impl Redactor {
 
     /// Like [`Self::mask`], and truncates the text to `max` bytes.
     #[must_use]
-    // RENAME: mask_truncated
-    pub fn mask_cut(&self, bytes: &[u8], max: usize) -> String {
-        let mut masked = mask_labeled(&self.known.mask_cut(bytes, max), Syntax::Message);
+    pub fn mask_truncated(&self, bytes: &[u8], max: usize) -> String {
+        let mut masked = mask_labeled(&self.known.mask_truncated(bytes, max), Syntax::Message);
         masked.truncate(masked.floor_char_boundary(max));
         masked
     }

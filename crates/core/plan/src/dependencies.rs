@@ -38,8 +38,7 @@ impl Plan {
 
     /// All direct and indirect dependencies of a workflow, whose values it can read.
     #[must_use]
-    // RENAME: dependencies_of
-    pub fn before(&self, workflow: WorkflowIndex) -> BTreeSet<WorkflowIndex> {
+    pub fn dependencies_of(&self, workflow: WorkflowIndex) -> BTreeSet<WorkflowIndex> {
         let mut dependencies = BTreeSet::new();
         let mut unvisited = vec![workflow];
 

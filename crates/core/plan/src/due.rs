@@ -21,8 +21,7 @@ impl Load {
 
     /// The total amount planned for a slice.
     #[must_use]
-    // RENAME: total_due
-    pub fn due_in_all(&self, slice: &Slice) -> u64 {
+    pub fn total_due(&self, slice: &Slice) -> u64 {
         self.iterations_of(slice).unwrap_or_else(|| self.due_before(slice, self.duration()))
     }
 
@@ -127,7 +126,7 @@ mod tests {
         ) {
             let (load, whole) = (ramp(start, &stages, rounding), Slice::whole());
             let (cut, end) = (Duration::from_micros(cut), Duration::from_secs(9));
-            let all = load.due_in_all(&whole);
+            let all = load.total_due(&whole);
 
             let pieces = whole.split(&weights).into_iter().map(|slice| {
                 load.due_before(&slice, cut) + load.due_between(&slice, cut, end)
@@ -156,6 +155,6 @@ mod tests {
 
         let halves = Slice::whole().split_evenly(2);
 
-        assert_eq!([load.due_in_all(&halves[0]), load.due_in_all(&halves[1])], [20, 10]);
+        assert_eq!([load.total_due(&halves[0]), load.total_due(&halves[1])], [20, 10]);
     }
 }

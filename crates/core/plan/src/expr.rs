@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub use binary::Binary;
 use hyperscale_model::WorkflowIndex;
-pub use number::Written;
+pub use number::VerbatimNumber;
 use serde::{Deserialize, Serialize};
 pub use value::{NODES_MAX, TEXT_BYTES_MAX, quote};
 
@@ -38,7 +38,7 @@ pub enum Value {
     List(Arc<Vec<Value>>),
     /// A number that keeps its text. The order matters to `untagged`: it must be tried after lists,
     /// which would deserialize as it, and before maps, which would capture it.
-    Written(Written),
+    Written(VerbatimNumber),
     /// Bytes. Like `Written`, this variant must come after lists and before maps.
     Binary(Binary),
     /// Named values, sorted by name.

@@ -7,8 +7,7 @@ use crate::ir::{Action, Pause, Step};
 
 /// The average requests and pauses of one iteration.
 #[derive(Debug, Clone, PartialEq)]
-// RENAME: IterationEstimate
-pub struct Pass {
+pub struct IterationEstimate {
     /// Requests by the index of their step.
     pub by_step: BTreeMap<usize, f64>,
     /// Calls of scripts and Locust tasks, each of which is assumed to send one request.
@@ -19,7 +18,7 @@ pub struct Pass {
     pub is_exact: bool,
 }
 
-impl Pass {
+impl IterationEstimate {
     const EMPTY: Self =
         Self { by_step: BTreeMap::new(), scripted: 0.0, pause_s: 0.0, is_exact: true };
 

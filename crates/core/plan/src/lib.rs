@@ -80,29 +80,29 @@ pub use address::redact_credentials;
 pub use capabilities::Capabilities;
 pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
 pub use context::{CONTEXT_BYTES_MAX, Context, Secrets};
-pub use core_estimate::{CORE_RATE, CORE_VUS, Need};
+pub use core_estimate::{CORE_RATE, CORE_VUS, CoreEstimate};
 pub use flow::failed_step_reason;
 pub use invalid::{InvalidPlan, WorkflowProblem};
 pub use ir::*;
-pub use iteration_estimate::Pass;
+pub use iteration_estimate::IterationEstimate;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
 pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
 pub use observe::{Observe, ObserveError, Scrape};
 pub use pauses::Pauses;
 pub use policies::{CoreSpread, Policies, TimeBase};
-pub use range_set::Numbers;
+pub use range_set::RangeSet;
 pub use recording::{RecordedStart, Recording};
 pub use rows::{RowLease, UniqueRows};
 pub use runtime_name::RuntimeName;
 pub use search::{
-    Bound, Bounds, Excess, Order, Search, SearchEnd, SearchSetupError, SearchState, Template,
-    Trial, TrialKind, TrialOutcome, Usual, UsualStep,
+    Bound, Bounds, Excess, HealthyStats, HealthyStepStats, Order, Search, SearchEnd,
+    SearchSetupError, SearchState, Trial, TrialKind, TrialOutcome, TrialTemplate,
 };
 pub use slice::Slice;
-pub use steering::{Amount, CEILING_MAX, LoadSteering, ScaleError, Steering};
+pub use steering::{CEILING_MAX, LoadSteering, ScaleError, ScaleLevel, Steering};
 pub use target::{Address, ParseAddressError, ParseTargetRuleError, TargetRule};
 pub use transcript::{FileDropped, RequestEntry, Transcript, TranscriptEntry, WholeExchange};
 pub use units::{UnitError, duration as parse_duration, size as parse_size};
 pub use vu_rows::{RowsError, VuRows};
 pub use warmup::WarmupTooLong;
-pub use work_pool::{Batch, Holding, Stock, StockShare, Supply};
+pub use work_pool::{Batch, LeasedWork, Supply, WorkPool, WorkPoolShare};

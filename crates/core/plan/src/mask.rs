@@ -28,8 +28,7 @@ impl Secrets {
     /// Truncates `bytes` to text of at most `max` bytes and masks secrets, including the prefix of
     /// one that the truncation splits.
     #[must_use]
-    // RENAME: mask_truncated
-    pub fn mask_cut(&self, bytes: &[u8], max: usize) -> String {
+    pub fn mask_truncated(&self, bytes: &[u8], max: usize) -> String {
         let is_truncated = bytes.len() > max;
         let mut kept = &bytes[..bytes.len().min(max)];
         if is_truncated
@@ -432,7 +431,7 @@ mod tests {
         for form in forms {
             let text = format!("a {form} b");
             for cut in 3..=text.len() {
-                let masked = secrets.mask_cut(text.as_bytes(), cut);
+                let masked = secrets.mask_truncated(text.as_bytes(), cut);
 
                 let left = masked.replace("***", "");
                 let is_hidden = !left.contains("zx9") && !left.contains("%7A%78");
@@ -448,7 +447,7 @@ mod tests {
             "GET /a%20b?c=d+e HTTP/1.1\r\nhost: h\r\n\r\n{\"a\":\"\\u00e9\\n\"} dXNlcjpwYXNz é";
 
         assert_eq!(secrets.mask(text), text);
-        assert_eq!(secrets.mask_cut("aé".as_bytes(), 2), "a");
+        assert_eq!(secrets.mask_truncated("aé".as_bytes(), 2), "a");
     }
 
     proptest! {

@@ -58,8 +58,7 @@ impl Pauses {
 
     /// The next time after `at` at which a pause starts or ends.
     #[must_use]
-    // RENAME: next_transition
-    pub fn next_turn(&self, at: Duration) -> Option<Duration> {
+    pub fn next_transition(&self, at: Duration) -> Option<Duration> {
         self.iter().flat_map(|(from, to)| [Some(from), to]).flatten().find(|turn| *turn > at)
     }
 

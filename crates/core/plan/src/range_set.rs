@@ -7,10 +7,9 @@ use serde::{Deserialize, Serialize};
 /// A set of numbers. Its ranges are ascending, and neither empty nor adjacent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-// RENAME: RangeSet
-pub struct Numbers(Vec<(u64, u64)>);
+pub struct RangeSet(Vec<(u64, u64)>);
 
-impl From<Range<u64>> for Numbers {
+impl From<Range<u64>> for RangeSet {
     fn from(range: Range<u64>) -> Self {
         let mut numbers = Self::default();
         numbers.insert(range);
@@ -18,7 +17,7 @@ impl From<Range<u64>> for Numbers {
     }
 }
 
-impl Numbers {
+impl RangeSet {
     /// The size of the set.
     #[must_use]
     pub fn count(&self) -> u64 {
@@ -85,7 +84,7 @@ mod tests {
 
     use super::*;
 
-    fn listed(numbers: &Numbers) -> Vec<u64> {
+    fn listed(numbers: &RangeSet) -> Vec<u64> {
         numbers.0.iter().flat_map(|&(from, to)| from..to).collect()
     }
 
@@ -94,7 +93,7 @@ mod tests {
         fn it_behaves_like_a_set(
             ranges in proptest::collection::vec((0u64..60, 0u64..8), 0..12), last in 0u64..40,
         ) {
-            let (mut numbers, mut set) = (Numbers::default(), BTreeSet::new());
+            let (mut numbers, mut set) = (RangeSet::default(), BTreeSet::new());
             for (from, length) in ranges {
                 numbers.insert(from..from + length);
                 set.extend(from..from + length);

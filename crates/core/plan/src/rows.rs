@@ -110,8 +110,7 @@ impl UniqueRows {
     }
 
     /// The sources with `on_end: stop`, each with the number of its rows in a slice of the draws.
-    // RENAME: finite_sources
-    pub fn ending(&self, slice: &Slice) -> impl Iterator<Item = (DataIndex, u64)> {
+    pub fn finite_sources(&self, slice: &Slice) -> impl Iterator<Item = (DataIndex, u64)> {
         let stopping = self.0.iter().filter(|drawn| drawn.on_end == OnEnd::Stop);
         stopping.map(move |drawn| (drawn.source, slice.count(drawn.own_rows())))
     }
@@ -211,7 +210,7 @@ mod tests {
         let whole = Slice::whole();
         assert_eq!(unique.draws(&whole), 4);
         assert_eq!(unique.row(DataIndex(2), 3), Some(1));
-        let ending: Vec<_> = unique.ending(&whole).collect();
+        let ending: Vec<_> = unique.finite_sources(&whole).collect();
         assert_eq!(
             ending,
             [(DataIndex(0), 9), (DataIndex(1), 4)],

@@ -26,7 +26,7 @@ use hyperscale_model::JobId;
 use serde::{Deserialize, Serialize};
 
 pub use self::bounds::{Bound, Bounds};
-pub use self::trial_plan::{SearchSetupError, Template};
+pub use self::trial_plan::{SearchSetupError, TrialTemplate};
 
 /// Maximum number of trials in a search.
 const TRIALS_MAX: usize = 1_000;
@@ -52,15 +52,14 @@ pub struct Search {
     pub trials: Vec<Trial>,
     /// The target's statistics in the trial that [`Search::healthiest_trial`] returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub usual: Option<Usual>,
+    pub usual: Option<HealthyStats>,
 }
 
 /// The statistics of a target that is not overloaded.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-// RENAME: HealthyStats
-pub struct Usual {
+pub struct HealthyStats {
     /// The steps with the most requests, by name.
-    pub steps: BTreeMap<String, UsualStep>,
+    pub steps: BTreeMap<String, HealthyStepStats>,
     /// The lowest and the highest value of the target's metrics. One that is constant is not reported.
     pub metrics: BTreeMap<String, (f64, f64)>,
     /// The names of the metrics that always grow.
@@ -69,8 +68,7 @@ pub struct Usual {
 
 /// The latency of a step, in microseconds.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-// RENAME: HealthyStepStats
-pub struct UsualStep {
+pub struct HealthyStepStats {
     /// The median.
     pub p50_us: f64,
     /// The mean.
@@ -215,7 +213,7 @@ impl Search {
             && is_plausible(self.max_rate)
             && next.is_plausible()
             && self.trials.iter().all(Trial::is_plausible)
-            && healthy_steps.all(UsualStep::is_plausible)
+            && healthy_steps.all(HealthyStepStats::is_plausible)
     }
 }
 
@@ -281,7 +279,7 @@ impl Trial {
     }
 }
 
-impl UsualStep {
+impl HealthyStepStats {
     fn is_plausible(&self) -> bool {
         self.server_us
             .values()

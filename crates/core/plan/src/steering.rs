@@ -21,8 +21,7 @@ pub const CEILING_MAX: u32 = 10_000;
 /// The level to which a user has scaled a workflow's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-// RENAME: ScaleLevel
-pub enum Amount {
+pub enum ScaleLevel {
     /// A number of VUs; for a ramp, a cap on the planned number.
     Users(u32),
     /// Millionths of the planned VUs or iterations.
@@ -68,7 +67,7 @@ pub enum ScaleError {
     },
 }
 
-impl Amount {
+impl ScaleLevel {
     /// Parses an amount for a load: VUs such as `50`, a rate such as `200/s`, or a share such as
     /// `40%`. `ceiling` is that of its workflow.
     ///
@@ -165,7 +164,7 @@ impl Amount {
     }
 }
 
-impl fmt::Display for Amount {
+impl fmt::Display for ScaleLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Users(1) => write!(f, "1 user"),
@@ -186,7 +185,7 @@ struct ScaleRequest<'a> {
 impl ScaleRequest<'_> {
     const EXPECTED_VUS: &'static str = "a number of users such as `50`";
 
-    fn parse_percentage(&self) -> Result<Amount, ScaleError> {
+    fn parse_percentage(&self) -> Result<ScaleLevel, ScaleError> {
         let share = units::multiple(self.text).map_err(|_error| self.malformed())?;
 
         if self.is_externally_controlled() {
@@ -195,16 +194,16 @@ impl ScaleRequest<'_> {
         if share > self.ceiling_factor() {
             return Err(self.too_much("100%".to_owned()));
         }
-        Ok(Amount::share_of(share))
+        Ok(ScaleLevel::share_of(share))
     }
 
-    fn parse_rate(&self) -> Result<Amount, ScaleError> {
+    fn parse_rate(&self) -> Result<ScaleLevel, ScaleError> {
         let rate = units::rate(self.text).map_err(|_error| self.malformed())?;
 
         match self.load {
             Load::ConstantArrivalRate { rate: planned, .. } => {
                 if rate <= planned * self.ceiling_factor() {
-                    Ok(Amount::share_of(rate / planned))
+                    Ok(ScaleLevel::share_of(rate / planned))
                 } else {
                     Err(self.too_much(format!("its rate {planned}/s")))
                 }
@@ -216,7 +215,7 @@ impl ScaleRequest<'_> {
         }
     }
 
-    fn parse_vus(&self) -> Result<Amount, ScaleError> {
+    fn parse_vus(&self) -> Result<ScaleLevel, ScaleError> {
         let users: u32 = self.text.parse().map_err(|_error| self.malformed())?;
         if self.load.kind() == LoadKind::Arrivals {
             return Err(self.wrong_kind("a rate such as `200/s` or a share such as `40%`"));
@@ -225,7 +224,7 @@ impl ScaleRequest<'_> {
         let requested = u64::from(users);
         let planned = u64::from(self.load.vus_max());
         if requested <= planned {
-            return Ok(Amount::Users(users));
+            return Ok(ScaleLevel::Users(users));
         }
         if self.is_externally_controlled() {
             return Err(self.too_much(format!("its {planned} `max_vus`")));
@@ -237,7 +236,7 @@ impl ScaleRequest<'_> {
         // `Users` can only cap a load, so more VUs than planned become a share. The share is rounded
         // up because `scale_vus` rounds down.
         let share = (requested * u64::from(MILLION)).div_ceil(planned);
-        Ok(Amount::Share(u32::try_from(share).unwrap_or(MILLION)))
+        Ok(ScaleLevel::Share(u32::try_from(share).unwrap_or(MILLION)))
     }
 
     const fn is_externally_controlled(&self) -> bool {
@@ -284,7 +283,7 @@ pub struct Steering {
     /// Whether its loads are paused.
     pub is_paused: bool,
     /// Workflows whose load was scaled.
-    pub amounts: BTreeMap<WorkflowIndex, Amount>,
+    pub amounts: BTreeMap<WorkflowIndex, ScaleLevel>,
 }
 
 /// The pause and scaling state of one load.
@@ -295,7 +294,7 @@ pub struct LoadSteering {
     /// The job's pauses.
     pub pauses: Pauses,
     /// The scaled level; as planned if absent.
-    pub amount: Option<Amount>,
+    pub amount: Option<ScaleLevel>,
 }
 
 impl Workflow {
@@ -331,11 +330,12 @@ impl Load {
 
     /// As [`Load::vus_at`], with the load scaled.
     #[must_use]
-    pub fn scaled_vus_at(&self, at: Duration, amount: Option<Amount>) -> Option<u32> {
+    pub fn scaled_vus_at(&self, at: Duration, amount: Option<ScaleLevel>) -> Option<u32> {
         match (self, amount) {
-            (Self::ExternallyControlled { max_vus, duration, .. }, Some(Amount::Users(users))) => {
-                Some(if at < *duration { users.min(*max_vus) } else { 0 })
-            }
+            (
+                Self::ExternallyControlled { max_vus, duration, .. },
+                Some(ScaleLevel::Users(users)),
+            ) => Some(if at < *duration { users.min(*max_vus) } else { 0 }),
             (_, Some(amount)) => self.vus_at(at).map(|planned| amount.scale_vus(planned)),
             (_, None) => self.vus_at(at),
         }
@@ -370,10 +370,10 @@ mod tests {
         };
         let once = Load::Once { max_duration: secs(1) };
 
-        assert_eq!(Amount::parse("40", &external, None), Ok(Amount::Users(40)));
-        assert_eq!(Amount::parse("50%", &ramp, None), Ok(Amount::Share(500_000)));
-        assert_eq!(Amount::parse("200/s", &rate(), None), Ok(Amount::Share(400_000)));
-        assert_eq!(Amount::parse(" 6000/m", &rate(), None), Ok(Amount::Share(200_000)));
+        assert_eq!(ScaleLevel::parse("40", &external, None), Ok(ScaleLevel::Users(40)));
+        assert_eq!(ScaleLevel::parse("50%", &ramp, None), Ok(ScaleLevel::Share(500_000)));
+        assert_eq!(ScaleLevel::parse("200/s", &rate(), None), Ok(ScaleLevel::Share(400_000)));
+        assert_eq!(ScaleLevel::parse(" 6000/m", &rate(), None), Ok(ScaleLevel::Share(200_000)));
         for (text, load, part) in [
             ("41", &external, "at most its 40 `max_vus`"),
             ("50%", &external, "expected a number of users"),
@@ -386,7 +386,7 @@ mod tests {
             ("-1", &external, "is not an amount"),
             ("1", &once, "can be paused, not scaled"),
         ] {
-            let error = Amount::parse(text, load, None).unwrap_err().to_string();
+            let error = ScaleLevel::parse(text, load, None).unwrap_err().to_string();
             assert!(error.contains(part), "{text}: {error}");
         }
     }
@@ -404,7 +404,7 @@ mod tests {
         assert_eq!(pauses.job_time(secs(1), secs(5)), Some(secs(9)));
         assert_eq!(pauses.job_time(secs(1), secs(6)), None);
         assert!(pauses.is_paused(secs(5)) && !pauses.is_paused(secs(8)));
-        assert_eq!(pauses.next_turn(secs(5)), Some(secs(8)));
+        assert_eq!(pauses.next_transition(secs(5)), Some(secs(8)));
     }
 
     #[test]
@@ -443,7 +443,7 @@ mod tests {
         fn slices_of_a_scaled_rate_sum_to_their_share(
             share in 0u32..=MILLION, slices in 1usize..9, starts in 0u64..20_000,
         ) {
-            let amount = Amount::Share(share);
+            let amount = ScaleLevel::Share(share);
 
             let cut = Slice::whole().split_evenly(slices);
             let kept: u64 = cut.iter().map(|s| amount.scale_iterations(s, s.count(starts))).sum();
@@ -455,21 +455,21 @@ mod tests {
 
         #[test]
         fn a_load_that_is_not_raised_is_never_more_than_planned(users in 0u32..1_000, share in 0u32..=MILLION) {
-            prop_assert!(Amount::Share(share).scale_vus(users) <= users);
-            prop_assert!(Amount::Users(share).scale_vus(users) <= users);
+            prop_assert!(ScaleLevel::Share(share).scale_vus(users) <= users);
+            prop_assert!(ScaleLevel::Users(share).scale_vus(users) <= users);
         }
     }
 
     #[test]
     fn a_ceiling_allows_more_than_the_plan_and_no_more_than_itself() {
         let vus = Load::ConstantVus { vus: 7, duration: Duration::from_secs(1) };
-        let parse = |text, load| Amount::parse(text, load, Some(200));
+        let parse = |text, load| ScaleLevel::parse(text, load, Some(200));
         let rate = rate();
 
-        assert_eq!(parse("115%", &rate), Ok(Amount::Share(1_150_000)));
-        assert_eq!(parse("1000/s", &rate), Ok(Amount::Share(2_000_000)));
+        assert_eq!(parse("115%", &rate), Ok(ScaleLevel::Share(1_150_000)));
+        assert_eq!(parse("1000/s", &rate), Ok(ScaleLevel::Share(2_000_000)));
         for users in 8..=14 {
-            let amount = Amount::parse(&users.to_string(), &vus, Some(200)).unwrap();
+            let amount = ScaleLevel::parse(&users.to_string(), &vus, Some(200)).unwrap();
             assert_eq!(vus.scaled_vus_at(Duration::ZERO, Some(amount)), Some(users));
         }
         for (text, load) in [("201%", &rate), ("1001/s", &rate), ("15", &vus)] {
@@ -479,7 +479,7 @@ mod tests {
 
     #[test]
     fn the_starts_of_a_raised_load_are_equally_far_apart() {
-        let (amount, slice) = (Amount::Share(2_500_000), &Slice::whole().split_evenly(3)[1]);
+        let (amount, slice) = (ScaleLevel::Share(2_500_000), &Slice::whole().split_evenly(3)[1]);
         let at = |local: u32| {
             amount
                 .start_offsets_after(slice, local.into())

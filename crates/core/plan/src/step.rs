@@ -250,8 +250,7 @@ pub struct Check {
     /// Whether it runs after the captures of its step, instead of before them.
     #[serde(default, skip_serializing_if = "is_default")]
     #[serde(rename = "is_late")]
-    // RENAME: runs_after_captures
-    pub is_late: bool,
+    pub runs_after_captures: bool,
 }
 
 /// A value taken from a response.
@@ -270,8 +269,7 @@ pub struct Capture {
     /// Whether the variable stays as it is if the response contains no value.
     #[serde(default, skip_serializing_if = "is_default")]
     #[serde(rename = "keeps")]
-    // RENAME: keeps_previous
-    pub keeps: bool,
+    pub keeps_previous: bool,
 }
 
 /// Deserializes an explicit `null` as `Some`, to distinguish it from an absent field.
@@ -363,8 +361,7 @@ pub struct ScriptStep {
     /// Whether cancelling the job interrupts the call, as in k6.
     #[serde(default, skip_serializing_if = "is_default")]
     #[serde(rename = "is_cut_on_cancel")]
-    // RENAME: is_interrupted_on_cancel
-    pub is_cut_on_cancel: bool,
+    pub is_interrupted_on_cancel: bool,
     /// Name under which the script exports the function.
     pub function: String,
     /// The function's argument, if any.

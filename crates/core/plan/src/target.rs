@@ -190,8 +190,7 @@ impl From<TargetRule> for String {
 impl TargetRule {
     /// Whether the rule matches a host. A network matches only if `address` is known.
     #[must_use]
-    // RENAME: matches
-    pub fn fits(&self, host: &str, address: Option<IpAddr>, port: u16) -> bool {
+    pub fn matches(&self, host: &str, address: Option<IpAddr>, port: u16) -> bool {
         let name = || host.trim_end_matches('.').to_ascii_lowercase();
         let is_host = match &self.hosts {
             Hosts::All => true,

@@ -254,8 +254,7 @@ impl VuRows {
     /// Returns the row number of a VU, given its number within the whole load. Only a VU beyond the
     /// planned ones can get `None`, which means that no unique row is left for it.
     #[must_use]
-    // RENAME: row_number
-    pub fn seat(&self, source: DataIndex, vu: u64) -> Option<u64> {
+    pub fn row_number(&self, source: DataIndex, vu: u64) -> Option<u64> {
         let OwnedSource { vus, owner_index, end, .. } = self.find(source)?;
 
         let row_in_copy = match vu.checked_sub(vus[*owner_index]) {
@@ -351,8 +350,8 @@ mod tests {
                     for shard in part.split(&shards) {
                         let own = VuRows::of(&plan, index, (&shard, &shard.within(of_part)));
                         let numbers = (0..shard.count(vus.into())).filter_map(|at| shard.global(at));
-                        taken.extend(numbers.map(|vu| own.seat(SOURCE, vu).unwrap()));
-                        prop_assert_eq!(own.seat(SOURCE, vus.into()), None);
+                        taken.extend(numbers.map(|vu| own.row_number(SOURCE, vu).unwrap()));
+                        prop_assert_eq!(own.row_number(SOURCE, vus.into()), None);
                     }
                 }
             }

@@ -10,8 +10,7 @@ use crate::ir::{
 };
 
 /// Visits these steps and all nested ones, in pre-order.
-// RENAME: nested_steps
-pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
+pub fn nested_steps<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
     for step in steps {
         visit(step);
         match &step.action {
@@ -20,13 +19,13 @@ pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
             | Action::Retried { steps, .. }
             | Action::Repeat { steps, .. }
             | Action::ForEach { steps, .. }
-            | Action::While { steps, .. } => below(steps, visit),
+            | Action::While { steps, .. } => nested_steps(steps, visit),
             Action::If { then, otherwise, .. } => {
-                below(then, visit);
-                below(otherwise, visit);
+                nested_steps(then, visit);
+                nested_steps(otherwise, visit);
             }
             Action::Choose(choices) => {
-                choices.iter().for_each(|choice| below(&choice.steps, visit));
+                choices.iter().for_each(|choice| nested_steps(&choice.steps, visit));
             }
             Action::Request(_)
             | Action::Script(_)
@@ -48,7 +47,7 @@ pub fn below<'p>(steps: &'p [Step], visit: &mut impl FnMut(&'p Step)) {
 pub fn steps<'p>(workflow: &'p Workflow, visit: &mut impl FnMut(&'p Step)) {
     let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
     for steps in [steps, vu_setup, vu_teardown, finally] {
-        below(steps, visit);
+        nested_steps(steps, visit);
     }
 }
 
@@ -148,7 +147,7 @@ impl Workflow {
     #[must_use]
     pub fn vu_locals(&self) -> BTreeSet<LocalIndex> {
         let mut locals = BTreeSet::new();
-        below(&self.vu_setup, &mut |step| match &step.action {
+        nested_steps(&self.vu_setup, &mut |step| match &step.action {
             Action::Request(request) => {
                 locals.extend(request.captures.iter().map(|capture| capture.local));
             }
@@ -186,7 +185,7 @@ pub(crate) fn data_of(steps: &[Step]) -> BTreeSet<DataIndex> {
             read.insert(*source);
         }
     };
-    below(steps, &mut |step| {
+    nested_steps(steps, &mut |step| {
         visit_step_roots(step, &mut |root| visit_subexpressions(root, &mut note))
     });
     read

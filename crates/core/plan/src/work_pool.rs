@@ -18,8 +18,7 @@ const WEIGHT_SCALE: u64 = 1 << 32;
 
 /// The shared iterations of a workflow, or the rows of `unique` sources with `on_end: stop`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: WorkPool
-pub struct Stock {
+pub struct WorkPool {
     /// Each source with its first row that belongs to no VU; empty for iterations. Sources with the
     /// same readers form one pool, so that an iteration gets the same row of each.
     pub sources: Vec<(DataIndex, u64)>,
@@ -31,8 +30,7 @@ pub struct Stock {
 
 /// The numbers of a pool with which a datacenter begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: WorkPoolShare
-pub struct StockShare {
+pub struct WorkPoolShare {
     /// The workflows that draw from the pool.
     pub readers: Vec<WorkflowIndex>,
     /// The numbers.
@@ -62,7 +60,7 @@ pub enum Supply {
     Ample,
 }
 
-impl Stock {
+impl WorkPool {
     /// The pools of a plan, in the same order on every node. Pools of iterations come first.
     #[must_use]
     pub fn of(plan: &Plan) -> Vec<Self> {
@@ -117,9 +115,12 @@ impl Stock {
     /// The first share of each datacenter, in proportion to its slice of the load. A datacenter can
     /// use it without contact to the gates.
     #[must_use]
-    pub fn shares(&self, plan: &Plan, slices: &[Slice]) -> Vec<StockShare> {
-        let share =
-            |numbers, is_shared| StockShare { readers: self.readers.clone(), numbers, is_shared };
+    pub fn shares(&self, plan: &Plan, slices: &[Slice]) -> Vec<WorkPoolShare> {
+        let share = |numbers, is_shared| WorkPoolShare {
+            readers: self.readers.clone(),
+            numbers,
+            is_shared,
+        };
 
         // If each datacenter runs the whole load, each has all iterations. Rows must stay unique.
         if self.is_of_iterations() && plan.run.split == Split::Each {
@@ -153,21 +154,20 @@ impl Stock {
 
 /// The batches that an attempt has leased. Translates its draws into iterations and rows.
 #[derive(Debug, Clone)]
-// RENAME: LeasedWork
-pub struct Holding {
+pub struct LeasedWork {
     /// The pools of the attempt's workflow, in the order of [`Batch::firsts`].
-    pools: Vec<Stock>,
+    pools: Vec<WorkPool>,
     unique: UniqueRows,
     /// Spreads the draws over the rows of sources with `on_end: recycle`.
     slice: Slice,
     batches: Vec<Batch>,
 }
 
-impl Holding {
+impl LeasedWork {
     /// `slice` is that of the attempt's [`RowLease`](crate::RowLease).
     #[must_use]
     pub fn new(plan: &Plan, workflow: WorkflowIndex, slice: Slice, batches: Vec<Batch>) -> Self {
-        let mut pools = Stock::of(plan);
+        let mut pools = WorkPool::of(plan);
         pools.retain(|pool| pool.readers.contains(&workflow));
         Self { pools, unique: UniqueRows::of(plan, workflow), slice, batches }
     }
@@ -187,7 +187,7 @@ impl Holding {
     /// Whether its draws are shared iterations.
     #[must_use]
     pub fn has_iterations(&self) -> bool {
-        self.pools.first().is_some_and(Stock::is_of_iterations)
+        self.pools.first().is_some_and(WorkPool::is_of_iterations)
     }
 
     /// The number of a shared iteration within the whole load.

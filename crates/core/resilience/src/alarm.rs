@@ -17,8 +17,7 @@ use hyperscale_model::Time;
 
 /// A change of an alarm's level. `None` means that there is no problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: LevelChange
-pub struct Crossing<A> {
+pub struct LevelChange<A> {
     /// The previously reported level.
     pub from: Option<A>,
     /// The new level.
@@ -51,7 +50,7 @@ impl<A: Ord + Copy> Alarm<A> {
     }
 
     /// Records the most severe current problem. Returns the change to report, if any.
-    pub fn observe(&mut self, now: Time, level: Option<A>) -> Option<Crossing<A>> {
+    pub fn observe(&mut self, now: Time, level: Option<A>) -> Option<LevelChange<A>> {
         let direction = level.cmp(&self.reported);
         if direction == Ordering::Equal {
             self.pending = None;
@@ -74,7 +73,7 @@ impl<A: Ord + Copy> Alarm<A> {
             return None;
         }
         let from = std::mem::replace(&mut self.reported, pending.nearest);
-        Some(Crossing { from, to: pending.nearest })
+        Some(LevelChange { from, to: pending.nearest })
     }
 
     /// The last reported level.
@@ -99,8 +98,7 @@ pub enum ManagersAlert {
 
 /// Health counts of a datacenter's managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: ManagerHealthCounts
-pub struct Managers {
+pub struct ManagerHealthCounts {
     /// Total number of managers.
     pub all: u32,
     /// Number of overloaded managers.
@@ -111,7 +109,7 @@ pub struct Managers {
     pub is_leader_overloaded: bool,
 }
 
-impl Managers {
+impl ManagerHealthCounts {
     /// Number of healthy managers.
     #[must_use]
     pub const fn healthy(&self) -> u32 {
@@ -120,8 +118,7 @@ impl Managers {
 
     /// The most severe problem; `None` if there is none, or if there are no managers.
     #[must_use]
-    // RENAME: worst_alert
-    pub const fn trouble(&self) -> Option<ManagersAlert> {
+    pub const fn worst_alert(&self) -> Option<ManagersAlert> {
         // With 64 bits, the products below cannot overflow.
         let all = self.all as u64;
         let unhealthy = self.unhealthy as u64;
@@ -205,7 +202,7 @@ mod tests {
     #[test]
     fn obs_04_the_most_severe_problem_of_managers_counts() {
         let trouble = |all, overloaded, unhealthy, is_leader_overloaded| {
-            Managers { all, overloaded, unhealthy, is_leader_overloaded }.trouble()
+            ManagerHealthCounts { all, overloaded, unhealthy, is_leader_overloaded }.worst_alert()
         };
 
         assert_eq!(trouble(0, 0, 0, true), None, "no managers, no alert");

@@ -179,8 +179,7 @@ impl<K: Ord + Clone> Breakers<K> {
 
     /// [`Breaker::is_blocked`] for one target.
     #[must_use]
-    // RENAME: is_blocked
-    pub fn rests(&self, now: Time, target: &K) -> bool {
+    pub fn is_blocked(&self, now: Time, target: &K) -> bool {
         self.breakers.get(target).is_some_and(|breaker| breaker.is_blocked(now))
     }
 
@@ -351,11 +350,14 @@ mod tests {
         let mut breakers = Breakers::new(BreakerConfig::DEFAULT);
         (0..3).for_each(|second| breakers.observe(Time::from_secs(second), &1, false));
 
-        assert!(breakers.rests(Time::from_secs(3), &1) && !breakers.rests(Time::from_secs(3), &2));
-        assert!(!breakers.rests(Time::from_secs(12), &1), "one try is due");
+        assert!(
+            breakers.is_blocked(Time::from_secs(3), &1)
+                && !breakers.is_blocked(Time::from_secs(3), &2)
+        );
+        assert!(!breakers.is_blocked(Time::from_secs(12), &1), "one try is due");
         breakers.observe(Time::from_secs(12), &1, false);
-        assert!(breakers.rests(Time::from_secs(13), &1), "it failed");
+        assert!(breakers.is_blocked(Time::from_secs(13), &1), "it failed");
         breakers.observe(Time::from_secs(22), &1, true);
-        assert!(breakers.is_closed(&1) && !breakers.rests(Time::from_secs(22), &1));
+        assert!(breakers.is_closed(&1) && !breakers.is_blocked(Time::from_secs(22), &1));
     }
 }

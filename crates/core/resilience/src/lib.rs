@@ -41,7 +41,7 @@ mod rtt;
 mod shed;
 mod timeout;
 
-pub use alarm::{Alarm, Crossing, Managers, ManagersAlert};
+pub use alarm::{Alarm, LevelChange, ManagerHealthCounts, ManagersAlert};
 pub use backoff::Backoff;
 pub use breaker::{Breaker, BreakerConfig, Breakers, Call};
 pub use bucket::{Buckets, Rate};

@@ -65,8 +65,7 @@ impl PressureGauge {
 
     /// Updates the level for a buffer that holds `used` of `capacity`. A capacity of 0 is full.
     #[expect(clippy::cast_precision_loss, reason = "a ratio needs no more than an f64's 53 bits")]
-    // RENAME: update
-    pub fn read(&mut self, now: Time, used: u64, capacity: u64) -> Pressure {
+    pub fn update(&mut self, now: Time, used: u64, capacity: u64) -> Pressure {
         let fill = if capacity == 0 { 1.0 } else { used as f64 / capacity as f64 };
         let measured = self.config.level(fill, 0.0);
 
@@ -112,18 +111,18 @@ mod tests {
             (100, Pressure::Reject),
         ];
         for (used, level) in rows {
-            assert_eq!(gauge().read(Time::ZERO, used, 100), level, "at {used} %");
+            assert_eq!(gauge().update(Time::ZERO, used, 100), level, "at {used} %");
         }
-        assert_eq!(gauge().read(Time::ZERO, 0, 0), Pressure::Reject, "there is no room");
+        assert_eq!(gauge().update(Time::ZERO, 0, 0), Pressure::Reject, "there is no room");
     }
 
     #[test]
     fn bpr_06_levels_fall_late_and_step_by_step() {
         let mut gauge = gauge();
-        gauge.read(Time::ZERO, 99, 100);
+        gauge.update(Time::ZERO, 99, 100);
 
         let levels: Vec<Pressure> =
-            (9..14).map(|second| gauge.read(Time::from_secs(second), 10, 100)).collect();
+            (9..14).map(|second| gauge.update(Time::from_secs(second), 10, 100)).collect();
 
         let [none, throttle, batch, reject] =
             [Pressure::None, Pressure::Throttle, Pressure::Batch, Pressure::Reject];
@@ -133,10 +132,10 @@ mod tests {
     #[test]
     fn bpr_06_a_buffer_at_a_threshold_does_not_swing() {
         let mut gauge = gauge();
-        gauge.read(Time::ZERO, 86, 100);
+        gauge.update(Time::ZERO, 86, 100);
 
         for second in 1..100 {
-            let level = gauge.read(Time::from_secs(second), 80 + second % 7, 100);
+            let level = gauge.update(Time::from_secs(second), 80 + second % 7, 100);
             assert_eq!(level, Pressure::Batch, "after {second} s");
         }
     }
@@ -150,7 +149,7 @@ mod tests {
             for (gap_ms, used) in reads {
                 now_ms += gap_ms;
                 let before = gauge.level();
-                let after = gauge.read(Time::from_millis(now_ms), used, 100);
+                let after = gauge.update(Time::from_millis(now_ms), used, 100);
                 if after > before {
                     rose_ms = Some(now_ms);
                 }

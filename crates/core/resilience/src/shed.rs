@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_model::{Class, OverloadState};
+use hyperscale_model::{OverloadState, PriorityClass};
 
 /// Settings of a shedder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,12 +40,12 @@ impl ShedderConfig {
         retry_after: Duration::from_secs(1),
     };
 
-    const fn max_of(&self, class: Class) -> Option<u32> {
+    const fn max_of(&self, class: PriorityClass) -> Option<u32> {
         match class {
-            Class::Control => None,
-            Class::Dispatch => Some(self.dispatch_max),
-            Class::Progress => Some(self.progress_max),
-            Class::Bulk => Some(self.bulk_max),
+            PriorityClass::Control => None,
+            PriorityClass::Dispatch => Some(self.dispatch_max),
+            PriorityClass::Progress => Some(self.progress_max),
+            PriorityClass::Bulk => Some(self.bulk_max),
         }
     }
 }
@@ -74,7 +74,7 @@ pub enum ShedReason {
 #[derive(Debug, Clone)]
 pub struct Shedder {
     config: ShedderConfig,
-    in_flight: BTreeMap<Class, u32>,
+    in_flight: BTreeMap<PriorityClass, u32>,
 }
 
 impl Shedder {
@@ -89,7 +89,7 @@ impl Shedder {
     /// # Errors
     ///
     /// If it is shed. It must not be finished then.
-    pub fn admit(&mut self, state: OverloadState, class: Class) -> Result<(), Shed> {
+    pub fn admit(&mut self, state: OverloadState, class: PriorityClass) -> Result<(), Shed> {
         if let Some(reason) = self.refusal(state, class) {
             return Err(Shed { reason, retry_after: self.retry_after(state) });
         }
@@ -102,7 +102,7 @@ impl Shedder {
     /// # Panics
     ///
     /// If more is finished than was admitted: the limits would grow with each such call.
-    pub fn finish(&mut self, class: Class) {
+    pub fn finish(&mut self, class: PriorityClass) {
         let left = self.in_flight(class).checked_sub(1);
         assert!(left.is_some(), "work of {class:?} finished that was never admitted");
         self.in_flight.insert(class, left.unwrap_or(0));
@@ -110,15 +110,16 @@ impl Shedder {
 
     /// Number of admitted requests of a class that are not finished.
     #[must_use]
-    pub fn in_flight(&self, class: Class) -> u32 {
+    pub fn in_flight(&self, class: PriorityClass) -> u32 {
         self.in_flight.get(&class).copied().unwrap_or(0)
     }
 
-    fn refusal(&self, state: OverloadState, class: Class) -> Option<ShedReason> {
+    fn refusal(&self, state: OverloadState, class: PriorityClass) -> Option<ShedReason> {
         // Control messages have no limit, and are never refused.
         let max = self.config.max_of(class)?;
 
-        let max_while_shed = if class == Class::Dispatch { 0 } else { self.config.shed_max };
+        let max_while_shed =
+            if class == PriorityClass::Dispatch { 0 } else { self.config.shed_max };
         if is_shed(state, class) && self.in_flight(class) >= max_while_shed {
             return Some(ShedReason::Overload(state));
         }
@@ -129,7 +130,7 @@ impl Shedder {
     }
 
     fn all_in_flight(&self) -> u32 {
-        [Class::Dispatch, Class::Progress, Class::Bulk]
+        [PriorityClass::Dispatch, PriorityClass::Progress, PriorityClass::Bulk]
             .map(|class| self.in_flight(class))
             .iter()
             .sum()
@@ -146,17 +147,17 @@ impl Shedder {
 
 /// Whether a node in this state sheds requests of this class.
 #[must_use]
-pub fn is_shed(state: OverloadState, class: Class) -> bool {
+pub fn is_shed(state: OverloadState, class: PriorityClass) -> bool {
     shed_from(state).is_some_and(|shed| class >= shed)
 }
 
 /// The highest-priority class that a node sheds in this state.
-const fn shed_from(state: OverloadState) -> Option<Class> {
+const fn shed_from(state: OverloadState) -> Option<PriorityClass> {
     match state {
         OverloadState::Healthy => None,
-        OverloadState::Busy => Some(Class::Bulk),
-        OverloadState::Stressed => Some(Class::Progress),
-        OverloadState::Overloaded => Some(Class::Dispatch),
+        OverloadState::Busy => Some(PriorityClass::Bulk),
+        OverloadState::Stressed => Some(PriorityClass::Progress),
+        OverloadState::Overloaded => Some(PriorityClass::Dispatch),
     }
 }
 
@@ -166,7 +167,12 @@ mod tests {
 
     use super::*;
 
-    const CLASSES: [Class; 4] = [Class::Control, Class::Dispatch, Class::Progress, Class::Bulk];
+    const CLASSES: [PriorityClass; 4] = [
+        PriorityClass::Control,
+        PriorityClass::Dispatch,
+        PriorityClass::Progress,
+        PriorityClass::Bulk,
+    ];
 
     fn shedder() -> Shedder {
         Shedder::new(ShedderConfig::DEFAULT)
@@ -175,18 +181,18 @@ mod tests {
     #[test]
     fn bpr_01_each_state_sheds_one_class_more() {
         for (state, passing) in OverloadState::ALL.into_iter().zip([4, 3, 2, 1]) {
-            let passes_at_will = |class: &Class| {
+            let passes_at_will = |class: &PriorityClass| {
                 let mut shedder = shedder();
                 (0..100).all(|_| shedder.admit(state, *class).is_ok())
             };
-            let passed: Vec<Class> = CLASSES.into_iter().filter(passes_at_will).collect();
+            let passed: Vec<PriorityClass> = CLASSES.into_iter().filter(passes_at_will).collect();
             assert_eq!(passed, CLASSES[..passing], "while {state:?}");
         }
     }
 
     #[test]
     fn bpr_02_a_few_reads_pass_however_loaded_the_node_is() {
-        for class in [Class::Progress, Class::Bulk] {
+        for class in [PriorityClass::Progress, PriorityClass::Bulk] {
             let mut shedder = shedder();
             for n in 0..10 {
                 assert_eq!(shedder.admit(OverloadState::Overloaded, class), Ok(()), "{n}");
@@ -200,9 +206,9 @@ mod tests {
     #[test]
     fn bpr_01_a_refusal_says_why_and_when_to_come_back() {
         let mut shedder = shedder();
-        (0..10).for_each(|_| shedder.admit(OverloadState::Stressed, Class::Bulk).unwrap());
+        (0..10).for_each(|_| shedder.admit(OverloadState::Stressed, PriorityClass::Bulk).unwrap());
 
-        let shed = shedder.admit(OverloadState::Stressed, Class::Bulk).unwrap_err();
+        let shed = shedder.admit(OverloadState::Stressed, PriorityClass::Bulk).unwrap_err();
 
         assert_eq!(shed.reason, ShedReason::Overload(OverloadState::Stressed));
         assert_eq!(shed.retry_after, Duration::from_secs(2));
@@ -210,7 +216,11 @@ mod tests {
 
     #[test]
     fn bpr_03_each_class_has_its_limit_and_control_none() {
-        let rows = [(Class::Dispatch, 500), (Class::Progress, 300), (Class::Bulk, 200)];
+        let rows = [
+            (PriorityClass::Dispatch, 500),
+            (PriorityClass::Progress, 300),
+            (PriorityClass::Bulk, 200),
+        ];
         for (class, max) in rows {
             let mut shedder = shedder();
             for n in 0..max {
@@ -223,7 +233,10 @@ mod tests {
             let shed = shedder.admit(OverloadState::Healthy, class).unwrap_err();
             assert_eq!(shed.reason, ShedReason::ClassFull);
             for _ in 0..10_000 {
-                assert_eq!(shedder.admit(OverloadState::Overloaded, Class::Control), Ok(()));
+                assert_eq!(
+                    shedder.admit(OverloadState::Overloaded, PriorityClass::Control),
+                    Ok(())
+                );
             }
             shedder.finish(class);
             assert_eq!(shedder.admit(OverloadState::Healthy, class), Ok(()));
@@ -234,11 +247,14 @@ mod tests {
     fn bpr_03_all_classes_together_have_a_limit_too() {
         let config = ShedderConfig { all_max: 600, ..ShedderConfig::DEFAULT };
         let mut shedder = Shedder::new(config);
-        (0..1_000).for_each(|_| shedder.admit(OverloadState::Healthy, Class::Control).unwrap());
-        (0..500).for_each(|_| shedder.admit(OverloadState::Healthy, Class::Dispatch).unwrap());
-        (0..100).for_each(|_| shedder.admit(OverloadState::Healthy, Class::Progress).unwrap());
+        (0..1_000)
+            .for_each(|_| shedder.admit(OverloadState::Healthy, PriorityClass::Control).unwrap());
+        (0..500)
+            .for_each(|_| shedder.admit(OverloadState::Healthy, PriorityClass::Dispatch).unwrap());
+        (0..100)
+            .for_each(|_| shedder.admit(OverloadState::Healthy, PriorityClass::Progress).unwrap());
 
-        let shed = shedder.admit(OverloadState::Healthy, Class::Progress).unwrap_err();
+        let shed = shedder.admit(OverloadState::Healthy, PriorityClass::Progress).unwrap_err();
 
         assert_eq!(shed.reason, ShedReason::AllFull);
     }
@@ -256,7 +272,7 @@ mod tests {
                 } else if shedder.admit(state, class).is_ok() {
                     running.push(class);
                 } else {
-                    prop_assert_ne!(class, Class::Control, "control was shed while {:?}", state);
+                    prop_assert_ne!(class, PriorityClass::Control, "control was shed while {:?}", state);
                 }
             }
             running.into_iter().for_each(|class| shedder.finish(class));

@@ -4,7 +4,7 @@ use hyperscale_metrics::{Account, CauseDescription, LoadCause, OwnLimit, Side};
 use hyperscale_plan::{Load, LoadKind, Plan, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::format::{count, decimal, many, plain, share};
+use crate::format::{count, decimal, plain, pluralize, share};
 use crate::number::{millis, whole_number};
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
@@ -126,7 +126,7 @@ pub struct LimitView {
 
 impl LimitView {
     fn new(limit: OwnLimit, iterations: u64) -> Self {
-        let description = limit.words();
+        let description = limit.description();
         Self {
             limit,
             iterations,
@@ -271,7 +271,7 @@ impl AccountView {
             what: format!(
                 "{} of {} of {name} reached a limit",
                 count(limit.iterations),
-                many(self.iterations, "iteration")
+                pluralize(self.iterations, "iteration")
             ),
             why: limit.text.clone(),
             advice: limit.advice.clone(),
@@ -291,7 +291,7 @@ impl AccountView {
 
 /// Describes a cause in the terms of the workflow's language.
 fn describe_cause(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
-    let words = cause.words();
+    let words = cause.description();
     if workflow.locust().is_none() {
         return words;
     }

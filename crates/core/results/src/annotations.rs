@@ -33,7 +33,7 @@ impl RunOutcome {
     pub fn of(summary: &Summary) -> Self {
         match (summary.status.as_str(), summary.verdict) {
             ("completed", Verdict::Passed) => Self::Passed,
-            ("completed", Verdict::NotJudged) => Self::Finished,
+            ("completed", Verdict::NotEvaluated) => Self::Finished,
             ("completed", Verdict::Inconclusive) => Self::Inconclusive,
             ("cancelled", _) => Self::Stopped,
             _ => Self::Failed,
@@ -62,8 +62,7 @@ impl RunOutcome {
 /// A user's annotation on a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Mark")]
-// RENAME: Annotation
-pub struct Mark {
+pub struct Annotation {
     /// ID of the annotated job.
     pub job: JobId,
     /// The client that added the annotation.
@@ -71,14 +70,13 @@ pub struct Mark {
     /// The time at which it was added.
     pub at: WallTime,
     /// Its content.
-    pub what: Remark,
+    pub what: AnnotationContent,
 }
 
 /// The content of an annotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Remark", rename_all = "snake_case")]
-// RENAME: AnnotationContent
-pub enum Remark {
+pub enum AnnotationContent {
     /// Makes the run the baseline for other runs of its test.
     Baseline {
         /// Name of the test.
@@ -95,12 +93,12 @@ pub enum Remark {
 
 /// Converts notes to events, except those added while the job ran, which are events already.
 pub fn notes_as_events<'a>(
-    notes: &'a [Mark],
+    notes: &'a [Annotation],
     events: &'a [EventRecord],
 ) -> impl Iterator<Item = EventRecord> + 'a {
     let last_id = events.last().map_or(0, |event| event.id);
     notes.iter().zip(last_id + 1..).filter_map(|(note, id)| {
-        let Remark::Note { at_ms, text } = &note.what else { return None };
+        let AnnotationContent::Note { at_ms, text } = &note.what else { return None };
         let at_ms = *at_ms;
         let text = format!("{text} ({})", note.by);
 

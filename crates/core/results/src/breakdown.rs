@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Fixed, Phases, SlowRequest, Spent};
+use hyperscale_metrics::{Fixed, PhaseTotals, Phases, SlowRequest};
 use hyperscale_plan::{Observe, Plan};
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +67,7 @@ pub(crate) struct TimingGrowth {
 
 impl TimingGrowth {
     /// All parts of some responses. `mean_before` gives the earlier mean of a part by its name.
-    pub(crate) fn all(spent: &Spent, mean_before: impl Fn(&str) -> f64) -> Vec<Self> {
+    pub(crate) fn all(spent: &PhaseTotals, mean_before: impl Fn(&str) -> f64) -> Vec<Self> {
         server_timing(spent)
             .into_iter()
             .map(|part| Self { from: mean_before(&part.name), to: part.mean_us, name: part.name })
@@ -108,7 +108,7 @@ impl TimingGrowth {
     /// Like [`Self::explaining`], for requests of which some may have timed out without a header.
     pub(crate) fn explaining_responses(
         added_us: f64,
-        spent: &Spent,
+        spent: &PhaseTotals,
         parts: Vec<Self>,
     ) -> Vec<Self> {
         // If over 5 % of the requests had no response, they add time that no header can explain.
@@ -144,17 +144,17 @@ fn mean_us(sum: Fixed, count: u64) -> f64 {
 }
 
 /// The mean of each phase, if phases were recorded.
-pub(crate) fn phases_us(spent: &Spent) -> Option<Phases<f64>> {
+pub(crate) fn phases_us(spent: &PhaseTotals) -> Option<Phases<f64>> {
     (!spent.is_empty()).then(|| spent.phases.map(|sum| mean_us(sum, spent.requests)))
 }
 
 /// The mean time of a request over all its phases, if phases were recorded.
-pub(crate) fn mean_request_us(spent: &Spent) -> Option<f64> {
+pub(crate) fn mean_request_us(spent: &PhaseTotals) -> Option<f64> {
     phases_us(spent).map(|phases| phases.all().iter().sum())
 }
 
 /// The parts of the `Server-Timing` headers of some responses, the longest mean first.
-pub(crate) fn server_timing(spent: &Spent) -> Vec<ServerTiming> {
+pub(crate) fn server_timing(spent: &PhaseTotals) -> Vec<ServerTiming> {
     let parts = spent.server.iter().map(|part| ServerTiming {
         name: part.name.clone(),
         mean_us: mean_us(part.sum, spent.responses),

@@ -18,11 +18,11 @@ mod trend;
 mod trial;
 
 use hyperscale_model::Verdict;
-use hyperscale_plan::{Bounds, Search, SearchEnd, Template, Trial, TrialKind, TrialOutcome};
+use hyperscale_plan::{Bounds, Search, SearchEnd, Trial, TrialKind, TrialOutcome, TrialTemplate};
 
 use crate::format::{decimal, share, us};
 use crate::load_limit::Capacity;
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::JobResult;
 use crate::summary::Summary;
 use crate::threshold::ThresholdView;
@@ -34,7 +34,7 @@ const FAILING_NAMED: u64 = 20;
 /// this trial; `None` if the job is not a trial, or failed.
 pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     let searching = result.plan.run.searching.as_deref()?;
-    let name = result.plan.name.trim_end_matches(Template::SUFFIX);
+    let name = result.plan.name.trim_end_matches(TrialTemplate::SUFFIX);
     result.summary.name = format!("{name} (trial)");
 
     let mut search = searching.search.clone();
@@ -54,11 +54,11 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     }
 
     // The fastest trial that passed shows the healthy target, with which later trials are compared.
-    if let Some(normal) = search.normal()
+    if let Some(normal) = search.healthiest_trial()
         && normal.job == result.summary.job
     {
         let time = trial::measured_time(result, &normal.order);
-        let measured = Stretch::in_range(&result.series, time.start, time.end);
+        let measured = PeriodStats::in_range(&result.series, time.start, time.end);
         search.usual = Some(diagnosis::usual_state(result, &measured));
     }
 
@@ -77,7 +77,7 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
 
     (summary.verdict, summary.inconclusive) = match end {
         SearchEnd::Found | SearchEnd::MaxRate => (Verdict::Passed, None),
-        SearchEnd::NeverHolds => (Verdict::Broken, None),
+        SearchEnd::NeverHolds => (Verdict::Failed, None),
         SearchEnd::Generator
         | SearchEnd::NotRecovered
         | SearchEnd::Disturbed
@@ -103,7 +103,7 @@ fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<Thresho
 
     (summary.verdict, summary.inconclusive) = match trial.outcome {
         TrialOutcome::Holds => (Verdict::Passed, None),
-        TrialOutcome::Fails => (Verdict::Broken, None),
+        TrialOutcome::Fails => (Verdict::Failed, None),
         TrialOutcome::Generator | TrialOutcome::Disturbed | TrialOutcome::Unsettled => {
             (Verdict::Inconclusive, Some(trial.reason.clone()))
         }
@@ -148,7 +148,7 @@ impl Capacity {
         let failed = bounds.above.filter(|trial| trial.outcome == TrialOutcome::Fails);
 
         Self {
-            holds: bounds.holds.map(|bound| bound.rate),
+            holds: bounds.passing.map(|bound| bound.rate),
             fails: failed.map(|trial| trial.order.rate),
             ended,
             text: describe_search(search, bounds, ended),
@@ -196,7 +196,7 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
 
 /// The rate that passed, with a caveat if it had many failures or lacks a confirmation run.
 fn describe_passed_rate(bounds: Bounds<'_>) -> Option<String> {
-    let passed = bounds.holds?;
+    let passed = bounds.passing?;
     let Trial { requests, failed, .. } = *passed.trial;
     let rate = exact_rate(passed.trial.order.rate);
 

@@ -8,7 +8,7 @@ pub(crate) mod schedule;
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{AllSeries, CheckCounts, Figures, SparseHistogram};
+use hyperscale_metrics::{AllSeries, CheckCounts, SparseHistogram, Stats};
 use hyperscale_model::{JobId, Outcome, WallTime};
 use hyperscale_plan::{FlowMetric, Plan, Unit};
 use serde::{Deserialize, Serialize};
@@ -160,7 +160,7 @@ pub struct ChartWindow {
 #[must_use]
 pub fn metrics_over_time(
     plan: &Plan,
-    stats: &Figures<SparseHistogram>,
+    stats: &Stats<SparseHistogram>,
 ) -> AllSeries<SparseHistogram> {
     let is_wanted = |metric: &str| {
         FlowMetric::named(metric).is_none_or(|flow| !plan.records(flow))

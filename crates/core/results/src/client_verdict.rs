@@ -5,7 +5,7 @@
 
 use hyperscale_model::Verdict;
 
-use crate::annotations::{Mark, Remark};
+use crate::annotations::{Annotation, AnnotationContent};
 use crate::result::JobResult;
 use crate::summary::Summary;
 use crate::threshold::ThresholdView;
@@ -31,8 +31,7 @@ pub enum ClientVerdict {
     /// A locustfile has ended with an exit code other than 0.
     Rejected(String),
     /// The master of a locustfile was lost.
-    // RENAME: MasterLost
-    Unattended(String),
+    MasterLost(String),
 }
 
 impl ClientVerdict {
@@ -57,14 +56,14 @@ impl ClientVerdict {
         match self {
             Self::Worse(reason) | Self::Rejected(reason) => {
                 summary.thresholds.push(ThresholdView::of_load(reason.clone()));
-                summary.verdict = Verdict::Broken;
+                summary.verdict = Verdict::Failed;
             }
             Self::Inconclusive(reason) => {
                 summary.verdict = Verdict::Inconclusive;
                 summary.inconclusive = Some(reason.clone());
                 summary.not_compared = Some(reason.clone());
             }
-            Self::Unattended(reason) => {
+            Self::MasterLost(reason) => {
                 summary.verdict = Verdict::Inconclusive;
                 summary.inconclusive = Some(reason.clone());
             }
@@ -78,9 +77,9 @@ impl ClientVerdict {
             Self::Worse(reason) => {
                 summary.thresholds.iter().any(|threshold| threshold.expression == *reason)
             }
-            Self::Rejected(_) => summary.verdict == Verdict::Broken,
-            Self::Inconclusive(_) | Self::Unattended(_) => {
-                matches!(summary.verdict, Verdict::Broken | Verdict::Inconclusive)
+            Self::Rejected(_) => summary.verdict == Verdict::Failed,
+            Self::Inconclusive(_) | Self::MasterLost(_) => {
+                matches!(summary.verdict, Verdict::Failed | Verdict::Inconclusive)
             }
         }
     }
@@ -92,7 +91,7 @@ impl ClientVerdict {
             Self::Worse(reason) => format!("{WORSE}{reason}"),
             Self::Inconclusive(reason) => format!("{INCONCLUSIVE}{reason}"),
             Self::Rejected(reason) => format!("{REJECTED}{reason}"),
-            Self::Unattended(reason) => format!("{UNATTENDED}{reason}"),
+            Self::MasterLost(reason) => format!("{UNATTENDED}{reason}"),
         }
     }
 
@@ -103,15 +102,18 @@ impl ClientVerdict {
         (after(WORSE).map(Self::Worse))
             .or_else(|| after(INCONCLUSIVE).map(Self::Inconclusive))
             .or_else(|| after(REJECTED).map(Self::Rejected))
-            .or_else(|| after(UNATTENDED).map(Self::Unattended))
+            .or_else(|| after(UNATTENDED).map(Self::MasterLost))
     }
 
     /// The verdicts in the notes of a run. Only the client that submitted the run can give one.
-    pub fn noted<'a>(result: &'a JobResult, notes: &'a [Mark]) -> impl Iterator<Item = Self> + 'a {
+    pub fn noted<'a>(
+        result: &'a JobResult,
+        notes: &'a [Annotation],
+    ) -> impl Iterator<Item = Self> + 'a {
         let own = notes.iter().filter(|note| result.client.as_ref() == Some(&note.by));
         own.filter_map(|note| match &note.what {
-            Remark::Note { text, .. } => Self::of_note(text),
-            Remark::Baseline { .. } => None,
+            AnnotationContent::Note { text, .. } => Self::of_note(text),
+            AnnotationContent::Baseline { .. } => None,
         })
     }
 }
@@ -119,8 +121,7 @@ impl ClientVerdict {
 impl Summary {
     /// Whether the run has failed, and only by the exit code of its locustfile.
     #[must_use]
-    // RENAME: has_failed_only_by_exit_code
-    pub fn is_only_rejected(&self) -> bool {
+    pub fn has_failed_only_by_exit_code(&self) -> bool {
         let failed: Vec<_> = self.thresholds.iter().filter(|view| view.has_failed()).collect();
         matches!(failed[..], [view] if view.is_about_load && view.expression.starts_with(EXIT_CODE))
     }
@@ -143,7 +144,7 @@ impl Summary {
         if was_inconclusive || (was_worse && !has_failed) {
             self.verdict = match self.inconclusive {
                 Some(_) => Verdict::Inconclusive,
-                None if self.thresholds.is_empty() => Verdict::NotJudged,
+                None if self.thresholds.is_empty() => Verdict::NotEvaluated,
                 None => Verdict::Passed,
             };
         }

@@ -27,8 +27,8 @@ mod tests;
 mod tolerance;
 mod uncertainty;
 
+pub use self::measured::ComparedRun;
 use self::measured::RunLatencies;
-pub use self::measured::Side;
 use self::noise::Percentile;
 use self::percentiles::PercentileResult;
 use self::step_names::Renames;
@@ -43,8 +43,8 @@ use crate::{Mismatch, Summary};
 /// `earlier_runs` of the same test, which are given oldest first.
 #[must_use]
 pub fn compare(
-    before: Side<'_>,
-    after: Side<'_>,
+    before: ComparedRun<'_>,
+    after: ComparedRun<'_>,
     tolerance: Option<Tolerance>,
     earlier_runs: &[&Summary],
 ) -> Comparison {
@@ -105,7 +105,7 @@ pub fn accept(comparison: &mut Comparison, kinds: &[MismatchKind]) {
 }
 
 /// The summary of a run without its warm-up, and with the step names that both runs share.
-fn comparable_summary(run: Side<'_>, renames: &Renames) -> Summary {
+fn comparable_summary(run: ComparedRun<'_>, renames: &Renames) -> Summary {
     let mut summary = measured::without_warmup(run.summary());
     step_names::rename_steps(&mut summary, renames);
     summary

@@ -9,7 +9,7 @@ use crate::capacity::conclude_trial;
 use crate::charts::{ChartWindow, metrics_over_time};
 use crate::load_limit::Ramp;
 use crate::number::nine_digits;
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
 use crate::summary::AfterWarmup;
 use crate::totals::MetricSummary;
@@ -19,21 +19,25 @@ impl JobResult {
     pub fn windows_with_metrics(&self) -> impl Iterator<Item = ChartWindow> + '_ {
         self.charts.windows.iter().map(|window| {
             let found = self.series.binary_search_by_key(&window.at_ms, |point| point.at_ms);
-            let metrics = found.map(|at| metrics_over_time(&self.plan, &self.series[at].figures));
+            let metrics = found.map(|at| metrics_over_time(&self.plan, &self.series[at].stats));
             ChartWindow { metrics: metrics.unwrap_or_default(), ..window.clone() }
         })
     }
 
     /// Adds the latency analysis and the findings about the target's limit. `by_due` is the job's
     /// series with each request counted at the time at which it was due.
-    // RENAME: add_analysis
-    pub fn explain(&mut self, by_due: &[SeriesPoint], slowest: &[SlowRequest], scraped: &Scraped) {
+    pub fn add_analysis(
+        &mut self,
+        by_due: &[SeriesPoint],
+        slowest: &[SlowRequest],
+        scraped: &Scraped,
+    ) {
         self.add_slowest_requests(slowest);
         self.add_target_metrics(scraped);
         self.summary.after_warmup = AfterWarmup::of(self, by_due);
 
         // The order matters: findings depend on the ramp, and a trial can replace the findings.
-        let after_warmup = Stretch::between(by_due, self.warmup_end_ms(), u64::MAX);
+        let after_warmup = PeriodStats::between(by_due, self.warmup_end_ms(), u64::MAX);
         self.summary.ramp = Ramp::of(self, after_warmup);
         self.summary.findings = crate::findings::findings(self, after_warmup);
         conclude_trial(self);

@@ -13,7 +13,7 @@ pub(crate) mod wording;
 
 use self::rises::{Rise, RiseKind};
 use self::wording::Wording;
-use crate::format::many;
+use crate::format::pluralize;
 use crate::result::{JobResult, SeriesPoint};
 
 /// Maximum number of lasting rises that get sentences.
@@ -35,7 +35,8 @@ pub(crate) fn findings(result: &JobResult, series: &[SeriesPoint]) -> Vec<String
     }
     if lasting.len() > LASTING_MAX {
         let omitted = (lasting.len() - LASTING_MAX) as u64;
-        sentences.push(format!("The charts of the steps show {}.", many(omitted, "more rise")));
+        sentences
+            .push(format!("The charts of the steps show {}.", pluralize(omitted, "more rise")));
     }
 
     for blip in distinct_blips(&rises).iter().take(BLIPS_MAX) {

@@ -81,8 +81,7 @@ pub fn count(count: u64) -> String {
 
 /// A count with a noun in the singular or plural: `1 gap`, `3 gaps`.
 #[must_use]
-// RENAME: pluralize
-pub fn many(number: u64, thing: &str) -> String {
+pub fn pluralize(number: u64, thing: &str) -> String {
     format!("{} {thing}{}", count(number), if number == 1 { "" } else { "s" })
 }
 

@@ -96,7 +96,7 @@ fn saturation_reason(input: &SummaryInput<'_>) -> Option<String> {
 
 /// The health of the generator. It was the bottleneck if it was saturated, or missed much load.
 pub(crate) fn generator_health(input: &SummaryInput<'_>) -> GeneratorView {
-    let SummaryInput { limited, duration, figures: stats, .. } = *input;
+    let SummaryInput { limited, duration, stats, .. } = *input;
     let missed = largest_missed_load(input.account);
     let reason = saturation_reason(input).or_else(|| {
         let missed = missed.as_ref()?;
@@ -121,20 +121,20 @@ pub(crate) fn generator_health(input: &SummaryInput<'_>) -> GeneratorView {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_metrics::{Figures, Point, Strain};
+    use hyperscale_metrics::{Point, Stats, Strain};
 
     use std::time::Duration;
 
     use super::*;
-    use crate::saturation::Limited;
+    use crate::saturation::GeneratorSaturation;
 
     /// A window with 25 iterations, of which `late` started late.
     fn window(late: usize) -> Point {
         let mut histogram = Histogram::new();
         (late..25).for_each(|_| histogram.record(Duration::ZERO));
         (0..late).for_each(|_| histogram.record(Duration::from_millis(25)));
-        let figures = Figures { lag: histogram.to_sparse(), ..Figures::default() };
-        Point { figures, shift: None, vus: 1, busiest_core: 10, strain: Strain::default() }
+        let figures = Stats { lag: histogram.to_sparse(), ..Stats::default() };
+        Point { stats: figures, shift: None, vus: 1, busiest_core: 10, strain: Strain::default() }
     }
 
     #[test]
@@ -143,7 +143,8 @@ mod tests {
         let is_bottleneck = |late: usize, windows: usize, of: u64| {
             let point = window(late);
             let points = std::iter::repeat_n(&point, windows);
-            Limited::of(points.map(|point| (length, point))).is_bottleneck(Duration::from_secs(of))
+            GeneratorSaturation::of(points.map(|point| (length, point)))
+                .is_bottleneck(Duration::from_secs(of))
         };
 
         assert!(!is_bottleneck(25, 1, 1), "250 ms of a short test");
@@ -155,10 +156,10 @@ mod tests {
     const TEST: Duration = Duration::from_secs(10);
 
     /// A test in which all windows have these values.
-    fn strained(busiest_core: u16, late: usize, strain: Strain) -> Limited {
+    fn strained(busiest_core: u16, late: usize, strain: Strain) -> GeneratorSaturation {
         let strain = Strain { over_ms: 250, ..strain };
         let point = Point { busiest_core, strain, ..window(late) };
-        Limited::of(std::iter::repeat_n((Duration::from_millis(250), &point), 40))
+        GeneratorSaturation::of(std::iter::repeat_n((Duration::from_millis(250), &point), 40))
     }
 
     #[test]
@@ -189,7 +190,7 @@ mod tests {
         let strain = Strain { init: 990, over_ms: 4_000, ..Strain::default() };
         let point = Point { strain, ..window(0) };
 
-        let limited = Limited::of([(Duration::from_millis(250), &point)].into_iter());
+        let limited = GeneratorSaturation::of([(Duration::from_millis(250), &point)].into_iter());
 
         assert!(limited.is_bottleneck(TEST));
     }

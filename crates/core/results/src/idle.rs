@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use hyperscale_metrics::{Figures, StepIndex};
+use hyperscale_metrics::{Stats, StepIndex};
 use hyperscale_model::WorkflowIndex;
-use hyperscale_plan::{Idle, IdleCause, Load, Pass, Plan, TestClock};
+use hyperscale_plan::{Idle, IdleCause, IterationEstimate, Load, Plan, TestClock};
 use serde::{Deserialize, Serialize};
 
 use crate::account::percent;
@@ -77,7 +77,7 @@ impl fmt::Display for DatacenterSkew {
 /// requests.
 pub fn workflows_without_requests<H>(
     plan: &Plan,
-    stats: &Figures<H>,
+    stats: &Stats<H>,
 ) -> impl Iterator<Item = WorkflowIndex> {
     let has_sent = |workflow: WorkflowIndex| {
         let workflow_of = |step: &StepIndex| plan.steps.get(step.get()).map(|step| step.workflow);
@@ -88,7 +88,10 @@ pub fn workflows_without_requests<H>(
     let expected_to_send = plan.workflows.iter().zip(0..).filter(move |(workflow, _)| {
         has_idle_iterations
             && !matches!(workflow.load, Load::Once { .. })
-            && Pass::of(&workflow.steps).by_step.values().any(|requests| *requests > 0.0)
+            && IterationEstimate::of(&workflow.steps)
+                .by_step
+                .values()
+                .any(|requests| *requests > 0.0)
     });
     expected_to_send.map(|(_, index)| WorkflowIndex(index)).filter(move |&index| !has_sent(index))
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Figures, Histogram, StepIndex};
+use hyperscale_metrics::{Histogram, Stats, StepIndex};
 use hyperscale_model::{EndStatus, JobId, Verdict};
 use hyperscale_plan::{Plan, TimeBase};
 use hyperscale_wire::RowsUsed;
 
 use crate::account::AccountView;
-use crate::saturation::Limited;
+use crate::saturation::GeneratorSaturation;
 use crate::threshold::ThresholdView;
 use crate::views::{DatacenterFigures, GapView};
 
@@ -42,14 +42,13 @@ pub struct SummaryInput<'a> {
     /// Start and end of each workflow, if it ran.
     pub running: &'a [Option<(Duration, Duration)>],
     /// Metrics of the whole job.
-    // RENAME: stats
-    pub figures: &'a Figures<Histogram>,
+    pub stats: &'a Stats<Histogram>,
     /// Metrics by datacenter.
     pub datacenters: &'a [DatacenterFigures],
     /// Utilization of the busiest core, in thousandths.
     pub busiest_core: u16,
     /// Time for which the generator was at its limit.
-    pub limited: Limited,
+    pub limited: GeneratorSaturation,
 }
 
 impl SummaryInput<'_> {

@@ -75,9 +75,9 @@ pub use hyperscale_metrics::{LoadCause, OwnLimit};
 pub use crate::account::{
     AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, account_sentences,
 };
-pub use crate::annotations::{Mark, Remark, RunOutcome, notes_as_events};
+pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
-pub use crate::capacity::overload::{Overload, TrialProgress};
+pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
 pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
 pub use crate::charts::planned::script_tags;
 pub use crate::charts::schedule::{ScaleChange, Schedule};
@@ -88,8 +88,8 @@ pub use crate::charts::{
 pub use crate::client_verdict::ClientVerdict;
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
 pub use crate::format::{
-    aligned_duration, amount, bytes, count, decimal, duration, job_time, length, many, plain, rate,
-    share, shortened, shortened_name, us, utc,
+    aligned_duration, amount, bytes, count, decimal, duration, job_time, length, plain, pluralize,
+    rate, share, shortened, shortened_name, us, utc,
 };
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
@@ -97,9 +97,9 @@ pub use crate::input::SummaryInput;
 pub use crate::live::{ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate};
 pub use crate::load_limit::{Capacity, Ramp, RampUnit};
 pub use crate::number::{millis, nine_digits};
-pub use crate::period::Stretch;
+pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
-pub use crate::saturation::Limited;
+pub use crate::saturation::GeneratorSaturation;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};

@@ -1,7 +1,7 @@
 //! Live views of a running job.
 
 use hyperscale_model::{JobId, JobState};
-use hyperscale_plan::{Amount, Load, LoadKind, Workflow};
+use hyperscale_plan::{Load, LoadKind, ScaleLevel, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::format::{count, duration, rate};
@@ -133,7 +133,7 @@ pub struct ScaleView {
 impl ScaleView {
     /// `amount` is the current scale, or `None` if the workflow was never scaled.
     #[must_use]
-    pub fn of(workflow: &Workflow, amount: Option<Amount>) -> Self {
+    pub fn of(workflow: &Workflow, amount: Option<ScaleLevel>) -> Self {
         let load = &workflow.load;
         // Looping VUs are scaled by their number, and other loads in percent.
         let is_users =

@@ -3,40 +3,38 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterFilter, DatacenterMetrics, Figures, Filter, FlowMetric, Histogram, Point,
-    StepFigures, StepIndex, Threshold, ThresholdResult, judge, read,
+    Aggregate, DatacenterFilter, DatacenterMetrics, Filter, FlowMetric, Histogram, Point, Stats,
+    StepIndex, StepStats, Threshold, ThresholdResult, evaluate, read_metric,
 };
 use hyperscale_plan::Load;
 
 use crate::result::{JobResult, SeriesPoint};
-use crate::saturation::Limited;
+use crate::saturation::GeneratorSaturation;
 
 /// A period of a job: consecutive points of its series, merged.
 #[derive(Debug)]
-// RENAME: PeriodStats
-pub struct Stretch<'a> {
+pub struct PeriodStats<'a> {
     pub(crate) points: &'a [SeriesPoint],
     /// The merged metrics of all points.
-    // RENAME: stats
-    pub figures: Figures<Histogram>,
+    pub stats: Stats<Histogram>,
     /// The latency of all steps together.
     pub(crate) latency: Histogram,
 }
 
-impl<'a> Stretch<'a> {
+impl<'a> PeriodStats<'a> {
     /// Merges consecutive points.
     #[must_use]
     pub fn of(points: &'a [SeriesPoint]) -> Self {
-        let mut stats = Figures::<Histogram>::default();
+        let mut stats = Stats::<Histogram>::default();
         for point in points {
-            stats.merge(&point.figures);
+            stats.merge(&point.stats);
         }
 
         let mut latency = Histogram::new();
         for (_, step) in &stats.steps {
             latency.merge_dense(&step.latency);
         }
-        Self { points, figures: stats, latency }
+        Self { points, stats, latency }
     }
 
     /// Merges the points of a series that begin in a range of job time.
@@ -66,7 +64,7 @@ impl<'a> Stretch<'a> {
         let mut requests = 0;
         for (index, point) in points.iter().enumerate() {
             length_ms += point.length_ms;
-            requests += point.figures.requests();
+            requests += point.stats.requests();
             if length_ms >= length_min_ms && requests >= requests_min {
                 ends.push(index + 1);
                 length_ms = 0;
@@ -86,8 +84,8 @@ impl<'a> Stretch<'a> {
         &self,
         index: StepIndex,
         part: Option<&str>,
-    ) -> Option<&StepFigures<Histogram>> {
-        self.figures
+    ) -> Option<&StepStats<Histogram>> {
+        self.stats
             .steps_and_parts()
             .find(|(step, name, stats)| {
                 *step == index && *name == part && !stats.latency.is_empty()
@@ -121,26 +119,25 @@ impl<'a> Stretch<'a> {
         }
 
         let vus = self.points.iter().map(|point| point.vus).max().unwrap_or(0);
-        let scopes = [DatacenterMetrics { datacenter: "", figures: &self.figures, vus }];
-        let evaluated = judge(threshold, result.plan.names(), &scopes, self.length(), true);
+        let scopes = [DatacenterMetrics { datacenter: "", stats: &self.stats, vus }];
+        let evaluated = evaluate(threshold, result.plan.names(), &scopes, self.length(), true);
         evaluated.value.is_some().then_some(evaluated)
     }
 
     /// Whether this period has a value for a threshold, and that value fails.
     pub(crate) fn fails(&self, result: &JobResult, threshold: &Threshold) -> bool {
-        self.evaluate(result, threshold).is_some_and(|evaluated| !evaluated.holds)
+        self.evaluate(result, threshold).is_some_and(|evaluated| !evaluated.passes)
     }
 
     /// Whether the period's unanswered requests could make a threshold fail.
     pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
         let may_have_unanswered = result.plan.policies().has_external_requests
-            || self.figures.steps.iter().any(|(_, step)| step.unanswered() > 0);
+            || self.stats.steps.iter().any(|(_, step)| step.unanswered() > 0);
         if !may_have_unanswered || threshold.filter.datacenter != DatacenterFilter::All {
             return false;
         }
 
-        let scopes =
-            [DatacenterMetrics { datacenter: "", figures: &self.figures.to_sparse(), vus: 0 }];
+        let scopes = [DatacenterMetrics { datacenter: "", stats: &self.stats.to_sparse(), vus: 0 }];
         crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())
     }
 
@@ -148,9 +145,9 @@ impl<'a> Stretch<'a> {
     pub(crate) fn generator_limit(&self) -> Option<String> {
         // Of the metrics, only the schedule lag says something about the generator.
         let timeline_point = |stored: &SeriesPoint| {
-            let stats = Figures { lag: stored.figures.lag.clone(), ..Figures::default() };
+            let stats = Stats { lag: stored.stats.lag.clone(), ..Stats::default() };
             let point = Point {
-                figures: stats,
+                stats,
                 shift: None,
                 vus: stored.vus,
                 busiest_core: stored.busiest_core,
@@ -160,7 +157,8 @@ impl<'a> Stretch<'a> {
         };
 
         let points: Vec<_> = self.points.iter().map(timeline_point).collect();
-        let saturation = Limited::of(points.iter().map(|(length, point)| (*length, point)));
+        let saturation =
+            GeneratorSaturation::of(points.iter().map(|(length, point)| (*length, point)));
         saturation.matters_within(self.length()).then(|| saturation.reason())
     }
 }
@@ -184,9 +182,9 @@ pub(crate) fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
         return Duration::from_millis(result.summary.duration_ms).as_secs_f64();
     }
 
-    let whole_job = Stretch::of(&result.series);
-    let scopes = [DatacenterMetrics { datacenter: "", figures: &whole_job.figures, vus: 0 }];
-    read(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes)
+    let whole_job = PeriodStats::of(&result.series);
+    let scopes = [DatacenterMetrics { datacenter: "", stats: &whole_job.stats, vus: 0 }];
+    read_metric(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes)
         .and_then(|durations| durations.aggregate(Aggregate::Percentile(percent), Duration::ZERO))
         .unwrap_or_else(|| whole_job.latency.percentile(percent).as_secs_f64())
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterMetrics, Figures, Filter, Histogram, STUCK_TASKS, SparseHistogram,
-    TIMED_IN_PYTHON, Values, of_series,
+    Aggregate, DatacenterMetrics, Filter, Histogram, STUCK_TASKS, SparseHistogram, Stats,
+    TIMED_IN_PYTHON, Values, series_values,
 };
 
 use crate::format::share;
@@ -16,7 +16,7 @@ const NAMES_SHOWN: usize = 10;
 
 /// A warning that names the requests that Python has timed, if there are any.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "they are counts")]
-pub(crate) fn timed_in_python(stats: &Figures<Histogram>) -> Option<String> {
+pub(crate) fn timed_in_python(stats: &Stats<Histogram>) -> Option<String> {
     let mut counts = BTreeMap::<&str, u64>::new();
     for (key, values) in stats.series.iter().filter(|(key, _)| key.metric == TIMED_IN_PYTHON) {
         let count = values.aggregate(Aggregate::Count, Duration::ZERO).unwrap_or_default();
@@ -50,7 +50,7 @@ pub(crate) fn stuck_calls(
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
 ) -> u64 {
     let filter = Filter { workflow: filter.workflow.clone(), ..Filter::default() };
-    match of_series(STUCK_TASKS, &filter, scopes.iter().map(|scope| &scope.figures.series)) {
+    match series_values(STUCK_TASKS, &filter, scopes.iter().map(|scope| &scope.stats.series)) {
         Some(Values::Counter(count)) => count.get() as u64,
         Some(_) | None => 0,
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hyperscale_metrics::LoadCause;
 use hyperscale_plan::{Load, Split, Threshold, Workflow};
 
-use crate::format::{many, rate};
+use crate::format::{pluralize, rate};
 use crate::idle::IdleView;
 use crate::load_limit::{Ramp, RampUnit};
 use crate::number::millis;
-use crate::period::{Stretch, iteration_seconds};
+use crate::period::{PeriodStats, iteration_seconds};
 use crate::result::{JobResult, SeriesPoint};
 use crate::threshold::{metric_label, needs_whole_run};
 
@@ -62,7 +62,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The mean load of a period, shifted back by `earlier_ms`, and rounded for display.
-    pub(crate) fn mean_load(&self, period: &Stretch<'_>, earlier_ms: u64) -> f64 {
+    pub(crate) fn mean_load(&self, period: &PeriodStats<'_>, earlier_ms: u64) -> f64 {
         let seconds = |point: &SeriesPoint| Duration::from_millis(point.length_ms).as_secs_f64();
         let load = |point: &SeriesPoint| self.at(point.middle_ms().saturating_sub(earlier_ms));
         let area: f64 = period.points.iter().map(|point| load(point) * seconds(point)).sum();
@@ -91,21 +91,21 @@ impl<'a> LoadCurve<'a> {
                 rate(load).replace("/s", " iterations/s")
             }
             RampUnit::IterationsPerSecond => rate(load),
-            RampUnit::Vus => many(load as u64, "VU"),
+            RampUnit::Vus => pluralize(load as u64, "VU"),
         }
     }
 
     /// The periods up to the end of the peak. Later ones are misleading, because queues drain while
     /// the load falls.
-    fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<Stretch<'s>> {
-        let points = Stretch::between(series, 0, self.result.stop_ms());
+    fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<PeriodStats<'s>> {
+        let points = PeriodStats::between(series, 0, self.result.stop_ms());
         let loads: Vec<f64> = points.iter().map(|point| self.at(point.middle_ms())).collect();
         let peak = loads.iter().copied().fold(0.0, f64::max);
 
         let start = loads.iter().position(|load| *load > 0.0).unwrap_or(0);
         let peak_start = loads.iter().position(|load| *load >= peak).unwrap_or(0);
         let end = peak_start + loads[peak_start..].iter().take_while(|load| **load >= peak).count();
-        Stretch::divide(&points[start.min(end)..end], PERIODS_MAX, PERIOD_REQUESTS_MIN)
+        PeriodStats::divide(&points[start.min(end)..end], PERIODS_MAX, PERIOD_REQUESTS_MIN)
     }
 }
 
@@ -148,7 +148,7 @@ impl Ramp {
         let curve = LoadCurve::of(result)?;
         let periods = curve.rising_periods(series);
         let loads: Vec<f64> = periods.iter().map(|period| curve.mean_load(period, 0)).collect();
-        let has_values = |period: &Stretch<'_>| {
+        let has_values = |period: &PeriodStats<'_>| {
             applicable_thresholds(result, period)
                 .any(|threshold| period.evaluate(result, threshold).is_some())
         };
@@ -213,7 +213,7 @@ fn describe_ramp(
     let what = match problem {
         Problem::Target(clause) => clause.clone(),
         Problem::Generator => "the generator was the limit".to_owned(),
-        Problem::Missing(cause) => format!("load is missing: {}", cause.words().sentence),
+        Problem::Missing(cause) => format!("load is missing: {}", cause.description().sentence),
     };
     if highest_passed.is_some() {
         return format!("{opening}{exceptions}; above that, {what}");
@@ -244,10 +244,10 @@ fn describe_exceptions(curve: &LoadCurve<'_>, levels: &[LoadLevel]) -> String {
 /// The thresholds that can be evaluated over a single period, and whose time range it begins in.
 fn applicable_thresholds<'a>(
     result: &'a JobResult,
-    period: &Stretch<'_>,
+    period: &PeriodStats<'_>,
 ) -> impl Iterator<Item = &'a Threshold> + use<'a> {
     let job_time = Duration::from_millis(period.points.first().map_or(0, SeriesPoint::middle_ms));
-    let test_time = IdleView::clock(&result.idle).at(job_time);
+    let test_time = IdleView::clock(&result.idle).test_time(job_time);
 
     result.plan.thresholds.iter().filter(move |threshold| {
         !needs_whole_run(threshold)
@@ -257,7 +257,7 @@ fn applicable_thresholds<'a>(
 
 /// The reason why a period did not pass, if there is one. The target is blamed only if the cluster
 /// and the generator did their part.
-fn find_problem(result: &JobResult, period: &Stretch<'_>) -> Option<Problem> {
+fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem> {
     let mut gaps = result.summary.gaps.iter();
     if let Some(gap) =
         gaps.find(|gap| gap.from_ms < period.end_ms() && gap.to_ms > period.start_ms())
@@ -265,7 +265,7 @@ fn find_problem(result: &JobResult, period: &Stretch<'_>) -> Option<Problem> {
         return Some(Problem::Missing(gap.cause));
     }
 
-    let stats = &period.figures;
+    let stats = &period.stats;
     let unsent: u64 = stats.steps.iter().map(|(_, step)| step.unsent).sum();
     if period.generator_limit().is_some()
         || exceeds_one_percent(stats.dropped_late, stats.iterations)

@@ -1,7 +1,7 @@
 //! Everything that a report shows.
 
 use hyperscale_metrics::{
-    Exchange, Figures, Point, Screenshot, SparseHistogram, Strain, TargetMetrics, Timeline,
+    Exchange, Point, Screenshot, SparseHistogram, Stats, Strain, TargetMetrics, Timeline,
 };
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
@@ -101,8 +101,7 @@ pub struct SeriesPoint {
     /// Counts and sparse histograms by step.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     #[serde(rename = "figures")]
-    // RENAME: stats
-    pub figures: Figures<SparseHistogram>,
+    pub stats: Stats<SparseHistogram>,
     /// The causes of delay on the most strained core.
     #[serde(default)]
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
@@ -128,7 +127,7 @@ impl SeriesPoint {
     #[must_use]
     pub fn all(
         series: &Timeline,
-        stats_of: impl Fn(&Point) -> Figures<SparseHistogram>,
+        stats_of: impl Fn(&Point) -> Stats<SparseHistogram>,
     ) -> Vec<Self> {
         series
             .iter()
@@ -137,7 +136,7 @@ impl SeriesPoint {
                 length_ms: millis(length),
                 vus: point.vus,
                 busiest_core: point.busiest_core,
-                figures: stats_of(point),
+                stats: stats_of(point),
                 strain: point.strain,
             })
             .collect()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    CheckIndex, Exchange, Figures, Histogram, MetricKind, Recorder, Sample, SeriesKey, StepIndex,
+    CheckIndex, Exchange, Histogram, MetricKind, Recorder, Sample, SeriesKey, Stats, StepIndex,
     Tags, Unit,
 };
 use hyperscale_model::{EndStatus, JobId, NodeId, Outcome, ShardId, Verdict, WallTime};
@@ -41,7 +41,7 @@ pub(crate) fn plan(test: &str) -> hyperscale_plan::Plan {
 /// A job of four seconds with one failed threshold, one gap, and one sample failure.
 pub(crate) fn result() -> JobResult {
     let plan = plan(TEST);
-    let mut total = Figures::<Histogram>::default();
+    let mut total = Stats::<Histogram>::default();
     let mut series = Vec::new();
     for second in 0..4u64 {
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
@@ -84,7 +84,7 @@ pub(crate) fn result() -> JobResult {
             vus: 5,
             busiest_core: 410,
             strain: Default::default(),
-            figures,
+            stats: figures,
         });
     }
     let thresholds = [
@@ -126,13 +126,13 @@ pub(crate) fn result() -> JobResult {
         cause: LoadCause::WorkerLost,
         worker: NodeId(7),
         worker_name: String::new(),
-        stretch: None,
+        range: None,
     };
     let summary = Summary::build(SummaryInput {
         job,
         plan: &plan,
         status: &EndStatus::Completed,
-        verdict: Verdict::Broken,
+        verdict: Verdict::Failed,
         thresholds: &thresholds,
         gaps: &[hyperscale_results::gap_view(&plan, &gap, "eu-worker-7".to_owned())],
         rows: &[],
@@ -142,10 +142,10 @@ pub(crate) fn result() -> JobResult {
         is_incomplete: false,
         duration: Duration::from_secs(4),
         running: &[],
-        figures: &total,
+        stats: &total,
         datacenters: &[],
         busiest_core: 410,
-        limited: hyperscale_results::Limited::default(),
+        limited: hyperscale_results::GeneratorSaturation::default(),
     });
     JobResult {
         format: 2,

@@ -41,8 +41,7 @@ pub(crate) const LAG_SHOWN: Duration = Duration::from_millis(3);
 
 /// Time for which the generator was at its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-// RENAME: GeneratorSaturation
-pub struct Limited {
+pub struct GeneratorSaturation {
     /// Time in which a core was saturated.
     pub busy: Duration,
     /// Time in which iterations started late.
@@ -81,7 +80,7 @@ impl Delay {
     }
 }
 
-impl Limited {
+impl GeneratorSaturation {
     /// Sums over windows, each given with its length.
     pub fn of<'a>(points: impl Iterator<Item = (Duration, &'a Point)>) -> Self {
         let mut saturation = Self::default();
@@ -223,9 +222,9 @@ impl Limited {
 }
 
 fn has_many_late_starts(point: &Point) -> bool {
-    let lag = &point.figures.lag;
+    let lag = &point.stats.lag;
     // The maximum rules out most windows without computing a percentile.
-    let (_, _, max) = lag.extremes();
+    let (_, _, max) = lag.sum_min_max();
     max.duration() > LAG_LIMIT && lag.to_dense().percentile(LAG_PERCENTILE) > LAG_LIMIT
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, DatacenterMetrics, Figures, Histogram, SCRIPT_WARNINGS, StepFigures, StepIndex, Values,
+    BuiltIn, DatacenterMetrics, Histogram, SCRIPT_WARNINGS, Stats, StepIndex, StepStats, Values,
 };
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Verdict};
 use hyperscale_plan::{Action, FlowMetric, Plan, Step, walk};
@@ -188,7 +188,7 @@ impl Summary {
     /// Computes the summary. Fields that need the time series are left empty.
     #[must_use]
     pub fn build(input: SummaryInput<'_>) -> Self {
-        let SummaryInput { plan, figures: stats, .. } = input;
+        let SummaryInput { plan, stats, .. } = input;
         let mut latency = Histogram::new();
         let mut service_time = Histogram::new();
         for (_, step) in &stats.steps {
@@ -242,7 +242,7 @@ impl Summary {
             checks: checks_of(plan, stats),
             metrics: MetricSummary::all(
                 plan,
-                DatacenterMetrics { datacenter: "", figures: stats, vus: 0 },
+                DatacenterMetrics { datacenter: "", stats, vus: 0 },
                 input.duration,
             ),
 
@@ -273,7 +273,7 @@ fn describe_end(status: &EndStatus) -> Option<String> {
 }
 
 /// Each distinct warning of the test's scripts.
-fn script_warnings(plan: &Plan, stats: &Figures<Histogram>) -> Vec<String> {
+fn script_warnings(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
     let distinct: BTreeSet<&str> = stats
         .series
         .iter()
@@ -288,7 +288,7 @@ fn script_warnings(plan: &Plan, stats: &Figures<Histogram>) -> Vec<String> {
     warnings
 }
 
-pub(crate) fn totals_of(stats: &Figures<Histogram>) -> Totals {
+pub(crate) fn totals_of(stats: &Stats<Histogram>) -> Totals {
     let mut totals = Totals {
         iterations: stats.iterations,
         iterations_cut: stats.iterations_cut,
@@ -297,7 +297,7 @@ pub(crate) fn totals_of(stats: &Figures<Histogram>) -> Totals {
         dropped_late: stats.dropped_late,
         ..Totals::default()
     };
-    totals.add(&StepFigures::default()); // Lists every outcome, even with a count of 0.
+    totals.add(&StepStats::default()); // Lists every outcome, even with a count of 0.
     stats.steps.iter().for_each(|(_, step)| totals.add(step));
     totals
 }
@@ -305,7 +305,7 @@ pub(crate) fn totals_of(stats: &Figures<Histogram>) -> Totals {
 /// Summarizes each step, or each of its named parts. `time_of` gives the divisor of a step's rates.
 pub(crate) fn steps_of(
     plan: &Plan,
-    stats: &Figures<Histogram>,
+    stats: &Stats<Histogram>,
     time_of: impl Fn(StepIndex) -> Duration,
 ) -> Vec<StepSummary> {
     let steps = stats.steps_and_parts().map(|(index, part, step)| {
@@ -333,7 +333,7 @@ pub(crate) fn steps_of(
     steps.collect()
 }
 
-pub(crate) fn checks_of(plan: &Plan, stats: &Figures<Histogram>) -> Vec<CheckSummary> {
+pub(crate) fn checks_of(plan: &Plan, stats: &Stats<Histogram>) -> Vec<CheckSummary> {
     let checks = stats.checks.iter().filter_map(|(index, counts)| {
         let check = plan.checks.get(index.get())?;
         Some(CheckSummary {
@@ -383,7 +383,7 @@ fn is_standard_metric(plan: &Plan, name: &str) -> bool {
 
 /// Request steps that never started a request. Script steps and the steps that clean up after a
 /// failure are exempt, because they may rightly send none.
-fn never_ran(plan: &Plan, stats: &Figures<Histogram>) -> Vec<String> {
+fn never_ran(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
     let mut names = Vec::new();
     for workflow in &plan.workflows {
         let mut requests = Vec::new();
@@ -393,7 +393,7 @@ fn never_ran(plan: &Plan, stats: &Figures<Histogram>) -> Vec<String> {
             }
         };
         for steps in [&workflow.vu_setup, &workflow.steps, &workflow.vu_teardown] {
-            walk::below(steps, &mut collect_request);
+            walk::nested_steps(steps, &mut collect_request);
         }
 
         requests.retain(|step| stats.step(*step).is_none());
@@ -412,7 +412,7 @@ pub fn stopped_by(client: &str) -> String {
 }
 
 /// Checks that scripts defined at run time.
-fn checks_of_scripts(stats: &Figures<Histogram>) -> impl Iterator<Item = CheckSummary> {
+fn checks_of_scripts(stats: &Stats<Histogram>) -> impl Iterator<Item = CheckSummary> {
     let name = BuiltIn::Checks.definition().name;
     stats.series.iter().filter(move |(key, _)| key.metric == name).filter_map(|(key, values)| {
         let Values::Rate { hits, total } = values else { return None };

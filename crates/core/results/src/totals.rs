@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LOCUST_REQUESTS, MetricKind, SeriesKey,
-    Source, StepFigures, TIMED_IN_PYTHON, Unit, Values, of_requests, read,
+    BuiltIn, DatacenterMetrics, Filter, Histogram, LOCUST_REQUESTS, MetricKind, SeriesKey, Source,
+    Stats, StepStats, TIMED_IN_PYTHON, Unit, Values, read_metric, request_values,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, FlowMetric, Plan, walk};
@@ -57,7 +57,7 @@ impl MetricSummary {
         let mut metrics = Vec::new();
         for metric in BuiltIn::ALL.iter() {
             let name = metric.definition().name;
-            if let Some(values) = read(name, &Filter::default(), plan.names(), &[scope]) {
+            if let Some(values) = read_metric(name, &Filter::default(), plan.names(), &[scope]) {
                 metrics.push(Self::new(name, metric.unit(), &values, over));
             }
         }
@@ -101,8 +101,8 @@ impl MetricSummary {
 
     /// The custom metrics, each merged over all its series.
     #[must_use]
-    pub fn recorded(plan: &Plan, stats: &Figures<Histogram>, over: Duration) -> Vec<Self> {
-        let scope = DatacenterMetrics { datacenter: "", figures: stats, vus: 0 };
+    pub fn recorded(plan: &Plan, stats: &Stats<Histogram>, over: Duration) -> Vec<Self> {
+        let scope = DatacenterMetrics { datacenter: "", stats, vus: 0 };
         Self::of_series(plan, scope, over).map(|(_, metric)| metric).collect()
     }
 
@@ -112,21 +112,21 @@ impl MetricSummary {
         scope: DatacenterMetrics<'a, Histogram>,
         over: Duration,
     ) -> impl Iterator<Item = (&'a [Series], Self)> {
-        let metrics = scope.figures.series.chunk_by(|(a, _), (b, _)| a.metric == b.metric);
+        let metrics = scope.stats.series.chunk_by(|(a, _), (b, _)| a.metric == b.metric);
         metrics.filter_map(move |series| {
             // A script's series of a built-in metric are already part of that metric.
             let (first, _) =
                 series.first().filter(|(key, _)| BuiltIn::named(&key.metric).is_none())?;
-            let merged = read(&first.metric, &Filter::default(), plan.names(), &[scope])?;
+            let merged = read_metric(&first.metric, &Filter::default(), plan.names(), &[scope])?;
             Some((series, Self::new(&first.metric, first.unit.clone(), &merged, over)))
         })
     }
 
     /// All metrics of the requests of a step.
-    pub(crate) fn of_step(step: &StepFigures<Histogram>, over: Duration) -> Vec<Self> {
+    pub(crate) fn of_step(step: &StepStats<Histogram>, over: Duration) -> Vec<Self> {
         let is_of_requests = |metric: &&BuiltIn| metric.definition().source == Source::Request;
         let metrics = BuiltIn::ALL.iter().filter(is_of_requests).map(|&metric| {
-            let values = of_requests(metric, &[], std::iter::once(step));
+            let values = request_values(metric, &[], std::iter::once(step));
             Self::new(metric.definition().name, metric.unit(), &values, over)
         });
         metrics.collect()
@@ -310,8 +310,8 @@ impl Totals {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a share")]
-    pub(crate) fn add(&mut self, step: &StepFigures<Histogram>) {
-        let StepFigures { outcomes, statuses, .. } = step;
+    pub(crate) fn add(&mut self, step: &StepStats<Histogram>) {
+        let StepStats { outcomes, statuses, .. } = step;
         self.bytes_in += step.bytes_in;
         self.bytes_out += step.bytes_out;
         self.retries += step.retries;

@@ -37,7 +37,7 @@ pub fn verdict(
     max_missing: f64,
 ) -> (Verdict, Option<String>) {
     if thresholds.iter().any(ThresholdView::has_failed) {
-        return (Verdict::Broken, None);
+        return (Verdict::Failed, None);
     }
 
     if let Some(problem) = worst_load_problem(accounts, skew)
@@ -53,7 +53,7 @@ pub fn verdict(
         }
     }
 
-    if thresholds.is_empty() { (Verdict::NotJudged, None) } else { (Verdict::Passed, None) }
+    if thresholds.is_empty() { (Verdict::NotEvaluated, None) } else { (Verdict::Passed, None) }
 }
 
 /// Maximum share of a test's load that may be missing.

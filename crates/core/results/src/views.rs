@@ -1,6 +1,6 @@
 //! What the summary and the live view both show: datacenters, gaps, and rows of data.
 
-use hyperscale_metrics::{Figures, Histogram};
+use hyperscale_metrics::{Histogram, Stats};
 use hyperscale_model::{EndStatus, Outcome};
 use hyperscale_plan::{DataIndex, OnEnd, Pick, Plan};
 use hyperscale_wire::{Gap, LoadCause, RowsUsed};
@@ -45,7 +45,7 @@ impl DatacenterFigures {
     pub fn running(
         name: &str,
         (workers, cores): (u32, u32),
-        stats: Option<&Figures<Histogram>>,
+        stats: Option<&Stats<Histogram>>,
     ) -> Self {
         let mut latency = Histogram::new();
         let steps = || stats.into_iter().flat_map(|stats| &stats.steps);
@@ -148,7 +148,7 @@ pub fn gap_view(plan: &Plan, gap: &Gap, worker: String) -> GapView {
         starts: gap.starts,
         vu_seconds: gap.vu_seconds,
         cause: gap.cause,
-        text: gap.cause.words().sentence.to_owned(),
+        text: gap.cause.description().sentence.to_owned(),
         worker,
         datacenter: gap.shard.part.0,
     }

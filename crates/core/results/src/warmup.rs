@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::idle::IdleView;
 use crate::number::millis;
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
 use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
 use crate::totals::MetricSummary;
@@ -16,14 +16,13 @@ impl AfterWarmup {
         let plan = &result.plan;
         let (start_ms, end_ms) = warmup_in_job_time(result, by_due)?;
 
-        let after = Stretch::in_range(by_due, end_ms, u64::MAX);
-        let stats = &after.figures;
+        let after = PeriodStats::in_range(by_due, end_ms, u64::MAX);
+        let stats = &after.stats;
         if stats.requests() + stats.iterations == 0 {
             return None;
         }
 
-        let scope =
-            hyperscale_metrics::DatacenterMetrics { datacenter: "", figures: stats, vus: 0 };
+        let scope = hyperscale_metrics::DatacenterMetrics { datacenter: "", stats, vus: 0 };
         Some(Self {
             warmup_ms: millis(plan.run.warmup),
             during_ms: (start_ms, end_ms),
@@ -41,11 +40,11 @@ fn warmup_in_job_time(result: &JobResult, series: &[SeriesPoint]) -> Option<(u64
     let clock = IdleView::clock(&result.idle);
     let workflow_start = |index: usize| {
         let start_ms = result.workflow_starts_ms.get(index).copied().flatten()?;
-        Some(clock.at(Duration::from_millis(start_ms)))
+        Some(clock.test_time(Duration::from_millis(start_ms)))
     };
     let (from, to) = result.plan.warmup(workflow_start)?;
 
     let window_ms = series.iter().map(|point| point.length_ms).min()?;
     let window = Duration::from_millis(window_ms.max(1));
-    Some((millis(clock.in_job(from, window)), millis(clock.in_job(to, window))))
+    Some((millis(clock.job_time(from, window)), millis(clock.job_time(to, window))))
 }

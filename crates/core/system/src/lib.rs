@@ -23,7 +23,7 @@ use std::io;
 use std::path::PathBuf;
 
 pub use crate::cpu_quota::{CpuQuota, Throttling};
-pub use crate::liveness_lock::VitalSign;
+pub use crate::liveness_lock::LivenessLock;
 pub use crate::ports::{ephemeral_ports, take_next_free_port};
 pub use crate::signals::is_signal_ignored;
 pub use crate::timer::Timer;

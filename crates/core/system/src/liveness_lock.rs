@@ -12,13 +12,12 @@ const PREFIX: &str = "hyperscale-alive-";
 
 /// The lock file of this process. Dropping it removes the file.
 #[derive(Debug)]
-// RENAME: LivenessLock
-pub struct VitalSign {
+pub struct LivenessLock {
     path: PathBuf,
     _lock: File,
 }
 
-impl VitalSign {
+impl LivenessLock {
     /// Creates and locks the file for a random `token`.
     ///
     /// # Errors
@@ -58,7 +57,7 @@ impl VitalSign {
     }
 }
 
-impl Drop for VitalSign {
+impl Drop for LivenessLock {
     fn drop(&mut self) {
         drop(std::fs::remove_file(&self.path)); // The next worker removes it otherwise.
     }
@@ -82,13 +81,13 @@ mod tests {
     fn only_a_file_without_its_lock_proves_a_death() {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
-        let _alive = VitalSign::create(directory, 1).unwrap();
+        let _alive = LivenessLock::create(directory, 1).unwrap();
         File::create(path_of(directory, 2)).unwrap();
-        let ended = || [1, 2, 3].map(|token| VitalSign::has_ended(directory, token));
+        let ended = || [1, 2, 3].map(|token| LivenessLock::has_ended(directory, token));
 
         assert_eq!(ended(), [false, true, false]);
 
-        VitalSign::remove_abandoned(directory);
+        LivenessLock::remove_abandoned(directory);
         assert_eq!([1, 2].map(|token| path_of(directory, token).exists()), [true, false]);
     }
 }

@@ -13,7 +13,7 @@ use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Capabilities, Context, LoadSteering, RowLease, Secrets, Slice};
 use serde::{Deserialize, Serialize};
 
-use crate::{DrawReport, Process, Revision, Usage};
+use crate::{DrawReport, ProcessIdentity, Revision, Usage};
 
 /// The state of a worker. Each report is complete, not incremental.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub struct WorkerReport {
     pub capabilities: Option<Capabilities>,
     /// Identifies the worker's process, if other nodes can confirm its exit.
     #[serde(default)]
-    pub process: Option<Process>,
+    pub process: Option<ProcessIdentity>,
     /// The leader that it follows, if its lease has expired.
     #[serde(default)]
     pub silent_leader: Option<(NodeId, Fence)>,
@@ -63,8 +63,7 @@ pub struct AttemptReport {
     pub cores: u32,
     /// The latest steering version that it has received.
     #[serde(rename = "steered", default)]
-    // RENAME: steering_version
-    pub steered: u64,
+    pub steering_version: u64,
     /// The job time on the worker, once the attempt runs. A new leader takes the job time from
     /// this, not from its wall clock.
     #[serde(default)]
@@ -121,8 +120,7 @@ pub struct Assignment {
     pub cores: u32,
     /// The attempt that these cores were first assigned to: this one, or one that shares them.
     #[serde(rename = "seat")]
-    // RENAME: allocation
-    pub seat: AttemptId,
+    pub allocation: AttemptId,
     /// Iterations of the slice that earlier attempts have begun, or may have.
     pub iterations_done: u64,
     /// The load time up to which earlier attempts may have started iterations, if they may be ahead
@@ -131,8 +129,7 @@ pub struct Assignment {
     pub load_sent: Duration,
     /// If the shard was split from other shards, the number of attempts that those had.
     #[serde(rename = "forerunners", default)]
-    // RENAME: ancestor_attempts
-    pub forerunners: u32,
+    pub ancestor_attempts: u32,
     /// Its lease of unique rows.
     pub rows: RowLease,
     /// The pause and scaling state of its load.

@@ -4,14 +4,12 @@ use hyperscale_model::{JobId, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of the content of a [`CoordinatorMessage`].
-// RENAME: COORDINATOR_MESSAGE_BYTES_MAX
-pub const LETTER_BYTES_MAX: usize = 256 << 10;
+pub const COORDINATOR_MESSAGE_BYTES_MAX: usize = 256 << 10;
 
 /// A datagram that the drivers of nodes relay without reading it. It may be lost or repeated, so
 /// its two ends acknowledge what they receive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: CoordinatorMessage
-pub struct Letter {
+pub struct CoordinatorMessage {
     /// The job whose coordinator sends or receives it.
     pub job: JobId,
     /// The manager that relays it.

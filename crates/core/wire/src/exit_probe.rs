@@ -6,8 +6,7 @@ use strum::IntoStaticStr;
 
 /// Identifies the lock file and the container by which other nodes can confirm a process's exit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: ProcessIdentity
-pub struct Process {
+pub struct ProcessIdentity {
     /// Equal for all nodes that may see each other's files; empty if the process has no lock file.
     pub host: String,
     /// Names the file that the process keeps locked. It is random, so it identifies the process.
@@ -32,10 +31,9 @@ pub struct Container {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 #[expect(missing_docs, reason = "the fields are explained by their types")]
-// RENAME: ExitProbe
-pub enum Witness {
+pub enum ExitProbe {
     /// Respond if this process has certainly ended.
-    ProcessSought { process: Process },
+    ProcessSought { process: ProcessIdentity },
     /// The process has certainly ended.
     ProcessEnded { token: u64 },
 }

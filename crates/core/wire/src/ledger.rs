@@ -39,17 +39,15 @@ pub fn ledger_chunks(number: u64, payload: &[u8]) -> impl Iterator<Item = Messag
 /// assert_eq!(whole, Some(payload));
 /// ```
 #[derive(Debug, Default)]
-// RENAME: ChunkAssembler
-pub struct Assembly {
+pub struct ChunkAssembler {
     /// Identifies the message whose chunks are arriving.
     number: u64,
     received: Vec<u8>,
 }
 
-impl Assembly {
+impl ChunkAssembler {
     /// Adds a chunk; returns the whole message after its last chunk.
-    // RENAME: add_chunk
-    pub fn take(
+    pub fn add_chunk(
         &mut self,
         number: u64,
         offset: u64,
@@ -86,12 +84,12 @@ mod tests {
 
     use super::*;
 
-    fn take(assembly: &mut Assembly, piece: Message) -> Option<Vec<u8>> {
+    fn take(assembly: &mut ChunkAssembler, piece: Message) -> Option<Vec<u8>> {
         let Message::BetweenPeers(BetweenPeers::Ledger { number, offset, total, bytes }) = piece
         else {
             panic!("no piece")
         };
-        assembly.take(number, offset, total, bytes)
+        assembly.add_chunk(number, offset, total, bytes)
     }
 
     proptest! {
@@ -104,7 +102,7 @@ mod tests {
                 let period = (0..251).map(|i| u8::try_from((i + number) % 251).unwrap());
                 Vec::from_iter(period).repeat(len.div_ceil(251))[..len].to_vec()
             };
-            let mut assembly = Assembly::default();
+            let mut assembly = ChunkAssembler::default();
             let mut faults = faults.into_iter().chain(std::iter::repeat(0));
             for (len, number) in words.into_iter().zip(1..) {
                 let payload = payload(number, len);
@@ -127,11 +125,11 @@ mod tests {
 
     #[test]
     fn pro_01_what_is_announced_too_long_is_not_kept() {
-        let mut assembly = Assembly::default();
+        let mut assembly = ChunkAssembler::default();
         let total = LEDGER_BYTES_MAX as u64 + 1;
 
-        assert_eq!(assembly.take(1, 0, total, vec![0; 9]), None);
-        assert_eq!(assembly.take(1, 9, total, vec![0; 9]), None);
+        assert_eq!(assembly.add_chunk(1, 0, total, vec![0; 9]), None);
+        assert_eq!(assembly.add_chunk(1, 9, total, vec![0; 9]), None);
         assert!(assembly.received.is_empty());
         assert_eq!(ledger_chunks(1, &vec![0; LEDGER_BYTES_MAX + 1]).count(), 0);
     }

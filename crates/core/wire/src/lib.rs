@@ -51,34 +51,36 @@ pub use attempt::{
     Assignment, AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, RefuseAttempt,
     WorkerReport,
 };
-pub use coordinator::{LETTER_BYTES_MAX, Letter};
-pub use exit_probe::{Container, Process, Witness};
+pub use coordinator::{COORDINATOR_MESSAGE_BYTES_MAX, CoordinatorMessage};
+pub use exit_probe::{Container, ExitProbe, ProcessIdentity};
 pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
     decode_value, encode_frame, encode_message, encode_value,
 };
 pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp};
 pub use hyperscale_metrics::LoadCause;
-pub use ledger::{Assembly, LEDGER_BYTES_MAX, ledger_chunks};
+pub use ledger::{ChunkAssembler, LEDGER_BYTES_MAX, ledger_chunks};
 pub use message::{
-    BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, GateToGate, GateToManager, ManagerToGate,
-    ManagerToWorker, Message, ReplicaPosition, Subject, WorkerToManager,
+    BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, FenceSubject, GateToGate, GateToManager,
+    ManagerToGate, ManagerToWorker, Message, ReplicaPosition, WorkerToManager,
 };
 pub use part::{PartOffer, PartTerms, RefusePart, StopMode, StopReason};
 pub use part_report::{
     Gap, GapRange, PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState,
 };
 pub use peers::{HistoryTransfer, PeerProgress};
-pub use published::{PublishLimitError, check_published, end_publishing};
+pub use published::{PublishLimitError, check_published, enforce_publish_limit};
 pub use read::ReadError;
-pub use resume::{Inherited, Resumption};
+pub use resume::{InheritedProgress, Resumption};
 pub use revision::Revision;
 pub use sharing::{
-    Demand, Extension, Lack, NodeLoad, Orders, PartShare, Saturation, SeatLoad, Tenant, Usage,
+    Demand, Extension, Lack, NodeLoad, Orders, PartScheduling, Saturation, SeatLoad, Tenant, Usage,
     WaitingJob,
 };
 pub use status::{
     DatacenterStatus, NODES_LISTED_MAX, NodeState, NodeStatus, PeerStatus, ReachedLeader, SOFTWARE,
     is_current,
 };
-pub use work_pool::{Cession, DrawOrder, DrawReport, StockOrder, StockReport, Transfer, Want};
+pub use work_pool::{
+    DrawOrder, DrawReport, Transfer, TransferRequest, Urgency, WorkPoolOrder, WorkPoolReport,
+};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use hyperscale_metrics::Delta;
 use hyperscale_model::{
-    AttemptId, BlobHash, Class, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, Pressure,
-    ProposalId, Role, Time, WantedVoters, WorkflowIndex,
+    AttemptId, BlobHash, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, Pressure,
+    PriorityClass, ProposalId, Role, Time, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{LoadSteering, Steering};
@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use crate::{
-    Assignment, AttemptSummary, DatacenterStatus, DrawOrder, HistoryTransfer, Letter, Orders,
-    PartOffer, PartReport, PartResult, PeerStatus, RefuseAttempt, RefusePart, StockOrder, StopMode,
-    StopReason, Witness, WorkerReport,
+    Assignment, AttemptSummary, CoordinatorMessage, DatacenterStatus, DrawOrder, ExitProbe,
+    HistoryTransfer, Orders, PartOffer, PartReport, PartResult, PeerStatus, RefuseAttempt,
+    RefusePart, StopMode, StopReason, WorkPoolOrder, WorkerReport,
 };
 
 /// Maximum bytes of a blob in one message.
@@ -49,8 +49,7 @@ pub enum Message {
     BlobTransfer(BlobTransfer),
     /// Within a datacenter, to confirm the exit of a worker that has lost its link.
     #[serde(rename = "Witness")]
-    // RENAME: ExitProbe
-    Witness(Witness),
+    ExitProbe(ExitProbe),
     /// The metrics of an attempt for one window; resent until acknowledged.
     Delta(Box<Delta>),
     /// Cumulative acknowledgment: the attempt's deltas up to `through` are durably counted.
@@ -74,17 +73,15 @@ pub enum Message {
         addresses: BTreeMap<NodeId, SocketAddr>,
         /// Listen addresses of gates and managers, which load must never target.
         #[serde(rename = "closed", default)]
-        // RENAME: protected
-        closed: BTreeSet<SocketAddr>,
+        protected: BTreeSet<SocketAddr>,
     },
     /// To or from the coordinator of a locustfile, over the links of a manager.
     #[serde(rename = "Letter")]
-    // RENAME: Coordinator
-    Letter(Box<Letter>),
+    Coordinator(Box<CoordinatorMessage>),
     /// A message was refused because the receiver knows a higher fence.
     StaleFence {
         /// The authority that the fence guards.
-        subject: Subject,
+        subject: FenceSubject,
         /// The fence that the receiver holds.
         held: Fence,
     },
@@ -126,7 +123,7 @@ pub enum GateToManager {
         steering: Steering,
     },
     /// Move work items between this datacenter and others. There is one order for each work pool.
-    SupplyPart { part: PartId, fence: Fence, orders: Vec<StockOrder> },
+    SupplyPart { part: PartId, fence: Fence, orders: Vec<WorkPoolOrder> },
     /// Synchronize workflow starts and the deadline with the job's other datacenters.
     AlignPart {
         part: PartId,
@@ -159,9 +156,9 @@ pub enum GateToManager {
 }
 
 impl GateToManager {
-    const fn class(&self) -> Class {
+    const fn class(&self) -> PriorityClass {
         match self {
-            Self::OfferPart(_) | Self::StartPart { .. } => Class::Dispatch,
+            Self::OfferPart(_) | Self::StartPart { .. } => PriorityClass::Dispatch,
             Self::StopPart { .. }
             | Self::StopWorkflow { .. }
             | Self::SettleWorkflow { .. }
@@ -170,7 +167,7 @@ impl GateToManager {
             | Self::AlignPart { .. }
             | Self::PartEndedAck { .. }
             | Self::OrphanPart { .. }
-            | Self::Probe { .. } => Class::Control,
+            | Self::Probe { .. } => PriorityClass::Control,
         }
     }
 
@@ -231,11 +228,11 @@ pub enum ManagerToGate {
 }
 
 impl ManagerToGate {
-    const fn class(&self) -> Class {
+    const fn class(&self) -> PriorityClass {
         match self {
-            Self::PartAccepted { .. } | Self::PartRefused { .. } => Class::Dispatch,
-            Self::DatacenterStatus(_) | Self::PartReport(_) => Class::Progress,
-            Self::PartEnded(_) | Self::ProbeAck { .. } => Class::Control,
+            Self::PartAccepted { .. } | Self::PartRefused { .. } => PriorityClass::Dispatch,
+            Self::DatacenterStatus(_) | Self::PartReport(_) => PriorityClass::Progress,
+            Self::PartEnded(_) | Self::ProbeAck { .. } => PriorityClass::Control,
         }
     }
 
@@ -289,10 +286,10 @@ pub enum WorkerToManager {
 }
 
 impl WorkerToManager {
-    const fn class(&self) -> Class {
+    const fn class(&self) -> PriorityClass {
         match self {
-            Self::AttemptAccepted { .. } | Self::AttemptRefused { .. } => Class::Dispatch,
-            Self::RenewLease { .. } | Self::AttemptEnded { .. } => Class::Control,
+            Self::AttemptAccepted { .. } | Self::AttemptRefused { .. } => PriorityClass::Dispatch,
+            Self::RenewLease { .. } | Self::AttemptEnded { .. } => PriorityClass::Control,
         }
     }
 }
@@ -374,9 +371,9 @@ pub enum ManagerToWorker {
 }
 
 impl ManagerToWorker {
-    const fn class(&self) -> Class {
+    const fn class(&self) -> PriorityClass {
         match self {
-            Self::OfferAttempt(_) | Self::StartAttempt { .. } => Class::Dispatch,
+            Self::OfferAttempt(_) | Self::StartAttempt { .. } => PriorityClass::Dispatch,
             Self::LeaseGranted { .. }
             | Self::Lead { .. }
             | Self::NotLeader { .. }
@@ -384,7 +381,7 @@ impl ManagerToWorker {
             | Self::SteerAttempt { .. }
             | Self::LeaseRows { .. }
             | Self::SupplyAttempt { .. }
-            | Self::AttemptEndedAck { .. } => Class::Control,
+            | Self::AttemptEndedAck { .. } => PriorityClass::Control,
         }
     }
 }
@@ -426,10 +423,12 @@ pub enum BetweenPeers {
 }
 
 impl BetweenPeers {
-    const fn class(&self) -> Class {
+    const fn class(&self) -> PriorityClass {
         match self {
-            Self::KeepBlob { .. } | Self::BlobKept { .. } => Class::Dispatch,
-            Self::Ledger { .. } | Self::PeerStatus(_) | Self::Links { .. } => Class::Control,
+            Self::KeepBlob { .. } | Self::BlobKept { .. } => PriorityClass::Dispatch,
+            Self::Ledger { .. } | Self::PeerStatus(_) | Self::Links { .. } => {
+                PriorityClass::Control
+            }
         }
     }
 }
@@ -458,8 +457,7 @@ pub enum GateToGate {
     /// An incremental update of a job's metrics, from its owner: apply it to the replica.
     #[serde(rename = "Copy")]
     #[strum(serialize = "copy")]
-    // RENAME: ReplicaUpdate
-    Copy {
+    ReplicaUpdate {
         job: JobId,
         /// The replica's position after the update.
         mark: ReplicaPosition,
@@ -470,8 +468,7 @@ pub enum GateToGate {
     /// A snapshot of a job's metrics, as a blob that the sender holds: replace the replica with it.
     #[serde(rename = "WholeCopy")]
     #[strum(serialize = "whole_copy")]
-    // RENAME: ReplicaSnapshot
-    WholeCopy {
+    ReplicaSnapshot {
         job: JobId,
         /// The snapshot's position.
         mark: ReplicaPosition,
@@ -480,13 +477,11 @@ pub enum GateToGate {
     /// The sender is the job's new owner: reject earlier owners, and report the replica's position.
     #[serde(rename = "CopyAsked")]
     #[strum(serialize = "copy_asked")]
-    // RENAME: ReplicaStatusRequest
-    CopyAsked { job: JobId, fence: Fence },
+    ReplicaStatusRequest { job: JobId, fence: Fence },
     /// The position of the sender's replica of a job's metrics.
     #[serde(rename = "CopyHeld")]
     #[strum(serialize = "copy_held")]
-    // RENAME: ReplicaStatus
-    CopyHeld {
+    ReplicaStatus {
         job: JobId,
         /// The fence of the owner that this responds to.
         fence: Fence,
@@ -496,23 +491,19 @@ pub enum GateToGate {
     /// Requests a snapshot of a job's metrics.
     #[serde(rename = "CopyWanted")]
     #[strum(serialize = "copy_wanted")]
-    // RENAME: ReplicaSnapshotRequest
-    CopyWanted { job: JobId },
+    ReplicaSnapshotRequest { job: JobId },
     /// Forward this to a manager that the sender cannot reach.
     #[serde(rename = "PassDown")]
     #[strum(serialize = "pass_down")]
-    // RENAME: ForwardToManager
-    PassDown { to: NodeId, message: Box<Message> },
+    ForwardToManager { to: NodeId, message: Box<Message> },
     /// A manager's message, forwarded to the owner of its job.
     #[serde(rename = "PassUp")]
     #[strum(serialize = "pass_up")]
-    // RENAME: ForwardToOwner
-    PassUp { from: NodeId, message: Box<Message> },
+    ForwardToOwner { from: NodeId, message: Box<Message> },
     /// A client's request, forwarded to the owner of its job.
     #[serde(rename = "Ask")]
     #[strum(serialize = "ask")]
-    // RENAME: ClientRequest
-    Ask {
+    ClientRequest {
         /// Request ID, assigned by the sender.
         number: u64,
         /// The request, in the gates' own encoding.
@@ -522,16 +513,14 @@ pub enum GateToGate {
     /// Cancels a forwarded request: the client no longer waits for the response.
     #[serde(rename = "AskDropped")]
     #[strum(serialize = "ask_dropped")]
-    // RENAME: ClientRequestCancelled
-    AskDropped {
+    ClientRequestCancelled {
         /// ID of that request.
         number: u64,
     },
     /// The response to a forwarded request.
     #[serde(rename = "Answer")]
     #[strum(serialize = "answer")]
-    // RENAME: ClientResponse
-    Answer {
+    ClientResponse {
         /// ID of that request.
         number: u64,
         /// The response, in the gates' own encoding.
@@ -543,18 +532,22 @@ pub enum GateToGate {
 }
 
 impl GateToGate {
-    const fn class(&self) -> Class {
+    const fn class(&self) -> PriorityClass {
         match self {
             Self::Propose { .. }
             | Self::ProposalRefused { .. }
-            | Self::CopyAsked { .. }
-            | Self::CopyHeld { .. } => Class::Control,
-            Self::PassDown { message, .. } | Self::PassUp { message, .. } => message.class(),
-            Self::Ask { .. } | Self::AskDropped { .. } | Self::Answer { .. } => Class::Progress,
-            Self::Copy { .. }
-            | Self::WholeCopy { .. }
-            | Self::CopyWanted { .. }
-            | Self::History(_) => Class::Bulk,
+            | Self::ReplicaStatusRequest { .. }
+            | Self::ReplicaStatus { .. } => PriorityClass::Control,
+            Self::ForwardToManager { message, .. } | Self::ForwardToOwner { message, .. } => {
+                message.class()
+            }
+            Self::ClientRequest { .. }
+            | Self::ClientRequestCancelled { .. }
+            | Self::ClientResponse { .. } => PriorityClass::Progress,
+            Self::ReplicaUpdate { .. }
+            | Self::ReplicaSnapshot { .. }
+            | Self::ReplicaSnapshotRequest { .. }
+            | Self::History(_) => PriorityClass::Bulk,
         }
     }
 }
@@ -591,16 +584,16 @@ impl From<BlobTransfer> for Message {
     }
 }
 
-impl From<Witness> for Message {
-    fn from(message: Witness) -> Self {
-        Self::Witness(message)
+impl From<ExitProbe> for Message {
+    fn from(message: ExitProbe) -> Self {
+        Self::ExitProbe(message)
     }
 }
 
 impl Message {
     /// The priority class: decides what is shed first, and which limits apply.
     #[must_use]
-    pub const fn class(&self) -> Class {
+    pub const fn class(&self) -> PriorityClass {
         match self {
             Self::GateToManager(message) => message.class(),
             Self::ManagerToGate(message) => message.class(),
@@ -611,9 +604,9 @@ impl Message {
             Self::Drain { .. }
             | Self::Managers { .. }
             | Self::DeltaAck { .. }
-            | Self::Witness(_)
-            | Self::StaleFence { .. } => Class::Control,
-            Self::Letter(_) | Self::Delta(_) | Self::BlobTransfer(_) => Class::Bulk,
+            | Self::ExitProbe(_)
+            | Self::StaleFence { .. } => PriorityClass::Control,
+            Self::Coordinator(_) | Self::Delta(_) | Self::BlobTransfer(_) => PriorityClass::Bulk,
         }
     }
 
@@ -630,9 +623,9 @@ impl Message {
             | Self::BetweenPeers(_)
             | Self::GateToGate(_)
             | Self::BlobTransfer(_)
-            | Self::Witness(_)
+            | Self::ExitProbe(_)
             | Self::Drain { .. }
-            | Self::Letter(_)
+            | Self::Coordinator(_)
             | Self::Managers { .. }
             | Self::StaleFence { .. } => None,
         }
@@ -641,8 +634,7 @@ impl Message {
     /// Whether a node of role `from` may send this to one of role `to`. Checked for every message,
     /// in addition to the check of the link.
     #[must_use]
-    // RENAME: is_allowed
-    pub const fn may_pass(&self, from: Role, to: Role) -> bool {
+    pub const fn is_allowed(&self, from: Role, to: Role) -> bool {
         use Role::{Gate, Manager, Worker};
 
         match self {
@@ -653,7 +645,7 @@ impl Message {
             Self::GateToGate(_) => matches!((from, to), (Gate, Gate)),
             Self::BetweenPeers(_) => matches!((from, to), (Gate, Gate) | (Manager, Manager)),
 
-            Self::Witness(_) => {
+            Self::ExitProbe(_) => {
                 matches!((from, to), (Manager, Manager | Worker) | (Worker, Manager))
             }
 
@@ -663,7 +655,7 @@ impl Message {
             Self::Drain { .. } => {
                 matches!((from, to), (Gate, Gate | Manager) | (Manager, Manager | Worker))
             }
-            Self::Letter(_) => {
+            Self::Coordinator(_) => {
                 matches!((from, to), (Manager, Gate | Worker) | (Gate | Worker, Manager))
             }
 
@@ -686,12 +678,12 @@ impl Message {
             Self::BetweenPeers(message) => message.into(),
             Self::GateToGate(message) => message.into(),
             Self::BlobTransfer(message) => message.into(),
-            Self::Witness(message) => message.into(),
+            Self::ExitProbe(message) => message.into(),
             Self::Delta(_) => "delta",
             Self::DeltaAck { .. } => "delta_ack",
             Self::Drain { .. } => "drain",
             Self::Managers { .. } => "managers",
-            Self::Letter(_) => "letter",
+            Self::Coordinator(_) => "letter",
             Self::StaleFence { .. } => "stale_fence",
         }
     }
@@ -710,8 +702,7 @@ pub struct ReplicaPosition {
 
 /// The authority that a fence guards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// RENAME: FenceSubject
-pub enum Subject {
+pub enum FenceSubject {
     /// A gate's ownership of a job.
     Job(JobId),
     /// A manager's leadership of its datacenter.
@@ -743,7 +734,7 @@ mod tests {
                 let may_pass =
                     matches!((from, to), (Role::Manager, Role::Manager) | (Role::Gate, Role::Gate));
                 let name = message.name();
-                assert_eq!(message.may_pass(from, to), may_pass, "{name} from {from} to {to}");
+                assert_eq!(message.is_allowed(from, to), may_pass, "{name} from {from} to {to}");
             }
         }
     }
@@ -755,32 +746,32 @@ mod tests {
         let messages = [
             Message::GateToGate(GateToGate::Propose { proposal: ProposalId(1), entry: Vec::new() }),
             Message::GateToGate(GateToGate::ProposalRefused { proposal: ProposalId(1) }),
-            Message::GateToGate(GateToGate::Copy { job, mark, changes: Vec::new() }),
-            Message::GateToGate(GateToGate::WholeCopy { job, mark, hash: BlobHash([0; 32]) }),
-            Message::GateToGate(GateToGate::CopyAsked { job, fence }),
-            Message::GateToGate(GateToGate::CopyHeld { job, fence, mark }),
-            Message::GateToGate(GateToGate::CopyWanted { job }),
-            Message::GateToGate(GateToGate::Ask { number: 1, question: Vec::new() }),
-            Message::GateToGate(GateToGate::AskDropped { number: 1 }),
-            Message::GateToGate(GateToGate::Answer { number: 1, answer: Vec::new() }),
+            Message::GateToGate(GateToGate::ReplicaUpdate { job, mark, changes: Vec::new() }),
+            Message::GateToGate(GateToGate::ReplicaSnapshot { job, mark, hash: BlobHash([0; 32]) }),
+            Message::GateToGate(GateToGate::ReplicaStatusRequest { job, fence }),
+            Message::GateToGate(GateToGate::ReplicaStatus { job, fence, mark }),
+            Message::GateToGate(GateToGate::ReplicaSnapshotRequest { job }),
+            Message::GateToGate(GateToGate::ClientRequest { number: 1, question: Vec::new() }),
+            Message::GateToGate(GateToGate::ClientRequestCancelled { number: 1 }),
+            Message::GateToGate(GateToGate::ClientResponse { number: 1, answer: Vec::new() }),
         ];
         let roles = [Role::Gate, Role::Manager, Role::Worker];
         for message in messages {
             for (from, to) in roles.into_iter().flat_map(|from| roles.map(|to| (from, to))) {
                 let may_pass = (from, to) == (Role::Gate, Role::Gate);
                 let name = message.name();
-                assert_eq!(message.may_pass(from, to), may_pass, "{name} from {from} to {to}");
+                assert_eq!(message.is_allowed(from, to), may_pass, "{name} from {from} to {to}");
             }
         }
     }
 
     #[test]
     fn sec_02_only_managers_name_managers() {
-        let message = Message::Managers { addresses: BTreeMap::new(), closed: BTreeSet::new() };
+        let message = Message::Managers { addresses: BTreeMap::new(), protected: BTreeSet::new() };
         let roles = [Role::Gate, Role::Manager, Role::Worker];
         for (from, to) in roles.into_iter().flat_map(|from| roles.map(|to| (from, to))) {
             let may_pass = from == Role::Manager && matches!(to, Role::Gate | Role::Worker);
-            assert_eq!(message.may_pass(from, to), may_pass, "from {from} to {to}");
+            assert_eq!(message.is_allowed(from, to), may_pass, "from {from} to {to}");
         }
     }
 
@@ -793,11 +784,11 @@ mod tests {
             Message::BlobTransfer(BlobTransfer::BlobMissing { hash }),
             Message::GateToManager(GateToManager::PartEndedAck { part }),
             Message::ManagerToWorker(ManagerToWorker::NotLeader { leader: None }),
-            Message::StaleFence { subject: Subject::Leadership, held: Fence(1) },
+            Message::StaleFence { subject: FenceSubject::Leadership, held: Fence(1) },
         ];
         for message in messages {
-            assert!(!message.may_pass(Role::Worker, Role::Gate), "{}", message.name());
-            assert!(!message.may_pass(Role::Gate, Role::Worker), "{}", message.name());
+            assert!(!message.is_allowed(Role::Worker, Role::Gate), "{}", message.name());
+            assert!(!message.is_allowed(Role::Gate, Role::Worker), "{}", message.name());
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{Abort, BlobHash, EndStatus, FailureCause, Fence, NodeId, PartId};
-use hyperscale_plan::{Secrets, Slice, StockShare};
+use hyperscale_plan::{Secrets, Slice, WorkPoolShare};
 use serde::{Deserialize, Serialize};
 
 use crate::{Resumption, Tenant};
@@ -50,8 +50,7 @@ pub struct PartOffer {
 pub struct PartTerms {
     /// The part's initial share of each work pool. If empty, iterations and rows have fixed shares.
     #[serde(rename = "stocks")]
-    // RENAME: work_pools
-    pub stocks: Vec<StockShare>,
+    pub work_pools: Vec<WorkPoolShare>,
     /// Maximum time for which a prepared workflow waits for the other datacenters.
     pub start_wait: Duration,
     /// Set if its load continues elsewhere once this datacenter is given up.

@@ -11,7 +11,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Context, DataIndex, LoadKind, Pauses};
 use serde::{Deserialize, Serialize};
 
-use crate::{PartShare, StockReport};
+use crate::{PartScheduling, WorkPoolReport};
 
 /// The progress of a part. Each report is complete, not incremental.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -38,16 +38,14 @@ pub struct PartReport {
     pub started: Option<WallTime>,
     /// Attempts whose counted progress a new leader requests from the gate.
     #[serde(rename = "inquire")]
-    // RENAME: progress_requests
-    pub inquire: Vec<AttemptId>,
+    pub progress_requests: Vec<AttemptId>,
     /// The values that its workflows have published, if other datacenters wait for them.
     pub published: Context,
     /// Workflows that the leader knows to have ended in all datacenters.
     pub settled: BTreeSet<WorkflowIndex>,
     /// The version of the job's steering that is committed in this datacenter.
     #[serde(rename = "steered", default)]
-    // RENAME: steering_version
-    pub steered: u64,
+    pub steering_version: u64,
     /// The pauses of its loads.
     #[serde(default)]
     pub pauses: Pauses,
@@ -60,15 +58,13 @@ pub struct PartReport {
     pub wait: Option<Duration>,
     /// The extensions that the part was granted, and the resource that it waits for.
     #[serde(rename = "share", default)]
-    // RENAME: scheduling
-    pub share: PartShare,
+    pub scheduling: PartScheduling,
     /// The execution lease of its workers: a lost worker may have kept sending load for this long.
     #[serde(default)]
     pub lease: Option<Duration>,
     /// The state of the part's work pools, if it has any.
     #[serde(rename = "stocks", default)]
-    // RENAME: work_pools
-    pub stocks: Vec<StockReport>,
+    pub work_pools: Vec<WorkPoolReport>,
     /// The deadline extension from [`AlignPart`](crate::GateToManager::AlignPart), once committed.
     #[serde(default)]
     pub extended_by: Duration,
@@ -135,8 +131,7 @@ pub struct Gap {
     pub worker_name: String,
     /// Its position in the planned load. Leaders before 0.2.0 do not report it.
     #[serde(rename = "stretch", default)]
-    // RENAME: range
-    pub stretch: Option<GapRange>,
+    pub range: Option<GapRange>,
 }
 
 impl Gap {

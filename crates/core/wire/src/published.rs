@@ -44,8 +44,7 @@ fn encoded_size(value: &impl Serialize) -> usize {
 
 /// The final status and values of a workflow. It fails, without values, if they exceed the limit.
 #[must_use]
-// RENAME: enforce_publish_limit
-pub fn end_publishing(
+pub fn enforce_publish_limit(
     status: EndStatus,
     before: &Context,
     published: BTreeMap<String, Value>,

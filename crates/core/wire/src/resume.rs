@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The progress of a workflow in the part that was given up.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "times are job times")]
-// RENAME: InheritedProgress
-pub enum Inherited {
+pub enum InheritedProgress {
     /// The workflow has not started.
     Waiting,
     /// The workflow continues from the time `at` within its load.
@@ -31,5 +30,5 @@ pub struct Resumption {
     /// The job time at which the offer was sent.
     pub job_time: Duration,
     /// The progress of each workflow, in the plan's order.
-    pub workflows: Vec<Inherited>,
+    pub workflows: Vec<InheritedProgress>,
 }

@@ -13,7 +13,7 @@ impl Revision {
     /// datacenter. Nodes of 0.2.0 or older report no revision, which reads as 0.
     pub const RECOVERY: Self = Self(1);
     /// Replays, bytes in variables, and the other parts of plans that
-    /// `hyperscale_migrate::later_addition_in` names.
+    /// `hyperscale_migrate::feature_added_in_revision_2` names.
     pub const LANGUAGE: Self = Self(2);
     /// Locustfiles, and messages to their coordinators.
     pub const PYTHON: Self = Self(3);

@@ -32,14 +32,12 @@ pub struct Usage {
     pub lag_us: Option<u32>,
     /// Set while its cores are near their limit.
     #[serde(rename = "strain")]
-    // RENAME: saturation
-    pub strain: Option<Saturation>,
+    pub saturation: Option<Saturation>,
     /// Time in which it has made no progress, while its worker ran.
     pub stalled_ms: u32,
     /// Preparatory work that is making progress and requests a deadline extension.
     #[serde(rename = "asks_time")]
-    // RENAME: extension_request
-    pub asks_time: Option<SlowWork>,
+    pub extension_request: Option<SlowWork>,
     /// Number of extensions of its `setup()` timeout.
     pub setup_extensions: u32,
 }
@@ -82,8 +80,7 @@ pub struct Extension {
 /// The extensions that a part was granted, and the resource that it waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-// RENAME: PartScheduling
-pub struct PartShare {
+pub struct PartScheduling {
     /// Extensions of its deadline, in order.
     pub deadline_extensions: Vec<Extension>,
     /// Extensions of the time limit of its `setup()`, in order.

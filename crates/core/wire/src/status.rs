@@ -14,8 +14,7 @@ use crate::{Demand, NodeLoad, PeerProgress, Revision};
 pub struct PeerStatus {
     /// Whether its ledger has been bootstrapped; if so, no node may bootstrap another.
     #[serde(rename = "is_founded")]
-    // RENAME: is_bootstrapped
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
     /// Datacenters that the gate cannot reach.
     #[serde(default)]
     pub lost: Vec<DatacenterId>,

@@ -10,7 +10,7 @@
 //! | a leading manager and the job's owner | [`WorkPoolReport`] | [`WorkPoolOrder`] |
 
 use hyperscale_model::PartIndex;
-use hyperscale_plan::{Batch, Numbers, Supply};
+use hyperscale_plan::{Batch, RangeSet, Supply};
 use serde::{Deserialize, Serialize};
 
 /// The draws of an attempt, as its worker last saw them.
@@ -47,13 +47,12 @@ pub struct Transfer {
     /// The sequence number among the transfers from that part.
     pub number: u32,
     pub to: PartIndex,
-    pub numbers: Numbers,
+    pub numbers: RangeSet,
 }
 
 /// How urgently work is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-// RENAME: Urgency
-pub enum Want {
+pub enum Urgency {
     /// All requests are met.
     #[default]
     Nothing,
@@ -65,8 +64,7 @@ pub enum Want {
 
 /// The state of a work pool in one datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-// RENAME: WorkPoolReport
-pub struct StockReport {
+pub struct WorkPoolReport {
     /// Number of items that no attempt holds.
     pub free: u64,
     /// Set if attempts may hold unused items.
@@ -74,35 +72,30 @@ pub struct StockReport {
     /// The most urgent unmet request among the workflows that use this pool. The request may be
     /// unmet because another of their pools is empty.
     #[serde(rename = "want")]
-    // RENAME: urgency
-    pub want: Want,
+    pub urgency: Urgency,
     /// All transfers from and to the datacenter that it has committed.
     pub transfers: Vec<Transfer>,
 }
 
 /// The owner's instructions for a work pool in one datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-// RENAME: WorkPoolOrder
-pub struct StockOrder {
+pub struct WorkPoolOrder {
     /// Whether the other datacenters have items left.
     pub elsewhere: Supply,
     /// Transfers to this datacenter that it has not committed yet.
     pub arriving: Vec<Transfer>,
     /// Asks this datacenter to transfer items to another.
     #[serde(rename = "cede")]
-    // RENAME: transfer_request
-    pub cede: Option<Cession>,
+    pub transfer_request: Option<TransferRequest>,
 }
 
 /// A request for items on behalf of another datacenter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
-// RENAME: TransferRequest
-pub struct Cession {
+pub struct TransferRequest {
     pub to: PartIndex,
     /// The sequence number for the transfer, so that a repeated request transfers nothing more.
     pub number: u32,
     #[serde(rename = "want")]
-    // RENAME: urgency
-    pub want: Want,
+    pub urgency: Urgency,
 }

@@ -50,7 +50,7 @@ impl Caller for ProtocolCall {
         call: &InFlight,
         try_result: TryResult,
     ) -> Evaluation<CallResponse> {
-        let TryResult { result, is_late, end, values, .. } = try_result;
+        let TryResult { result, has_timed_out: is_late, end, values, .. } = try_result;
         let (outcome, error) = match result {
             Ok(ended) => ended,
             Err(failure) if is_late => (failure.outcome, "request timeout".to_owned()),

@@ -193,7 +193,7 @@ impl Host for VuHost {
     fn instance(&self) -> InstanceInfo {
         let milliseconds = self.now().as_secs_f64() * 1e3;
         let (completed, interrupted, active) =
-            (self.run.vus.completed(), self.run.vus.cut(), self.run.vus.active());
+            (self.run.vus.completed(), self.run.vus.interrupted(), self.run.vus.active());
         let initialized = u64::from(self.run.workflow().load.vus_max());
         InstanceInfo { completed, interrupted, active, initialized, milliseconds }
     }
@@ -306,7 +306,8 @@ impl Host for VuHost {
             return Err("the path of the screenshot is too long".to_owned());
         }
         let path = self.run.work.secrets.mask(&path);
-        if !self.run.save(Screenshot { path, content: BASE64_STANDARD.encode(content) }) {
+        if !self.run.save_screenshot(Screenshot { path, content: BASE64_STANDARD.encode(content) })
+        {
             self.warn(Screenshot::OVER_LIMIT);
         }
         Ok(())

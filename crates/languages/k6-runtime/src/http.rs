@@ -261,7 +261,7 @@ async fn fetch_with(
             }
         }
         let url = if is_as_written { &request.url } else { url };
-        let mut response = run.as_due_at(measurements.due.unwrap_or_else(clock::now), || {
+        let mut response = run.in_window_of(measurements.due.unwrap_or_else(clock::now), || {
             if let Some(Ok(_)) = next.as_ref().filter(|_| !is_redirected) {
                 run.recorder.borrow_mut().redirected(step, Some(part));
             }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use hyperscale_engine::sample_unit;
 use hyperscale_metrics::{
-    MetricKind, PartIndex, Recorder, SampleMetric, SampleUnit, SeriesIndex, SeriesKey, StepIndex,
-    Unit, series_of_script,
+    MetricKind, Recorder, SampleMetric, SampleUnit, SeriesIndex, SeriesKey, StepIndex,
+    StepPartIndex, Unit, series_of_script,
 };
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{Plan, Secrets, Tags};
@@ -43,7 +43,7 @@ pub(crate) struct Meters {
     groups: BTreeMap<String, SeriesIndex>,
     errors: BTreeMap<String, SeriesIndex>,
     /// Requests by their names or URLs, then by method.
-    requests: BTreeMap<String, Vec<(String, PartIndex)>>,
+    requests: BTreeMap<String, Vec<(String, StepPartIndex)>>,
     workflow: String,
     secrets: Secrets,
     /// The largest value of `vus_max`.
@@ -232,7 +232,7 @@ impl Meters {
 
     /// Truncates a name and masks its secrets.
     fn stored_name(&self, name: &str) -> String {
-        self.secrets.mask_cut(name.as_bytes(), NAME_BYTES_MAX)
+        self.secrets.mask_truncated(name.as_bytes(), NAME_BYTES_MAX)
     }
 
     /// Counts a check by its name.
@@ -284,7 +284,7 @@ impl Meters {
         recorder: &mut Recorder,
         step: StepIndex,
         (method, url, name): (&str, &str, Option<&str>),
-    ) -> PartIndex {
+    ) -> StepPartIndex {
         let known = self.requests.get(name.unwrap_or(url));
         let known = known.and_then(|all| all.iter().find(|(known, _)| known == method));
         if let Some((_, part)) = known {

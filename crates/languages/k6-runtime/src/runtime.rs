@@ -43,7 +43,7 @@ impl Runtime for K6Runtime {
             keeps_removed_vus: is_scenario,
             uses_proxy_variables: true,
             records_own_samples: true,
-            deals_vus_in_turn: false,
+            assigns_vus_round_robin: false,
             prints_undeclared_credentials: true,
         }
     }

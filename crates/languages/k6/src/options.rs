@@ -251,7 +251,7 @@ pub fn compile(
     add_workflows(&mut plan, &scenarios, lifecycle, &options)?;
     for step in plan.workflows.iter_mut().flat_map(|workflow| &mut workflow.steps) {
         if let Action::Script(call) = &mut step.action {
-            call.is_cut_on_cancel = made.dialect == Dialect::K6;
+            call.is_interrupted_on_cancel = made.dialect == Dialect::K6;
         }
     }
     connection_settings(&mut plan, &options, &mut warnings)?;
@@ -573,7 +573,7 @@ fn workflow(
         result: None,
         part,
         env: BTreeMap::new(),
-        is_cut_on_cancel: false,
+        is_interrupted_on_cancel: false,
         tags: Tags::default(),
     };
     Workflow {

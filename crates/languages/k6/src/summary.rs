@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_charset::hex;
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, DatacenterMetrics, Figures, Filter, Histogram, LoadCause, MetricKind,
-    SCRIPT_WARNINGS, Unit, Values, read,
+    Aggregate, BuiltIn, DatacenterMetrics, Filter, Histogram, LoadCause, MetricKind,
+    SCRIPT_WARNINGS, Stats, Unit, Values, read_metric,
 };
 use hyperscale_model::{Abort, calendar};
 use hyperscale_results::JobResult;
@@ -53,13 +53,14 @@ pub(crate) fn data(result: &JobResult, script: Option<&Script>) -> Value {
         None => TREND_STATS.iter().map(|stat| (*stat).to_owned()).collect(),
     };
     let mut metrics = Map::new();
-    let scopes = [DatacenterMetrics { datacenter: "", figures: &figures, vus: 0 }];
+    let scopes = [DatacenterMetrics { datacenter: "", stats: &figures, vus: 0 }];
     let plan = &result.plan;
     for of_metric in figures.series.chunk_by(|(a, _), (b, _)| a.metric == b.metric) {
         let Some((key, _)) = of_metric.first() else { continue };
         let name = key.metric.strip_suffix("{}").unwrap_or(&key.metric);
         let is_own = OWN.contains(&name);
-        let Some(values) = read(&key.metric, &Filter::default(), plan.names(), &scopes) else {
+        let Some(values) = read_metric(&key.metric, &Filter::default(), plan.names(), &scopes)
+        else {
             continue;
         };
         if !is_own {
@@ -147,9 +148,9 @@ fn shown_name(name: &str, script: Option<&Script>) -> String {
     }
 }
 
-fn merged(result: &JobResult) -> Figures<Histogram> {
-    let mut figures = Figures::<Histogram>::default();
-    result.series.iter().for_each(|point| figures.merge(&point.figures));
+fn merged(result: &JobResult) -> Stats<Histogram> {
+    let mut figures = Stats::<Histogram>::default();
+    result.series.iter().for_each(|point| figures.merge(&point.stats));
     figures
 }
 
@@ -197,7 +198,7 @@ struct Group {
     checks: BTreeMap<String, (u64, u64)>,
 }
 
-fn root_group(figures: &Figures<Histogram>, has_groups: bool, has_checks: bool) -> Value {
+fn root_group(figures: &Stats<Histogram>, has_groups: bool, has_checks: bool) -> Value {
     let mut root = Group::default();
     let checks = BuiltIn::Checks.definition().name;
     let is_of_group = |metric: &str| {
@@ -436,7 +437,9 @@ mod tests {
 
     use hyperscale_metrics::{Recorder, SeriesKey, Tags};
     use hyperscale_model::{EndStatus, JobId, Verdict};
-    use hyperscale_results::{Charts, Limited, SeriesPoint, Summary, SummaryInput, ThresholdView};
+    use hyperscale_results::{
+        Charts, GeneratorSaturation, SeriesPoint, Summary, SummaryInput, ThresholdView,
+    };
 
     use super::*;
     use crate::options::compile;
@@ -488,10 +491,10 @@ mod tests {
             is_incomplete: false,
             duration: Duration::from_secs(5),
             running: &[],
-            figures: &Figures::default(),
+            stats: &Stats::default(),
             datacenters: &[],
             busiest_core: 0,
-            limited: Limited::default(),
+            limited: GeneratorSaturation::default(),
         });
         let figures = recorder.take();
         let point = SeriesPoint {
@@ -499,7 +502,7 @@ mod tests {
             length_ms: 5_000,
             vus: 3,
             busiest_core: 0,
-            figures,
+            stats: figures,
             strain: Default::default(),
         };
         let result = JobResult {

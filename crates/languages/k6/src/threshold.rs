@@ -192,7 +192,7 @@ fn threshold(
         after: field("delayAbortEval").map(time).transpose()?.unwrap_or(Duration::ZERO),
         during: None,
         for_at_least: Duration::ZERO,
-        as_counted: true,
+        uses_k6_rules: true,
         starts_at_zero: false,
     })
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_locust::NAME_TAG;
 use hyperscale_metrics::{
-    FlowMetric, LOCUST_REQUESTS, LoadCause, MetricKind, PartIndex, PartKey, SCRIPT_WARNINGS,
-    STUCK_TASKS, SeriesIndex, SeriesKey, TIMED_IN_PYTHON, USERS_ENDED, Unit,
+    FlowMetric, LOCUST_REQUESTS, LoadCause, MetricKind, PartKey, SCRIPT_WARNINGS, STUCK_TASKS,
+    SeriesIndex, SeriesKey, StepPartIndex, TIMED_IN_PYTHON, USERS_ENDED, Unit,
 };
 use hyperscale_net::clock;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
@@ -36,7 +36,7 @@ pub(crate) struct Class {
     step: StepIndex,
     /// The steps of the names that thresholds select.
     named: Vec<(String, StepIndex)>,
-    labels: RefCell<HashMap<Vec<u8>, (StepIndex, PartIndex)>>,
+    labels: RefCell<HashMap<Vec<u8>, (StepIndex, StepPartIndex)>>,
     paths: [SeriesIndex; 3],
     /// By the index of a part.
     timed_in_python: RefCell<HashMap<usize, SeriesIndex>>,
@@ -62,7 +62,7 @@ impl Class {
     }
 
     /// The step and the part under which the requests of a label count.
-    pub(crate) fn part(&self, label: &[u8]) -> (StepIndex, PartIndex) {
+    pub(crate) fn part(&self, label: &[u8]) -> (StepIndex, StepPartIndex) {
         let mut labels = self.labels.borrow_mut();
         if let Some(known) = labels.get(label) {
             return *known;
@@ -90,7 +90,7 @@ impl Class {
         self.run.record(Some(self.paths[path as usize]), 1.0);
     }
 
-    pub(crate) fn count_timed_in_python(&self, part: PartIndex) {
+    pub(crate) fn count_timed_in_python(&self, part: StepPartIndex) {
         let series = *self.timed_in_python.borrow_mut().entry(part.get()).or_insert_with(|| {
             let name = self.run.recorder.borrow().part_name(part);
             counter(&self.run, TIMED_IN_PYTHON, ("request", &name))

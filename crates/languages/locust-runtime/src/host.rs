@@ -188,7 +188,9 @@ impl Host {
             Up::Trust(pem) => {
                 class().iter().for_each(|it| self.requests.add_trust(number, it, &pem))
             }
-            Up::Letter(bytes) => class().iter().for_each(|it| it.run.send_letter(bytes.to_vec())),
+            Up::Letter(bytes) => {
+                class().iter().for_each(|it| it.run.send_to_coordinator(bytes.to_vec()))
+            }
             Up::Warning(text) => class().iter().for_each(|class| class.warn(&text)),
             Up::Stuck(time, text) => {
                 class().iter().for_each(|class| class.count_stuck(time, &text))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_engine::{Deferred, Timeouts};
+use hyperscale_engine::{DeferredRequest, Timeouts};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind};
@@ -45,7 +45,7 @@ struct Open {
 enum State {
     /// A message times the exchange out, and a drop cancels it.
     Sending(oneshot::Sender<()>),
-    Answered(Box<Deferred>),
+    Answered(Box<DeferredRequest>),
 }
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ impl Requests {
         let (class, earlier) = (Rc::clone(&user.class), self.open.borrow_mut().remove(&number));
         let mut call = match earlier {
             Some(Open { state: State::Answered(call), .. }) => call,
-            _ => Deferred::begin(&class.run, class.part(request.label), sample_call).into(),
+            _ => DeferredRequest::begin(&class.run, class.part(request.label), sample_call).into(),
         };
         let trusted = self.trusts.borrow().get(&request.trust).cloned();
         let timeouts = Timeouts { connect: request.connect, silence: request.silence };
@@ -98,7 +98,7 @@ impl Requests {
         &self,
         number: u32,
         user: &User,
-        call: Box<Deferred>,
+        call: Box<DeferredRequest>,
         took: Duration,
         failure: Option<Failure>,
     ) {
@@ -109,7 +109,7 @@ impl Requests {
             None if kept.size > kept.body.len() as u64 => {
                 let limit =
                     if kept.is_dropped { OwnLimit::WorkerMemory } else { OwnLimit::BodySize };
-                (Ending::Malformed, troubles.limit.insert(limit).words().sentence)
+                (Ending::Malformed, troubles.limit.insert(limit).description().sentence)
             }
             None => (Ending::Complete, ""),
         };
@@ -149,7 +149,7 @@ impl Requests {
                 if !label.is_empty() {
                     call.rename(Some(class.part(label)));
                 }
-                call.judge(failure.map(Into::into));
+                call.set_result(failure.map(Into::into));
             }
         }
         class.count_path(path);
@@ -172,7 +172,7 @@ pub(crate) fn count_sample(class: &Class, sample: Sample<'_>) {
     let Some(took) = sample.took else {
         return class.run.recorder.borrow_mut().untimed(step, Some(part), outcome);
     };
-    let call = Deferred::begin(&class.run, (step, part), sample_call);
+    let call = DeferredRequest::begin(&class.run, (step, part), sample_call);
     call.trace().status.set(Some(sample.status).filter(|status| *status > 0));
     call.trace().bytes_in.set(sample.bytes);
     call.trace().resent.set(sample.retries);

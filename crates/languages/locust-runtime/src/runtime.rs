@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_engine::{
-    Lifecycle, Outpost, Policy, Program, Run, Runtime, RuntimeError, SavedVu, Spawner, Vu,
+    ExternalProcess, Lifecycle, Policy, Program, Run, Runtime, RuntimeError, SavedVu, Spawner, Vu,
 };
 use hyperscale_locust::Place;
 use hyperscale_net::clock;
@@ -38,7 +38,7 @@ impl Runtime for PythonRuntime {
     }
 
     fn policy(&self, _workflow: &Workflow) -> Policy {
-        Policy { deals_vus_in_turn: true, ..Policy::default() }
+        Policy { assigns_vus_round_robin: true, ..Policy::default() }
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
@@ -74,12 +74,12 @@ impl Program for ClassProgram {
         Lifecycle { has_start: true, has_close: true, has_requests: true, ..Lifecycle::default() }
     }
 
-    fn outpost(&self) -> Option<&dyn Outpost> {
+    fn external_process(&self) -> Option<&dyn ExternalProcess> {
         Some(self)
     }
 }
 
-impl Outpost for ClassProgram {
+impl ExternalProcess for ClassProgram {
     fn open<'a>(
         &'a self,
         run: &'a Rc<Run>,

@@ -178,7 +178,7 @@ impl Watch<'_> {
         while self.host.first_class().is_some() && class.run.lease_times(clock::now()).0.is_zero() {
             clock::sleep_until(clock::now() + BEAT).await;
         }
-        self.host.classes().iter().for_each(|class| class.run.give_back(None));
+        self.host.classes().iter().for_each(|class| class.run.release_load(None));
     }
 
     fn on_exit(&self, status: std::process::ExitStatus) {
@@ -195,7 +195,7 @@ impl Watch<'_> {
             && host.place != Place::FirstProcess
             && host.phase() == Phase::Running
         {
-            host.classes().iter().for_each(|class| class.run.give_back(Some(message.clone())));
+            host.classes().iter().for_each(|class| class.run.release_load(Some(message.clone())));
             host.process.kill();
             return host.advance(Phase::Ended);
         }

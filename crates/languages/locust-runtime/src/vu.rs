@@ -92,7 +92,7 @@ impl Behavior for UserVu {
         self.host.send(Down::Grant, user.number, &[]);
         match self.await_end(&user).await {
             TaskEnd::Done(wait) if wait.is_zero() || self.kind == LoadKind::Arrivals => {}
-            TaskEnd::Done(wait) => self.vu.rest(wait).await,
+            TaskEnd::Done(wait) => self.vu.final_think_time(wait).await,
             TaskEnd::Gone(leaving) => return self.on_gone(leaving),
         }
         Flow::Next

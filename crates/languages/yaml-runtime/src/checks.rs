@@ -71,7 +71,7 @@ impl StepVu {
         );
         let (mut findings, now) = (Findings::default(), OnceCell::new());
         let (position, sessions, response) = (*position, &net.sessions, Some(&view as _));
-        for check in request.step.checks.iter().filter(|check| !check.is_late) {
+        for check in request.step.checks.iter().filter(|check| !check.runs_after_captures) {
             let scope =
                 VuScope { run, program, position, locals, random, sessions, response, now: &now };
             findings.check(check, scope, net.notes.as_deref_mut());
@@ -99,7 +99,7 @@ impl StepVu {
             };
             let is_unread = view.unreadable().is_some() && capture.from.is_in_body();
             let found = found.or_else(|| capture.default.clone().filter(|_| !is_unread));
-            if found.is_none() && capture.keeps {
+            if found.is_none() && capture.keeps_previous {
                 continue;
             }
             if found.is_none() {
@@ -109,7 +109,7 @@ impl StepVu {
             }
             locals[capture.local.get()] = found;
         }
-        for check in request.step.checks.iter().filter(|check| check.is_late) {
+        for check in request.step.checks.iter().filter(|check| check.runs_after_captures) {
             let scope =
                 VuScope { run, program, position, locals, random, sessions, response, now: &now };
             findings.check(check, scope, net.notes.as_deref_mut());
@@ -153,7 +153,7 @@ impl StepVu {
         let mut has_all = true;
         for capture in &request.step.captures {
             let value = capture.default.clone().filter(|_| !(is_cut && capture.from.is_in_body()));
-            if value.is_some() || !capture.keeps {
+            if value.is_some() || !capture.keeps_previous {
                 has_all &= value.is_some();
                 self.locals[capture.local.get()] = value;
             }

@@ -153,7 +153,12 @@ impl Caller for Request {
         true
     }
 
-    fn refusal(&self, vu: &mut StepVu, trace: &Trace, is_renewed: bool) -> Option<&'static str> {
+    fn credentials_refusal(
+        &self,
+        vu: &mut StepVu,
+        trace: &Trace,
+        is_renewed: bool,
+    ) -> Option<&'static str> {
         let oauth = self.oauth.as_ref()?;
         let message = match trace.status.get()? {
             401 => "status 401, renewing the token",
@@ -170,10 +175,10 @@ impl Caller for Request {
         }
     }
 
-    fn on_cut(&self, call: &InFlight, answer: &mut Answer<'_>) {
+    fn on_interrupted(&self, call: &InFlight, answer: &mut Answer<'_>) {
         answer.cut(clock::now());
         let (silence, values) = (answer.last_silence(clock::now()), answer.take_values());
-        call.run.as_due_at(call.from, || self.record(&call.run, values, silence));
+        call.run.in_window_of(call.from, || self.record(&call.run, values, silence));
     }
 
     /// Combines the outcome of the exchange with the checks and captures.

@@ -127,7 +127,7 @@ impl VuScope<'_> {
         let own = &self.program.vu_rows;
         let row = match source.pick {
             _ if own.is_own(index, self.position.is_in_iteration) => {
-                let seat = own.seat(index, self.position.vu).ok_or_else(|| {
+                let seat = own.row_number(index, self.position.vu).ok_or_else(|| {
                     let (name, vu) = (&source.name, self.position.vu + 1);
                     EvalError(format!("data `{name}` has no unique row for VU {vu}"))
                 })?;

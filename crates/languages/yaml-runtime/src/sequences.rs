@@ -31,7 +31,7 @@ impl Sequences {
                 drawn.insert(name.to_string(), AtomicU64::new(0));
             }
         });
-        let lost = u64::from(work.attempt.number.0 + work.forerunners).saturating_sub(1);
+        let lost = u64::from(work.attempt.number.0 + work.ancestor_attempts).saturating_sub(1);
         Self { drawn, slice: work.rows.slice.clone(), first: lost * NUMBERS_PER_ATTEMPT }
     }
 

@@ -71,7 +71,7 @@ pub(crate) fn watch(watch: &Watch, run: &Rc<Run>, step: StepIndex) {
         }
         let error = format!("the stream ended between steps: {message}");
         run.keep_error(step, outcome, &error, clock::now());
-        run.recorder.borrow_mut().unsent(step, outcome);
+        run.recorder.borrow_mut().failed_before_sending(step, outcome);
     });
 }
 

@@ -9,11 +9,11 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyperscale_demo_server::{Handle, Stats, Target};
+use hyperscale_demo_server::{Handle, Stats as ServerStats, Target};
 use hyperscale_engine::{
     AttemptUpdate, Engine, EngineConfig, PluginRule, RunEnd, Runtime, Stop, Work,
 };
-use hyperscale_metrics::{Figures, Histogram, LoadCause, LoadCounts, WindowFigures};
+use hyperscale_metrics::{Histogram, LoadCause, LoadCounts, Stats, WindowStats};
 use hyperscale_mock_server::{MockServer, Request, Response, SingleConnection, relay};
 use hyperscale_model::{
     AttemptId, AttemptNumber, DatacenterId, JobId, Outcome, PartIndex, ShardId, ShardIndex,
@@ -21,8 +21,8 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::{Template, Value};
 use hyperscale_plan::{
-    Action, Amount, Call, Choice, Context, Distribution, Load, LoadSteering, Plan, RequestStep,
-    RowLease, Secrets, Slice, Stage, Step, StepIndex, StepName, Workflow,
+    Action, Call, Choice, Context, Distribution, Load, LoadSteering, Plan, RequestStep, RowLease,
+    ScaleLevel, Secrets, Slice, Stage, Step, StepIndex, StepName, Workflow,
 };
 use hyperscale_protocol_http::HttpCall;
 use hyperscale_yaml::{CompileOptions, compile};
@@ -69,8 +69,8 @@ struct World {
 
 /// The results of an attempt, merged over all its windows.
 struct Observed {
-    figures: Figures<Histogram>,
-    windows: Vec<(u64, WindowFigures)>,
+    figures: Stats<Histogram>,
+    windows: Vec<(u64, WindowStats)>,
     end: RunEnd,
     draws_made: u64,
     /// Number of requests for more unique rows.
@@ -139,7 +139,7 @@ impl World {
         assert!(engine.prepare(work));
         let mut then = Some(then);
         let mut observed = Observed {
-            figures: Figures::default(),
+            figures: Stats::default(),
             windows: Vec::new(),
             end: RunEnd::Finished,
             draws_made: 0,
@@ -148,7 +148,7 @@ impl World {
         };
         self.runtime.block_on(async {
             while let Some(event) = events.recv().await {
-                for update in engine.join(event) {
+                for update in engine.merge_event(event) {
                     match update {
                         AttemptUpdate::Prepared => {
                             let zero = Duration::ZERO;
@@ -157,11 +157,11 @@ impl World {
                         }
                         AttemptUpdate::Unprepared(message) => panic!("{message}"),
                         AttemptUpdate::Window(window, figures) => {
-                            observed.figures.merge(&figures.figures);
+                            observed.figures.merge(&figures.stats);
                             observed.windows.push((window, *figures));
                             watch(&mut engine, &observed);
                         }
-                        AttemptUpdate::Letter { .. } => panic!("steps send no letters"),
+                        AttemptUpdate::CoordinatorMessage { .. } => panic!("steps send no letters"),
                         AttemptUpdate::RowsWanted => {
                             observed.rows_wanted += 1;
                             let leased = engine.draws_made(attempt) + 50;
@@ -190,9 +190,9 @@ impl World {
     }
 
     /// Asserts that the engine and the target counted the same, and returns the target's counts.
-    fn assert_counts_match(&self, observed: &Observed) -> Stats {
+    fn assert_counts_match(&self, observed: &Observed) -> ServerStats {
         let stats = self.target.stats();
-        let sum = |of: fn(&hyperscale_metrics::StepFigures<Histogram>) -> u64| {
+        let sum = |of: fn(&hyperscale_metrics::StepStats<Histogram>) -> u64| {
             observed.figures.steps.iter().map(|(_, step)| of(step)).sum::<u64>()
         };
         assert_eq!(observed.figures.requests(), stats.requests, "requests");
@@ -237,7 +237,7 @@ fn work(plan: Plan, cores: u32) -> Work {
         secrets: Secrets::default(),
         window: Duration::from_millis(100),
         datacenter: DatacenterId::from("local"),
-        forerunners: 0,
+        ancestor_attempts: 0,
     }
 }
 
@@ -817,7 +817,7 @@ fn dat_02_a_scaled_rate_makes_its_share_of_the_starts() {
     let mut work = work(plan(load, vec![world.get(0, "/")]), 2);
     work.steering = LoadSteering {
         version: 1,
-        amount: Some(Amount::Share(400_000)),
+        amount: Some(ScaleLevel::Share(400_000)),
         ..LoadSteering::default()
     };
 
@@ -835,7 +835,7 @@ fn dat_02_vus_follow_the_newest_steering_version_and_ignore_older_ones() {
     let work = work(plan(load, vec![world.get(0, "/delay/10")]), 2);
     let attempt = work.attempt;
     let vus = |version, vus| {
-        let amount = Some(Amount::Users(vus));
+        let amount = Some(ScaleLevel::Users(vus));
         LoadSteering { version, amount, ..LoadSteering::default() }
     };
 
@@ -978,7 +978,7 @@ fn dat_01_a_vu_that_returns_continues_to_draw_rows() {
     let attempt = work.attempt;
     let amount = |version, vus| LoadSteering {
         version,
-        amount: Some(Amount::Users(vus)),
+        amount: Some(ScaleLevel::Users(vus)),
         ..LoadSteering::default()
     };
 

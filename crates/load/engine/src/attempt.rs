@@ -83,7 +83,7 @@ impl Attempt {
         let run = &self.run;
         run.progress().step();
 
-        if let Some(process) = self.program.outpost()
+        if let Some(process) = self.program.external_process()
             && let Err(error) = process.open(run).await
         {
             self.phase.set(Phase::Over);
@@ -121,7 +121,7 @@ impl Attempt {
 
     /// Passes a message from the test's coordinator to the external process, if there is one.
     pub(crate) fn deliver(&self, message: &[u8]) {
-        if let Some(process) = self.program.outpost() {
+        if let Some(process) = self.program.external_process() {
             process.deliver(message);
         }
     }
@@ -139,7 +139,7 @@ impl Attempt {
     async fn end_unstarted(&self) {
         if self.phase.get() == Phase::Unstarted {
             self.phase.set(Phase::Over);
-            if self.program.outpost().is_some() {
+            if self.program.external_process().is_some() {
                 // The core must serve further commands meanwhile.
                 let program = Rc::clone(&self.program);
                 tokio::task::spawn_local(async move { close_external_process(&*program).await });
@@ -247,7 +247,7 @@ impl Attempt {
 }
 
 async fn close_external_process(program: &dyn Program) {
-    if let Some(process) = program.outpost() {
+    if let Some(process) = program.external_process() {
         process.close().await;
     }
 }

@@ -198,8 +198,7 @@ impl Engine {
 
     /// Makes an attempt skip half of its unused draws, so that another one can have their numbers.
     /// It keeps at least `keep`. Returns the skipped draws, which count as made.
-    // RENAME: reclaim_draws
-    pub fn take_back(&self, attempt: AttemptId, keep: u64) -> Option<(u64, u64)> {
+    pub fn reclaim_draws(&self, attempt: AttemptId, keep: u64) -> Option<(u64, u64)> {
         Some(self.draws(attempt)?.take_back(keep))
     }
 
@@ -242,8 +241,7 @@ impl Engine {
     }
 
     /// Merges a message from a core into the results of its attempt.
-    // RENAME: merge_event
-    pub fn join(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
+    pub fn merge_event(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
         let attempt = event.attempt;
         if let CoreMessage::Ended { end: RunEnd::Aborted(..), stop, .. } = event.message {
             // The test has aborted on one core, so the other cores stop too.
@@ -259,7 +257,7 @@ impl Engine {
                 && let Some(running) = self.attempts.get_mut(&attempt)
                 && let Some(iterations) = &mut running.iterations
             {
-                *iterations += window.figures.iterations + window.figures.iterations_cut;
+                *iterations += window.stats.iterations + window.stats.iterations_cut;
             }
             if let AttemptUpdate::Ended { draws_made, .. } = update {
                 *draws_made = self.draws_made(attempt);
@@ -273,8 +271,7 @@ impl Engine {
     ///
     /// A lost core gets no work and no lease, so it sends nothing if it recovers. Attempts that
     /// used it are discarded, which stops them on their other cores.
-    // RENAME: detect_lost_cores
-    pub fn lost(&mut self) -> LostCores {
+    pub fn detect_lost_cores(&mut self) -> LostCores {
         let now = clock::now();
         // If the whole process was frozen, its cores could not send heartbeats either.
         let passed = now.saturating_duration_since(self.checked).min(CHECK_INTERVAL_MAX);

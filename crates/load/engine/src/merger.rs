@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_metrics::WindowFigures;
+use hyperscale_metrics::WindowStats;
 use hyperscale_model::AttemptId;
 use hyperscale_plan::expr::Value;
 
@@ -30,7 +30,7 @@ struct AttemptMerger {
     /// For each core, the first window to which it may still add, or [`NO_MORE_WINDOWS`].
     next_windows: BTreeMap<u32, u64>,
     /// The windows to which some core may still add, by their number.
-    waiting: BTreeMap<u64, WindowFigures>,
+    waiting: BTreeMap<u64, WindowStats>,
     /// The waiting windows for which a core has reported its VUs.
     with_vus: BTreeSet<u64>,
     /// VUs of cores that have ended, by the first window for which they were not reported.
@@ -48,12 +48,11 @@ pub enum AttemptUpdate {
     /// A core cannot prepare the attempt, for this reason.
     Unprepared(String),
     /// The number and the metrics of a window. Windows arrive in order.
-    Window(u64, Box<WindowFigures>),
+    Window(u64, Box<WindowStats>),
     /// VUs are waiting for more unique rows to be leased.
     RowsWanted,
     /// A message for the coordinator of the test.
-    // RENAME: CoordinatorMessage
-    Letter {
+    CoordinatorMessage {
         /// The number of the core that sends it.
         core: u32,
         /// The content.
@@ -106,7 +105,7 @@ impl Merger {
                 merger.release_complete_windows(&mut updates);
             }
             CoreMessage::ToCoordinator(bytes) => {
-                updates.push(AttemptUpdate::Letter { core, bytes })
+                updates.push(AttemptUpdate::CoordinatorMessage { core, bytes })
             }
             CoreMessage::RowsWanted => updates.push(AttemptUpdate::RowsWanted),
             CoreMessage::Ended { end, published, .. } => {
@@ -154,7 +153,7 @@ impl AttemptMerger {
         Some(AttemptUpdate::Unprepared(reason))
     }
 
-    fn on_window(&mut self, core: u32, window: u64, stats: WindowFigures, ended_vus: Option<u32>) {
+    fn on_window(&mut self, core: u32, window: u64, stats: WindowStats, ended_vus: Option<u32>) {
         let next = if stats.is_last { NO_MORE_WINDOWS } else { window + 1 };
         let first_unreported = self.next_windows.insert(core, next).unwrap_or(window);
 
@@ -228,7 +227,7 @@ mod tests {
         let mut windows = Merger::default();
         windows.expect(attempt, &[0, 1]);
         let report = |window, vus, ended_vus| {
-            let stats = Box::new(WindowFigures { vus, ..WindowFigures::default() });
+            let stats = Box::new(WindowStats { vus, ..WindowStats::default() });
             CoreMessage::Window { window, stats, ended_vus }
         };
         let mut joined = Vec::new();

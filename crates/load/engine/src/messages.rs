@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::WindowFigures;
+use hyperscale_metrics::WindowStats;
 use hyperscale_model::{AttemptId, JobId};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Batch, LoadSteering, Slice, Supply};
@@ -77,7 +77,7 @@ pub(crate) enum CoreMessage {
     Unprepared(String),
     Window {
         window: u64,
-        stats: Box<WindowFigures>,
+        stats: Box<WindowStats>,
         /// VUs of a core that has ended within this window. They are not part of `stats`, and
         /// count only if the attempt continues on another core.
         ended_vus: Option<u32>,

@@ -20,8 +20,7 @@ pub struct Policy {
     pub records_own_samples: bool,
     /// Each workflow begins on the core after the last VU of the one before, so that the cores
     /// that they share have equal numbers of VUs.
-    // RENAME: assigns_vus_round_robin
-    pub deals_vus_in_turn: bool,
+    pub assigns_vus_round_robin: bool,
     /// What the test prints to the user's terminal has only declared secrets masked. Programs read
     /// that output, for example to collect the tokens that a run has created.
     pub prints_undeclared_credentials: bool,
@@ -31,7 +30,7 @@ impl Policy {
     /// The cores of an attempt, in the order in which they get VUs.
     pub(crate) fn cores_in_order(&self, work: &Work) -> Vec<u32> {
         let mut cores = work.cores.clone();
-        if self.deals_vus_in_turn {
+        if self.assigns_vus_round_robin {
             let earlier = work.plan.workflows.iter().take(work.workflow().0.into());
             let earlier_vus: u64 =
                 earlier.map(|workflow| work.slice.count(workflow.load.vus_max().into())).sum();
@@ -61,7 +60,7 @@ impl Policy {
 
         let mut on_earlier_cores = 0;
         for core_slice in work.slice.split_evenly(cores) {
-            let on_core = workflow.load.due_in_all(&core_slice);
+            let on_core = workflow.load.total_due(&core_slice);
             if core_slice == *slice {
                 let done_on_core =
                     done_among(on_earlier_cores + on_core) - done_among(on_earlier_cores);

@@ -48,8 +48,7 @@ pub trait Program {
     }
 
     /// The process in which its VUs live, unless that is this one.
-    // RENAME: external_process
-    fn outpost(&self) -> Option<&dyn Outpost> {
+    fn external_process(&self) -> Option<&dyn ExternalProcess> {
         None
     }
 
@@ -86,8 +85,7 @@ pub trait Program {
 }
 
 /// A process outside of the engine that runs the code of a program's VUs.
-// RENAME: ExternalProcess
-pub trait Outpost {
+pub trait ExternalProcess {
     /// Starts the process before the load. After an error, another worker may run the load.
     fn open<'a>(
         &'a self,

@@ -201,7 +201,7 @@ impl Vu {
         let has_failed = self.iteration.failed_by.is_some();
         let unsent = self.iteration.unsent;
 
-        run.as_due_at(due, || {
+        run.in_window_of(due, || {
             run.end_iteration(self.number, was_interrupted);
 
             // An incomplete iteration might still have failed, so it does not count as a success.
@@ -218,7 +218,7 @@ impl Vu {
         } else if let Some(cause) = unsent {
             run.count_as_missing(cause, due);
         } else if let Some(limit) = limit {
-            run.tally.borrow_mut().counts.limit(limit);
+            run.tally.borrow_mut().counts.count_limited(limit);
         }
     }
 
@@ -288,8 +288,7 @@ impl Vu {
 
     /// Ends an iteration with a think time. That is outside its duration, and ends early if the
     /// VU has to leave.
-    // RENAME: final_think_time
-    pub async fn rest(&mut self, time: Duration) {
+    pub async fn final_think_time(&mut self, time: Duration) {
         self.stop_timer(self.run.series.duration);
         self.iteration.is_resting = true;
         self.idle_until(clock::now() + time).await;

@@ -26,8 +26,7 @@ pub struct Work {
     /// The load time up to which earlier attempts may have started iterations.
     pub load_sent: Duration,
     /// Number of attempts of the shards from which its shard was split.
-    // RENAME: ancestor_attempts
-    pub forerunners: u32,
+    pub ancestor_attempts: u32,
     /// The initial lease of unique rows.
     pub rows: RowLease,
     /// Initial pauses and scaling of its load.

@@ -176,7 +176,7 @@ pub fn compile_condition(text: &str, names: &Names<'_>) -> Result<Expr, ExprErro
     if typed.ty.fits(Ty::Bool) {
         return Ok(typed.expr);
     }
-    let message = format!("a condition must be true or false, found {}", typed.ty.words());
+    let message = format!("a condition must be true or false, found {}", typed.ty.description());
     Err(ExprError::new(ast.at, message).note("compare the value, as in `status == 200`"))
 }
 
@@ -360,7 +360,7 @@ fn check(ast: &Ast, names: &Names<'_>) -> Result<Typed, ExprError> {
                 Ty::List => require(&index.at, index_typed.ty, Ty::Int)?,
                 Ty::Map => require(&index.at, index_typed.ty, Ty::Text)?,
                 other => {
-                    let message = format!("{} has no elements", other.words());
+                    let message = format!("{} has no elements", other.description());
                     return Err(ExprError::new(of.at.clone(), message));
                 }
             }
@@ -424,7 +424,7 @@ fn require(at: &Range<usize>, found: Ty, wanted: Ty) -> Result<(), ExprError> {
     if found.fits(wanted) {
         return Ok(());
     }
-    let message = format!("expected {}, found {}", wanted.words(), found.words());
+    let message = format!("expected {}, found {}", wanted.description(), found.description());
     Err(ExprError::new(at.clone(), message))
 }
 
@@ -449,7 +449,7 @@ fn binary_type(
         is_bare.then(|| {
             ExprError::new(
                 bare.0.at.clone(),
-                format!("the number needs a unit: it is compared with {}", other.words()),
+                format!("the number needs a unit: it is compared with {}", other.description()),
             )
             .note(format!("write {form}"))
         })
@@ -460,8 +460,9 @@ fn binary_type(
             || (is_zero(left) && matches!(b, Ty::Duration | Ty::Bytes))
             || (is_zero(right) && matches!(a, Ty::Duration | Ty::Bytes))
     };
-    let mismatch =
-        |verb: &str| ExprError::new(whole.clone(), format!("{} {verb} {}", l.words(), r.words()));
+    let mismatch = |verb: &str| {
+        ExprError::new(whole.clone(), format!("{} {verb} {}", l.description(), r.description()))
+    };
     match op {
         BinaryOp::And | BinaryOp::Or => {
             require(&left_ast.at, l, Ty::Bool)?;
@@ -472,7 +473,7 @@ fn binary_type(
             if !matches!(r, Ty::Any | Ty::List | Ty::Map) {
                 return Err(ExprError::new(
                     right_ast.at.clone(),
-                    format!("`in` requires a list, a map or a range, found {}", r.words()),
+                    format!("`in` requires a list, a map or a range, found {}", r.description()),
                 )
                 .note("write `status in [200, 204]` or `status in 200..299`"));
             }
@@ -494,7 +495,7 @@ fn binary_type(
             if !is_equality {
                 for (ast, ty) in [(left_ast, l), (right_ast, r)] {
                     if matches!(ty, Ty::Null | Ty::Bool | Ty::Binary | Ty::List | Ty::Map) {
-                        let message = format!("{} cannot be ordered", ty.words());
+                        let message = format!("{} cannot be ordered", ty.description());
                         return Err(ExprError::new(ast.at.clone(), message));
                     }
                 }
@@ -831,8 +832,10 @@ fn field(
     names: &Names<'_>,
 ) -> Result<Typed, ExprError> {
     if !matches!(of.ty, Ty::Any | Ty::Map) {
-        let error =
-            ExprError::new(name_at.clone(), format!("{} has no field `{name}`", of.ty.words()));
+        let error = ExprError::new(
+            name_at.clone(),
+            format!("{} has no field `{name}`", of.ty.description()),
+        );
         let method = if name == "length" { "size" } else { name };
         let is_method = SIGNATURES.iter().any(|s| s.name == method && s.form != Form::Global);
         return Err(if is_method { error.note(format!("write `.{method}()`")) } else { error });

@@ -29,9 +29,9 @@ pub fn page_text(kept: &KeptResponse, secrets: &Secrets, max: usize) -> Option<S
     let is_whole = is_whole && kept.size <= kept.body.len() as u64;
     let read = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
     // Mask twice: removing markup can break a secret up, and can also assemble one.
-    let text = visible_text(&secrets.mask_cut(&body, read.min(MARKUP_BYTES_MAX)));
+    let text = visible_text(&secrets.mask_truncated(&body, read.min(MARKUP_BYTES_MAX)));
     (!text.is_empty())
-        .then(|| secrets.mask_cut(format!("[text of the HTML page]\n{text}").as_bytes(), max))
+        .then(|| secrets.mask_truncated(format!("[text of the HTML page]\n{text}").as_bytes(), max))
 }
 
 /// A line for the title and for each block of text.

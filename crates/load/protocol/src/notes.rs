@@ -40,7 +40,7 @@ impl Notes {
         let (head, body) = sent.split_at(head_end.map_or(sent.len(), |end| end + 4));
         let text = |head: &[u8], body: &[u8]| {
             let text = [&without_credentials(head), body].concat();
-            let mut shown = secrets.mask_cut(&text, TEXT_BYTES_MAX);
+            let mut shown = secrets.mask_truncated(&text, TEXT_BYTES_MAX);
             if text.len() > TEXT_BYTES_MAX {
                 shown.push_str(&format!("… ({} bytes in total)", text.len()));
             }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{Format, JobId, WallTime};
-use hyperscale_results::{Mark, Remark};
+use hyperscale_results::{Annotation, AnnotationContent};
 use rusqlite::{Connection, TransactionBehavior};
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ const ARCHIVE_BYTES: usize = 4 << 20;
 pub struct Catalog {
     runs: BTreeMap<JobId, Listed>,
     /// Notes and baselines.
-    marks: Vec<Mark>,
+    marks: Vec<Annotation>,
 }
 
 /// The properties of a run that retention depends on.
@@ -42,7 +42,7 @@ struct Listed {
 #[serde(deny_unknown_fields)]
 pub struct Archive {
     runs: Vec<Archived>,
-    marks: Vec<Mark>,
+    marks: Vec<Annotation>,
     /// Runs that are left out because their stored results are damaged.
     #[serde(default)]
     pub damaged: Vec<JobId>,
@@ -103,8 +103,8 @@ impl Catalog {
         let mut baselines = db.prepare("SELECT name, job, client, written FROM baselines")?;
         let baselines = baselines.query_map([], |row| {
             let by = row.get::<_, String>(2)?.as_str().into();
-            let what = Remark::Baseline { name: row.get(0)? };
-            Ok(Mark { job: job_at(row, 1)?, by, at: WallTime(as_count(row.get(3)?)), what })
+            let what = AnnotationContent::Baseline { name: row.get(0)? };
+            Ok(Annotation { job: job_at(row, 1)?, by, at: WallTime(as_count(row.get(3)?)), what })
         })?;
         let mut notes = db.prepare(NOTES)?;
         let marks = baselines.chain(notes.query_map([], note_of)?);
@@ -120,8 +120,8 @@ impl Catalog {
         let age = u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX);
         let oldest = WallTime(now.as_millis().saturating_sub(age));
         let mut latest: BTreeMap<&str, (WallTime, JobId)> = BTreeMap::new();
-        for Mark { job, at, what, .. } in &self.marks {
-            if let Remark::Baseline { name } = what {
+        for Annotation { job, at, what, .. } in &self.marks {
+            if let AnnotationContent::Baseline { name } = what {
                 let known = latest.entry(name).or_insert((*at, *job));
                 *known = (*at, *job).max(*known);
             }
@@ -160,7 +160,7 @@ impl History {
         both.runs.extend(&own.runs);
         both.marks.extend_from_slice(&own.marks);
         let expired = both.expired(now, retention);
-        let mut known: BTreeMap<(JobId, WallTime), Vec<&Mark>> = BTreeMap::new();
+        let mut known: BTreeMap<(JobId, WallTime), Vec<&Annotation>> = BTreeMap::new();
         for mark in &own.marks {
             known.entry((mark.job, mark.at)).or_default().push(mark);
         }

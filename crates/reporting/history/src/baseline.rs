@@ -2,7 +2,7 @@
 
 use hyperscale_model::{JobId, Verdict};
 use hyperscale_results::compare::{
-    Comparison, Flaw, MismatchKind, Side, Tolerance, accept, compare,
+    ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare,
 };
 use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
@@ -85,7 +85,7 @@ impl BaselineChain {
         let equal = self.sound.iter().filter(|(other, _)| *other == test);
         let equal: Vec<&Summary> = equal.map(|(_, summary)| summary).collect();
         let latest = &equal[equal.len().saturating_sub(EQUAL_MAX)..];
-        Ok(compare(Side::Result(before), Side::Result(after), tolerance, latest))
+        Ok(compare(ComparedRun::Result(before), ComparedRun::Result(after), tolerance, latest))
     }
 
     /// Makes `next` the baseline unless it may be worse: otherwise a regression would become the

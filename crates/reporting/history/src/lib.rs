@@ -21,7 +21,7 @@ use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
 use hyperscale_results::{
-    ClientVerdict, JobResult, Mark, Remark, RunOutcome, SeriesPoint, Summary,
+    Annotation, AnnotationContent, ClientVerdict, JobResult, RunOutcome, SeriesPoint, Summary,
 };
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
@@ -173,7 +173,7 @@ impl History {
     /// note and its run can arrive in any order.
     fn apply_noted_verdicts(&self, job: JobId) -> Result<()> {
         let notes = self.notes(job)?;
-        let is_verdict = |it: &Mark| matches!(&it.what, Remark::Note { text, .. } if ClientVerdict::of_note(text).is_some());
+        let is_verdict = |it: &Annotation| matches!(&it.what, AnnotationContent::Note { text, .. } if ClientVerdict::of_note(text).is_some());
         if !notes.iter().any(is_verdict) {
             return Ok(());
         }
@@ -242,15 +242,15 @@ impl History {
     /// # Errors
     ///
     /// If the disk is full or broken.
-    pub fn mark(&self, Mark { job, by, at, what }: &Mark) -> Result<()> {
+    pub fn mark(&self, Annotation { job, by, at, what }: &Annotation) -> Result<()> {
         let (id, job, written) = (*job, job.to_string(), as_int(at.as_millis()));
         match what {
-            Remark::Baseline { name } => self.db().execute(
+            AnnotationContent::Baseline { name } => self.db().execute(
                 "INSERT INTO baselines VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET job = excluded.job, \
                  client = excluded.client, written = excluded.written WHERE excluded.written >= written",
                 params![name, job, by.as_str(), written],
             )?,
-            Remark::Note { at_ms, text } => self.db().execute(
+            AnnotationContent::Note { at_ms, text } => self.db().execute(
                 "INSERT OR IGNORE INTO notes VALUES (?1, ?2, ?3, ?4, ?5)",
                 params![job, as_int(*at_ms), text, by.as_str(), written],
             )?,
@@ -273,7 +273,7 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be read.
-    pub fn notes(&self, job: JobId) -> Result<Vec<Mark>> {
+    pub fn notes(&self, job: JobId) -> Result<Vec<Annotation>> {
         let db = self.db();
         let mut query =
             db.prepare(&format!("{NOTES} WHERE job = ?1 ORDER BY at, written, text"))?;
@@ -420,7 +420,7 @@ fn insert(change: &Transaction<'_>, result: &JobResult, test: &str, json: &str) 
 /// All steps of a point together: requests, failed ones, and latencies.
 fn merged(point: &SeriesPoint) -> (u64, u64, Histogram) {
     let mut all = (0, 0, Histogram::new());
-    for (_, step) in &point.figures.steps {
+    for (_, step) in &point.stats.steps {
         all.0 += step.outcomes.total();
         all.1 += step.outcomes.failed();
         all.2.merge(&step.latency);
@@ -428,10 +428,10 @@ fn merged(point: &SeriesPoint) -> (u64, u64, Histogram) {
     all
 }
 
-fn note_of(row: &rusqlite::Row<'_>) -> rusqlite::Result<Mark> {
-    let what = Remark::Note { at_ms: as_count(row.get(0)?), text: row.get(1)? };
+fn note_of(row: &rusqlite::Row<'_>) -> rusqlite::Result<Annotation> {
+    let what = AnnotationContent::Note { at_ms: as_count(row.get(0)?), text: row.get(1)? };
     let by = row.get::<_, String>(2)?.as_str().into();
-    Ok(Mark { job: job_at(row, 4)?, by, at: WallTime(as_count(row.get(3)?)), what })
+    Ok(Annotation { job: job_at(row, 4)?, by, at: WallTime(as_count(row.get(3)?)), what })
 }
 
 fn job_at(row: &rusqlite::Row<'_>, column: usize) -> rusqlite::Result<JobId> {

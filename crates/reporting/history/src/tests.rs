@@ -1,8 +1,8 @@
 use hyperscale_api::{Page, Query};
-use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
+use hyperscale_metrics::{Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
 use hyperscale_results::compare::Comparison;
-use hyperscale_results::{Limited, SeriesPoint, SummaryInput};
+use hyperscale_results::{GeneratorSaturation, SeriesPoint, SummaryInput};
 use hyperscale_yaml::{CompileOptions, compile};
 
 use super::*;
@@ -15,8 +15,8 @@ fn run(name: &str, minutes: u64, verdict: Verdict) -> JobResult {
 }
 
 fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>) -> JobResult {
-    let mut figures = Figures::default();
-    series.iter().for_each(|point| Figures::<Histogram>::merge(&mut figures, &point.figures));
+    let mut figures = Stats::default();
+    series.iter().for_each(|point| Stats::<Histogram>::merge(&mut figures, &point.stats));
     let test = format!(
         "name: {name}\nlabels: {{ commit: 4be19c7 }}\nworkflows: {{ main: {{ load: once, steps: [ {{ get: http://h/ }} ] }} }}\n"
     );
@@ -45,10 +45,10 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         is_incomplete: false,
         duration: Duration::from_secs(5),
         running: &[],
-        figures: &figures,
+        stats: &figures,
         datacenters: &[],
         busiest_core: 0,
-        limited: Limited::default(),
+        limited: GeneratorSaturation::default(),
     });
     JobResult {
         format: 2,
@@ -101,7 +101,7 @@ fn timed_run(minutes: u64, latency: Duration, seconds: u64, verdict: Verdict) ->
             length_ms: 1_000,
             vus: 1,
             busiest_core: 0,
-            figures,
+            stats: figures,
             strain,
         });
     }
@@ -160,7 +160,7 @@ fn only_a_sound_run_replaces_the_implicit_baseline() {
     add(&history, &like(9, Verdict::Inconclusive));
     let good = like(8, Verdict::Passed);
     assert_eq!(add(&history, &good), None, "an inconclusive run is not even a stand-in");
-    for run in [like(7, Verdict::Inconclusive), like(6, Verdict::Broken), limited, few, scaled] {
+    for run in [like(7, Verdict::Inconclusive), like(6, Verdict::Failed), limited, few, scaled] {
         add(&history, &run);
     }
 
@@ -170,7 +170,7 @@ fn only_a_sound_run_replaces_the_implicit_baseline() {
 fn filled() -> History {
     let history = History::in_memory().unwrap();
     for minutes in 0..10 {
-        let verdict = if minutes % 5 == 3 { Verdict::Broken } else { Verdict::Passed };
+        let verdict = if minutes % 5 == 3 { Verdict::Failed } else { Verdict::Passed };
         history
             .put(&run(if minutes % 2 == 0 { "shop" } else { "Search" }, minutes, verdict))
             .unwrap();
@@ -231,8 +231,10 @@ fn old_and_large_runs_go_and_baselines_stay() {
     let history = filled();
     let all = || ages(&history.list(&Query::default()).unwrap());
     let oldest = history.list(&Query::default()).unwrap().runs.pop().unwrap();
-    let what = Remark::Baseline { name: "Search".to_owned() };
-    history.mark(&Mark { job: oldest.job, by: "ann".into(), at: WallTime(NOW), what }).unwrap();
+    let what = AnnotationContent::Baseline { name: "Search".to_owned() };
+    history
+        .mark(&Annotation { job: oldest.job, by: "ann".into(), at: WallTime(NOW), what })
+        .unwrap();
     let bytes: i64 =
         history.db().query_row("SELECT sum(bytes) / 10 FROM runs", [], |row| row.get(0)).unwrap();
 
@@ -252,14 +254,14 @@ fn notes_are_stored_once_and_the_latest_baseline_wins() {
     let history = filled();
     let [new, old] = [0, 4].map(|minutes| JobId::from_parts(NOW - minutes * 60_000, 0));
     let mark = |job, at, what| {
-        history.mark(&Mark { job, by: "ann".into(), at: WallTime(at), what }).unwrap()
+        history.mark(&Annotation { job, by: "ann".into(), at: WallTime(at), what }).unwrap()
     };
-    let baseline = || Remark::Baseline { name: "shop".to_owned() };
+    let baseline = || AnnotationContent::Baseline { name: "shop".to_owned() };
     mark(new, 2, baseline());
     // A lagging gate applies an earlier baseline later.
     mark(old, 1, baseline());
     for _ in 0..2 {
-        mark(old, 3, Remark::Note { at_ms: 700, text: "cache was cold".to_owned() });
+        mark(old, 3, AnnotationContent::Note { at_ms: 700, text: "cache was cold".to_owned() });
     }
 
     assert_eq!(history.baseline("shop").unwrap(), Some(new));
@@ -342,7 +344,7 @@ fn processes_that_share_a_history_wait_for_each_other() {
         }
     });
 
-    assert_eq!(all[0].1.list(&Query::default()).unwrap().counts.all(), 80);
+    assert_eq!(all[0].1.list(&Query::default()).unwrap().counts.total(), 80);
 }
 
 #[test]
@@ -365,9 +367,11 @@ fn a_run_that_was_removed_is_not_fetched_back_unless_it_is_a_baseline() {
         other.put(&run).unwrap();
         run.summary.job
     });
-    let note = Remark::Note { at_ms: 0, text: "cold".to_owned() };
-    for (job, what) in [(baseline, Remark::Baseline { name: "shop".to_owned() }), (old, note)] {
-        other.mark(&Mark { job, by: "ann".into(), at: WallTime(NOW), what }).unwrap();
+    let note = AnnotationContent::Note { at_ms: 0, text: "cold".to_owned() };
+    for (job, what) in
+        [(baseline, AnnotationContent::Baseline { name: "shop".to_owned() }), (old, note)]
+    {
+        other.mark(&Annotation { job, by: "ann".into(), at: WallTime(NOW), what }).unwrap();
     }
     let (now, hour) =
         (WallTime(NOW), Retention { age: Duration::from_secs(3_600), ..Retention::DEFAULT });
@@ -401,7 +405,12 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
     let job = run.summary.job;
     let note = |by: &str| {
         let text = ClientVerdict::worse("main.json", "it is slower").note();
-        Mark { job, by: by.into(), at: WallTime(NOW), what: Remark::Note { at_ms: 0, text } }
+        Annotation {
+            job,
+            by: by.into(),
+            at: WallTime(NOW),
+            what: AnnotationContent::Note { at_ms: 0, text },
+        }
     };
     for (by, is_first, outcome) in [
         ("ann", true, RunOutcome::Failed),

@@ -20,7 +20,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 pub use hyperscale_plan::redact_credentials;
-use hyperscale_results::{ChartPlan, ChartWindow, Summary, job_time, many};
+use hyperscale_results::{ChartPlan, ChartWindow, Summary, job_time, pluralize};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
@@ -261,7 +261,7 @@ impl Exporter {
             Some(format!(
                 "{name} may lack {} from {} to {}: the gate that was sending them was lost, and \
                  sending them again could count them twice",
-                many(*requests, "request"),
+                pluralize(*requests, "request"),
                 job_time(times.start),
                 job_time(times.end),
             ))

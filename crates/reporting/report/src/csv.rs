@@ -68,8 +68,8 @@ pub fn csv(result: &JobResult) -> String {
         let mut checks = checks_by_step(&result.plan, point);
         // The steps of a locustfile only hold the names that it gives its requests.
         let rows: Vec<_> = match result.plan.policies().names_requests_at_run_time {
-            true => point.figures.steps_and_parts().collect(),
-            false => point.figures.steps.iter().map(|(index, step)| (*index, None, step)).collect(),
+            true => point.stats.steps_and_parts().collect(),
+            false => point.stats.steps.iter().map(|(index, step)| (*index, None, step)).collect(),
         };
         for (index, part, step) in rows {
             let checks = checks.remove(&index).unwrap_or_default();
@@ -122,7 +122,7 @@ pub fn csv(result: &JobResult) -> String {
             ));
             text.push_str(&end());
         }
-        for (key, values) in &metrics_over_time(&result.plan, &point.figures) {
+        for (key, values) in &metrics_over_time(&result.plan, &point.stats) {
             let mut all = Values::<Histogram>::new(values.kind());
             all.merge(values);
             let tags = key.tags.iter().map(|(name, value)| format!("{name}={value}"));
@@ -193,7 +193,7 @@ fn checks_by_step(
     point: &SeriesPoint,
 ) -> BTreeMap<StepIndex, BTreeMap<String, CheckCounts>> {
     let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for (index, counts) in &point.figures.checks {
+    for (index, counts) in &point.stats.checks {
         if let Some(check) = plan.checks.get(index.get()) {
             all.entry(check.step).or_default().insert(check.name.clone(), *counts);
         }

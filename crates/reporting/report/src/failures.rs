@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use hyperscale_metrics::{Exchange, FlowMetric, Values};
 use hyperscale_model::Outcome;
 
-use hyperscale_results::{JobResult, count, many, plain, share, shortened};
+use hyperscale_results::{JobResult, count, plain, pluralize, share, shortened};
 
 /// Maximum number of lines about failures.
 const FAILURES_SHOWN: usize = 10;
@@ -49,7 +49,8 @@ pub(crate) fn write_failures(text: &mut Screen, result: &JobResult) -> std::fmt:
         writeln!(text, " ✗ {} other {kinds} of failure", failures.len() - FAILURES_SHOWN)?;
     }
     for step in result.summary.steps.iter().filter(|it| it.totals.unsent > 0).take(FAILURES_SHOWN) {
-        let (unsent, why) = (many(step.totals.unsent, "request"), example(step, Outcome::Connect));
+        let (unsent, why) =
+            (pluralize(step.totals.unsent, "request"), example(step, Outcome::Connect));
         let line = format!("{}: the generator could not send {unsent}{why}", plain(&step.name));
         text.warn(shortened(&line, 157))?;
     }
@@ -72,9 +73,12 @@ pub fn flow_lines(result: &JobResult) -> Vec<(char, String)> {
         for ((workflow, name), times) in counts.iter().take(FAILURES_SHOWN) {
             let line = match metric {
                 FlowMetric::LoopsAtMax => {
-                    format!("{workflow}: `{name}` stopped at its `max`, {}", many(*times, "time"))
+                    format!(
+                        "{workflow}: `{name}` stopped at its `max`, {}",
+                        pluralize(*times, "time")
+                    )
                 }
-                _ => format!("{workflow}: {} failed: {name}", many(*times, "iteration")),
+                _ => format!("{workflow}: {} failed: {name}", pluralize(*times, "iteration")),
             };
             lines.push((sign, plain(&line)));
         }
@@ -92,7 +96,7 @@ fn counts_of(result: &JobResult, metric: FlowMetric) -> Vec<((&str, &str), u64)>
         return Vec::new();
     }
     let mut counts = BTreeMap::new();
-    for (key, values) in result.series.iter().flat_map(|point| &point.figures.series) {
+    for (key, values) in result.series.iter().flat_map(|point| &point.stats.series) {
         if let (true, Values::Counter(sum)) = (key.metric == metric.name(), values) {
             let tag =
                 |name: Option<&str>| name.and_then(|name| key.tags.get(name)).unwrap_or("others");

@@ -79,7 +79,7 @@ impl Case {
             None if threshold.passed => ("skipped", "no data".to_owned()),
             // A search for capacity can succeed although its last trial failed.
             None => {
-                (if verdict == Verdict::Broken { "failure" } else { "skipped" }, failure(threshold))
+                (if verdict == Verdict::Failed { "failure" } else { "skipped" }, failure(threshold))
             }
         };
         Self { tag: Some(tag), message }
@@ -98,7 +98,7 @@ fn write_suite(suite: &mut TestSuite, result: &JobResult) -> std::fmt::Result {
     let summary = &result.summary;
     let seconds = summary.duration_ms as f64 / 1e3;
     let is_completed = summary.status == "completed";
-    let has_failed = summary.verdict == Verdict::Broken;
+    let has_failed = summary.verdict == Verdict::Failed;
     let cases: Vec<Case> =
         summary.thresholds.iter().map(|it| Case::of(it, summary.verdict)).collect();
     let number_of = |tag| cases.iter().filter(|case| case.tag == Some(tag)).count();

@@ -58,7 +58,7 @@ pub fn markdown(result: &JobResult) -> String {
 
 fn sign(summary: &Summary) -> &'static str {
     match (summary.status.as_str(), summary.verdict) {
-        ("completed", Verdict::Passed | Verdict::NotJudged) => "✅",
+        ("completed", Verdict::Passed | Verdict::NotEvaluated) => "✅",
         ("completed", Verdict::Inconclusive) => "⚠️",
         _ => "❌",
     }

@@ -10,7 +10,7 @@ use crate::terminal::{
     idle_text, metric_text, rows_text, step_texts, unfinished_texts, unjudged_text,
 };
 use hyperscale_results::account_sentences;
-use hyperscale_results::{ChartPlan, ChartWindow, JobResult, many};
+use hyperscale_results::{ChartPlan, ChartWindow, JobResult, pluralize};
 
 /// The messages that the page renders, in order, each with its name.
 pub fn messages(result: &JobResult) -> impl Iterator<Item = (&'static str, Value)> {
@@ -50,12 +50,12 @@ fn notes(result: &JobResult) -> Vec<String> {
     notes.extend(summary.script_warnings.iter().map(|warning| format!("{warning}.")));
     notes.extend(summary.apart.iter().map(|apart| format!("{apart}.")));
     if summary.late_requests > 0 {
-        let late = many(summary.late_requests, "request");
+        let late = pluralize(summary.late_requests, "request");
         notes.push(format!("Reported too late to be counted: {late}."));
     }
     // Results before 0.2.0 have no account.
     if summary.account.is_empty() && summary.totals.dropped > 0 {
-        notes.push(format!("Dropped {}.", many(summary.totals.dropped, "planned iteration")));
+        notes.push(format!("Dropped {}.", pluralize(summary.totals.dropped, "planned iteration")));
     }
     let remarks = unfinished_texts(result).into_iter().chain(step_texts(summary));
     notes.extend(remarks.chain(unjudged_text(summary)).map(|text| text + "."));

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_plan::{
-    CORE_RATE, CORE_VUS, Datacenters, Load, OnEnd, Pass, Pick, Plan, Split, Workflow,
+    CORE_RATE, CORE_VUS, Datacenters, IterationEstimate, Load, OnEnd, Pick, Plan, Split, Workflow,
 };
 use serde::Serialize;
 
@@ -224,7 +224,7 @@ fn of_workflow(
     notes: &mut Vec<String>,
 ) -> WorkflowOutline {
     let load = &workflow.load;
-    let pass = Pass::of(&workflow.steps);
+    let pass = IterationEstimate::of(&workflow.steps);
     let seconds = pass.pause_s + pass.requests() * latency.as_secs_f64();
     let fixed = load.arrivals().map(|arrivals| arrivals.total()).or(load.iterations());
     let iterations = match fixed {
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn a_workflow_whose_conditions_skip_every_request_is_found() {
-        use hyperscale_metrics::{Figures, StepIndex};
+        use hyperscale_metrics::{Stats, StepIndex};
         use hyperscale_results::workflows_without_requests;
         let plan = plan_of(
             "target: http://a\nworkflows:\n  \
@@ -397,7 +397,7 @@ mod tests {
         );
         let found = |iterations_idle, sent: &[u16]| {
             let steps = sent.iter().map(|&step| (StepIndex(step), Default::default())).collect();
-            let figures = Figures::<()> { steps, iterations_idle, ..Figures::default() };
+            let figures = Stats::<()> { steps, iterations_idle, ..Stats::default() };
             workflows_without_requests(&plan, &figures).map(|index| index.0).collect::<Vec<_>>()
         };
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterMetrics, Filter, MetricKind, TargetMetrics, Unit, read,
+    Aggregate, DatacenterMetrics, Filter, MetricKind, TargetMetrics, Unit, read_metric,
 };
 
-use hyperscale_results::Stretch;
+use hyperscale_results::PeriodStats;
 use hyperscale_results::nine_digits;
 use hyperscale_results::{JobResult, MetricSummary};
 
@@ -52,11 +52,11 @@ pub(crate) fn own_charts(result: &JobResult) -> Option<TargetMetrics> {
     let longest = points.iter().map(|point| point.length_ms).max()?.max(1_000);
     let step_ms = end.div_ceil(POINTS_MAX).next_multiple_of(longest).max(longest);
     for from in (0..end.div_ceil(step_ms)).map(|step| step * step_ms) {
-        let stretch = Stretch::of(Stretch::between(points, from, from + step_ms));
-        let scopes = [DatacenterMetrics { datacenter: "", figures: &stretch.figures, vus: 0 }];
+        let stretch = PeriodStats::of(PeriodStats::between(points, from, from + step_ms));
+        let scopes = [DatacenterMetrics { datacenter: "", stats: &stretch.stats, vus: 0 }];
         let length = stretch.length().max(Duration::from_millis(1));
         for (name, (aggregate, factor, _), values) in &mut charts {
-            let value = read(name, &Filter::default(), plan.names(), &scopes)
+            let value = read_metric(name, &Filter::default(), plan.names(), &scopes)
                 .and_then(|it| it.aggregate(*aggregate, length));
             values.push(
                 value

@@ -1,6 +1,6 @@
 //! The results of several tests that ran as one suite.
 
-use hyperscale_results::{JobResult, many, plain};
+use hyperscale_results::{JobResult, plain, pluralize};
 use serde_json::{Value, json};
 
 use crate::markdown::{FIGURES_HEAD, cell, figures, markdown};
@@ -69,7 +69,7 @@ impl Suite {
             _ => "FAILED",
         };
         let good = self.0.iter().filter(|test| test.exit_code == 0).count();
-        format!("SUITE {word}: {good} of {} succeeded", many(self.0.len() as u64, "test"))
+        format!("SUITE {word}: {good} of {} succeeded", pluralize(self.0.len() as u64, "test"))
     }
 
     /// The verdict, and a line for each test.

@@ -11,8 +11,8 @@ use hyperscale_results::{StepSummary, Totals, millis, nine_digits};
 
 use crate::failures::write_failures;
 use hyperscale_results::{
-    AccountRemark, aligned_duration, amount, bytes, count, duration, job_time, length, many, plain,
-    rate, share, shortened, us,
+    AccountRemark, aligned_duration, amount, bytes, count, duration, job_time, length, plain,
+    pluralize, rate, share, shortened, us,
 };
 use hyperscale_results::{
     Capacity, DatacenterFigures, GapView, JobResult, Latency, MetricSummary, RowsView, Summary,
@@ -68,7 +68,7 @@ pub fn headline(summary: &Summary) -> String {
     let not_compared =
         summary.not_compared.as_ref().filter(|it| summary.inconclusive.as_ref() != Some(it));
     let is_success = summary.status == "completed"
-        && matches!(summary.verdict, Verdict::Passed | Verdict::NotJudged)
+        && matches!(summary.verdict, Verdict::Passed | Verdict::NotEvaluated)
         && summary.capacity.is_none();
     let unjudged = unjudged_text(summary).filter(|_| is_success);
     let Totals { unanswered, requests, .. } = summary.totals;
@@ -96,24 +96,24 @@ fn verdict_text(summary: &Summary) -> String {
     let answer = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
     match (summary.status.as_str(), summary.verdict) {
         ("completed", Verdict::Passed) if let Some(answer) = answer => plain(&answer.text),
-        ("completed", Verdict::Broken)
+        ("completed", Verdict::Failed)
             if let Some(answer) = answer.filter(|it| it.holds.is_none()) =>
         {
             format!("FAILED: {}", plain(&answer.text))
         }
         ("completed", Verdict::Passed) if all == 1 => "PASSED: the threshold passed".to_owned(),
         ("completed", Verdict::Passed) => format!("PASSED: all {all} thresholds passed"),
-        ("completed", Verdict::NotJudged) => "DONE: the test has no thresholds".to_owned(),
+        ("completed", Verdict::NotEvaluated) => "DONE: the test has no thresholds".to_owned(),
         ("completed", Verdict::Inconclusive) => {
             format!("INCONCLUSIVE: {}", plain(summary.inconclusive.as_deref().unwrap_or_default()))
         }
-        ("completed", Verdict::Broken) if summary.totals.has_only_failures() => {
+        ("completed", Verdict::Failed) if summary.totals.has_only_failures() => {
             match summary.totals.failed {
                 1 => "FAILED: the only request failed".to_owned(),
                 requests => format!("FAILED: all {} requests failed", count(requests)),
             }
         }
-        ("completed", Verdict::Broken) => match of_load {
+        ("completed", Verdict::Failed) => match of_load {
             Some(failure) => format!("FAILED: {}", plain(&failure.expression)),
             None => format!("FAILED: {broken} of {all} {thresholds} failed"),
         },
@@ -132,10 +132,10 @@ fn gap_text(gap: &GapView) -> String {
     let amount = match (gap.starts, gap.vu_seconds) {
         (0, 0.0) => "stood still".to_owned(),
         (0, seconds) => format!("{seconds:.1} VU-seconds missing"),
-        (starts, _) => format!("{} missing", many(starts, "iteration")),
+        (starts, _) => format!("{} missing", pluralize(starts, "iteration")),
     };
     let worker = if gap.worker.is_empty() { String::new() } else { format!(" ({})", gap.worker) };
-    let why = gap.cause.words().sentence;
+    let why = gap.cause.description().sentence;
     plain(&format!("{} shard {}, {amount}:", gap.workflow, gap.shard))
         + "\n   "
         + why
@@ -174,7 +174,7 @@ pub(crate) fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> V
     let never_ended = (totals.iterations == 0 && totals.iterations_cut > 0)
         .then(|| "no iteration ran to its end: all were cut when the load ended".to_owned());
     let cut = summary.steps.iter().filter_map(|StepSummary { name, totals, .. }| {
-        let (name, unanswered) = (plain(name), many(totals.unanswered, "request"));
+        let (name, unanswered) = (plain(name), pluralize(totals.unanswered, "request"));
         let part = share(totals.unanswered, totals.requests);
         match totals.unanswered {
             0 if totals.requests == 0 || totals.ended() > 0 => None,
@@ -206,7 +206,7 @@ pub(crate) fn step_texts(summary: &Summary) -> Vec<String> {
     redirected.sort_by_key(|step| std::cmp::Reverse(step.totals.redirected));
     let redirected =
         redirected.into_iter().take(STEPS_NAMED).map(|StepSummary { name, totals, .. }| {
-            let (part, all) = (count(totals.redirected), many(totals.requests, "request"));
+            let (part, all) = (count(totals.redirected), pluralize(totals.requests, "request"));
             format!("{}: {part} of {all} redirected", plain(name))
         });
     never.into_iter().chain(redirected).collect()
@@ -364,7 +364,7 @@ fn write_summary(text: &mut Screen, result: &JobResult) -> std::fmt::Result {
         writeln!(text, " {}", rows_text(rows))?;
     }
     if summary.late_requests > 0 {
-        let late = many(summary.late_requests, "request");
+        let late = pluralize(summary.late_requests, "request");
         text.warn(format!("reported too late to be counted: {late}"))?;
     }
     for problem in summary.scrape_problems.iter().chain(&summary.script_warnings) {
@@ -396,7 +396,7 @@ fn write_capacity(text: &mut Screen, result: &JobResult, capacity: &Capacity) ->
         let time = Duration::try_from_secs_f64(capacity.trials.iter().map(|it| it.took_s).sum());
         let time =
             time.ok().filter(|it| !it.is_zero()).map(|it| format!(" in {}", length(millis(it))));
-        writeln!(text, " {}{}", many(number as u64, "trial"), time.unwrap_or_default())?;
+        writeln!(text, " {}{}", pluralize(number as u64, "trial"), time.unwrap_or_default())?;
     }
     write_wrapped(
         text,

@@ -9,7 +9,7 @@ use hyperscale_model::JobState;
 use hyperscale_report::{metric_text, threshold_value};
 use hyperscale_results::{
     DatacenterFigures, Latency, LiveStep, LiveView, ThresholdView, aligned_duration, count,
-    duration, in_flight, job_time, live_rate, many, plain, rate, share, shortened,
+    duration, in_flight, job_time, live_rate, plain, pluralize, rate, share, shortened,
 };
 use ratatui_core::style::{Color, Modifier, Style};
 use ratatui_core::terminal::Frame;
@@ -436,7 +436,7 @@ fn hidden(number: usize, what: &str) -> Line<'static> {
 
 /// `1 more step`, `3 more steps`.
 fn more(number: usize, what: &str) -> String {
-    many(number as u64, &format!("more {what}"))
+    pluralize(number as u64, &format!("more {what}"))
 }
 
 fn causes_of(step: &LiveStep) -> String {
@@ -466,7 +466,7 @@ fn bottom(view: &LiveView, state: &State, width: usize) -> Vec<Line<'static>> {
     let datacenters: Vec<String> = (view.datacenters.iter())
         .map(|datacenter| {
             let DatacenterFigures { name, workers, cores, silent_for_ms, .. } = datacenter;
-            let workers = many(u64::from(*workers), "worker");
+            let workers = pluralize(u64::from(*workers), "worker");
             let cores = if width < WIDE { String::new() } else { format!(", {cores} cores") };
             let silent = silence(*silent_for_ms);
             format!("{} {workers}{cores}{silent}", plain(name))
@@ -475,7 +475,7 @@ fn bottom(view: &LiveView, state: &State, width: usize) -> Vec<Line<'static>> {
     let mut spans = vec![Span::raw(format!(" {}", datacenters.join("   ")))];
     if let Some(gap) = view.gaps.last() {
         let length = Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms));
-        let (gaps, at) = (many(view.gaps.len() as u64, "gap"), job_time(gap.from_ms));
+        let (gaps, at) = (pluralize(view.gaps.len() as u64, "gap"), job_time(gap.from_ms));
         let last = format!("   ! {gaps}, last at {at} for {}", duration(length));
         spans.push(Span::styled(last, WARN));
     }
@@ -580,12 +580,13 @@ fn details(view: &LiveView, room: usize) -> Vec<Line<'static>> {
     }
     for gap in &view.gaps {
         let amount = if gap.starts > 0 {
-            many(gap.starts, "iteration")
+            pluralize(gap.starts, "iteration")
         } else {
             format!("{:.1} VU-seconds", gap.vu_seconds)
         };
         let (from, to) = (job_time(gap.from_ms), job_time(gap.to_ms));
-        let (workflow, shard, why) = (plain(&gap.workflow), gap.shard, gap.cause.words().sentence);
+        let (workflow, shard, why) =
+            (plain(&gap.workflow), gap.shard, gap.cause.description().sentence);
         let worker = if gap.worker.is_empty() {
             String::new()
         } else {

@@ -30,6 +30,6 @@ fn the_pages_know_the_buckets_that_gates_send() {
     let known: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let lowest = known["lowest"].as_f64().unwrap() * 1e6;
     assert!((lowest - CoarseHistogram::LOWEST.as_nanos() as f64).abs() < 1e-6, "{lowest} ns");
-    assert_eq!(known["parts"], CoarseHistogram::PARTS);
+    assert_eq!(known["parts"], CoarseHistogram::BUCKETS_PER_OCTAVE);
     assert_eq!(known["count"], CoarseHistogram::COUNT);
 }

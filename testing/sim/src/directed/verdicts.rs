@@ -50,7 +50,7 @@ fn a_threshold_on_a_spike_that_lacked_a_worker_is_not_judged() {
     let during = Some((seconds(60), seconds(66)));
     let mut case = case(1, 2, load, Threshold { during, ..latency_below_limit(95.0) });
     case.weakness = Weakness::Above(55.0);
-    let CaseRun { result, log, .. } = run(&case, Verdict::Broken, kill_a_worker(59));
+    let CaseRun { result, log, .. } = run(&case, Verdict::Failed, kill_a_worker(59));
     assert!(log.iter().all(|request| request.load < 55));
     let why = not_judged_reason(&result.summary);
     let (share, rest) = why.split_once(" % ").unwrap();
@@ -65,7 +65,7 @@ fn a_threshold_is_not_judged_if_the_peak_was_never_sent() {
     let load = ramp(50.0, &[(50.0, 55), (100.0, 5)]);
     let mut case = case(1, 2, load, latency_below_limit(95.0));
     case.weakness = Weakness::Above(66.0);
-    let CaseRun { result, .. } = run(&case, Verdict::Broken, kill_a_worker(55));
+    let CaseRun { result, .. } = run(&case, Verdict::Failed, kill_a_worker(55));
     let why = not_judged_reason(&result.summary);
     assert!(why.contains("of its peak load is missing"), "{why}");
 }
@@ -79,7 +79,7 @@ fn a_threshold_on_one_datacenter_needs_the_peak_of_the_other() {
     case.weakness = Weakness::Above(52.0);
     let (victim, harm) = (Victim::Worker(1, 0), Harm::Freeze(seconds(7)));
     let CaseRun { result, .. } =
-        run(&case, Verdict::Broken, Fault { at: Some(seconds(59)), victim, harm });
+        run(&case, Verdict::Failed, Fault { at: Some(seconds(59)), victim, harm });
     let why = not_judged_reason(&result.summary);
     assert!(why.contains("of its peak load is missing"), "{why}");
 }
@@ -129,7 +129,7 @@ fn vus_with_fixed_iterations_are_missing_while_they_are_stalled() {
         // More than the share of lost iterations, so that only the idle VUs can be the reason.
         case.plan.run.max_missing = Some(0.2);
         let CaseRun { result, .. } =
-            run(&case, Verdict::Broken, Fault { harm, ..kill_a_worker(19) });
+            run(&case, Verdict::Failed, Fault { harm, ..kill_a_worker(19) });
         let why = not_judged_reason(&result.summary);
         assert!(why.contains("of its peak load is missing"), "{why}");
     }
@@ -148,7 +148,7 @@ fn requests_that_are_lost_with_a_worker_could_break_a_threshold() {
         case.symptom = symptom;
         case.plan.workflows[0].graceful_stop = seconds(5);
         let fault = Fault { at: Some(killed), ..kill_a_worker(0) };
-        let CaseRun { result, log, .. } = run(&case, Verdict::Broken, fault);
+        let CaseRun { result, log, .. } = run(&case, Verdict::Failed, fault);
         let failed = log.iter().filter(|it| it.outcome != hyperscale_model::Outcome::Ok).count();
         assert!(failed * 100 > log.len(), "{failed} of {}", log.len());
         assert_eq!(result.summary.thresholds[0].value, Some(0.0));
@@ -165,10 +165,10 @@ fn best_effort_does_without_a_datacenter_unless_a_threshold_names_it() {
     case.symptom = Symptom::Error;
     let (victim, harm) = (Victim::Datacenter(1), Harm::CutOff(seconds(600)));
     let fault = Fault { at: Some(seconds(6)), victim, harm };
-    assert_eq!(run(&case, Verdict::Broken, fault).result.summary.verdict, Verdict::Passed);
+    assert_eq!(run(&case, Verdict::Failed, fault).result.summary.verdict, Verdict::Passed);
 
     case.plan.thresholds[0].filter.datacenter = DatacenterFilter::Named(vec!["dc1".to_owned()]);
-    let CaseRun { result, .. } = run(&case, Verdict::Broken, fault);
+    let CaseRun { result, .. } = run(&case, Verdict::Failed, fault);
     let why = not_judged_reason(&result.summary);
     assert!(why.contains("of its load is missing"), "{why}");
 }

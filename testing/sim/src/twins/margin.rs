@@ -78,7 +78,7 @@ fn bad_share(
     let share = |is_there: &dyn Fn(usize) -> bool| {
         let (mut bad, mut all) = (0, 0);
         for it in log.iter().filter(|it| is_there(it.dc_index) && outer.contains(&it.at)) {
-            if threshold.filter.chooses(&case.plan.steps[it.step.get()]) {
+            if threshold.filter.matches_step(&case.plan.steps[it.step.get()]) {
                 all += 1;
                 bad += u32::from(inner.contains(&it.at) && is_bad(it) && counts(it));
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::Method;
 use hyperscale_api::DatacenterView;
 use hyperscale_client::Api;
-use hyperscale_results::many;
+use hyperscale_results::pluralize;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -127,7 +127,7 @@ impl Scaler {
         if replicas != spec.replicas {
             let body = json!({"spec": {"replicas": replicas}}).to_string();
             self.server.call::<IgnoredAny>(call(Method::PATCH, &body)).await?;
-            let wanted = many(view.demand.cores_wanted.into(), "core");
+            let wanted = pluralize(view.demand.cores_wanted.into(), "core");
             announce(&format!(
                 "scaled {deployment} from {} to {replicas}; jobs want {wanted}",
                 spec.replicas

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT};
 use hyperscale_model::RELEASE;
-use hyperscale_results::many;
+use hyperscale_results::pluralize;
 use serde::{Deserialize, Serialize};
 
 use crate::console::print::print;
@@ -57,7 +57,7 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
     let (temporary, _flushed) = temporary.into_parts();
     temporary.as_file().sync_all().map_err(unwritable)?;
     temporary.persist(&file).map_err(|failed| unwritable(failed.error))?;
-    print(&format!("wrote {} to {}", many(runs, "run"), file.display()))?;
+    print(&format!("wrote {} to {}", pluralize(runs, "run"), file.display()))?;
     if damaged.is_empty() {
         return Ok(Exit::Passed);
     }

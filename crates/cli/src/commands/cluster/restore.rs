@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT, Merged};
-use hyperscale_results::many;
+use hyperscale_results::pluralize;
 
 use super::backup::Header;
 use crate::console::print::{print, say};
@@ -47,11 +47,15 @@ pub(super) async fn restore(RestoreArgs { file, gate }: RestoreArgs) -> Result<E
             expired: all.expired + expired,
         };
     }
-    print(&format!("restored {}; the cluster had {} already", many(all.added, "run"), all.known))?;
+    print(&format!(
+        "restored {}; the cluster had {} already",
+        pluralize(all.added, "run"),
+        all.known
+    ))?;
     if all.expired > 0 {
         say(&format!(
             "warning: left out {} beyond the gate's --history or --history-mib",
-            many(all.expired, "run")
+            pluralize(all.expired, "run")
         ));
     }
     Ok(Exit::Passed)

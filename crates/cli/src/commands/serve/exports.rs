@@ -7,7 +7,7 @@ use hyperscale_gate::{ChartCursor, Export, Reply, Request};
 use hyperscale_model::{ClientId, Fence, JobId};
 use hyperscale_node::GateHandle;
 use hyperscale_outputs::{Exporter, Output};
-use hyperscale_results::Remark;
+use hyperscale_results::AnnotationContent;
 
 /// Maximum time to flush the outputs at the end of a test.
 const FINISH_MAX: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ async fn export(gate: GateHandle, (job, fence): (JobId, Fence), outputs: Vec<Out
     // Output problems become notes on the run, where users see them.
     let note = async |at_ms, text: String| {
         tracing::warn!(%job, text, "news of an output");
-        let what = Remark::Note { at_ms, text };
+        let what = AnnotationContent::Note { at_ms, text };
         if let Err(error) = gate.ask(ClientId::from("outputs"), Request::Mark { job, what }).await {
             tracing::warn!(%job, %error, "cannot note it");
         }
@@ -80,7 +80,10 @@ async fn export(gate: GateHandle, (job, fence): (JobId, Fence), outputs: Vec<Out
         if update.is_none() {
             // The gate responds with its next update, and at once when the job ends.
             let next = Request::Watch { job, after: u64::MAX, charts: None };
-            if !matches!(gate.ask(ClientId::from("outputs"), next).await, Ok(Reply::News { .. })) {
+            if !matches!(
+                gate.ask(ClientId::from("outputs"), next).await,
+                Ok(Reply::JobUpdate { .. })
+            ) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }

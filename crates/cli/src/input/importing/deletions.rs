@@ -129,8 +129,8 @@ impl HttpStep<'_> {
 
     fn is_member_of_new_object(&self, capture: &Capture) -> bool {
         // An ID that is a default, or is left from an earlier step, belongs to another object.
-        let has_fallback =
-            capture.default.as_ref().is_some_and(|value| *value != Value::Null) || capture.keeps;
+        let has_fallback = capture.default.as_ref().is_some_and(|value| *value != Value::Null)
+            || capture.keeps_previous;
         let (CaptureFrom::Json(json_path), false) = (&capture.from, has_fallback) else {
             return false;
         };
@@ -183,7 +183,7 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
                 from: CaptureFrom::Status,
                 default,
                 index: Default::default(),
-                keeps: false,
+                keeps_previous: false,
             });
         }
 

@@ -214,7 +214,7 @@ fn percentiles_of_format_1_survive_the_new_buckets() {
 
     let JobResult { summary, series, .. } = hyperscale_migrate::result_from_json(&json).unwrap();
 
-    let steps = series.iter().flat_map(|point| &point.figures.steps);
+    let steps = series.iter().flat_map(|point| &point.stats.steps);
     let mut latencies = steps.map(|(_, step)| step.latency.clone());
     let mut all = latencies.next().unwrap();
     latencies.for_each(|latency| all.merge(&latency));

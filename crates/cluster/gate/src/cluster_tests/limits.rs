@@ -349,7 +349,7 @@ fn clk_01_job_time_follows_the_datacenter_despite_wall_clock_skew() {
         let id = cluster.ask(owner, Request::Watch { job, after: 0, charts: None });
         cluster.wait(1);
         let elapsed = match cluster.replies.get(&id) {
-            Some(Reply::News { view: Some(view), .. }) => view.elapsed_ms,
+            Some(Reply::JobUpdate { view: Some(view), .. }) => view.elapsed_ms,
             other => panic!("no view: {other:?}"),
         };
         assert!((5_000..=6_000).contains(&elapsed), "{elapsed} ms, {ahead} ms ahead");

@@ -47,7 +47,7 @@ fn the_time_that_one_datacenter_needs_for_its_setup_is_granted_to_the_other() {
         cluster.report(part(job, 1), 1, WorkflowState::Running);
         let mut slow = report(part(job, 0), 1, WorkflowState::Running);
         let by = Duration::from_secs(30);
-        slow.share.deadline_extensions =
+        slow.scheduling.deadline_extensions =
             vec![Extension { workflow: WorkflowIndex(0), work: SlowWork::Once, by }];
         cluster.manager_sends(EU, Message::ManagerToGate(ManagerToGate::PartReport(slow.into())));
         cluster.wait(1);

@@ -109,11 +109,11 @@ impl QueuedJob {
             shard: Default::default(),
         };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
-        let figures = WindowFigures {
-            figures: Figures { iterations: 3, ..Figures::default() },
-            ..WindowFigures::default()
+        let figures = WindowStats {
+            stats: Stats { iterations: 3, ..Stats::default() },
+            ..WindowStats::default()
         };
-        let delta = Delta { attempt, seq: DeltaSeq(1), window: 0, span: 1, figures };
+        let delta = Delta { attempt, seq: DeltaSeq(1), window: 0, span: 1, stats: figures };
         self.cluster.manager_sends(manager, Message::Delta(Box::new(delta)));
         let report = report(part, 2, WorkflowState::Ended(EndStatus::Completed));
         let (status, attempts) = (EndStatus::Completed, vec![(attempt, DeltaSeq(1))]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
 use hyperscale_model::{DatacenterHealth, DatacenterId, JobId, PartId, PartIndex, Role, Time};
-use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, Stock};
+use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, WorkPool};
 use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
@@ -90,7 +90,7 @@ impl Gate {
                 datacenter: chosen[index].clone(),
                 slice,
                 rows,
-                stocks: pool_shares.iter().map(|shares| shares[index].clone()).collect(),
+                work_pools: pool_shares.iter().map(|shares| shares[index].clone()).collect(),
                 continues: None,
             });
         }
@@ -99,8 +99,8 @@ impl Gate {
 
     /// The work pools of a job. There are none, and counted work has fixed shares, if some node
     /// does not support pools, or if a local run has no workflows that compete for the same work.
-    fn work_pools(&self, plan: &Plan, datacenters: &[&DatacenterId]) -> Vec<Stock> {
-        let pools = Stock::of(plan);
+    fn work_pools(&self, plan: &Plan, datacenters: &[&DatacenterId]) -> Vec<WorkPool> {
+        let pools = WorkPool::of(plan);
         let revisions = datacenters.iter().map(|name| self.datacenters.revision(name));
         let is_supported = revisions.fold(self.peers.revision(), Ord::min) >= Revision::RECOVERY;
         let is_contended = !self.config.is_local || pools.iter().any(|pool| pool.readers.len() > 1);
@@ -127,7 +127,7 @@ impl Gate {
             return None;
         }
 
-        let addition = hyperscale_migrate::addition_in(plan)?;
+        let addition = hyperscale_migrate::feature_added_in_0_2(plan)?;
         Some(format!(
             "datacenter `{datacenter}` cannot run the job: the test uses {addition}, which its \
              workers of release 0.1.0 do not know; upgrade them"
@@ -160,7 +160,7 @@ impl Gate {
         let failed = target.datacenter.clone();
         let fence = state.fence;
         // Fixed shares in one datacenter would overlap the work pools of another.
-        let is_shared = target.stocks.iter().any(|share| share.is_shared);
+        let is_shared = target.work_pools.iter().any(|share| share.is_shared);
         let needs = if is_shared { Revision::RECOVERY } else { Revision::default() };
 
         // The failure lowers the datacenter's rank for later jobs too.

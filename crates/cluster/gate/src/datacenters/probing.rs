@@ -138,7 +138,7 @@ impl Gate {
                 && self.datacenters.federation.may_evict(now, datacenter)
         });
         let lost = lost.map(|(datacenter, _)| datacenter.clone()).collect();
-        self.peers.set_reach(lost, self.datacenters.leaders_reached(now));
+        self.peers.set_reachability(lost, self.datacenters.leaders_reached(now));
 
         self.datacenters.adopt_detours(now, self.peers.reached_by());
         if !self.datacenters.detours.is_empty() {
@@ -177,8 +177,11 @@ impl Gate {
             let ProbeSeq(number) = self.datacenters.federation.probe(now, datacenter);
             let removed = self.removed_of(datacenter);
             // A gate that is still replaying its log may have an outdated number of voters.
-            let wanted =
-                if self.takes_part() { self.state.wanted(Some(datacenter)).cloned() } else { None };
+            let wanted = if self.has_session() {
+                self.state.wanted(Some(datacenter)).cloned()
+            } else {
+                None
+            };
             self.send(manager, GateToManager::Probe { number, removed, wanted, silent_leader });
         }
     }

@@ -9,12 +9,12 @@ mod shared_iterations;
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::{
-    Account, AttemptTotals, Evidence, Interruption, LoadCause, LoadMeasure, SeriesKey,
+    Account, AccountInputs, AttemptTotals, Interruption, LoadCause, LoadMeasure, SeriesKey,
 };
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
 use hyperscale_results::{AccountView, GapView, gap_view};
-use hyperscale_wire::{Gap, Inherited, WorkflowState};
+use hyperscale_wire::{Gap, InheritedProgress, WorkflowState};
 
 use crate::owner::OwnedJob;
 use crate::owner::shortage::Correction;
@@ -100,7 +100,7 @@ fn balance_replay(parts: &mut [LoadAccount], rows: u64) {
     for Estimate { amount, cause, part, gap } in estimates_by_size(parts) {
         let LoadAccount { account, gaps, .. } = &mut parts[part];
         let added = std::mem::take(&mut lacking);
-        let removed = account.unplan(cause, amount.min(excess));
+        let removed = account.remove_from_plan(cause, amount.min(excess));
         account.add(&Account::unsent(added, cause));
         excess -= removed;
 
@@ -150,7 +150,7 @@ impl OwnedJob {
             let by_part = ended.iter().map(|part| part.index).zip(&mut accounts);
             self.explain_shortage(job, index, by_part.collect());
 
-            let left_out_load = workflow.load.due_in_all(&Slice::whole()) * left_out_copies;
+            let left_out_load = workflow.load.total_due(&Slice::whole()) * left_out_copies;
             let mut total = Account::unsent(left_out_load, left_out_cause);
             for ((_, part_accounts), load) in parts.iter_mut().zip(accounts) {
                 total.add(&load.account);
@@ -174,7 +174,7 @@ impl OwnedJob {
             .iter()
             .map(|part| self.statistics.reported(part.index, index).collect())
             .collect();
-        let mut evidence: Vec<Evidence<'_>> = parts
+        let mut evidence: Vec<AccountInputs<'_>> = parts
             .iter()
             .zip(&reported)
             .map(|(part, attempts)| self.evidence(job, part, workflow, index, attempts))
@@ -191,7 +191,7 @@ impl OwnedJob {
             accounts.push(LoadAccount {
                 account,
                 gaps: gaps.collect(),
-                rest: evidence.rest,
+                rest: evidence.remainder_cause,
                 dropped,
                 correction: None,
             });
@@ -211,7 +211,7 @@ impl OwnedJob {
         workflow: &Workflow,
         index: WorkflowIndex,
         attempts: &'a [(AttemptId, AttemptTotals)],
-    ) -> Evidence<'a> {
+    ) -> AccountInputs<'a> {
         let load = &workflow.load;
         let slice = &part.target.slice;
         let inherited = part.target.continues.as_ref().map(|(_, workflows)| workflows.as_slice());
@@ -226,25 +226,25 @@ impl OwnedJob {
         // If the load moved between datacenters, each part only answers for the load that was due
         // between its own takeover and that of its successor.
         let due_before_takeover =
-            |workflows: &[Inherited]| match workflows.get(usize::from(index.0)) {
-                None | Some(Inherited::Waiting) => 0,
-                Some(Inherited::Running { at, .. }) => load.due_before(slice, *at),
-                Some(Inherited::Ended { .. }) => load.due_in_all(slice),
+            |workflows: &[InheritedProgress]| match workflows.get(usize::from(index.0)) {
+                None | Some(InheritedProgress::Waiting) => 0,
+                Some(InheritedProgress::Running { at, .. }) => load.due_before(slice, *at),
+                Some(InheritedProgress::Ended { .. }) => load.total_due(slice),
             };
         let until = job
             .successor(part.index)
-            .map_or(load.due_in_all(slice), |(_, workflows)| due_before_takeover(workflows));
+            .map_or(load.total_due(slice), |(_, workflows)| due_before_takeover(workflows));
 
         let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
-        Evidence {
-            counting: counting(workflow),
+        AccountInputs {
+            measure: counting(workflow),
             planned: until.saturating_sub(inherited.map_or(0, due_before_takeover)),
             attempts: attempts
                 .iter()
                 .map(|(id, totals)| (key(*id), totals))
                 .collect::<BTreeMap<_, _>>(),
             interruptions: part.gaps(index).map(interruption).collect(),
-            rest,
+            remainder_cause: rest,
         }
     }
 
@@ -285,7 +285,7 @@ impl OwnedJob {
         self.statistics.unfinished().any(|id| {
             gaps.iter().any(|gap| {
                 gap.shard == id.shard
-                    && gap.stretch.is_some_and(|stretch| stretch.attempt == id.number)
+                    && gap.range.is_some_and(|stretch| stretch.attempt == id.number)
             })
         })
     }
@@ -297,7 +297,7 @@ impl OwnedJob {
             let part = usize::from(id.shard.part.0);
             let closes = |gap: &Gap| {
                 gap.shard == id.shard
-                    && gap.stretch.is_none_or(|stretch| stretch.attempt == id.number)
+                    && gap.range.is_none_or(|stretch| stretch.attempt == id.number)
             };
             job.parts.get(part).is_some_and(|(_, end)| end.is_none())
                 && self.parts.get(part).is_some_and(|progress| progress.runs(id.shard.workflow))
@@ -359,10 +359,10 @@ const fn counting(workflow: &Workflow) -> LoadMeasure {
 fn interruption(gap: &Gap) -> Interruption {
     Interruption {
         cause: gap.cause,
-        stretch: gap.stretch.map(|stretch| {
+        range: gap.range.map(|stretch| {
             ((gap.shard.shard.0, stretch.attempt.0), stretch.begins_at, stretch.until)
         }),
         estimate: gap.starts + (gap.vu_seconds * 1e6).round() as u64,
-        scale: gap.stretch.map_or(1.0, |stretch| stretch.scale),
+        scale: gap.range.map_or(1.0, |stretch| stretch.scale),
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{SparseHistogram, TargetMetrics, Values};
 use hyperscale_model::{JobId, WorkflowIndex};
-use hyperscale_plan::{Amount, Load};
+use hyperscale_plan::{Load, ScaleLevel};
 use hyperscale_results::{ChartPlan, ChartWindow, Charts, Schedule, Share, metrics_over_time};
 
 use crate::chart_update::{ChartCursor, ChartUpdate};
@@ -47,7 +47,7 @@ impl OwnedJob {
     }
 
     /// The factor by which an amount scales a workflow. Unlike a rate, VUs only scale to integers.
-    fn scale_factor(&self, workflow: WorkflowIndex, amount: Amount) -> f64 {
+    fn scale_factor(&self, workflow: WorkflowIndex, amount: ScaleLevel) -> f64 {
         let load = self.plan.workflow(workflow).map(|workflow| &workflow.load);
         if load.is_some_and(|load| load.arrivals().is_some()) {
             return amount.share();
@@ -71,7 +71,7 @@ impl OwnedJob {
         let datacenters = Self::shares(state);
         let (windows, cursor) = self.new_windows(&self.schedule(state, &datacenters), seen);
 
-        let is_first = seen.is_nothing();
+        let is_first = seen.is_at_start();
         let plan = is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters));
 
         let carries_target = |window: &ChartWindow| {
@@ -112,7 +112,7 @@ impl OwnedJob {
 
             while series.next_if(|(start, ..)| *start < at).is_some() {}
             let same = series.next_if(|(start, ..)| *start == at);
-            let metrics = same.map(|(.., same)| metrics_over_time(&self.plan, &same.figures));
+            let metrics = same.map(|(.., same)| metrics_over_time(&self.plan, &same.stats));
             let metrics = metrics.unwrap_or_default();
 
             let checks = point.sources.iter().map(|source| source.checks.len()).sum::<usize>();

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::{Aggregate, Filter, Period, USERS_ENDED, of_series};
+use hyperscale_metrics::{Aggregate, Filter, Period, USERS_ENDED, series_values};
 use hyperscale_plan::{
     DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, TimeBase, WorkflowTimes,
 };
@@ -47,7 +47,7 @@ impl Clock {
 
     /// Converts a range of test time to metrics windows.
     pub(super) fn in_job(&self, (from, to): Span) -> Period {
-        [from, to].map(|time| self.test.in_job(time, self.window)).into()
+        [from, to].map(|time| self.test.job_time(time, self.window)).into()
     }
 
     /// The test time after the warm-up. Until that has begun, it lies in the far future.
@@ -103,7 +103,10 @@ impl OwnedJob {
         let running: Vec<Option<Span>> = times
             .iter()
             .map(|workflow| {
-                Some((test.at(workflow.started?), test.at(workflow.ended.unwrap_or(elapsed))))
+                Some((
+                    test.test_time(workflow.started?),
+                    test.test_time(workflow.ended.unwrap_or(elapsed)),
+                ))
             })
             .collect();
         let series = self.statistics.series();
@@ -112,7 +115,7 @@ impl OwnedJob {
                 || !series.newest().is_zero(),
             warmup: self.plan.warmup(|index| running.get(index)?.map(|(start, _)| start)),
             running,
-            now: test.at(elapsed),
+            now: test.test_time(elapsed),
             test,
             window: series.window(),
         }
@@ -128,7 +131,8 @@ impl OwnedJob {
             return;
         }
 
-        let ends = of_series(USERS_ENDED, &Filter::default(), [&self.statistics.merged().series]);
+        let ends =
+            series_values(USERS_ENDED, &Filter::default(), [&self.statistics.merged().series]);
         let last_vu_end = ends.and_then(|values| values.aggregate(Aggregate::Max, Duration::ZERO));
         let Some(Ok(last_vu_end)) = last_vu_end.map(Duration::try_from_secs_f64) else { return };
 
@@ -207,8 +211,8 @@ impl OwnedJob {
 pub(super) fn pauses(reports: &[&PartReport]) -> Pauses {
     // A datacenter that has ended or is lost has missed later load changes, so its report only
     // counts up to the time at which it was written.
-    let latest_version = reports.iter().map(|report| report.steered).max();
-    let is_up_to_date = |report: &PartReport| Some(report.steered) == latest_version;
+    let latest_version = reports.iter().map(|report| report.steering_version).max();
+    let is_up_to_date = |report: &PartReport| Some(report.steering_version) == latest_version;
 
     // A pause of the whole job can only begin or end at one of these times.
     let mut boundaries = BTreeSet::new();

@@ -148,7 +148,7 @@ impl Gate {
             >= Revision::RECOVERY;
         let shares = job.latest_parts().count();
         PartTerms {
-            stocks: target.stocks.clone(),
+            work_pools: target.work_pools.clone(),
             start_wait: if is_supported && shares > 1 {
                 self.config.start_wait
             } else {

@@ -100,7 +100,7 @@ impl Gate {
         // for another.
         let extended_by = owned.deadline() - owned.plan.run.deadline;
         let own_extension: Duration =
-            report.share.deadline_extensions.iter().map(|extension| extension.by).sum();
+            report.scheduling.deadline_extensions.iter().map(|extension| extension.by).sum();
         let lacks_extension = own_extension.max(report.extended_by) < extended_by
             && self.datacenters.revision(datacenter(index)) >= Revision::RECOVERY;
 

@@ -203,7 +203,7 @@ impl Gate {
         // Gates before 0.2.0 cannot read an inconclusive verdict, so a separate flag carries it.
         let verdict = result.summary.verdict;
         let is_inconclusive = verdict == Verdict::Inconclusive;
-        let verdict = if is_inconclusive { Verdict::NotJudged } else { verdict };
+        let verdict = if is_inconclusive { Verdict::NotEvaluated } else { verdict };
         let entry = Entry::JobEnded {
             job,
             fence: owned.fence,

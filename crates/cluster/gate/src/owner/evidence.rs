@@ -8,13 +8,13 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Account, Figures, MetricKind, Overdue, Recorder, SeriesKey, Shortfall, SparseHistogram,
+    Account, MetricKind, OverdueClassifier, Recorder, SeriesKey, Shortfall, SparseHistogram, Stats,
     vu_micros,
 };
 use hyperscale_model::{AttemptId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Slice};
 use hyperscale_results::{DatacenterLoad, SentLoad, VuStalls};
-use hyperscale_wire::{Gap, Inherited};
+use hyperscale_wire::{Gap, InheritedProgress};
 
 use crate::owner::OwnedJob;
 use crate::owner::account::{Accounts, LoadAccount, left_out};
@@ -24,23 +24,20 @@ use crate::state::Job;
 /// The metrics of a job whose parts have all ended.
 pub(super) struct FinalMetrics {
     /// Decides which interrupted requests were old enough for their ages to count as timings.
-    pub(super) overdue: Overdue,
+    pub(super) overdue: OverdueClassifier,
     /// Metrics of each part, including overdue requests.
-    pub(super) parts: Vec<Figures<SparseHistogram>>,
+    pub(super) parts: Vec<Stats<SparseHistogram>>,
     /// Their sum.
-    pub(super) totals: Figures<SparseHistogram>,
+    pub(super) totals: Stats<SparseHistogram>,
     pub(super) sent: Vec<DatacenterLoad>,
     /// The counters of shared iterations that were never drawn, which no window has.
-    pub(super) dropped: Figures<SparseHistogram>,
+    pub(super) dropped: Stats<SparseHistogram>,
 }
 
 impl FinalMetrics {
     /// Adds the ages of overdue requests to the timings in `stats`.
-    pub(super) fn with_overdue(
-        &self,
-        mut stats: Figures<SparseHistogram>,
-    ) -> Figures<SparseHistogram> {
-        self.overdue.settle(&mut stats);
+    pub(super) fn with_overdue(&self, mut stats: Stats<SparseHistogram>) -> Stats<SparseHistogram> {
+        self.overdue.classify(&mut stats);
         stats
     }
 }
@@ -55,7 +52,7 @@ struct WorkflowRun<'a> {
     /// Converts amounts of load to requests.
     requests_per_unit: f64,
     /// The progress at which another datacenter took over, if one did.
-    handed_over: Option<&'a Inherited>,
+    handed_over: Option<&'a InheritedProgress>,
 }
 
 impl OwnedJob {
@@ -67,17 +64,21 @@ impl OwnedJob {
     ) -> FinalMetrics {
         let merged = self.statistics.merged().to_sparse();
         let mut metrics = FinalMetrics {
-            overdue: Overdue::of(&merged, clock.now, &self.plan.thresholds, self.plan.names()),
+            overdue: OverdueClassifier::of(
+                &merged,
+                clock.now,
+                &self.plan.thresholds,
+                self.plan.names(),
+            ),
             parts: Vec::new(),
-            totals: Figures::default(),
+            totals: Stats::default(),
             sent: self.load_of_parts(job, accounts, &merged, clock),
-            dropped: Figures::default(),
+            dropped: Stats::default(),
         };
         metrics.sent.extend(self.load_of_left_out(job, clock));
 
         for part in (0..).map(PartIndex).take(job.parts.len()) {
-            let reported =
-                self.statistics.of_part(part).map(Figures::to_sparse).unwrap_or_default();
+            let reported = self.statistics.of_part(part).map(Stats::to_sparse).unwrap_or_default();
             let mut stats = metrics.with_overdue(reported);
 
             let loads = accounts
@@ -106,7 +107,7 @@ impl OwnedJob {
         &self,
         job: &Job,
         accounts: &Accounts,
-        totals: &Figures<SparseHistogram>,
+        totals: &Stats<SparseHistogram>,
         clock: &Clock,
     ) -> Vec<DatacenterLoad> {
         let mut datacenters = Vec::new();
@@ -149,7 +150,7 @@ impl OwnedJob {
             let mut workflows = Vec::new();
             for (workflow, running) in self.plan.workflows.iter().zip(&clock.running) {
                 let amount =
-                    if number < copies { workflow.load.due_in_all(&Slice::whole()) } else { 0 };
+                    if number < copies { workflow.load.total_due(&Slice::whole()) } else { 0 };
                 let (from, to) = running.unwrap_or_default();
                 workflows.push(SentLoad {
                     account: Account::unsent(amount, cause),
@@ -173,7 +174,7 @@ impl OwnedJob {
     fn requests_per_unit(
         &self,
         accounts: &Accounts,
-        totals: &Figures<SparseHistogram>,
+        totals: &Stats<SparseHistogram>,
         workflow: WorkflowIndex,
     ) -> f64 {
         let loads =
@@ -198,7 +199,7 @@ impl OwnedJob {
             behind: self.lag_behind(first_start, run, clock).unwrap_or_default(),
             shortfalls: self.timed_shortfalls(run, clock),
             unreported: self.unreported_in_gaps(run, clock),
-            standstills: self.vu_stalls(run, clock),
+            stalls: self.vu_stalls(run, clock),
         };
         self.add_untimed_shortfalls(&mut sent, run, clock);
         sent
@@ -237,7 +238,7 @@ impl OwnedJob {
         let mut unreported = Vec::new();
         for (gap, amount) in &run.load.gaps {
             // Attempt 0 stands for the time before a shard's first attempt.
-            let has_run = gap.stretch.is_none_or(|stretch| stretch.attempt.0 > 0);
+            let has_run = gap.range.is_none_or(|stretch| stretch.attempt.0 > 0);
             if gap.cause.hides_requests() && has_run {
                 let planned = requests(*amount, run.requests_per_unit);
                 unreported.extend(self.unreported(gap, planned, lease, is_timed));
@@ -252,7 +253,7 @@ impl OwnedJob {
         let (start, actual_end) = sent.running;
         let mut to =
             self.timed_load(run.workflow).map_or(actual_end, |load| start + load.duration());
-        if let Some(Inherited::Running { at, .. }) = run.handed_over {
+        if let Some(InheritedProgress::Running { at, .. }) = run.handed_over {
             to = to.min(start + *at);
         }
 
@@ -262,7 +263,8 @@ impl OwnedJob {
             .filter_map(|(attempt, _)| self.statistics.newest(attempt))
             .map(|(window, _)| window)
             .collect();
-        let reported_until = last_windows.iter().map(|window| clock.test.at(window.until)).max();
+        let reported_until =
+            last_windows.iter().map(|window| clock.test.test_time(window.until)).max();
         let from = reported_until.unwrap_or(start).min(to);
 
         for &(cause, total) in &run.load.account.missing {
@@ -299,7 +301,7 @@ impl OwnedJob {
     ) -> Option<Duration> {
         let report = self.report(usize::from(run.part.0))?;
         let started = report.workflows.get(usize::from(run.workflow.0))?.started?;
-        let lag = clock.test.at(started).saturating_sub(first_start);
+        let lag = clock.test.test_time(started).saturating_sub(first_start);
         (lag >= SKEW_MIN && self.plan.run.best_effort.is_none()).then_some(lag)
     }
 
@@ -309,7 +311,7 @@ impl OwnedJob {
             let (started, _) = clock.running.get(usize::from(index.0)).copied().flatten()?;
             Some(started.saturating_sub(clock.test.due(index)?)).filter(|by| *by >= SKEW_MIN)
         };
-        let inherited = self.plan.before(workflow).into_iter().filter_map(delay_of).max();
+        let inherited = self.plan.dependencies_of(workflow).into_iter().filter_map(delay_of).max();
         delay_of(workflow).unwrap_or_default() + inherited.unwrap_or_default()
     }
 
@@ -326,9 +328,9 @@ impl OwnedJob {
             .standstills(run.part, run.workflow)
             .map(|stall| in_test_time(stall, clock));
         let in_gaps = run.load.gaps.iter().filter_map(|(gap, _)| {
-            let from = clock.test.at(gap.from);
-            let to = clock.test.at(gap.to);
-            let amount = vu_micros(gap.stretch?.vus?, to.saturating_sub(from));
+            let from = clock.test.test_time(gap.from);
+            let to = clock.test.test_time(gap.to);
+            let amount = vu_micros(gap.range?.vus?, to.saturating_sub(from));
             Some(Shortfall { from, to, cause: gap.cause, amount })
         });
         Some(VuStalls { vus: load.cores_max(run.slice), times: reported.chain(in_gaps).collect() })
@@ -351,7 +353,7 @@ impl OwnedJob {
         is_timed: bool,
     ) -> Vec<Shortfall> {
         let attempt =
-            gap.stretch.map(|stretch| AttemptId { shard: gap.shard, number: stretch.attempt });
+            gap.range.map(|stretch| AttemptId { shard: gap.shard, number: stretch.attempt });
         let (newest, has_ended) =
             attempt.and_then(|id| self.statistics.newest(id)).unwrap_or_default();
         if has_ended {
@@ -378,7 +380,7 @@ impl OwnedJob {
 
 /// Metrics in which each of these counters has the value `count`.
 #[expect(clippy::cast_precision_loss, reason = "counts")]
-fn counter_stats(counters: &[SeriesKey], count: u64) -> Figures<SparseHistogram> {
+fn counter_stats(counters: &[SeriesKey], count: u64) -> Stats<SparseHistogram> {
     let mut recorder = Recorder::new(0, 0);
     for key in counters {
         let series = recorder.series(key.clone(), MetricKind::Counter);
@@ -400,5 +402,9 @@ fn requests(amount: u64, requests_per_unit: f64) -> u64 {
 
 /// Converts the period of a shortfall from job time to test time.
 fn in_test_time(shortfall: Shortfall, clock: &Clock) -> Shortfall {
-    Shortfall { from: clock.test.at(shortfall.from), to: clock.test.at(shortfall.to), ..shortfall }
+    Shortfall {
+        from: clock.test.test_time(shortfall.from),
+        to: clock.test.test_time(shortfall.to),
+        ..shortfall
+    }
 }

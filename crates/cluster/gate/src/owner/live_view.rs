@@ -6,7 +6,7 @@ use hyperscale_metrics::Histogram;
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_plan::Steering;
 use hyperscale_results::{
-    DatacenterFigures, IdleView, Latency, Limited, LiveView, MetricSummary, ScaleView,
+    DatacenterFigures, GeneratorSaturation, IdleView, Latency, LiveView, MetricSummary, ScaleView,
 };
 use hyperscale_wire::WorkflowState;
 
@@ -101,7 +101,7 @@ impl Gate {
             .map(|(_, point)| point.busiest_core)
             .max()
             .unwrap_or(0);
-        let limited = Limited::of(
+        let limited = GeneratorSaturation::of(
             last_windows(SATURATION_PERIOD).map(|(_, point)| (self.config.window, point)),
         );
 
@@ -180,10 +180,10 @@ impl OwnedJob {
         let from = newest.saturating_sub(window * u32::from(RECENT_WINDOWS));
         let windows = self.statistics.series().recent(from, newest).map(|(_, point)| {
             let mut latency = Histogram::new();
-            for (_, step) in &point.figures.steps {
+            for (_, step) in &point.stats.steps {
                 latency.merge(&step.latency);
             }
-            let outcomes = point.figures.outcomes();
+            let outcomes = point.stats.outcomes();
             (outcomes.total(), outcomes.failed(), Latency::of(&latency).p95)
         });
 
@@ -234,7 +234,7 @@ impl OwnedJob {
             let is_over = reports().all(|workflow| workflow.ended.is_some());
             let ended =
                 if is_over { reports().filter_map(|workflow| workflow.ended).max() } else { None };
-            (started.map(|at| clock.test.at(at)), ended.map(|at| clock.test.at(at)))
+            (started.map(|at| clock.test.test_time(at)), ended.map(|at| clock.test.test_time(at)))
         })?;
 
         let idle_time = elapsed.saturating_sub(clock.now);
@@ -244,7 +244,7 @@ impl OwnedJob {
     /// The job's deadline, plus the largest total extension that a datacenter has granted.
     pub(super) fn deadline(&self) -> Duration {
         let granted = self.reports().map(|report| {
-            report.share.deadline_extensions.iter().map(|extension| extension.by).sum()
+            report.scheduling.deadline_extensions.iter().map(|extension| extension.by).sum()
         });
         self.plan.run.deadline + granted.max().unwrap_or(Duration::ZERO)
     }

@@ -8,7 +8,7 @@ use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{
     Datacenters, Load, LoadKind, Pauses, Plan, TestClock, UniqueRows, Workflow, WorkflowTimes,
 };
-use hyperscale_wire::{Inherited, PartReport, Revision, WorkflowState};
+use hyperscale_wire::{InheritedProgress, PartReport, Revision, WorkflowState};
 
 use crate::io::Event;
 use crate::owner::WorkerWait;
@@ -37,21 +37,31 @@ pub(super) fn is_movable(plan: &Plan) -> bool {
 
 /// The progress of each workflow at the job time `now`, by a part's last report. `None` if nothing
 /// is left to run, or if a workflow may have started or published values since that report.
-fn inherited_progress(plan: &Plan, report: &PartReport, now: Duration) -> Option<Vec<Inherited>> {
+fn inherited_progress(
+    plan: &Plan,
+    report: &PartReport,
+    now: Duration,
+) -> Option<Vec<InheritedProgress>> {
     let mut inherited = Vec::new();
     let workflows = report.workflows.iter().zip(&plan.workflows);
     for ((reported, planned), index) in workflows.zip((0..).map(WorkflowIndex)) {
         inherited.push(match (&reported.state, reported.started) {
             (WorkflowState::Ended(status), started) => {
                 let published = report.published.layers.get(&index).cloned().unwrap_or_default();
-                Inherited::Ended { started, status: status.clone(), at: reported.ended?, published }
+                InheritedProgress::Ended {
+                    started,
+                    status: status.clone(),
+                    at: reported.ended?,
+                    published,
+                }
             }
-            (_, None) => Inherited::Waiting,
+            (_, None) => InheritedProgress::Waiting,
             (_, Some(started)) => extrapolate_progress(planned, started, now)?,
         });
     }
 
-    let is_over = inherited.iter().all(|workflow| matches!(workflow, Inherited::Ended { .. }));
+    let is_over =
+        inherited.iter().all(|workflow| matches!(workflow, InheritedProgress::Ended { .. }));
     if may_have_started(plan, &inherited, now) || is_over {
         return None;
     }
@@ -64,16 +74,16 @@ fn extrapolate_progress(
     workflow: &Workflow,
     started: Duration,
     now: Duration,
-) -> Option<Inherited> {
+) -> Option<InheritedProgress> {
     if workflow.load.kind() == LoadKind::Iterations {
         return None;
     }
 
     let end = started + workflow.load.duration();
     if now < end {
-        Some(Inherited::Running { started, at: now.saturating_sub(started) })
+        Some(InheritedProgress::Running { started, at: now.saturating_sub(started) })
     } else if workflow.publish.is_empty() {
-        Some(Inherited::Ended {
+        Some(InheritedProgress::Ended {
             started: Some(started),
             status: EndStatus::Completed,
             at: end,
@@ -85,20 +95,20 @@ fn extrapolate_progress(
 }
 
 /// Whether a workflow that was last reported as waiting has become due.
-fn may_have_started(plan: &Plan, workflows: &[Inherited], now: Duration) -> bool {
+fn may_have_started(plan: &Plan, workflows: &[InheritedProgress], now: Duration) -> bool {
     let times = workflows.iter().map(|workflow| match *workflow {
-        Inherited::Waiting => WorkflowTimes::default(),
-        Inherited::Running { started, .. } => {
+        InheritedProgress::Waiting => WorkflowTimes::default(),
+        InheritedProgress::Running { started, .. } => {
             WorkflowTimes { started: Some(started), ..WorkflowTimes::default() }
         }
-        Inherited::Ended { started, at, .. } => {
+        InheritedProgress::Ended { started, at, .. } => {
             WorkflowTimes { started, ended: Some(at), settled: Some(at) }
         }
     });
     let clock = TestClock::of(plan, &times.collect::<Vec<_>>(), &Pauses::default());
 
     workflows.iter().zip((0..).map(WorkflowIndex)).any(|(workflow, index)| {
-        *workflow == Inherited::Waiting && clock.due_in(index, now) == Some(Duration::ZERO)
+        *workflow == InheritedProgress::Waiting && clock.due_in(index, now) == Some(Duration::ZERO)
     })
 }
 
@@ -189,7 +199,7 @@ impl Gate {
         let reported = report.map(|report| report.rows.as_slice()).unwrap_or_default();
         let rows = if !state.is_starting {
             Vec::new() // No part has received a start command.
-        } else if target.stocks.is_empty() {
+        } else if target.work_pools.is_empty() {
             rows_of_missing(&owned.plan, &target.slice.within(&target.rows), reported)
         } else {
             owned.rows_of_lost(state, part.part)

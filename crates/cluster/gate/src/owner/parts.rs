@@ -225,7 +225,7 @@ pub(super) fn rows_of_missing(plan: &Plan, draws: &Slice, reported: &[RowsUsed])
     let mut owned: BTreeMap<DataIndex, u64> = BTreeMap::new();
     for index in 0..plan.workflows.len() {
         let index = WorkflowIndex(u16::try_from(index).unwrap_or(u16::MAX));
-        for (source, rows) in UniqueRows::of(plan, index).ending(draws) {
+        for (source, rows) in UniqueRows::of(plan, index).finite_sources(draws) {
             *owned.entry(source).or_default() += rows;
         }
     }

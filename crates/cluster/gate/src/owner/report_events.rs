@@ -4,7 +4,7 @@ use hyperscale_model::{EndStatus, NodeId, SlowWork};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan, Workflow};
 use hyperscale_wire::{
-    Extension, Gap, Lack, LoadCause, PartReport, PartShare, StopReason, WorkflowState,
+    Extension, Gap, Lack, LoadCause, PartReport, PartScheduling, StopReason, WorkflowState,
 };
 
 use super::WORKFLOW_ENDED;
@@ -25,8 +25,8 @@ pub(super) fn events_between(
 ) -> Vec<ReportEvent> {
     let mut events = Vec::new();
 
-    let has_new_wait_reason = report.share.lacks.is_some()
-        && before.is_some_and(|before| before.share.lacks != report.share.lacks);
+    let has_new_wait_reason = report.scheduling.lacks.is_some()
+        && before.is_some_and(|before| before.scheduling.lacks != report.scheduling.lacks);
     for (index, workflow) in report.workflows.iter().enumerate() {
         let previous = before.and_then(|before| before.workflows.get(index));
         let has_changed = previous.is_none_or(|previous| previous.state != workflow.state);
@@ -37,7 +37,7 @@ pub(super) fn events_between(
     }
 
     // Gaps are ordered by shard, not by time, so new ones can be anywhere.
-    let key = |gap: &Gap| (gap.shard, gap.worker, gap.stretch.map(|stretch| stretch.attempt));
+    let key = |gap: &Gap| (gap.shard, gap.worker, gap.range.map(|stretch| stretch.attempt));
     for gap in &report.gaps {
         let is_known =
             before.is_some_and(|before| before.gaps.iter().any(|old| key(old) == key(gap)));
@@ -46,9 +46,9 @@ pub(super) fn events_between(
         }
     }
 
-    let initial_share = PartShare::default();
-    let previous_share = before.map_or(&initial_share, |before| &before.share);
-    events.extend(share_events(plan, previous_share, &report.share));
+    let initial_share = PartScheduling::default();
+    let previous_share = before.map_or(&initial_share, |before| &before.scheduling);
+    events.extend(share_events(plan, previous_share, &report.scheduling));
     events
 }
 
@@ -84,7 +84,7 @@ fn workflow_event(
 
 /// Says what a workflow that is ready to start is waiting for.
 fn describe_wait(plan: &Plan, report: &PartReport, name: &str) -> String {
-    if report.share.lacks_release {
+    if report.scheduling.lacks_release {
         return format!(
             "{name} is waiting for cores: the free ones are on workers of an earlier release, \
              which cannot run it"
@@ -93,7 +93,7 @@ fn describe_wait(plan: &Plan, report: &PartReport, name: &str) -> String {
 
     let seconds = report.wait.map_or(0, |wait| wait.as_secs());
     let workers = plan.run.workers.unwrap_or(1);
-    match (report.share.lacks, seconds) {
+    match (report.scheduling.lacks, seconds) {
         (Some(Lack::Workers), _) => {
             format!("{name} is waiting for {workers} workers with a free core")
         }
@@ -111,11 +111,11 @@ fn describe_wait(plan: &Plan, report: &PartReport, name: &str) -> String {
 fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Option<ReportEvent> {
     let Workflow { name, load, .. } = plan.workflow(gap.shard.workflow)?;
     // Shards that result from a split have a gap before their first attempt.
-    if gap.stretch.is_some_and(|stretch| stretch.attempt.0 == 0) {
+    if gap.range.is_some_and(|stretch| stretch.attempt.0 == 0) {
         return None;
     }
 
-    let why = format!("{} ({worker})", gap.cause.words().sentence);
+    let why = format!("{} ({worker})", gap.cause.description().sentence);
     let from = gap.from.as_secs_f64();
 
     let (kind, text) = match (load, gap.cause) {
@@ -145,7 +145,7 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
 }
 
 /// Events for new extensions, and for a part that starts waiting to resume.
-fn share_events(plan: &Plan, before: &PartShare, share: &PartShare) -> Vec<ReportEvent> {
+fn share_events(plan: &Plan, before: &PartScheduling, share: &PartScheduling) -> Vec<ReportEvent> {
     let mut events = Vec::new();
     for extension in share.deadline_extensions.iter().skip(before.deadline_extensions.len()) {
         events.push(extension_event(plan, "the job's deadline", extension));

@@ -136,7 +136,7 @@ impl Gate {
     fn answer_inquiries(&mut self, leader: NodeId, report: &PartReport) {
         let Some(owned) = self.owned_jobs.get_mut(&report.part.job) else { return };
         let uncounted: Vec<AttemptId> = report
-            .inquire
+            .progress_requests
             .iter()
             .copied()
             .filter(|&attempt| owned.statistics.inquire(attempt))
@@ -163,12 +163,12 @@ impl Gate {
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         let Some(progress) = owned.parts.get_mut(usize::from(part.0)) else { return };
 
-        if report.steered < state.steering_version() && state.steering().is_paused {
+        if report.steering_version < state.steering_version() && state.steering().is_paused {
             keep_waiting(&mut report, progress.report.as_ref());
         }
         let previous = progress.replace_report(&report);
         if let Some(job_time) = report.job_time {
-            owned.job_time.get_or_insert(JobClock::new(now, job_time)).hear(now, job_time);
+            owned.job_time.get_or_insert(JobClock::new(now, job_time)).apply_report(now, job_time);
         }
         owned.queue_report(&report);
 
@@ -189,7 +189,7 @@ impl Gate {
 
     /// Stops a part that ended in the ledger while its datacenter was unreachable.
     fn stop_abandoned_part(&mut self, now: Time, leader: NodeId, part: PartId) {
-        if !self.takes_part() {
+        if !self.has_session() {
             return;
         }
         let Some(state) = self.state.jobs.get(&part.job) else {
@@ -223,7 +223,7 @@ impl Gate {
         manager: NodeId,
         answer: GateToManager,
     ) {
-        if self.takes_part() {
+        if self.has_session() {
             self.unknown_parts.insert((part, manager), answer);
             let subject = ProposalSubject::ReadBarrier(part.job);
             self.propose(now, subject, &Entry::ReadBarrier { job: part.job });
@@ -324,7 +324,9 @@ impl PartProgress {
         self.peak_cores = self.peak_cores.max(report.cores);
 
         let previous = self.report.replace(report.clone());
-        if previous.as_ref().map(|previous| previous.steered) != Some(report.steered) {
+        if previous.as_ref().map(|previous| previous.steering_version)
+            != Some(report.steering_version)
+        {
             self.commanded_at = None; // A newer load change may be waiting.
         }
         previous

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
-use hyperscale_metrics::{Figures, Histogram, SparseHistogram};
+use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
 use hyperscale_plan::{IdleCause, Secrets, TimeBase};
 use hyperscale_results::{
-    DatacenterFigures, DatacenterSkew, IdleView, JobResult, Limited, RESULT_FORMAT, SeriesPoint,
-    Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, verdict,
+    DatacenterFigures, DatacenterSkew, GeneratorSaturation, IdleView, JobResult, RESULT_FORMAT,
+    SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, verdict,
 };
 use hyperscale_wire::RowsUsed;
 
@@ -170,7 +170,7 @@ impl OwnedJob {
         }
         let was_stopped_before_load = !run.clock.has_begun() && is_interrupted(run.status);
         if run.state.started.is_none() || was_stopped_before_load {
-            return (Verdict::NotJudged, None);
+            return (Verdict::NotEvaluated, None);
         }
 
         // With best effort, the test accepts that its datacenters do not run at the same time.
@@ -207,10 +207,10 @@ impl OwnedJob {
             is_incomplete: run.is_partial,
             duration: self.summary_duration(clock),
             running: &clock.running,
-            figures: &to_dense(&metrics.totals),
+            stats: &to_dense(&metrics.totals),
             datacenters: &datacenters,
             busiest_core: self.statistics.busiest_core(),
-            limited: Limited::of(
+            limited: GeneratorSaturation::of(
                 self.statistics.series().iter().map(|(_, length, point)| (length, point)),
             ),
         };
@@ -255,19 +255,19 @@ impl OwnedJob {
             plan: self.plan.without_credentials(),
             started: state.started,
             series: SeriesPoint::all(self.statistics.series(), |point| {
-                metrics.with_overdue(point.figures.clone())
+                metrics.with_overdue(point.stats.clone())
             }),
             exchanges: self.statistics.exchanges().to_vec(),
             events: self.events.iter().cloned().collect(),
             charts: self.all_charts(state),
             target_metrics: None,
-            screenshots: self.statistics.screenshots.whole().cloned().collect(),
+            screenshots: self.statistics.screenshots.complete().cloned().collect(),
             failing_trial: None,
         };
 
         // No window has the undrawn iterations, but the series must add up to the totals.
         if let Some(last) = result.series.last_mut() {
-            last.figures.merge(&metrics.dropped);
+            last.stats.merge(&metrics.dropped);
         }
         if !result.plan.policies().records_own_metrics {
             result.count_vus();
@@ -276,7 +276,7 @@ impl OwnedJob {
         // Findings count each request at the time at which it was due, not at its end.
         let by_due =
             SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
-        result.explain(&by_due, &self.statistics.slowest, &self.statistics.scraped);
+        result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
         result
     }
 
@@ -284,7 +284,7 @@ impl OwnedJob {
     pub(super) fn datacenters<'f>(
         &self,
         state: &Job,
-        stats_of: impl Fn(PartIndex) -> Option<&'f Figures<Histogram>>,
+        stats_of: impl Fn(PartIndex) -> Option<&'f Stats<Histogram>>,
     ) -> Vec<DatacenterFigures> {
         let stats = |part: PartIndex| {
             let index = usize::from(part.0);
@@ -324,8 +324,8 @@ fn describe_lost_datacenter(job: &Job) -> Option<String> {
     })
 }
 
-fn to_dense(sparse: &Figures<SparseHistogram>) -> Figures<Histogram> {
-    let mut dense = Figures::default();
+fn to_dense(sparse: &Stats<SparseHistogram>) -> Stats<Histogram> {
+    let mut dense = Stats::default();
     dense.merge(sparse);
     dense
 }

@@ -75,7 +75,7 @@ impl OwnedJob {
     fn lost_rows(&self, job: &Job, workflow: WorkflowIndex) -> u64 {
         let unique = UniqueRows::of(&self.plan, workflow);
         let whole = Slice::whole();
-        let lost_by_source = unique.ending(&whole).map(|(source, _)| {
+        let lost_by_source = unique.finite_sources(&whole).map(|(source, _)| {
             let uses =
                 job.part_ends().flat_map(|end| &end.rows).filter(|used| used.source == source);
             uses.map(|used| used.possibly_sent).sum::<u64>()
@@ -155,7 +155,7 @@ impl OwnedJob {
     /// Ends a workflow with its last iteration, if its VUs then only waited to hear that no work is
     /// left, as they do while a datacenter is cut off. Returns whether that has changed an end.
     pub(super) fn drop_last_waits(&mut self, job: &Job, accounts: &Accounts) -> bool {
-        let pools = || job.parts.iter().flat_map(|(target, _)| &target.stocks);
+        let pools = || job.parts.iter().flat_map(|(target, _)| &target.work_pools);
         let mut has_changed = false;
         let workflows =
             self.plan.workflows.iter().zip(&accounts.views).zip((0..).map(WorkflowIndex));

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{DatacenterMetrics, Figures, SparseHistogram, ThresholdResult, judge};
+use hyperscale_metrics::{DatacenterMetrics, SparseHistogram, Stats, ThresholdResult, evaluate};
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
 use hyperscale_results::{
@@ -122,7 +122,7 @@ impl OwnedJob {
                     events.push(format!("threshold `{}` failed", threshold_label(threshold)));
                 }
                 let since = *failing_since.get_or_insert(elapsed);
-                let failing_for = round.clock.now.saturating_sub(round.clock.test.at(since));
+                let failing_for = round.clock.now.saturating_sub(round.clock.test.test_time(since));
                 if threshold.abort && failing_for >= threshold.for_at_least {
                     aborting.get_or_insert_with(|| threshold_label(threshold));
                 }
@@ -150,7 +150,7 @@ impl OwnedJob {
             let (warmup_end, _) = clock.after_warmup();
             times.run = self.time_after(written, clock, warmup_end);
         }
-        let Assessment { judged: result, doubt, warning } = self.assess(threshold, times, round);
+        let Assessment { result, doubt, warning } = self.assess(threshold, times, round);
 
         let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
         let has_begun =
@@ -172,10 +172,10 @@ impl OwnedJob {
         };
         Evaluation {
             result,
-            has_failed: !result.holds && counts && inconclusive.is_none(),
+            has_failed: !result.passes && counts && inconclusive.is_none(),
             inconclusive,
             warning,
-            shows_value: counts || result.holds || (has_begun && !is_final && !is_of_vus),
+            shows_value: counts || result.passes || (has_begun && !is_final && !is_of_vus),
         }
     }
 
@@ -196,7 +196,7 @@ impl OwnedJob {
             .unwrap_or_else(|| {
                 self.statistics.evaluate_threshold(threshold, &self.plan, names, times)
             });
-        Assessment { judged: result, doubt: None, warning: None }
+        Assessment { result, doubt: None, warning: None }
     }
 
     /// A copy of a threshold that is restricted to the time after the warm-up; `None` if the
@@ -211,10 +211,10 @@ impl OwnedJob {
 
         // At the end, a threshold without data after the warm-up, such as one on a login, is
         // evaluated over the whole job.
-        let probe = Threshold { as_counted: false, ..restricted.clone() };
+        let probe = Threshold { uses_k6_rules: false, ..restricted.clone() };
         let times = self.times(&probe, &round.clock, round.elapsed);
         let has_data = self.with_scopes(&probe, &round.names, times, end.metrics, |scopes| {
-            judge(&probe, self.plan.names(), scopes, times.run, true).value.is_some()
+            evaluate(&probe, self.plan.names(), scopes, times.run, true).value.is_some()
         });
         let outlasted_warmup = round.clock.running.iter().flatten().any(|(_, end)| *end > from);
         (has_data && outlasted_warmup).then_some(restricted)
@@ -251,7 +251,7 @@ impl OwnedJob {
         for threshold in &self.plan.thresholds {
             let times = self.times(threshold, clock, Duration::ZERO);
             self.with_scopes(threshold, names, times, metrics, |scopes| {
-                failures.judge(threshold, &self.plan, scopes);
+                failures.remove_covered_by(threshold, &self.plan, scopes);
             });
         }
         failures
@@ -323,8 +323,9 @@ impl OwnedJob {
     /// The time from `from` on by which a threshold divides a count.
     fn time_after(&self, threshold: &Threshold, clock: &Clock, from: Duration) -> Duration {
         // k6 divides by the time of the whole test.
-        let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.as_counted;
-        let steps = self.plan.steps.iter().filter(|step| is_rate && threshold.filter.chooses(step));
+        let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.uses_k6_rules;
+        let steps =
+            self.plan.steps.iter().filter(|step| is_rate && threshold.filter.matches_step(step));
         let running = steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?);
         let run = length_of(running.map(|(start, end)| (start.max(from), end.max(from))));
         run.unwrap_or(clock.now.saturating_sub(from))
@@ -335,7 +336,7 @@ impl OwnedJob {
     /// workflow ran to its end without a request.
     pub(super) fn add_load_failures(
         &mut self,
-        totals: &Figures<SparseHistogram>,
+        totals: &Stats<SparseHistogram>,
         unjudged: &UnjudgedFailures,
     ) {
         if self.plan.steps.is_empty() || self.plan.policies().fails_only_by_thresholds {

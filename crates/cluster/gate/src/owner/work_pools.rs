@@ -9,8 +9,10 @@
 use std::collections::BTreeMap;
 
 use hyperscale_model::PartIndex;
-use hyperscale_plan::{Stock, StockShare, Supply};
-use hyperscale_wire::{Cession, RowsUsed, StockOrder, StockReport, Transfer, Want};
+use hyperscale_plan::{Supply, WorkPool, WorkPoolShare};
+use hyperscale_wire::{
+    RowsUsed, Transfer, TransferRequest, Urgency, WorkPoolOrder, WorkPoolReport,
+};
 
 use crate::owner::OwnedJob;
 use crate::state::Job;
@@ -19,13 +21,13 @@ use crate::state::Job;
 #[derive(Debug, Clone, Copy)]
 struct Holder<'a> {
     part: PartIndex,
-    report: Option<&'a StockReport>,
+    report: Option<&'a WorkPoolReport>,
     is_silent: bool,
 }
 
 impl OwnedJob {
-    pub(super) fn pool_report(&self, part: PartIndex, pool: usize) -> Option<&StockReport> {
-        self.report(usize::from(part.0))?.stocks.get(pool)
+    pub(super) fn pool_report(&self, part: PartIndex, pool: usize) -> Option<&WorkPoolReport> {
+        self.report(usize::from(part.0))?.work_pools.get(pool)
     }
 
     /// The orders for a part, one for each work pool; none unless it shares some.
@@ -34,15 +36,15 @@ impl OwnedJob {
         job: &Job,
         part: PartIndex,
         is_silent: impl Fn(PartIndex) -> bool,
-    ) -> Vec<StockOrder> {
+    ) -> Vec<WorkPoolOrder> {
         let Some((target, _)) = job.parts.get(usize::from(part.0)) else { return Vec::new() };
-        if !target.stocks.iter().any(|share| share.is_shared) {
+        if !target.work_pools.iter().any(|share| share.is_shared) {
             return Vec::new();
         }
 
-        let orders = target.stocks.iter().enumerate().map(|(pool, share)| {
+        let orders = target.work_pools.iter().enumerate().map(|(pool, share)| {
             if !share.is_shared {
-                return StockOrder::default();
+                return WorkPoolOrder::default();
             }
             let holders = job.current_parts().filter(|part| !job.is_given_up(*part)).map(|part| {
                 Holder { part, report: self.pool_report(part, pool), is_silent: is_silent(part) }
@@ -59,7 +61,7 @@ impl OwnedJob {
 
         let mut rows = Vec::new();
         for (index, (pool, share)) in
-            Stock::of(&self.plan).into_iter().zip(&target.stocks).enumerate()
+            WorkPool::of(&self.plan).into_iter().zip(&target.work_pools).enumerate()
         {
             let held = self.share_after_transfers(job, part, index, share);
             for (source, _) in pool.sources {
@@ -78,7 +80,7 @@ impl OwnedJob {
         job: &Job,
         part: PartIndex,
         pool: usize,
-        initial: &StockShare,
+        initial: &WorkPoolShare,
     ) -> u64 {
         // Both the sender and the receiver report a transfer, but it must count once.
         let transfers: BTreeMap<_, _> = job
@@ -103,25 +105,27 @@ impl OwnedJob {
 }
 
 /// The order for one pool in `part`: what the others have left, whom to cede to, and what arrives.
-fn order_for(part: PartIndex, holders: &[Holder<'_>]) -> StockOrder {
+fn order_for(part: PartIndex, holders: &[Holder<'_>]) -> WorkPoolOrder {
     let in_transit = transfers_in_transit(holders);
 
     let receivers = with_reports(holders).filter(|(holder, report)| {
         let is_served = in_transit.iter().any(|transfer| transfer.to == holder.part);
-        report.want > Want::Nothing && report.free == 0 && !holder.is_silent && !is_served
+        report.urgency > Urgency::Nothing && report.free == 0 && !holder.is_silent && !is_served
     });
     let cessions = receivers
-        .filter_map(|(receiver, report)| cession(part, receiver.part, report.want, holders));
+        .filter_map(|(receiver, report)| cession(part, receiver.part, report.urgency, holders));
 
-    StockOrder {
+    WorkPoolOrder {
         elsewhere: supply_elsewhere(part, holders, &in_transit),
-        cede: cessions.max_by_key(|cession| cession.want),
+        transfer_request: cessions.max_by_key(|cession| cession.urgency),
         arriving: in_transit.into_iter().filter(|transfer| transfer.to == part).cloned().collect(),
     }
 }
 
 /// The holders that have reported, each with its report.
-fn with_reports<'a>(holders: &[Holder<'a>]) -> impl Iterator<Item = (Holder<'a>, &'a StockReport)> {
+fn with_reports<'a>(
+    holders: &[Holder<'a>],
+) -> impl Iterator<Item = (Holder<'a>, &'a WorkPoolReport)> {
     holders.iter().filter_map(|holder| Some((*holder, holder.report?)))
 }
 
@@ -158,15 +162,20 @@ fn supply_elsewhere(part: PartIndex, holders: &[Holder<'_>], in_transit: &[&Tran
 }
 
 /// The request that `from` cede numbers to `to`, if `from` is the right part to ask.
-fn cession(from: PartIndex, to: PartIndex, want: Want, holders: &[Holder<'_>]) -> Option<Cession> {
+fn cession(
+    from: PartIndex,
+    to: PartIndex,
+    want: Urgency,
+    holders: &[Holder<'_>],
+) -> Option<TransferRequest> {
     let donors = with_reports(holders).filter(|(holder, report)| {
         // Two parts that each lack one pool of a workflow must not keep swapping them, so at equal
         // urgency, numbers only move to the lower index.
-        let may_give = report.want == Want::Nothing
+        let may_give = report.urgency == Urgency::Nothing
             || (report.free > 0 && to < holder.part)
-            || want > report.want;
+            || want > report.urgency;
         // Numbers are only taken away from attempts for a VU that is already waiting.
-        let has_some = report.free > 0 || (report.is_held && want == Want::Now);
+        let has_some = report.free > 0 || (report.is_held && want == Urgency::Now);
         holder.part != to && !holder.is_silent && may_give && has_some
     });
     let donors: Vec<_> = donors.collect();
@@ -181,7 +190,7 @@ fn cession(from: PartIndex, to: PartIndex, want: Want, holders: &[Holder<'_>]) -
     let (_, report) = donors.iter().find(|(holder, _)| holder.part == from)?;
     let earlier_transfers =
         report.transfers.iter().filter(|transfer| transfer.from == from).count();
-    Some(Cession { to, number: u32::try_from(earlier_transfers).ok()?, want })
+    Some(TransferRequest { to, number: u32::try_from(earlier_transfers).ok()?, urgency: want })
 }
 
 #[cfg(test)]
@@ -190,23 +199,23 @@ mod tests {
 
     const PARTS: [PartIndex; 3] = [PartIndex(0), PartIndex(1), PartIndex(2)];
 
-    fn stock(free: u64, is_held: bool, want: Want) -> StockReport {
-        StockReport { free, is_held, want, transfers: Vec::new() }
+    fn stock(free: u64, is_held: bool, want: Urgency) -> WorkPoolReport {
+        WorkPoolReport { free, is_held, urgency: want, transfers: Vec::new() }
     }
 
-    fn orders(reports: &[StockReport]) -> Vec<StockOrder> {
+    fn orders(reports: &[WorkPoolReport]) -> Vec<WorkPoolOrder> {
         let holder = |(part, report)| Holder { part, report: Some(report), is_silent: false };
         let holders: Vec<_> = PARTS.into_iter().zip(reports).map(holder).collect();
         holders.iter().map(|it| order_for(it.part, &holders)).collect()
     }
 
-    fn receivers(reports: &[StockReport]) -> Vec<Option<u16>> {
-        orders(reports).iter().map(|it| Some(it.cede?.to.0)).collect()
+    fn receivers(reports: &[WorkPoolReport]) -> Vec<Option<u16>> {
+        orders(reports).iter().map(|it| Some(it.transfer_request?.to.0)).collect()
     }
 
     #[test]
     fn the_richest_datacenter_gives_and_held_numbers_move_only_to_a_waiting_vu() {
-        let (idle, soon, now) = (Want::Nothing, Want::Soon, Want::Now);
+        let (idle, soon, now) = (Urgency::Nothing, Urgency::Soon, Urgency::Now);
         let rich = [stock(0, true, soon), stock(5, true, idle), stock(9, true, idle)];
         let held = |want| [stock(0, false, want), stock(0, true, idle), stock(0, false, idle)];
 
@@ -217,7 +226,7 @@ mod tests {
 
     #[test]
     fn of_two_datacenters_that_each_lack_a_stock_only_one_gives() {
-        let (has, lacks) = (stock(1, false, Want::Now), stock(0, false, Want::Now));
+        let (has, lacks) = (stock(1, false, Urgency::Now), stock(0, false, Urgency::Now));
 
         assert_eq!(receivers(&[lacks.clone(), has.clone()]), [None, Some(0)]);
         assert_eq!(receivers(&[has, lacks]), [None, None]);
@@ -226,8 +235,8 @@ mod tests {
     #[test]
     fn a_stock_is_not_used_up_while_numbers_are_on_their_way() {
         let transfer = Transfer { from: PARTS[0], number: 0, to: PARTS[1], numbers: (3..5).into() };
-        let empty = stock(0, false, Want::Nothing);
-        let knowing = StockReport { transfers: vec![transfer.clone()], ..empty.clone() };
+        let empty = stock(0, false, Urgency::Nothing);
+        let knowing = WorkPoolReport { transfers: vec![transfer.clone()], ..empty.clone() };
 
         let before = orders(&[knowing.clone(), empty]);
         let after = orders(&[knowing.clone(), knowing]);

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{Fence, JobId, NodeId, Time};
-use hyperscale_wire::{GateToGate, ReplicaPosition, Subject};
+use hyperscale_wire::{FenceSubject, GateToGate, ReplicaPosition};
 
 use crate::Gate;
 use crate::io::Event;
@@ -55,7 +55,7 @@ enum Step {
 impl Gate {
     /// Starts taking over the jobs assigned to this gate, and releases those that it has lost.
     pub(crate) fn sync_owned_jobs(&mut self, now: Time) {
-        let is_active = self.takes_part();
+        let is_active = self.has_session();
         let fence_of = |job: &JobId| {
             let state = self.state.jobs.get(job)?;
             (is_active && state.gate == self.config.node).then_some(state.fence)
@@ -120,7 +120,7 @@ impl Gate {
                     if is_due {
                         takeover.asked_at = Some(now);
                         for gate in gates {
-                            requests.push((gate, GateToGate::CopyAsked { job, fence }));
+                            requests.push((gate, GateToGate::ReplicaStatusRequest { job, fence }));
                         }
                     }
                     self.log_slow_takeover(now, job);
@@ -128,7 +128,7 @@ impl Gate {
                 Step::FetchFrom(gate) => {
                     if is_due {
                         takeover.asked_at = Some(now);
-                        requests.push((gate, GateToGate::CopyWanted { job }));
+                        requests.push((gate, GateToGate::ReplicaSnapshotRequest { job }));
                     }
                 }
                 Step::Load => ready.push((job, fence)),
@@ -160,7 +160,7 @@ impl Gate {
         };
         let uncounted_voters =
             self.peers.electorate().voters.iter().filter(|gate| !counts(**gate)).count();
-        let needed = self.peers.majority().min(self.peers.voters() - uncounted_voters);
+        let needed = self.peers.majority().min(self.peers.voter_count() - uncounted_voters);
         let counted = std::iter::once(&node)
             .chain(takeover.held.keys())
             .filter(|gate| counts(**gate))
@@ -261,8 +261,8 @@ impl Gate {
 
     /// Releases a job for which another node has seen a higher fencing token. Its watchers are
     /// redirected even if the other gates are unreachable.
-    pub(crate) fn on_deposed(&mut self, subject: Subject, held: Fence) {
-        if let Subject::Job(job) = subject
+    pub(crate) fn on_deposed(&mut self, subject: FenceSubject, held: Fence) {
+        if let FenceSubject::Job(job) = subject
             && self.owned_jobs.get(&job).is_some_and(|owned| owned.fence() < held)
         {
             self.release_job(job);

@@ -10,7 +10,7 @@ use hyperscale_model::{
     DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartIndex, Verdict, WallTime,
     WantedVoters,
 };
-use hyperscale_results::Mark;
+use hyperscale_results::Annotation;
 use hyperscale_wire::StopMode;
 
 use crate::ring::owner;
@@ -194,7 +194,7 @@ impl State {
         Some(())
     }
 
-    fn add_annotation(&mut self, mark: &Mark) -> Option<()> {
+    fn add_annotation(&mut self, mark: &Annotation) -> Option<()> {
         require(!self.marks.contains(mark))?;
         if self.marks.len() >= ANNOTATIONS_MAX {
             self.marks.remove(0);

@@ -1,7 +1,7 @@
 //! A change of a running job's load, as the ledger records it.
 
 use hyperscale_model::{WallTime, WorkflowIndex};
-use hyperscale_plan::{Amount, Plan};
+use hyperscale_plan::{Plan, ScaleLevel};
 use serde::{Deserialize, Serialize};
 
 /// A change of a running job's load.
@@ -14,7 +14,7 @@ pub struct Steer {
     /// Pause (`true`) or resume (`false`) the load; unchanged if absent.
     pub pause: Option<bool>,
     /// New amounts of load, by workflow.
-    pub amounts: Vec<(WorkflowIndex, Amount)>,
+    pub amounts: Vec<(WorkflowIndex, ScaleLevel)>,
 }
 
 impl Steer {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    ChartPoint, DatacenterMetrics, Figures, Period, SparseHistogram, ThresholdResult, judge,
+    ChartPoint, DatacenterMetrics, Period, SparseHistogram, Stats, ThresholdResult, evaluate,
 };
 use hyperscale_model::PartIndex;
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, Threshold};
@@ -42,16 +42,16 @@ impl Statistics {
             let stats = self.due_in(period, names);
             let stats = stats.iter().map(|(name, stats)| (*name, stats));
             let scopes = self.scopes(threshold, stats, times, false);
-            return judge(threshold, plan.names(), &scopes, times.run, false);
+            return evaluate(threshold, plan.names(), &scopes, times.run, false);
         }
 
-        let empty = Figures::default();
+        let empty = Stats::default();
         let stats = names
             .iter()
             .zip(0..)
             .map(|(name, part)| (*name, self.of_part(PartIndex(part)).unwrap_or(&empty)));
         let scopes = self.scopes(threshold, stats, times, false);
-        judge(threshold, plan.names(), &scopes, times.run, false)
+        evaluate(threshold, plan.names(), &scopes, times.run, false)
     }
 
     /// Evaluates a threshold as if the requests in flight ended now, and returns the result if it
@@ -67,7 +67,7 @@ impl Statistics {
             return None;
         }
         let totals_of =
-            |part| self.of_part(PartIndex(part)).map(Figures::to_sparse).unwrap_or_default();
+            |part| self.of_part(PartIndex(part)).map(Stats::to_sparse).unwrap_or_default();
         let mut by_datacenter = match times.during {
             Some(period) => self.due_in(period, names),
             None => names.iter().copied().zip((0..).map(totals_of)).collect(),
@@ -86,10 +86,10 @@ impl Statistics {
 
         let stats = by_datacenter.iter().map(|(name, stats)| (*name, stats));
         let scopes = self.scopes(threshold, stats, times, false);
-        let mut result = judge(threshold, plan.names(), &scopes, times.run, false);
+        let mut result = evaluate(threshold, plan.names(), &scopes, times.run, false);
         // A few VUs that hang never collect many samples, and a maximum cannot recover anyway.
         result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;
-        (!result.holds).then_some(result)
+        (!result.passes).then_some(result)
     }
 
     /// Metrics of the requests due in a period: by datacenter if available, otherwise merged.
@@ -97,7 +97,7 @@ impl Statistics {
         &self,
         (from, to): Period,
         names: &[&'n str],
-    ) -> Vec<(&'n str, Figures<SparseHistogram>)> {
+    ) -> Vec<(&'n str, Stats<SparseHistogram>)> {
         let Some(by_part) = &self.series_by_part else {
             return vec![("", self.series.between(from, to))];
         };
@@ -110,7 +110,7 @@ impl Statistics {
     pub(crate) fn scopes<'a, H>(
         &self,
         threshold: &Threshold,
-        by_datacenter: impl Iterator<Item = (&'a str, &'a Figures<H>)>,
+        by_datacenter: impl Iterator<Item = (&'a str, &'a Stats<H>)>,
         times: Times,
         is_final: bool,
     ) -> Vec<DatacenterMetrics<'a, H>> {
@@ -128,7 +128,7 @@ impl Statistics {
                     self.threshold_vus(Some(PartIndex(part)), times, is_final)
                 }
             };
-            scopes.push(DatacenterMetrics { datacenter, figures: stats, vus: vus.unwrap_or(0) });
+            scopes.push(DatacenterMetrics { datacenter, stats, vus: vus.unwrap_or(0) });
         }
         scopes
     }
@@ -163,7 +163,7 @@ impl Statistics {
                 .map(|source| source.vus)
                 .sum()
         };
-        let last_window = self.charts.kept(self.window_before(to));
+        let last_window = self.charts.period_sum(self.window_before(to));
         self.charts.within(from, to).chain(last_window).map(vus_at).filter(|vus| *vus > 0).last()
     }
 }
@@ -173,12 +173,12 @@ pub(crate) fn threshold_view(
     result: &ThresholdResult,
     failing_since: Option<Duration>,
 ) -> ThresholdView {
-    let since = if result.holds { None } else { failing_since.map(|since| since.as_millis()) };
+    let since = if result.passes { None } else { failing_since.map(|since| since.as_millis()) };
     ThresholdView {
         expression: threshold.expression.clone(),
         is_about_load: false,
         scope: threshold_scope(threshold),
-        passed: result.holds,
+        passed: result.passes,
         not_judged: None,
         warning: None,
         value: result.value,

@@ -304,11 +304,11 @@ fn grown(seed: u64, nodes: u64) -> World {
     let mut world = World::new(seed, nodes);
     world.run_until(Time::from_millis(200));
     for learner in 2..=nodes {
-        world.input(1, Input::Change(ElectorateChange::Learn(NodeId(learner))));
+        world.input(1, Input::Change(ElectorateChange::AddLearner(NodeId(learner))));
         let later = world.now + Duration::from_millis(300);
         world.run_until(later);
     }
-    world.input(1, Input::Change(ElectorateChange::Vote((1..=nodes).map(NodeId).collect())));
+    world.input(1, Input::Change(ElectorateChange::SetVoters((1..=nodes).map(NodeId).collect())));
     world
 }
 
@@ -376,7 +376,7 @@ fn a_node_is_current_only_with_a_leader_and_all_committed_entries() {
     let mut world = grown(1, 3);
     world.run_until(Time::from_secs(3));
     let standing =
-        |world: &World, id| world.members[&id].ledger.as_ref().unwrap().standing(world.now);
+        |world: &World, id| world.members[&id].ledger.as_ref().unwrap().freshness(world.now);
     assert_eq!([1, 2, 3].map(|id| standing(&world, id)), [Freshness::Current; 3]);
     world.members.get_mut(&3).unwrap().ledger = None;
     (0..150).for_each(|_| world.propose());
@@ -454,13 +454,13 @@ fn a_node_with_an_empty_disk_takes_the_place_of_one_that_is_lost() {
         let fresh = Member { disk, ledger: None, applied: BTreeMap::new(), last_applied: 0 };
         world.members.insert(4, fresh);
         world.start(4);
-        world.input(leader, Input::Change(ElectorateChange::Learn(NodeId(4))));
+        world.input(leader, Input::Change(ElectorateChange::AddLearner(NodeId(4))));
         world.run_until(Time::from_secs(8));
         let electorate = world.electorates[&leader].clone();
         assert_eq!(electorate.learners, BTreeMap::from([(NodeId(4), true)]), "seed {seed}");
 
         let voters = [leader, kept, 4].map(NodeId).into();
-        world.input(leader, Input::Change(ElectorateChange::Vote(voters)));
+        world.input(leader, Input::Change(ElectorateChange::SetVoters(voters)));
         world.run_until(Time::from_secs(10));
         world.members.get_mut(&leader).unwrap().ledger = None;
         world.run_until(Time::from_secs(14));
@@ -502,9 +502,9 @@ fn review(world: &mut World, out: &BTreeSet<NodeId>) {
         .find(|node| !voters.contains(node) && !learners.contains_key(node) && !out.contains(node));
     let gone = learners.keys().find(|learner| out.contains(learner)).copied();
     let change = match (wanted != voters || is_changing, gone, stranger) {
-        (true, ..) => ElectorateChange::Vote(wanted),
-        (false, Some(gone), _) => ElectorateChange::Forget(gone),
-        (false, None, Some(stranger)) => ElectorateChange::Learn(stranger),
+        (true, ..) => ElectorateChange::SetVoters(wanted),
+        (false, Some(gone), _) => ElectorateChange::RemoveLearner(gone),
+        (false, None, Some(stranger)) => ElectorateChange::AddLearner(stranger),
         (false, None, None) => return,
     };
     world.input(leader, Input::Change(change));
@@ -676,10 +676,10 @@ fn a_leader_that_has_removed_itself_adds_no_learner() {
     let leader = world.leader().unwrap();
     let others: BTreeSet<NodeId> = (1..=3).filter(|id| *id != leader).map(NodeId).collect();
 
-    world.input(leader, Input::Change(ElectorateChange::Vote(others.clone())));
+    world.input(leader, Input::Change(ElectorateChange::SetVoters(others.clone())));
     for millis in 3_001..3_500 {
         world.run_until(Time::from_millis(millis));
-        world.input(leader, Input::Change(ElectorateChange::Learn(NodeId(leader))));
+        world.input(leader, Input::Change(ElectorateChange::AddLearner(NodeId(leader))));
     }
     world.run_until(Time::from_secs(10));
 

@@ -5,7 +5,7 @@
 //! Commit `1349494` wrote format 2. Format 1 has the same records.
 
 use hyperscale_ledger::{
-    Input, Ledger, LedgerConfig, MemoryStore, OpenError, Output, Recovered, Store, migrated,
+    Input, Ledger, LedgerConfig, MemoryStore, OpenError, Output, Recovered, Store, migration_writes,
 };
 use hyperscale_model::{NodeId, RELEASE, Time};
 
@@ -33,7 +33,7 @@ fn log(golden: &str) -> Recovered {
 
 fn open(log: &Recovered) -> Result<Ledger, OpenError> {
     let mut store = MemoryStore::default();
-    store.write(&migrated(log).unwrap()).unwrap();
+    store.write(&migration_writes(log).unwrap()).unwrap();
     Ledger::open(LedgerConfig::new(NodeId(1)), Box::new(store), 9, Time::ZERO)
 }
 
@@ -71,7 +71,7 @@ fn the_log_of_each_format_opens_with_its_snapshot_entries_voters_and_term() {
 fn records_are_written_exactly_as_format_3_has_them() {
     let mut store = MemoryStore::default();
 
-    store.write(&migrated(&log(FORMAT_3)).unwrap()).unwrap();
+    store.write(&migration_writes(&log(FORMAT_3)).unwrap()).unwrap();
 
     assert_eq!(store.recover().unwrap(), log(FORMAT_3));
 }

@@ -72,10 +72,10 @@ impl Manager {
             client: part.tenant.client.clone(),
             portion: attempt.portion,
             is_idle: is_elastic && self.is_idle(id, part),
-            is_handing_over: attempt.relieved_at.is_some(),
+            is_handing_over: attempt.handed_over_at.is_some(),
         };
         let allocation = Allocation {
-            id: attempt.seat,
+            id: attempt.allocation,
             worker: attempt.worker,
             incarnation: attempt.incarnation,
             cores: attempt.cores,
@@ -87,7 +87,7 @@ impl Manager {
     /// The limits and requirements under which a part gets cores.
     pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &'a Plan) -> Claimant<'a> {
         let mut release_min = self.releases.get(&part.plan).copied().unwrap_or_default();
-        if !part.stocks.is_empty() {
+        if !part.work_pools.is_empty() {
             // Older workers cannot draw from work pools.
             release_min = release_min.max(WorkerRelease::Recovery);
         }

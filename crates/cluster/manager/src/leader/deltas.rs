@@ -50,7 +50,7 @@ impl Manager {
         let late = leading.late.entry(delta.attempt).or_default();
 
         if late.seen.arrive(delta.seq) == Arrival::New {
-            let requests = delta.figures.figures.requests();
+            let requests = delta.stats.stats.requests();
             late.requests += requests;
             self.emit(Event::LateDelta { attempt: delta.attempt, requests });
         }
@@ -59,7 +59,7 @@ impl Manager {
     /// Deltas wait longer for their acknowledgment than other messages, because a majority of gates
     /// must store them first.
     pub(super) fn delta_resend_interval(&self) -> Duration {
-        self.config.resend * 2
+        self.config.resend_interval * 2
     }
 
     /// Sends the new and the overdue deltas of an attempt toward the owner of its job.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{NodeId, Time};
-use hyperscale_wire::{Process, Revision, Witness};
+use hyperscale_wire::{ExitProbe, ProcessIdentity, Revision};
 
 use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
@@ -18,12 +18,12 @@ const FAST_INQUIRIES_FOR: Duration = Duration::from_secs(3);
 
 impl Manager {
     /// Handles another manager's inquiry about a process, or a node's proof that one has exited.
-    pub(crate) fn on_exit_message(&mut self, from: NodeId, message: Witness) {
+    pub(crate) fn on_exit_message(&mut self, from: NodeId, message: ExitProbe) {
         match message {
-            Witness::ProcessSought { process } => {
-                self.outputs.push(Output::Examine { process, asked_by: from });
+            ExitProbe::ProcessSought { process } => {
+                self.outputs.push(Output::ConfirmExit { process, asked_by: from });
             }
-            Witness::ProcessEnded { token } => {
+            ExitProbe::ProcessEnded { token } => {
                 let exited = self.workers.iter_mut().find(|(_, view)| {
                     !view.has_ended && view.process().is_some_and(|process| process.token == token)
                 });
@@ -36,7 +36,7 @@ impl Manager {
     }
 
     /// The workers with open attempts that may be dead.
-    fn possibly_dead_workers(&self) -> impl Iterator<Item = (&WorkerView, &Process)> {
+    fn possibly_dead_workers(&self) -> impl Iterator<Item = (&WorkerView, &ProcessIdentity)> {
         let unlinked =
             self.workers.iter().filter(|(_, view)| !view.is_connected && !view.has_ended);
         let busy = unlinked.filter(|(worker, _)| self.by_worker.on(**worker).next().is_some());
@@ -54,7 +54,7 @@ impl Manager {
             } else if last_inquiry.since(view.unlinked_at) < FAST_INQUIRIES_FOR {
                 last_inquiry + FAST_INQUIRY_INTERVAL
             } else {
-                last_inquiry + self.config.resend
+                last_inquiry + self.config.resend_interval
             }
         });
         due_times.min()
@@ -66,13 +66,13 @@ impl Manager {
             return;
         }
 
-        let processes: Vec<Process> =
+        let processes: Vec<ProcessIdentity> =
             self.possibly_dead_workers().map(|(_, process)| process.clone()).collect();
         for process in processes {
             self.outputs
-                .push(Output::Examine { process: process.clone(), asked_by: self.config.node });
+                .push(Output::ConfirmExit { process: process.clone(), asked_by: self.config.node });
             for node in self.nodes_that_may_see(&process) {
-                self.send(node, Witness::ProcessSought { process: process.clone() });
+                self.send(node, ExitProbe::ProcessSought { process: process.clone() });
             }
         }
 
@@ -84,7 +84,7 @@ impl Manager {
 
     /// The nodes that may see the lock file of a process: the workers on its host, and all managers
     /// that understand the inquiry.
-    fn nodes_that_may_see(&self, process: &Process) -> Vec<NodeId> {
+    fn nodes_that_may_see(&self, process: &ProcessIdentity) -> Vec<NodeId> {
         if process.host.is_empty() {
             return Vec::new(); // The process has no lock file.
         }
@@ -93,7 +93,7 @@ impl Manager {
             view.is_connected && view.process().is_some_and(|other| other.host == process.host)
         });
         let managers =
-            self.peers.told().filter(|(_, status)| status.revision >= Revision::RECOVERY);
+            self.peers.statuses().filter(|(_, status)| status.revision >= Revision::RECOVERY);
         workers.map(|(&worker, _)| worker).chain(managers.map(|(manager, _)| manager)).collect()
     }
 }

@@ -151,7 +151,7 @@ impl Manager {
             if let Some(mode) = self.stop_mode_of(id, elapsed) {
                 stop.push((id, mode));
             }
-            if let Some(steering) = self.steering_after(id, reported.steered) {
+            if let Some(steering) = self.steering_after(id, reported.steering_version) {
                 steer.push((id, steering));
             }
             self.on_rows_reported(reported);
@@ -203,7 +203,7 @@ impl Manager {
 
     /// An attempt that a worker still reports as running long after its stop deadline.
     fn ignored_stop(&self, now: Time, report: &WorkerReport) -> Option<AttemptId> {
-        let grace = self.config.resend * KILL_GRACE_RESENDS;
+        let grace = self.config.resend_interval * KILL_GRACE_RESENDS;
         let ignores = |reported: &&AttemptReport| {
             let elapsed = self.elapsed(now, reported.attempt.shard.part_id()).unwrap_or_default();
             let before_grace = elapsed.saturating_sub(grace);
@@ -252,7 +252,7 @@ impl Leading {
             if let Some(job_time) = reported.job_time {
                 let part = reported.attempt.shard.part_id();
                 let clock = self.job_clocks.entry(part).or_insert(JobClock::new(now, job_time));
-                clock.hear(now, job_time);
+                clock.apply_report(now, job_time);
             }
         }
     }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use hyperscale_model::{AttemptId, PartId, Time};
-use hyperscale_plan::Need;
+use hyperscale_plan::CoreEstimate;
 use hyperscale_wire::{Lack, Usage};
 
 use super::allocator::{Allocator, CoreDemand};
@@ -81,7 +81,7 @@ impl Manager {
     /// Marks the attempts that should move. Their workers get the order with the next lease grant.
     pub(super) fn plan_moves(&mut self, now: Time, allocator: &mut Allocator) {
         // Most reviews end here, without the cost of building the pool.
-        let is_saturated = |(id, _)| self.usage_of(id).strain.is_some();
+        let is_saturated = |(id, _)| self.usage_of(id).saturation.is_some();
         if allocator.unserved.is_empty() && !self.state.open_attempts().any(is_saturated) {
             return;
         }
@@ -144,7 +144,7 @@ impl Manager {
         let mut promised = PromisedCores::new();
         for (id, attempt) in self.state.open_attempts() {
             if let Some(Move::Spread { added, .. }) = self.move_of(id)
-                && attempt.relieved_at.is_none()
+                && attempt.handed_over_at.is_none()
             {
                 *promised.entry(id.shard.part_id()).or_default() += added;
             }
@@ -193,7 +193,7 @@ impl Manager {
         let attempts = held.holders.iter().map(|holder| holder.attempt);
         let is_changing = attempts.clone().any(|id| {
             self.move_of(id).is_some()
-                || self.state.attempt(id).is_none_or(|attempt| attempt.relieved_at.is_some())
+                || self.state.attempt(id).is_none_or(|attempt| attempt.handed_over_at.is_some())
         });
         if is_changing {
             return None;
@@ -209,12 +209,14 @@ impl Manager {
 
     fn has_reliable_estimate(&self, id: AttemptId) -> bool {
         let Some(planned) = self.planned_workflow(id) else { return false };
-        self.state.shard(id.shard).is_some_and(|shard| Need::of(planned, &shard.slice).is_known)
+        self.state
+            .shard(id.shard)
+            .is_some_and(|shard| CoreEstimate::of(planned, &shard.slice).is_known)
     }
 
     /// The cores that an attempt should move to, if it is saturated and a move is worthwhile.
     fn growth_of(&self, now: Time, id: AttemptId, held: &HeldAllocation) -> Option<Growth> {
-        let saturation = self.usage_of(id).strain?;
+        let saturation = self.usage_of(id).saturation?;
         let part = self.state.part_of(id)?;
         let planned = self.planned_workflow(id)?;
         let slice = &self.state.shard(id.shard)?.slice;

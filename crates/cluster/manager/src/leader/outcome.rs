@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_model::{Abort, EndStatus, FailureCause, PartId, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Action, Context, Load, Supply, TestClock};
-use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, end_publishing};
+use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, enforce_publish_limit};
 
 use super::workflow_view::WorkflowView;
 use crate::placement::has_work;
@@ -127,7 +127,7 @@ impl WorkflowView<'_> {
     /// The entry that ends a placed workflow, once all of its shards are done.
     pub(super) fn end_entry(&self, failure: Option<FailureCause>) -> Entry {
         // The workflow fails if its values exceed the size limit together with the earlier ones.
-        let (status, published) = end_publishing(
+        let (status, published) = enforce_publish_limit(
             self.final_status(failure),
             &self.values_published_earlier(),
             self.published_values(),

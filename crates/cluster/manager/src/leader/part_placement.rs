@@ -175,7 +175,7 @@ impl Manager {
 
             // A workflow sees only the values of its dependencies. Any other workflow that has
             // ended here may still run in another datacenter.
-            let context = part.context.of(&plan.before(view.index));
+            let context = part.context.of(&plan.dependencies_of(view.index));
             entries.push(Entry::WorkflowPlaced {
                 part: *id,
                 workflow: view.index,

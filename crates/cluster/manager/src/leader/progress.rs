@@ -167,12 +167,12 @@ impl Manager {
     ) -> Option<ExtensionGrant> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
         let live = leading.live_attempts.get(&id)?;
-        let work = live.usage.asks_time?;
+        let work = live.usage.extension_request?;
         let working_since = live.phase_since?;
 
         // An old report does not show that the work is still making progress.
         let is_recent =
-            now < self.workers.get(&attempt.worker)?.last_heard + self.config.report * 2;
+            now < self.workers.get(&attempt.worker)?.last_heard + self.config.report_interval * 2;
         // Preparing an attempt that continues a running load delays nothing else.
         let workflow = self.state.part_of(id)?.workflow(id.shard.workflow)?;
         let delays_job = work == SlowWork::Once || workflow.started.is_none();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, DeltaSeq, JobId, NodeId, PartId, Time};
 use hyperscale_plan::{Context, Plan, TestClock};
 use hyperscale_wire::{
-    ManagerToGate, PartReport, PartResult, PartShare, WorkflowReport, WorkflowState,
+    ManagerToGate, PartReport, PartResult, PartScheduling, WorkflowReport, WorkflowState,
 };
 
 use super::workflow_view::WorkflowView;
@@ -103,7 +103,8 @@ impl Manager {
             return;
         }
 
-        let pause = self.config.resend * (1 << backoff.times_sent.min(END_PAUSE_DOUBLINGS));
+        let pause =
+            self.config.resend_interval * (1 << backoff.times_sent.min(END_PAUSE_DOUBLINGS));
         backoff.next_send = now + pause.min(END_PAUSE_MAX);
         backoff.times_sent += 1;
         if backoff.times_sent == END_SENDS_WARN {
@@ -155,7 +156,7 @@ impl Manager {
             started: part.started,
             job_time: self.job_time(now, id),
             extended_by: part.extended_by,
-            steered: part.steering.version,
+            steering_version: part.steering.version,
             pauses: part.pauses.clone(),
             workflows: workflows.map(|view| self.workflow_report(&view, &clock)).collect(),
             published: published_values(part),
@@ -165,14 +166,14 @@ impl Manager {
             workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
             cores: cores_held_by(open_attempts()),
             wait: if is_active { leading.waits.get(&id).map(|wait| wait.time) } else { None },
-            share: self.extensions_and_shortage(now, leading, id, part, plan),
+            scheduling: self.extensions_and_shortage(now, leading, id, part, plan),
             rows: rows_used(leading, id, part, plan),
-            stocks: self.work_pool_reports(now, id),
+            work_pools: self.work_pool_reports(now, id),
 
             // Missing load and metrics.
             gaps: gaps(id, part, plan, elapsed),
             late_requests: late.map(|(_, deltas)| deltas.requests).sum(),
-            inquire: unsynced_attempts(leading, id),
+            progress_requests: unsynced_attempts(leading, id),
         })
     }
 
@@ -209,7 +210,7 @@ impl Manager {
         id: PartId,
         part: &Part,
         plan: &Plan,
-    ) -> PartShare {
+    ) -> PartScheduling {
         let unserved =
             leading.unserved.iter().find(|demand| demand.part == id && !demand.is_running);
         let has_free_but_outdated_worker = || {
@@ -219,7 +220,7 @@ impl Manager {
                 .any(|worker| worker.free > 0 && worker.release < release_min)
         };
 
-        PartShare {
+        PartScheduling {
             deadline_extensions: part.extensions().collect(),
             setup_extensions: self.setup_extensions(id),
             lacks: unserved.map(|demand| demand.lack),

@@ -29,7 +29,7 @@ impl Manager {
             u32::try_from(self.workers.len() + leading.live_attempts.len()).unwrap_or(u32::MAX);
 
         // Reviews send the reports, so the pause must stay well below the report interval.
-        let gap = (REVIEW_GAP_EACH * size).min(self.config.report / 2);
+        let gap = (REVIEW_GAP_EACH * size).min(self.config.report_interval / 2);
         Some(if gap < REVIEW_GAP_MIN { leading.reviewed } else { leading.reviewed + gap })
     }
 
@@ -48,7 +48,7 @@ impl Manager {
     /// fall after the next report.
     fn next_due(&self, now: Time, leading: &Leading) -> Time {
         // A deadline that has passed waits for an event, such as a link. A timer would only spin.
-        let mut next = now + self.config.report;
+        let mut next = now + self.config.report_interval;
         let mut consider = |deadline: Option<Time>| {
             if let Some(deadline) = deadline
                 && deadline > now
@@ -65,10 +65,10 @@ impl Manager {
                 continue;
             };
             if !live.is_accepted {
-                consider(live.offered_at.map(|sent_at| sent_at + self.config.resend));
+                consider(live.offered_at.map(|sent_at| sent_at + self.config.resend_interval));
             }
             if !live.is_running {
-                consider(live.start_sent_at.map(|sent_at| sent_at + self.config.resend));
+                consider(live.start_sent_at.map(|sent_at| sent_at + self.config.resend_interval));
             }
             consider(Some(self.lease_expired_at(leading, open)));
         }
@@ -93,7 +93,7 @@ impl Manager {
         let plan = self.plans.get(&part.plan)?;
         let elapsed = self.elapsed(now, id)?;
         let clock = part.clock(plan);
-        if clock.stands(elapsed) {
+        if clock.is_stopped(elapsed) {
             return None;
         }
 
@@ -167,7 +167,7 @@ fn is_attempt_unchanged(previous: &AttemptReport, current: &AttemptReport) -> bo
     previous.attempt == current.attempt
         && previous.phase == current.phase
         && previous.cores == current.cores
-        && previous.steered == current.steered
+        && previous.steering_version == current.steering_version
         && previous.hands_over_at == current.hands_over_at
         && has_same_draws
 }

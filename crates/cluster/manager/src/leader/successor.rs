@@ -60,7 +60,7 @@ impl Manager {
             return None;
         };
 
-        pool.mark_handing_over(last.seat, last_id);
+        pool.mark_handing_over(last.allocation, last_id);
         let load_time = interrupted.load_time_in(Duration::ZERO);
         for placement in &mut placements {
             pool.fill_in_portion(part_id, placement);
@@ -119,7 +119,7 @@ impl<'a> InterruptedShard<'a> {
         // An attempt that still finishes its iterations shares its cores with the next one. The
         // cores of a closed attempt are free, and must be selected again.
         let keeps_cores = added < cores && self.last.closed.is_none();
-        let kept = if keeps_cores { pool.allocations.get(&self.last.seat) } else { None };
+        let kept = if keeps_cores { pool.allocations.get(&self.last.allocation) } else { None };
         let wanted = if kept.is_some() { added } else { cores };
 
         let selected =
@@ -168,7 +168,7 @@ impl<'a> InterruptedShard<'a> {
         // The cores of an attempt that hands over are about to be free, so they do not count
         // against the limits of the job and the client.
         let is_sole_holder =
-            pool.allocations.get(&self.last.seat).is_some_and(|held| held.holders.len() == 1);
+            pool.allocations.get(&self.last.allocation).is_some_and(|held| held.holders.len() == 1);
         let soon_free =
             if self.last.closed.is_none() && is_sole_holder { self.last.cores } else { 0 };
         let cores =

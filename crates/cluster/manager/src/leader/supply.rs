@@ -12,7 +12,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, PartId, Time, WorkflowIndex};
 use hyperscale_plan::Supply;
 use hyperscale_wire::{
-    AttemptReport, DrawOrder, DrawReport, ManagerToWorker, StockOrder, StockReport, Want,
+    AttemptReport, DrawOrder, DrawReport, ManagerToWorker, Urgency, WorkPoolOrder, WorkPoolReport,
 };
 
 use super::Leading;
@@ -43,7 +43,7 @@ struct Recall {
 #[derive(Debug, Default)]
 pub(crate) struct SupplyState {
     /// The owner's last orders, with the time of their arrival.
-    orders: Option<(Time, Vec<StockOrder>)>,
+    orders: Option<(Time, Vec<WorkPoolOrder>)>,
     /// The result of the last review.
     pools: Vec<WorkPoolFacts>,
 }
@@ -55,7 +55,7 @@ struct WorkPoolFacts {
     /// Set if attempts hold numbers that they have not used yet.
     is_held: bool,
     /// The most urgent request for which this datacenter has no free draws.
-    want: Want,
+    want: Urgency,
     /// What is left in all datacenters that share the pool.
     supply: Supply,
 }
@@ -70,7 +70,7 @@ struct Consumer<'a> {
     next_draw: u64,
     /// Number of draws that it asks for.
     requested: u64,
-    want: Want,
+    want: Urgency,
 }
 
 impl<'a> Consumer<'a> {
@@ -89,11 +89,11 @@ impl<'a> Consumer<'a> {
             Some(_) | None => 0,
         };
         let want = if requested == 0 {
-            Want::Nothing
+            Urgency::Nothing
         } else if draws.is_waiting && draws.next >= attempt.lease_end() {
-            Want::Now
+            Urgency::Now
         } else {
-            Want::Soon
+            Urgency::Soon
         };
         let gave_back = draws.gave_back.filter(|(from, _)| *from >= held.returned_until);
 
@@ -133,7 +133,7 @@ impl DrawState {
 
 impl Manager {
     /// Stores the owner's orders, one for each work pool, for the next review.
-    pub(crate) fn on_supply_part(&mut self, now: Time, part: PartId, orders: Vec<StockOrder>) {
+    pub(crate) fn on_supply_part(&mut self, now: Time, part: PartId, orders: Vec<WorkPoolOrder>) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         leading.supplies.entry(part).or_default().orders = Some((now, orders));
 
@@ -157,15 +157,15 @@ impl Manager {
         leading.live_attempts.get(&attempt)?.draws.supply
     }
 
-    pub(super) fn work_pool_reports(&self, now: Time, id: PartId) -> Vec<StockReport> {
+    pub(super) fn work_pool_reports(&self, now: Time, id: PartId) -> Vec<WorkPoolReport> {
         let Leadership::Leading(leading) = &self.leadership else { return Vec::new() };
         let Some(part) = self.state.parts.get(&id) else { return Vec::new() };
         let facts = work_pool_facts(part, &self.consumers(leading, id), self.orders(now, id));
 
-        let reports = part.stocks.iter().zip(facts).map(|(work_pool, facts)| StockReport {
+        let reports = part.work_pools.iter().zip(facts).map(|(work_pool, facts)| WorkPoolReport {
             free: work_pool.free.count(),
             is_held: facts.is_held,
-            want: facts.want,
+            urgency: facts.want,
             transfers: work_pool.transfers.clone(),
         });
         reports.collect()
@@ -192,7 +192,8 @@ impl Manager {
     /// Proposes the transfers and leases that are due for a part, and recalls unused draws.
     pub(super) fn review_supply(&mut self, now: Time, id: PartId) {
         let Leadership::Leading(leading) = &self.leadership else { return };
-        let Some(part) = self.state.parts.get(&id).filter(|part| !part.stocks.is_empty()) else {
+        let Some(part) = self.state.parts.get(&id).filter(|part| !part.work_pools.is_empty())
+        else {
             return;
         };
         let consumers = self.consumers(leading, id);
@@ -212,7 +213,7 @@ impl Manager {
         let reviewed = leading.supplies.entry(id).or_default();
         let has_changed = reviewed.pools != facts;
         reviewed.pools = facts;
-        if has_changed && part.stocks.iter().any(|pool| pool.is_shared) {
+        if has_changed && part.work_pools.iter().any(|pool| pool.is_shared) {
             self.report_work_pools(now, id);
         }
 
@@ -255,7 +256,7 @@ impl Manager {
     }
 
     /// The owner's orders, unless they are stale.
-    fn orders(&self, now: Time, part: PartId) -> &[StockOrder] {
+    fn orders(&self, now: Time, part: PartId) -> &[WorkPoolOrder] {
         let Leadership::Leading(leading) = &self.leadership else { return &[] };
         match leading.supplies.get(&part).and_then(|supply| supply.orders.as_ref()) {
             Some((received_at, orders)) if now < *received_at + self.config.stale_after => orders,
@@ -268,10 +269,10 @@ impl Manager {
 fn work_pool_facts(
     part: &Part,
     consumers: &[Consumer<'_>],
-    orders: &[StockOrder],
+    orders: &[WorkPoolOrder],
 ) -> Vec<WorkPoolFacts> {
     let mut facts = Vec::new();
-    for (index, pool) in part.stocks.iter().enumerate() {
+    for (index, pool) in part.work_pools.iter().enumerate() {
         let readers = consumers.iter().filter(|consumer| consumer.reads(pool));
         let has_free_numbers = pool.free.count() > 0;
         let is_held = readers.clone().any(Consumer::has_unused);
@@ -295,19 +296,19 @@ fn work_pool_facts(
 }
 
 /// For each work pool of a part, whether a VU in any datacenter is waiting for its numbers.
-fn awaited_pools(part: &Part, consumers: &[Consumer<'_>], orders: &[StockOrder]) -> Vec<bool> {
-    let awaited = part.stocks.iter().enumerate().map(|(index, pool)| {
+fn awaited_pools(part: &Part, consumers: &[Consumer<'_>], orders: &[WorkPoolOrder]) -> Vec<bool> {
+    let awaited = part.work_pools.iter().enumerate().map(|(index, pool)| {
         let waits_here =
-            consumers.iter().any(|consumer| consumer.want == Want::Now && consumer.reads(pool));
-        let transfer_request = orders.get(index).and_then(|order| order.cede);
-        waits_here || transfer_request.is_some_and(|request| request.want == Want::Now)
+            consumers.iter().any(|consumer| consumer.want == Urgency::Now && consumer.reads(pool));
+        let transfer_request = orders.get(index).and_then(|order| order.transfer_request);
+        waits_here || transfer_request.is_some_and(|request| request.urgency == Urgency::Now)
     });
     awaited.collect()
 }
 
 /// The entries that take draws back or lease more, at most one for each attempt.
 fn lease_entries(part: &Part, consumers: &[Consumer<'_>], awaited: &[bool]) -> Vec<Entry> {
-    let waiting = consumers.iter().filter(|consumer| consumer.want == Want::Now).count() as u64;
+    let waiting = consumers.iter().filter(|consumer| consumer.want == Urgency::Now).count() as u64;
 
     let mut entries = Vec::new();
     for consumer in consumers {
@@ -321,9 +322,9 @@ fn lease_entries(part: &Part, consumers: &[Consumer<'_>], awaited: &[bool]) -> V
         let Some(free) = part.free_draws(consumer.workflow()) else { continue };
         let is_contended = part.work_pools_of(consumer.workflow()).any(|(index, _)| awaited[index]);
         let available = match consumer.want {
-            Want::Now => free.div_ceil(waiting),
-            Want::Soon if !is_contended => free,
-            Want::Soon | Want::Nothing => 0,
+            Urgency::Now => free.div_ceil(waiting),
+            Urgency::Soon if !is_contended => free,
+            Urgency::Soon | Urgency::Nothing => 0,
         };
 
         let count = consumer.requested.min(available);
@@ -336,9 +337,9 @@ fn lease_entries(part: &Part, consumers: &[Consumer<'_>], awaited: &[bool]) -> V
 
 /// The entries that receive numbers from other datacenters, and pass some on: half of the free
 /// ones, or all if no workflow here can use them any more.
-fn transfer_entries(id: PartId, part: &Part, orders: &[StockOrder]) -> Vec<Entry> {
+fn transfer_entries(id: PartId, part: &Part, orders: &[WorkPoolOrder]) -> Vec<Entry> {
     let mut entries = Vec::new();
-    for (index, (pool, order)) in part.stocks.iter().zip(orders).enumerate() {
+    for (index, (pool, order)) in part.work_pools.iter().zip(orders).enumerate() {
         if let Some(transfer) = order.arriving.iter().find(|transfer| !pool.has_received(transfer))
         {
             entries.push(Entry::Received {
@@ -350,7 +351,7 @@ fn transfer_entries(id: PartId, part: &Part, orders: &[StockOrder]) -> Vec<Entry
 
         // The owner repeats its orders. The transfer's number shows whether this one is new.
         let free = pool.free.count();
-        if let Some(request) = order.cede
+        if let Some(request) = order.transfer_request
             && request.number == pool.next_transfer(id.part)
             && free > 0
         {

@@ -88,8 +88,9 @@ impl Manager {
 
         // Shards that share an allocation must count its cores only once.
         let open = workflow.shards.iter().filter_map(Shard::open);
-        let allocations: BTreeMap<AttemptId, (NodeId, u32)> =
-            open.map(|(_, attempt)| (attempt.seat, (attempt.worker, attempt.cores))).collect();
+        let allocations: BTreeMap<AttemptId, (NodeId, u32)> = open
+            .map(|(_, attempt)| (attempt.allocation, (attempt.worker, attempt.cores)))
+            .collect();
 
         let releases_on_demand = self.stays_paused(part_id, part)
             && self.supports_elastic_cores(part)

@@ -105,7 +105,7 @@ impl<'a> WorkflowView<'a> {
             && match reason {
                 StopReason::Threshold { .. } => true,
                 StopReason::Test { abort, .. } => *abort == Some(Abort::Script),
-                StopReason::Cancelled { .. } => call.is_cut_on_cancel,
+                StopReason::Cancelled { .. } => call.is_interrupted_on_cancel,
                 StopReason::TimedOut | StopReason::Returned => false,
             }
     }

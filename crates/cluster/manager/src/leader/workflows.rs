@@ -23,7 +23,7 @@ use std::time::Duration;
 use hyperscale_model::{AttemptId, EndStatus, PartId, ShardIndex, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Plan, TestClock};
-use hyperscale_wire::{StopMode, StopReason, end_publishing};
+use hyperscale_wire::{StopMode, StopReason, enforce_publish_limit};
 
 use super::allocator::Allocator;
 use super::dispatch::{Command, Dispatch};
@@ -59,7 +59,7 @@ impl Manager {
 
         if committed.ended.is_some() && committed.settled.is_none() {
             // Deterministic, so the leaders of all datacenters get the same result.
-            let (status, published) = end_publishing(status, &state.context, published);
+            let (status, published) = enforce_publish_limit(status, &state.context, published);
             self.propose(Entry::WorkflowSettled { part, workflow, status, at, published });
         }
     }
@@ -201,7 +201,7 @@ impl Manager {
     }
 
     fn is_send_due(&self, now: Time, last_sent: Option<Time>) -> bool {
-        last_sent.is_none_or(|sent_at| now >= sent_at + self.config.resend)
+        last_sent.is_none_or(|sent_at| now >= sent_at + self.config.resend_interval)
     }
 
     /// Places the next attempt of a shard, if this review may assign cores and finds some.

@@ -14,7 +14,7 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Pauses, Steering};
-use hyperscale_wire::{Inherited, StopMode, StopReason, Tenant};
+use hyperscale_wire::{InheritedProgress, StopMode, StopReason, Tenant};
 
 use super::{
     Attempt, Entry, ExtensionGrant, Origin, Part, Placement, Shard, State, WorkPool, Workflow,
@@ -152,8 +152,8 @@ impl State {
         require(placements.iter().all(|placement| self.may_use_allocation(part, placement)))?;
 
         let workflow = self.live_workflow(part, index)?;
-        let earlier_attempts = u32::from(part.part.0) * ATTEMPTS_PER_PART;
-        let origin = workflow.resumes_at.map(|at| Origin { at, forerunners: earlier_attempts });
+        let ancestor_attempts = u32::from(part.part.0) * ATTEMPTS_PER_PART;
+        let origin = workflow.resumes_at.map(|at| Origin { at, ancestor_attempts });
         let ids = (0..).map(|shard| shard_id(part, index, ShardIndex(shard)));
         workflow.context = context.clone();
         for (placement, id) in placements.iter().zip(ids.clone()) {
@@ -184,7 +184,7 @@ impl State {
         let allocation = placement.shared_allocation.unwrap_or(id);
         let rows_from = shard.rows_end();
         if let Some(previous) = shard.attempts.last_mut() {
-            previous.relieved_at = takes_over_at;
+            previous.handed_over_at = takes_over_at;
         }
         shard.attempts.push(Attempt::new(placement, allocation, rows_from));
         self.lease_first_draws(id);
@@ -195,7 +195,7 @@ impl State {
         let attempt = self.open_attempt(id)?;
         require(until > attempt.lease_end())?;
         // After a handover, the following rows belong to the next attempt.
-        require(attempt.relieved_at.is_none())?;
+        require(attempt.handed_over_at.is_none())?;
 
         attempt.set_lease_end(until);
         Some(())
@@ -218,12 +218,12 @@ impl State {
         require(number_of(parent.attempts.len()) == after.number && parent.split_at.is_none())?;
         parent.split_at = Some(at);
         if let Some(open) = parent.attempts.last_mut().filter(|last| last.closed.is_none()) {
-            open.relieved_at = Some(at);
+            open.handed_over_at = Some(at);
         }
 
-        let earlier_attempts =
-            parent.origin.map_or(0, |origin| origin.forerunners) + after.number.0;
-        let origin = Origin { at, forerunners: earlier_attempts };
+        let ancestor_attempts =
+            parent.origin.map_or(0, |origin| origin.ancestor_attempts) + after.number.0;
+        let origin = Origin { at, ancestor_attempts };
         let mut new_shards = Vec::new();
         for (placement, id) in into.iter().zip(new_ids.clone()) {
             let rows_from = parent.rows_end_of(&placement.slice);
@@ -243,7 +243,7 @@ impl State {
         let Some(allocation) = placement.shared_allocation else { return true };
         let holders = || {
             self.open_attempts().filter(move |(_, attempt)| {
-                attempt.seat == allocation
+                attempt.allocation == allocation
                     && attempt.worker == placement.worker
                     && attempt.incarnation == placement.incarnation
                     && attempt.cores == placement.cores
@@ -314,14 +314,14 @@ impl Part {
             ends_by: None,
             steering: Steering::default(),
             pauses: Pauses::default(),
-            turn: 0,
+            load_version: 0,
             workflows: vec![Workflow::default(); usize::from(*workflows)],
             context: Context::default(),
             ended: None,
             tenant: tenant.clone(),
             grants: Vec::new(),
             extended_by: Duration::ZERO,
-            stocks: terms.stocks.iter().map(WorkPool::from).collect(),
+            work_pools: terms.work_pools.iter().map(WorkPool::from).collect(),
             start_wait: terms.start_wait,
             may_move: terms.may_move,
         };
@@ -344,7 +344,7 @@ impl Part {
     fn steer(&mut self, steering: &Steering, at: Duration) -> Option<()> {
         require(steering.version > self.steering.version && self.stop.is_none())?;
 
-        self.turn += 1;
+        self.load_version += 1;
         if steering.is_paused && !self.steering.is_paused {
             self.pauses.pause(at);
         } else if !steering.is_paused && self.steering.is_paused {
@@ -357,7 +357,7 @@ impl Part {
     fn resume_for_cleanup(&mut self, at: Duration) -> Option<()> {
         require(self.stop.is_some() && self.steering.is_paused)?;
 
-        self.turn += 1;
+        self.load_version += 1;
         self.steering.is_paused = false;
         self.pauses.resume(at);
         Some(())
@@ -441,17 +441,17 @@ impl Part {
     }
 
     /// Takes over the timer and the progress of a part that was given up.
-    fn inherit(&mut self, started: WallTime, workflows: &[Inherited]) {
+    fn inherit(&mut self, started: WallTime, workflows: &[InheritedProgress]) {
         self.started = Some(started);
         for (inherited, index) in workflows.iter().zip((0..).map(WorkflowIndex)) {
             let Some(workflow) = self.workflows.get_mut(usize::from(index.0)) else { return };
             match inherited {
-                Inherited::Waiting => {}
-                Inherited::Running { started, at } => {
+                InheritedProgress::Waiting => {}
+                InheritedProgress::Running { started, at } => {
                     workflow.started = Some(*started);
                     workflow.resumes_at = Some(*at);
                 }
-                Inherited::Ended { started, status, at, published } => {
+                InheritedProgress::Ended { started, status, at, published } => {
                     workflow.started = *started;
                     workflow.ended = Some((status.clone(), *at));
                     self.publish(index, published);

@@ -8,7 +8,7 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Context, Slice, Steering};
-use hyperscale_wire::{Inherited, PartTerms, StopMode, StopReason, Tenant, Transfer};
+use hyperscale_wire::{InheritedProgress, PartTerms, StopMode, StopReason, Tenant, Transfer};
 use serde::{Deserialize, Serialize};
 
 use super::{Closed, ExtensionGrant, Placement};
@@ -50,7 +50,7 @@ pub enum Entry {
         /// The start of the job's timer and the progress of its workflows, if the part continues
         /// one that was given up.
         #[serde(default)]
-        resumes: Option<(WallTime, Vec<Inherited>)>,
+        resumes: Option<(WallTime, Vec<InheritedProgress>)>,
     },
     /// The timer of the part started.
     PartStarted { part: PartId, at: WallTime },

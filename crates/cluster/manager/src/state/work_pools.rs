@@ -17,7 +17,7 @@
 use std::ops::Range;
 
 use hyperscale_model::{AttemptId, PartId, PartIndex, WorkflowIndex};
-use hyperscale_plan::{Batch, Numbers, StockShare};
+use hyperscale_plan::{Batch, RangeSet, WorkPoolShare};
 use hyperscale_wire::Transfer;
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +31,7 @@ pub struct WorkPool {
     /// Set if other datacenters have numbers of it too.
     pub is_shared: bool,
     /// The numbers that no attempt holds or has spent.
-    pub free: Numbers,
+    pub free: RangeSet,
     /// Transfers from and to this datacenter.
     pub transfers: Vec<Transfer>,
 }
@@ -47,8 +47,8 @@ pub struct HeldDraws {
     pub returned_until: u64,
 }
 
-impl From<&StockShare> for WorkPool {
-    fn from(share: &StockShare) -> Self {
+impl From<&WorkPoolShare> for WorkPool {
+    fn from(share: &WorkPoolShare) -> Self {
         Self {
             readers: share.readers.clone(),
             is_shared: share.is_shared,
@@ -107,7 +107,7 @@ impl Part {
         &self,
         workflow: WorkflowIndex,
     ) -> impl Iterator<Item = (usize, &WorkPool)> {
-        self.stocks.iter().enumerate().filter(move |(_, pool)| pool.readers.contains(&workflow))
+        self.work_pools.iter().enumerate().filter(move |(_, pool)| pool.readers.contains(&workflow))
     }
 
     /// The number of draws that a workflow could get now; `None` if it has no work pools.
@@ -128,10 +128,11 @@ impl Attempt {
 
 impl State {
     /// An attempt, and the free numbers of each pool that it draws from; `None` if it has no pools.
-    fn attempt_with_pools(&mut self, id: AttemptId) -> Option<(&mut Attempt, Vec<&mut Numbers>)> {
+    fn attempt_with_pools(&mut self, id: AttemptId) -> Option<(&mut Attempt, Vec<&mut RangeSet>)> {
         let part = self.parts.get_mut(&id.shard.part_id())?;
-        let pools = part.stocks.iter_mut().filter(|pool| pool.readers.contains(&id.shard.workflow));
-        let free: Vec<&mut Numbers> = pools.map(|pool| &mut pool.free).collect();
+        let pools =
+            part.work_pools.iter_mut().filter(|pool| pool.readers.contains(&id.shard.workflow));
+        let free: Vec<&mut RangeSet> = pools.map(|pool| &mut pool.free).collect();
         if free.is_empty() {
             return None;
         }
@@ -198,12 +199,12 @@ impl State {
 
     /// A work pool, even of a part that has ended: other datacenters can still use its numbers.
     pub(super) fn work_pool_mut(&mut self, part: PartId, index: usize) -> Option<&mut WorkPool> {
-        self.parts.get_mut(&part)?.stocks.get_mut(index)
+        self.parts.get_mut(&part)?.work_pools.get_mut(index)
     }
 }
 
 /// Moves up to `count` numbers of each work pool to an attempt. Returns how many.
-fn extend_lease(attempt: &mut Attempt, free: &mut [&mut Numbers], count: u64) -> u64 {
+fn extend_lease(attempt: &mut Attempt, free: &mut [&mut RangeSet], count: u64) -> u64 {
     let start = attempt.lease_end();
     let Some(held) = &mut attempt.held else { return 0 };
 
@@ -235,7 +236,7 @@ fn extend_lease(attempt: &mut Attempt, free: &mut [&mut Numbers], count: u64) ->
 
 /// Returns the numbers of `draws` to their pools. Draws come back in ascending order, and those
 /// before `returned_until` are skipped, so that no number is freed twice.
-fn give_back(held: &mut HeldDraws, free: &mut [&mut Numbers], draws: Range<u64>) {
+fn give_back(held: &mut HeldDraws, free: &mut [&mut RangeSet], draws: Range<u64>) {
     for batch in &held.batches {
         let from = draws.start.max(batch.draws.start).max(held.returned_until);
         let to = draws.end.min(batch.draws.end);

@@ -83,7 +83,10 @@ impl FakeWorkers {
                 }
                 // A new leader asks what was counted.
                 Message::ManagerToGate(ManagerToGate::PartReport(report)) => {
-                    report.inquire.iter().for_each(|&attempt| self.bench.acknowledge(attempt, 0));
+                    report
+                        .progress_requests
+                        .iter()
+                        .for_each(|&attempt| self.bench.acknowledge(attempt, 0));
                 }
                 _ => {}
             }

@@ -120,7 +120,7 @@ fn no_new_load_joins_the_cores_that_an_attempt_is_leaving() {
 
     let staying = bench.manager.state.open_attempts().filter(|(id, _)| *id != first);
     let (workflows, seats): (BTreeSet<_>, BTreeSet<_>) =
-        staying.map(|(id, it)| (id.shard.workflow, it.seat)).unzip();
+        staying.map(|(id, it)| (id.shard.workflow, it.allocation)).unzip();
     assert_eq!((workflows.len(), seats.len()), (2, 1), "{:?}", bench.open());
 }
 
@@ -155,7 +155,7 @@ fn no_attempt_is_relieved_while_a_manager_could_not_apply_that() {
     let first = bench.run_load(rate());
     bench.connect_worker(OTHER);
     let status =
-        PeerStatus { software: "0.1.0".to_owned(), is_founded: true, ..PeerStatus::default() };
+        PeerStatus { software: "0.1.0".to_owned(), is_bootstrapped: true, ..PeerStatus::default() };
     bench.input(Input::ManagerConnected { manager: NodeId(3) });
     bench.message(NodeId(3), Message::BetweenPeers(BetweenPeers::PeerStatus(status)));
 
@@ -174,7 +174,7 @@ fn an_attempt_is_relieved_while_a_manager_of_a_known_release_is_away() {
         bench.input(Input::Electorate(Electorate { voters, ..Electorate::default() }));
         for manager in reported.iter().copied().map(NodeId) {
             let software = env!("CARGO_PKG_VERSION").to_owned();
-            let status = PeerStatus { software, is_founded: true, ..PeerStatus::default() };
+            let status = PeerStatus { software, is_bootstrapped: true, ..PeerStatus::default() };
             bench.input(Input::ManagerConnected { manager });
             bench.message(manager, Message::BetweenPeers(BetweenPeers::PeerStatus(status)));
         }

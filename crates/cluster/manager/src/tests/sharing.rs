@@ -175,9 +175,9 @@ fn dsp_10_a_worker_that_is_unready_by_gossip_gets_no_load_unless_its_report_is_n
     let unready = OwnHealth { is_ready: false, ..OwnHealth::default() };
     for (version, placed) in [(1, 0), (0, 1)] {
         let mut bench = Bench::with_workers(1);
-        let said = (Incarnation(1), Version(version));
+        let as_of = (Incarnation(1), Version(version));
 
-        bench.input(Input::MemberHealth { node: WORKER, said, health: unready });
+        bench.input(Input::MemberHealth { node: WORKER, as_of, health: unready });
         bench.submit(1, ANN, &rate(5.0));
 
         assert_eq!(bench.open().len(), placed);

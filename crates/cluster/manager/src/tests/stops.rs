@@ -345,7 +345,7 @@ fn tmo_03_a_decision_counts_once_and_one_of_a_deposed_gate_not_at_all() {
     bench.message(GATE, decision(FENCE, StopMode::Now));
 
     assert_eq!(*bench.part(), before, "the decision of a deposed gate changed the part");
-    let refusal = Message::StaleFence { subject: Subject::Job(part().job), held: newer };
+    let refusal = Message::StaleFence { subject: FenceSubject::Job(part().job), held: newer };
     assert!(bench.take().contains(&(GATE, refusal)), "the response has the current fence");
     let entries = bench.log.len();
     bench.message(next_gate, decision(newer, StopMode::Graceful));

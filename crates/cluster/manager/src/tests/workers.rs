@@ -410,8 +410,8 @@ fn dsp_11_a_replacement_attempt_gets_the_same_assignment() {
     let second = offered(&mut bench);
 
     assert_eq!(second.attempt.number.0, 2);
-    let (attempt, seat) = (second.attempt, second.seat);
-    assert_eq!(second, hyperscale_wire::Assignment { attempt, seat, ..first });
+    let (attempt, seat) = (second.attempt, second.allocation);
+    assert_eq!(second, hyperscale_wire::Assignment { attempt, allocation: seat, ..first });
 }
 
 #[test]

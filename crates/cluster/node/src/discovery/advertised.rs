@@ -16,7 +16,7 @@ use crate::clock::Clock;
 use crate::discovery::address_file::AddressFile;
 use crate::discovery::polling::pause;
 use crate::error::chain;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 
 /// Minimum interval between dials of the same address.
 const REDIAL_EVERY: Duration = Duration::from_secs(1);
@@ -151,7 +151,7 @@ pub(crate) async fn remember(
         match file.write(&ever_linked) {
             Ok(()) => stored = ever_linked,
             Err(error) => {
-                if let Some(held_back) = observer.trouble(Part::Link, "addresses", "") {
+                if let Some(held_back) = observer.record_error(Component::Link, "addresses", "") {
                     tracing::warn!(error = chain(&error), held_back, "addresses not stored");
                 }
             }

@@ -13,8 +13,8 @@ use hyperscale_model::WallTime;
 use hyperscale_model::calendar::parse_instant;
 use hyperscale_net::{Origin, control};
 use hyperscale_plan::Tls;
-use hyperscale_system::VitalSign;
-use hyperscale_wire::{Container, Process};
+use hyperscale_system::LivenessLock;
+use hyperscale_wire::{Container, ProcessIdentity};
 use serde_json::Value;
 
 use crate::error::{NO_RANDOM_NUMBERS, NodeError};
@@ -29,9 +29,9 @@ const FILES_KEPT: Duration = Duration::from_secs(60);
 /// The means by which other nodes can tell when this process has ended.
 pub(crate) struct Announcement {
     /// The description that the worker reports to its leader.
-    pub(crate) process: Process,
+    pub(crate) process: ProcessIdentity,
     /// Must be held while the worker can send load. `None` if the file could not be created.
-    pub(crate) liveness_lock: Option<VitalSign>,
+    pub(crate) liveness_lock: Option<LivenessLock>,
 }
 
 /// Lets other nodes tell when this process has ended. `container` is `NAMESPACE/POD/CONTAINER`.
@@ -46,20 +46,23 @@ pub(crate) fn announce(
     })?;
 
     let directory = std::env::temp_dir();
-    let lock = VitalSign::create(&directory, token).inspect_err(|error| {
+    let lock = LivenessLock::create(&directory, token).inspect_err(|error| {
         let directory = directory.display();
         tracing::warn!(
             %directory, %error,
             "no lock file created, so a crash costs the whole lease"
         );
     });
-    let host = if lock.is_ok() { VitalSign::host() } else { String::new() };
+    let host = if lock.is_ok() { LivenessLock::host() } else { String::new() };
 
     tokio::spawn(async move {
         tokio::time::sleep(FILES_KEPT).await;
-        tokio::task::spawn_blocking(move || VitalSign::remove_abandoned(&directory));
+        tokio::task::spawn_blocking(move || LivenessLock::remove_abandoned(&directory));
     });
-    Ok(Announcement { process: Process { host, token, container }, liveness_lock: lock.ok() })
+    Ok(Announcement {
+        process: ProcessIdentity { host, token, container },
+        liveness_lock: lock.ok(),
+    })
 }
 
 fn parse_container(text: &str, started: WallTime) -> Result<Container, NodeError> {
@@ -86,9 +89,10 @@ fn is_valid(Container { namespace, pod, name, .. }: &Container) -> bool {
 }
 
 /// Whether a process of this machine has left its lock file behind.
-pub(crate) fn has_ended_here(process: &Process) -> bool {
+pub(crate) fn has_ended_here(process: &ProcessIdentity) -> bool {
     // A directory on the network may lose the lock of a living process.
-    VitalSign::has_ended(&std::env::temp_dir(), process.token) && process.host == VitalSign::host()
+    LivenessLock::has_ended(&std::env::temp_dir(), process.token)
+        && process.host == LivenessLock::host()
 }
 
 /// The reason why the status of a pod is unknown. Each message includes that of its source.

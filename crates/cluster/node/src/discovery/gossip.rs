@@ -18,7 +18,7 @@ use tracing::{debug, info, warn};
 use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::random::random;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 
 /// Capacity of the channels for inputs and notices.
 const QUEUE: usize = 1_024;
@@ -204,7 +204,9 @@ impl Gossip {
             Err(OpenError::UnknownKey(key)) => {
                 self.observer.count(Count::DatagramUnknownKey);
                 // The sender is unknown, because its ID is in the encrypted part.
-                if let Some(held_back) = self.observer.trouble(Part::Link, "unknown key", "") {
+                if let Some(held_back) =
+                    self.observer.record_error(Component::Link, "unknown key", "")
+                {
                     warn!(
                         %key, held_back,
                         "received a datagram encrypted with an unknown gossip key"
@@ -232,9 +234,9 @@ impl Gossip {
                     info!(%node, incarnation = incarnation.0, ?state, "member changed");
                     self.unread.push_back(Notice::StateChanged { node, incarnation, state });
                 }
-                Output::Metadata { node, said } => {
+                Output::Metadata { node, update } => {
                     self.unread
-                        .push_back(Notice::MetadataChanged { node, metadata: said.metadata });
+                        .push_back(Notice::MetadataChanged { node, metadata: update.metadata });
                 }
                 // Roles need no notice, because they drop their state for a node with its link.
                 Output::Forgotten { node } => debug!(%node, "member forgotten"),
@@ -358,7 +360,7 @@ mod tests {
     }
 
     fn counted(observer: &Observer, name: &str) -> u64 {
-        let text = observer.text();
+        let text = observer.prometheus_text();
         let count = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         count.and_then(|count| count.parse().ok()).unwrap_or(0)
     }

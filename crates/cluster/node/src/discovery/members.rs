@@ -23,7 +23,7 @@ use crate::error::{NodeError, chain, io_error};
 use crate::security::keys;
 use crate::storage::directory::Storage;
 use crate::storage::identity::Identity;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 
 /// Capacity of each role's datagram queue.
 const QUEUE: usize = 1_024;
@@ -276,7 +276,8 @@ impl Members {
                 Ok((len, _)) => len,
                 Err(error) => {
                     // Usually an ICMP error for a datagram that this node sent earlier.
-                    if let Some(held_back) = observer.trouble(Part::Link, "datagrams", "") {
+                    if let Some(held_back) = observer.record_error(Component::Link, "datagrams", "")
+                    {
                         tracing::debug!(%error, held_back, "failed to receive a datagram");
                     }
                     continue;

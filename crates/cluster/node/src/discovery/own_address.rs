@@ -12,7 +12,7 @@ use crate::discovery::polling::{POLL_SOON, pause};
 use crate::discovery::seeds;
 use crate::discovery::voter_list::is_own_name;
 use crate::error::NodeError;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 
 /// An address in TEST-NET-1 (RFC 5737), which selects the default route.
 const ANYWHERE: &str = "192.0.2.1:9";
@@ -83,7 +83,7 @@ async fn resolve_name(name: &str, current: SocketAddr, observer: &Observer) -> S
     match seeds::resolve(name).await {
         Ok(found) => choose(&found, current),
         Err(error) => {
-            if let Some(held_back) = observer.trouble(Part::Link, "no own address", "") {
+            if let Some(held_back) = observer.record_error(Component::Link, "no own address", "") {
                 tracing::warn!(name, %error, held_back, "advertised name not resolved, retrying");
             }
             current

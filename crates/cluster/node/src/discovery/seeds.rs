@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 
 use crate::discovery::advertised::AdvertisedSnapshot;
 use crate::discovery::polling::{POLL_EVERY, POLL_SOON, pause};
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 use crate::transport::dial_list::DialList;
 
 /// A working leader sends messages more often than this.
@@ -79,7 +79,9 @@ pub(crate) async fn follow(
             }
             Err(error) => error.to_string(),
         };
-        if !is_resolved && let Some(held_back) = observer.trouble(Part::Link, "no address", &seed) {
+        if !is_resolved
+            && let Some(held_back) = observer.record_error(Component::Link, "no address", &seed)
+        {
             tracing::warn!(%seed, why, held_back, "no peer address found, retrying");
         }
 

@@ -22,7 +22,7 @@ use hyperscale_gate::{Gate, GateConfig, Input, Output, Reply, RequestId};
 use hyperscale_history::HistoryError;
 use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
 use hyperscale_model::{JobId, NodeId, OwnHealth, Role, Time, TraceId, Version};
-use hyperscale_wire::{GateToGate, Letter, Message};
+use hyperscale_wire::{CoordinatorMessage, GateToGate, Message};
 use tokio::sync::oneshot;
 
 use self::handle::{Command, GateHandle};
@@ -36,7 +36,7 @@ use crate::security::audit::Audit;
 use crate::security::tls::Certificates;
 use crate::storage::checkpoints::Checkpoints;
 use crate::storage::directory::Storage;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::Traces;
 use crate::timers::LedgerTimers;
@@ -92,10 +92,10 @@ impl GateHost {
             gate.handle(now, Input::Checkpoint { job, kept });
         }
 
-        let audit = Audit::new(storage.trail("gate")?, Part::Gate, Arc::clone(&observer));
+        let audit = Audit::new(storage.trail("gate")?, Component::Gate, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "gate", node, timers, now)?;
         gate.handle(now, Input::Resumed { last_index: ledger.last_index() });
-        gate.handle(now, if ledger.is_founded() { Input::Founded } else { Input::Tick });
+        gate.handle(now, if ledger.is_founded() { Input::LedgerExists } else { Input::Tick });
 
         let links = Links::new(Arc::clone(&observer));
         let handle = open_handle()?;
@@ -133,7 +133,7 @@ impl GateHost {
             LedgerOutput::Restored { snapshot } => Input::Restored { snapshot },
             LedgerOutput::Failed { error } => return Err(NodeError::LedgerFailed(error)),
             LedgerOutput::Dropped { from, error } => {
-                log_dropped(&self.observer, Part::Gate, from, &error);
+                log_dropped(&self.observer, Component::Gate, from, &error);
                 return Ok(());
             }
             LedgerOutput::Send { to, message } => {
@@ -172,7 +172,7 @@ impl GateHost {
     /// Carries out an output of the gate. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
-            Output::Found { voters } => self.links.founding.request(voters),
+            Output::BootstrapLedger { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
@@ -252,7 +252,7 @@ impl GateHost {
         };
 
         if let Some(held_back) =
-            self.observer.trouble(Part::Gate, "failed to read a job's results", job)
+            self.observer.record_error(Component::Gate, "failed to read a job's results", job)
         {
             let error = chain(&error);
             let trace_id = TraceId::from(job);
@@ -274,16 +274,16 @@ impl GateHost {
             Message::GateToGate(GateToGate::History(transfer)) => {
                 self.transfers.receive(&self.links, from, transfer);
             }
-            Message::Letter(message) => self.mailboxes.add(*message),
+            Message::Coordinator(message) => self.mailboxes.add(*message),
             message => self.gate.handle(now, Input::Message { from, message }),
         }
     }
 
-    fn forward_coordinator_messages(&self, messages: Vec<Letter>) {
+    fn forward_coordinator_messages(&self, messages: Vec<CoordinatorMessage>) {
         // The client names the manager, and must not reach any other node.
         for message in messages {
             if self.links.has_role(message.manager, Role::Manager) {
-                self.links.send(message.manager, &Message::Letter(message.into()));
+                self.links.send(message.manager, &Message::Coordinator(message.into()));
             }
         }
     }
@@ -393,7 +393,7 @@ impl Host for GateHost {
             role: Self::ROLE,
             node: self.node,
             is_leaving: self.leaves_at.is_some(),
-            takes_part: self.gate.takes_part(),
+            takes_part: self.gate.has_session(),
         };
         self.links.report(now, &self.ledger, status)
     }

@@ -28,8 +28,7 @@ const RUNS_PER_QUERY_MAX: usize = 1_000;
 
 /// A failed query of the cluster's history.
 #[derive(Debug, thiserror::Error)]
-// RENAME: HistoryQueryError
-pub enum ConsultError {
+pub enum HistoryQueryError {
     /// This gate does not know which gate has a complete history.
     #[error(transparent)]
     Refused(RequestError),
@@ -52,7 +51,7 @@ pub enum ConsultError {
     Stopped,
 }
 
-impl From<serde_json::Error> for ConsultError {
+impl From<serde_json::Error> for HistoryQueryError {
     fn from(error: serde_json::Error) -> Self {
         Self::Unreadable(error.into())
     }
@@ -66,7 +65,7 @@ pub(crate) enum ServeError {
     #[error("its history is incomplete too")]
     Incomplete,
     #[error(transparent)]
-    Failed(#[from] ConsultError),
+    Failed(#[from] HistoryQueryError),
 }
 
 impl GateHandle {
@@ -75,11 +74,10 @@ impl GateHandle {
     /// # Errors
     ///
     /// If no gate with a complete history responds.
-    // RENAME: query_history
-    pub async fn consult<T: DeserializeOwned>(
+    pub async fn query_history<T: DeserializeOwned>(
         &self,
         query: HistoryRequest,
-    ) -> Result<T, ConsultError> {
+    ) -> Result<T, HistoryQueryError> {
         Ok(serde_json::from_slice(&self.query_json(query).await?)?)
     }
 
@@ -88,8 +86,7 @@ impl GateHandle {
     /// # Errors
     ///
     /// If no gate with a complete history responds.
-    // RENAME: query_result
-    pub async fn consult_result(&self, job: JobId) -> Result<Option<JobResult>, ConsultError> {
+    pub async fn query_result(&self, job: JobId) -> Result<Option<JobResult>, HistoryQueryError> {
         let json = self.query_json(HistoryRequest::Result(job)).await?;
         if json == b"null" {
             return Ok(None);
@@ -97,7 +94,7 @@ impl GateHandle {
 
         // The result may be in the format of an earlier release.
         let result = hyperscale_migrate::result_from_json(&json);
-        result.map(Some).map_err(|error| ConsultError::Unreadable(error.into()))
+        result.map(Some).map_err(|error| HistoryQueryError::Unreadable(error.into()))
     }
 
     /// Adds runs of a backup to the history of all gates.
@@ -105,7 +102,11 @@ impl GateHandle {
     /// # Errors
     ///
     /// If the archive is damaged, or the gates cannot commit that they are to fetch its runs.
-    pub async fn restore(&self, by: ClientId, archive: Archive) -> Result<Merged, ConsultError> {
+    pub async fn restore(
+        &self,
+        by: ClientId,
+        archive: Archive,
+    ) -> Result<Merged, HistoryQueryError> {
         // A gate that cannot notify the others must not import the runs. The first request checks
         // that, and the second one makes the others fetch the new runs.
         self.request(by.clone(), Request::HistoryImported).await?;
@@ -114,7 +115,7 @@ impl GateHandle {
         Ok(merged)
     }
 
-    async fn query_json(&self, query: HistoryRequest) -> Result<Vec<u8>, ConsultError> {
+    async fn query_json(&self, query: HistoryRequest) -> Result<Vec<u8>, HistoryQueryError> {
         match self.history_gate().await? {
             None => self.with_local_history(move |history| history.answer(&query)).await,
             Some(gate) => self.query_gate(gate, &query).await,
@@ -122,18 +123,24 @@ impl GateHandle {
     }
 
     /// The gate to query; `None` for this one.
-    async fn history_gate(&self) -> Result<Option<NodeId>, ConsultError> {
+    async fn history_gate(&self) -> Result<Option<NodeId>, HistoryQueryError> {
         match self.request(ClientId::from("history"), Request::History).await? {
             Reply::HistoryAt(gate) => Ok(gate),
-            other => Err(ConsultError::Unreadable(format!("the gate replied {other:?}").into())),
+            other => {
+                Err(HistoryQueryError::Unreadable(format!("the gate replied {other:?}").into()))
+            }
         }
     }
 
-    async fn request(&self, client: ClientId, request: Request) -> Result<Reply, ConsultError> {
+    async fn request(
+        &self,
+        client: ClientId,
+        request: Request,
+    ) -> Result<Reply, HistoryQueryError> {
         match self.ask(client, request).await {
-            Ok(Reply::Error(error)) => Err(ConsultError::Refused(error)),
+            Ok(Reply::Error(error)) => Err(HistoryQueryError::Refused(error)),
             Ok(reply) => Ok(reply),
-            Err(_stopped) => Err(ConsultError::Stopped),
+            Err(_stopped) => Err(HistoryQueryError::Stopped),
         }
     }
 
@@ -141,16 +148,16 @@ impl GateHandle {
     async fn with_local_history<T: Send + 'static>(
         &self,
         work: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
-    ) -> Result<T, ConsultError> {
+    ) -> Result<T, HistoryQueryError> {
         let history = self.history.clone();
         match tokio::task::spawn_blocking(move || work(&history)).await {
             Ok(done) => Ok(done?),
-            Err(error) if error.is_cancelled() => Err(ConsultError::Stopped),
-            Err(error) => Err(ConsultError::Unreadable(error.into())),
+            Err(error) if error.is_cancelled() => Err(HistoryQueryError::Stopped),
+            Err(error) => Err(HistoryQueryError::Unreadable(error.into())),
         }
     }
 
-    async fn merge(&self, archive: Archive) -> Result<Merged, ConsultError> {
+    async fn merge(&self, archive: Archive) -> Result<Merged, HistoryQueryError> {
         let now = self.observer.clock().wall();
         let retention = self.retention;
         self.with_local_history(move |history| history.merge(&archive, now, retention)).await
@@ -161,8 +168,8 @@ impl GateHandle {
         &self,
         gate: NodeId,
         query: &HistoryRequest,
-    ) -> Result<Vec<u8>, ConsultError> {
-        let unanswered = |why: &str| ConsultError::Unanswered { gate, why: why.to_owned() };
+    ) -> Result<Vec<u8>, HistoryQueryError> {
+        let unanswered = |why: &str| HistoryQueryError::Unanswered { gate, why: why.to_owned() };
         let number = self.next_request.fetch_add(1, Ordering::Relaxed);
         let mut transfer =
             HistoryTransfer::Asked { number, question: serde_json::to_string(query)? };
@@ -175,7 +182,7 @@ impl GateHandle {
                 transfer,
                 reply: Some(AwaitedChunk { number, reply }),
             };
-            self.commands.send(command).await.map_err(|_gone| ConsultError::Stopped)?;
+            self.commands.send(command).await.map_err(|_gone| HistoryQueryError::Stopped)?;
 
             let (total, bytes) = match tokio::time::timeout(CHUNK_TIMEOUT, chunk).await {
                 Ok(Ok(ChunkResponse::Chunk { total, bytes })) => (total, bytes),
@@ -199,7 +206,7 @@ impl GateHandle {
     }
 
     /// Copies the missing runs from another gate, and returns their number.
-    pub(crate) async fn copy_from(&self, gate: NodeId) -> Result<u64, ConsultError> {
+    pub(crate) async fn copy_from(&self, gate: NodeId) -> Result<u64, HistoryQueryError> {
         let catalog: Catalog =
             serde_json::from_slice(&self.query_gate(gate, &HistoryRequest::Catalog).await?)?;
         let now = self.observer.clock().wall();
@@ -219,7 +226,7 @@ impl GateHandle {
         &self,
         gate: NodeId,
         mut jobs: BTreeSet<JobId>,
-    ) -> Result<u64, ConsultError> {
+    ) -> Result<u64, HistoryQueryError> {
         let mut added = 0;
         while !jobs.is_empty() {
             let response = self.query_gate(gate, &HistoryRequest::Runs(jobs.clone())).await?;

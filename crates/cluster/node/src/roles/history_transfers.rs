@@ -16,8 +16,8 @@ use tokio::task::spawn_local;
 use crate::error::chain;
 use crate::roles::drive::deliver;
 use crate::roles::gate::handle::{AwaitedChunk, ChunkResponse, Command, GateHandle};
-use crate::roles::histories::ConsultError;
-use crate::telemetry::observe::Part;
+use crate::roles::histories::HistoryQueryError;
+use crate::telemetry::observe::Component;
 use crate::transport::links::Links;
 
 /// Maximum number of concurrent queries from other gates.
@@ -55,10 +55,12 @@ impl Transfers {
         spawn_local(async move {
             let copied = gate.copy_from(from).await;
             match &copied {
-                Ok(0) | Err(ConsultError::Stopped) => {}
+                Ok(0) | Err(HistoryQueryError::Stopped) => {}
                 Ok(runs) => tracing::info!(%from, runs, "history fetched from another gate"),
                 Err(error) => {
-                    if let Some(held_back) = gate.observer.trouble(Part::Gate, "history", from) {
+                    if let Some(held_back) =
+                        gate.observer.record_error(Component::Gate, "history", from)
+                    {
                         let error = chain(error);
                         tracing::warn!(%from, error, held_back, "failed to fetch the history");
                     }

@@ -6,7 +6,7 @@ use hyperscale_model::{Electorate, NodeId, Time, Unreadable, release_needed};
 use crate::error::NodeError;
 use crate::random::random;
 use crate::storage::directory::Storage;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 use crate::timers::LedgerTimers;
 
 /// Opens the ledger of the role with this name.
@@ -34,8 +34,8 @@ pub(crate) fn unreadable(ledger: &Ledger, Unreadable { index, error }: Unreadabl
     }
 }
 
-pub(crate) fn log_dropped(observer: &Observer, component: Part, from: NodeId, error: &str) {
-    if let Some(held_back) = observer.trouble(component, "unreadable ledger message", from) {
+pub(crate) fn log_dropped(observer: &Observer, component: Component, from: NodeId, error: &str) {
+    if let Some(held_back) = observer.record_error(component, "unreadable ledger message", from) {
         tracing::error!(%from, error, held_back, "unreadable ledger message dropped");
     }
 }

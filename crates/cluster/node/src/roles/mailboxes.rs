@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{JobId, Time};
-use hyperscale_wire::Letter;
+use hyperscale_wire::CoordinatorMessage;
 use tokio::sync::oneshot;
 
 /// A mailbox is removed when its coordinator has not asked for this long.
@@ -18,18 +18,23 @@ pub(crate) struct Mailboxes(BTreeMap<JobId, Mailbox>);
 
 #[derive(Debug)]
 struct Mailbox {
-    messages: Vec<Letter>,
+    messages: Vec<CoordinatorMessage>,
     /// The memory that the queued messages use.
     bytes: usize,
     /// The coordinator's request that waits for messages.
-    reader: Option<oneshot::Sender<Vec<Letter>>>,
+    reader: Option<oneshot::Sender<Vec<CoordinatorMessage>>>,
     asked_at: Time,
 }
 
 impl Mailboxes {
     /// Sends the messages of a job to `reader` as soon as there are any. Replaces an earlier
     /// reader.
-    pub(crate) fn fetch(&mut self, now: Time, job: JobId, reader: oneshot::Sender<Vec<Letter>>) {
+    pub(crate) fn fetch(
+        &mut self,
+        now: Time,
+        job: JobId,
+        reader: oneshot::Sender<Vec<CoordinatorMessage>>,
+    ) {
         let empty = Mailbox { messages: Vec::new(), bytes: 0, reader: None, asked_at: now };
         let mailbox = self.0.entry(job).or_insert(empty);
         mailbox.reader = Some(reader);
@@ -38,13 +43,13 @@ impl Mailboxes {
     }
 
     /// Queues a message, or drops it if the mailbox of its job is missing or full.
-    pub(crate) fn add(&mut self, message: Letter) {
+    pub(crate) fn add(&mut self, message: CoordinatorMessage) {
         let Some(mailbox) = self.0.get_mut(&message.job) else { return };
         if mailbox.bytes >= BYTES_MAX {
             return;
         }
 
-        mailbox.bytes += size_of::<Letter>() + message.bytes.len();
+        mailbox.bytes += size_of::<CoordinatorMessage>() + message.bytes.len();
         mailbox.messages.push(message);
         mailbox.deliver();
     }

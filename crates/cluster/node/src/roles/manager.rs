@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
 use hyperscale_manager::{Input, Manager, ManagerConfig, Output};
 use hyperscale_model::{NodeId, OwnHealth, Role, Time, Version};
-use hyperscale_wire::{Hello, Message, Process, Witness};
+use hyperscale_wire::{ExitProbe, Hello, Message, ProcessIdentity};
 use tokio::sync::mpsc;
 
 use crate::discovery::exit_probe::{Kubernetes, PodQueryError, has_ended_here};
@@ -19,7 +19,7 @@ use crate::roles::drive::{Host, Progress, UnfinishedWork, deliver};
 use crate::roles::ledger::{log_dropped, open_ledger, unreadable};
 use crate::security::audit::Audit;
 use crate::storage::directory::Storage;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::Traces;
 use crate::timers::LedgerTimers;
@@ -85,10 +85,11 @@ impl ManagerHost {
             manager.handle(now, Input::Blob { bytes });
         }
 
-        let audit = Audit::new(storage.trail("manager")?, Part::Manager, Arc::clone(&observer));
+        let audit =
+            Audit::new(storage.trail("manager")?, Component::Manager, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "manager", node, timers, now)?;
         manager.handle(now, Input::Resumed { last_index: ledger.last_index() });
-        manager.handle(now, if ledger.is_founded() { Input::Founded } else { Input::Tick });
+        manager.handle(now, if ledger.is_founded() { Input::LedgerExists } else { Input::Tick });
 
         let links = Links::new(Arc::clone(&observer));
         let chunks = LedgerChunks::default();
@@ -122,7 +123,7 @@ impl ManagerHost {
             LedgerOutput::Restored { snapshot } => Input::Restored { snapshot },
             LedgerOutput::Failed { error } => return Err(NodeError::LedgerFailed(error)),
             LedgerOutput::Dropped { from, error } => {
-                log_dropped(&self.observer, Part::Manager, from, &error);
+                log_dropped(&self.observer, Component::Manager, from, &error);
                 return Ok(());
             }
             LedgerOutput::Send { to, message } => {
@@ -149,7 +150,7 @@ impl ManagerHost {
 
     /// Looks for proof that the process of a worker has ended, and reports only such a proof. With
     /// it, the leader `asked_by` can move the worker's load before the lease expires.
-    fn probe_exit(&mut self, now: Time, process: Process, asked_by: NodeId) {
+    fn probe_exit(&mut self, now: Time, process: ProcessIdentity, asked_by: NodeId) {
         let token = process.token;
         if has_ended_here(&process) {
             return self.confirm_exit(now, token, asked_by);
@@ -177,7 +178,8 @@ impl ManagerHost {
             Ok(true) => self.confirm_exit(now, token, self.node),
             Ok(false) => {}
             Err(error) => {
-                if let Some(held_back) = self.observer.trouble(Part::Manager, "pods", "") {
+                if let Some(held_back) = self.observer.record_error(Component::Manager, "pods", "")
+                {
                     let error = error.to_string();
                     tracing::warn!(error, held_back, "failed to ask Kubernetes about a worker");
                 }
@@ -186,7 +188,7 @@ impl ManagerHost {
     }
 
     fn confirm_exit(&mut self, now: Time, token: u64, asked_by: NodeId) {
-        let message = Witness::ProcessEnded { token }.into();
+        let message = ExitProbe::ProcessEnded { token }.into();
         if asked_by == self.node {
             self.manager.handle(now, Input::Message { from: self.node, message });
         } else {
@@ -197,7 +199,7 @@ impl ManagerHost {
     /// Carries out an output of the manager. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
-            Output::Found { voters } => self.links.founding.request(voters),
+            Output::BootstrapLedger { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
             }
@@ -214,7 +216,7 @@ impl ManagerHost {
             Output::Leave => self.leave(now),
 
             Output::Send { to, message } => self.send(now, to, &message),
-            Output::Examine { process, asked_by } => self.probe_exit(now, process, asked_by),
+            Output::ConfirmExit { process, asked_by } => self.probe_exit(now, process, asked_by),
 
             Output::StoreBlob { hash, bytes } => {
                 // A large blob comes back as a memory mapping, which replaces the copy on the heap.
@@ -287,7 +289,7 @@ impl ManagerHost {
     /// itself.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
         match self.chunks.receive(now, &mut self.ledger, from, message) {
-            Some(Message::Letter(message)) => self.links.relay(from, message),
+            Some(Message::Coordinator(message)) => self.links.relay(from, message),
             Some(message) => self.manager.handle(now, Input::Message { from, message }),
             None => {} // The ledger has consumed the message.
         }
@@ -316,7 +318,7 @@ impl Host for ManagerHost {
                 self.manager.handle(now, Input::MemberGone { node })
             }
             Command::Gossip(MemberUpdate::Health { node, version, health }) => {
-                self.manager.handle(now, Input::MemberHealth { node, said: version, health });
+                self.manager.handle(now, Input::MemberHealth { node, as_of: version, health });
             }
             Command::PodProbed { token, has_ended } => self.on_pod_probed(now, token, has_ended),
             Command::Leave => self.leave(now),

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hyperscale_engine::{Targets, Work};
-use hyperscale_metrics::{MetricKind, Recorder, SampleSink, SeriesKey, Unit, WindowFigures};
+use hyperscale_metrics::{MetricKind, Recorder, SampleSink, SeriesKey, Unit, WindowStats};
 use hyperscale_model::{AttemptId, Time};
 use hyperscale_worker::EngineEvent;
 
@@ -171,7 +171,7 @@ impl Writers {
         let Some(open) = self.open.get_mut(&attempt) else { return Some(event) };
 
         if let EngineEvent::Window { figures, .. } = &event {
-            open.requests += figures.figures.requests();
+            open.requests += figures.stats.requests();
             if figures.is_last {
                 open.writer.close(CLOSE_WITHIN);
                 open.held = Some(HeldEvents { events: Vec::new(), deadline: now + HOLD_MAX });
@@ -183,7 +183,7 @@ impl Writers {
             return None;
         }
 
-        if matches!(event, EngineEvent::Ended { .. } | EngineEvent::Unprepared { .. }) {
+        if matches!(event, EngineEvent::Ended { .. } | EngineEvent::PreparationFailed { .. }) {
             self.discard(now, attempt);
         }
         Some(event)
@@ -244,7 +244,7 @@ impl Writers {
 }
 
 /// Adds the totals of a writer to the last window of its attempt.
-fn add_sample_counters(window: &mut WindowFigures, requests: u64, losses: &[LostSamples]) {
+fn add_sample_counters(window: &mut WindowStats, requests: u64, losses: &[LostSamples]) {
     let mut recorder = Recorder::new(0, 0);
     record_counter(&mut recorder, SAMPLED_REQUESTS, &[], requests);
 
@@ -258,7 +258,7 @@ fn add_sample_counters(window: &mut WindowFigures, requests: u64, losses: &[Lost
     }
 
     // The series of a window are ordered by key and kind.
-    let series = &mut window.figures.series;
+    let series = &mut window.stats.series;
     series.extend(recorder.take().series);
     series.sort_by(|(a, a_values), (b, b_values)| (a, a_values.kind()).cmp(&(b, b_values.kind())));
 }

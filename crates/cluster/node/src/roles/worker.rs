@@ -11,9 +11,9 @@ use std::time::Duration;
 use hyperscale_engine::{AttemptUpdate, CoreEvent, Engine, RunEnd, Stop, Work};
 use hyperscale_model::{AttemptId, OwnHealth, Role, Time};
 use hyperscale_plan::Capabilities;
-use hyperscale_system::VitalSign;
+use hyperscale_system::LivenessLock;
 use hyperscale_system::memory::{Memory, MemoryGauge, release};
-use hyperscale_wire::{AttemptEnd, Letter, Message, StopMode, Witness};
+use hyperscale_wire::{AttemptEnd, CoordinatorMessage, ExitProbe, Message, StopMode};
 use hyperscale_worker::{
     EngineCommand, EngineEvent, Input, Output, Preparation, Worker, WorkerConfig,
 };
@@ -25,7 +25,7 @@ use crate::roles::drive::{Host, Progress, UnfinishedWork};
 use crate::roles::samples::Writers;
 use crate::storage::shared_blobs::SharedBlobs;
 use crate::storage::worker_lock::WorkerLock;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::{Traces, trace_of};
 use crate::transport::link::LinkEvent;
@@ -74,7 +74,7 @@ pub(crate) struct WorkerHost {
     has_left: bool,
     pub(crate) traces: Traces,
     /// Held while the worker runs, so that other nodes on this machine can detect its exit.
-    pub(crate) liveness_lock: Option<VitalSign>,
+    pub(crate) liveness_lock: Option<LivenessLock>,
     /// Fields are dropped in order, so the lock outlives the engine.
     pub(crate) directory_lock: Option<WorkerLock>,
 }
@@ -119,18 +119,25 @@ impl WorkerHost {
     fn on_attempt_update(&mut self, now: Time, attempt: AttemptId, update: AttemptUpdate) {
         let event = match update {
             AttemptUpdate::Prepared => EngineEvent::Prepared { attempt },
-            AttemptUpdate::Unprepared(message) => EngineEvent::Unprepared { attempt, message },
+            AttemptUpdate::Unprepared(message) => {
+                EngineEvent::PreparationFailed { attempt, message }
+            }
             AttemptUpdate::Window(window, figures) => {
                 let draws_made = self.engine.draws_made(attempt);
                 EngineEvent::Window { attempt, window, figures, draws_made }
             }
 
-            AttemptUpdate::Letter { core, bytes } => {
+            AttemptUpdate::CoordinatorMessage { core, bytes } => {
                 let Some(manager) = self.worker.link_to_leader() else { return };
                 // The manager fills in the worker, which it knows from the link.
-                let message =
-                    Letter { job: attempt.shard.job, manager, worker: manager, core, bytes };
-                return self.links.send(manager, &Message::Letter(message.into()));
+                let message = CoordinatorMessage {
+                    job: attempt.shard.job,
+                    manager,
+                    worker: manager,
+                    core,
+                    bytes,
+                };
+                return self.links.send(manager, &Message::Coordinator(message.into()));
             }
 
             AttemptUpdate::RowsWanted => {
@@ -154,14 +161,14 @@ impl WorkerHost {
         if let Err(error) = self.writers.begin(&mut work) {
             return self.notify_worker(
                 now,
-                EngineEvent::Unprepared { attempt, message: error.to_string() },
+                EngineEvent::PreparationFailed { attempt, message: error.to_string() },
             );
         }
 
         if !self.engine.prepare(work) {
             self.discard(now, attempt);
             let message = "a load thread of this worker does not accept work".to_owned();
-            self.notify_worker(now, EngineEvent::Unprepared { attempt, message });
+            self.notify_worker(now, EngineEvent::PreparationFailed { attempt, message });
         }
     }
 
@@ -197,7 +204,7 @@ impl WorkerHost {
                 self.check_delivery(now, attempt, is_delivered);
             }
             EngineCommand::TakeBack { attempt, keep } => {
-                if let Some(draws) = self.engine.take_back(attempt, keep) {
+                if let Some(draws) = self.engine.reclaim_draws(attempt, keep) {
                     self.notify_worker(now, EngineEvent::TakenBack { attempt, draws });
                 }
             }
@@ -230,7 +237,8 @@ impl WorkerHost {
     /// Reports the end of an attempt whose load thread has ended or hangs.
     fn report_lost_attempt(&mut self, now: Time, attempt: AttemptId) {
         self.writers.discard(now, attempt);
-        if let Some(held_back) = self.observer.trouble(Part::Worker, "core gone", attempt) {
+        if let Some(held_back) = self.observer.record_error(Component::Worker, "core gone", attempt)
+        {
             let job = attempt.shard.job;
             let trace_id = trace_of(&attempt);
             tracing::error!(%job, %trace_id, %attempt, held_back, "attempt lost, load thread gone");
@@ -249,7 +257,7 @@ impl WorkerHost {
     fn check_threads(&mut self, now: Time) {
         self.next_thread_check = now + THREAD_CHECK;
 
-        let lost = self.engine.lost();
+        let lost = self.engine.detect_lost_cores();
         for core in lost.cores {
             self.notify_worker(now, EngineEvent::CoreLost { core });
         }
@@ -295,10 +303,10 @@ impl WorkerHost {
             },
 
             // The leader asks whether another worker on this machine has exited.
-            Output::Examine { process, asked_by } => {
+            Output::ConfirmExit { process, asked_by } => {
                 if has_ended_here(&process) {
                     let token = process.token;
-                    self.links.send(asked_by, &Witness::ProcessEnded { token }.into());
+                    self.links.send(asked_by, &ExitProbe::ProcessEnded { token }.into());
                 }
             }
 
@@ -331,7 +339,7 @@ fn engine_work(preparation: Preparation) -> Work {
         cores,
         iterations_done: assignment.iterations_done,
         load_sent: assignment.load_sent,
-        forerunners: assignment.forerunners,
+        ancestor_attempts: assignment.ancestor_attempts,
         rows: assignment.rows,
         steering: assignment.steering,
         context: assignment.context,
@@ -350,7 +358,7 @@ impl Host for WorkerHost {
         let input = match self.links.handle_event(event) {
             Change::Up(peer) => Input::Connected { manager: peer.node },
             Change::Message(from, message) => match *message {
-                Message::Letter(message) => {
+                Message::Coordinator(message) => {
                     return self.engine.deliver(message.job, message.core, message.bytes);
                 }
                 message => Input::Message { from, message },
@@ -366,12 +374,12 @@ impl Host for WorkerHost {
         match command {
             Command::Core(event) => {
                 let attempt = event.attempt();
-                for update in self.engine.join(event) {
+                for update in self.engine.merge_event(event) {
                     self.on_attempt_update(now, attempt, update);
                 }
             }
             Command::Drain => self.worker.handle(now, Input::Drain),
-            Command::ShortenDrain => self.worker.handle(now, Input::Hurry),
+            Command::ShortenDrain => self.worker.handle(now, Input::LeaveNow),
             Command::Leave => self.has_left = true,
         }
     }

@@ -9,7 +9,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::error::NodeError;
 use crate::security::pem::{Pem, Renewable};
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 
 /// The certificate and key of a gate's API.
 #[derive(Clone)]
@@ -41,9 +41,8 @@ impl ApiCertificate {
     }
 
     /// Reloads the certificate whenever its files change, until the future is dropped.
-    // RENAME: reload_on_change
-    pub async fn follow(self, observer: Arc<Observer>) {
-        self.0.follow(Part::Web, observer, renewed_acceptor).await;
+    pub async fn reload_on_change(self, observer: Arc<Observer>) {
+        self.0.follow(Component::Web, observer, renewed_acceptor).await;
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use hyperscale_model::{Decision, WallTime};
 use serde::Serialize;
 
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 
 /// Size at which the file is rotated.
 const FILE_BYTES_MAX: u64 = 8 << 20;
@@ -35,14 +35,14 @@ pub(crate) struct Trail {
 #[derive(Debug)]
 pub(crate) struct Audit {
     trail: Option<Trail>,
-    component: Part,
+    component: Component,
     observer: Arc<Observer>,
 }
 
 impl Audit {
     pub(crate) const fn new(
         trail: Option<Trail>,
-        component: Part,
+        component: Component,
         observer: Arc<Observer>,
     ) -> Self {
         Self { trail, component, observer }
@@ -53,7 +53,7 @@ impl Audit {
         let wall = self.observer.clock().wall();
         if let Some(trail) = &mut self.trail
             && let Err(error) = trail.add(wall, decision)
-            && let Some(held_back) = self.observer.trouble(self.component, "audit trail", "")
+            && let Some(held_back) = self.observer.record_error(self.component, "audit trail", "")
         {
             tracing::error!(%error, held_back, "failed to write to the audit trail");
         }

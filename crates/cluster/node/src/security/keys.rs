@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::discovery::polling::{POLL_SOON, pause};
 use crate::error::NodeError;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 
 /// Polls the keys in a directory and publishes changes, until all receivers are dropped. Invalid
 /// keys are ignored.
@@ -37,7 +37,7 @@ pub(crate) async fn follow(
                 report_key_ids(in_use, &observer);
             }
             Err(error) => {
-                if let Some(held_back) = observer.trouble(Part::Link, "gossip keys", "") {
+                if let Some(held_back) = observer.record_error(Component::Link, "gossip keys", "") {
                     let error = crate::error::chain(&error);
                     tracing::warn!(error, held_back, "invalid gossip keys ignored");
                 }
@@ -160,7 +160,7 @@ mod tests {
         let directory = directory_with(&[(CURRENT, A), (NEXT, B)]);
         report_key_ids(&GossipKeys::read(directory.path()).unwrap().unwrap(), &observer);
 
-        let text = observer.text();
+        let text = observer.prometheus_text();
 
         for (slot, number) in
             [("current", id(A).as_number()), ("next", id(B).as_number()), ("previous", 0)]

@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::error::{NodeError, chain, disk};
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
@@ -98,7 +98,7 @@ impl<T: Clone, const FILES: usize> Renewable<T, FILES> {
     /// Applies each renewal that `make` accepts, and logs one warning for each other one.
     pub(crate) async fn follow(
         self,
-        component: Part,
+        component: Component,
         observer: Arc<Observer>,
         make: impl Fn(&[Pem; FILES]) -> Result<T, NodeError>,
     ) {
@@ -113,7 +113,8 @@ impl<T: Clone, const FILES: usize> Renewable<T, FILES> {
                 Some(Ok(())) => tracing::info!(%directory, "certificate reloaded"),
                 Some(Err(error)) => {
                     let error = chain(&error);
-                    if let Some(held_back) = observer.trouble(component, "certificate", &error) {
+                    if let Some(held_back) = observer.record_error(component, "certificate", &error)
+                    {
                         tracing::warn!(error, held_back, "invalid certificate ignored");
                     }
                 }

@@ -27,7 +27,7 @@ use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use crate::error::NodeError;
 use crate::security::pem::{Pem, Renewable};
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 
 /// Interval at which each link checks the revocation list.
 const REVOCATION_CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -186,7 +186,7 @@ impl Certificates {
     /// Reloads the certificate whenever its files change, if it is valid for all of `roles`.
     pub(crate) async fn follow(self, roles: Vec<Hello>, observer: Arc<Observer>) {
         let renewed = |files: &[Pem; 3]| self.renewed(files, &roles);
-        self.tls.clone().follow(Part::Link, observer, renewed).await;
+        self.tls.clone().follow(Component::Link, observer, renewed).await;
     }
 
     /// Builds the TLS settings from changed files. They must pass the checks that peers will apply,

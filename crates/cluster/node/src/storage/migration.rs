@@ -56,5 +56,5 @@ fn converted_records(old: &mut DiskStore, from: u32, seal: &Seal) -> io::Result<
     let log = old.recover()?;
     // Format 1 is not encrypted.
     let log = if from == 1 { log } else { open_log(seal, log)? };
-    seal_batch(seal, &hyperscale_ledger::migrated(&log)?)
+    seal_batch(seal, &hyperscale_ledger::migration_writes(&log)?)
 }

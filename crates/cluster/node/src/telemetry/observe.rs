@@ -14,7 +14,7 @@ use hyperscale_membership::{KeySlot, MemberState};
 use hyperscale_model::{OverloadState, Role, Time};
 
 use crate::clock::Clock;
-use crate::telemetry::exposition::{family_head, sample};
+use crate::telemetry::exposition::{write_family_header, write_sample};
 use crate::telemetry::readiness::{HealthReports, ProbeError};
 
 /// Minimum interval between log lines about the same error.
@@ -25,8 +25,7 @@ const KEYS_MAX: usize = 1_000;
 /// The component in which an error occurred; a metric label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the names of components")]
-// RENAME: Component
-pub enum Part {
+pub enum Component {
     Gate,
     Manager,
     Worker,
@@ -35,7 +34,7 @@ pub enum Part {
     Traces,
 }
 
-impl Part {
+impl Component {
     const ALL: [Self; 6] =
         [Self::Gate, Self::Manager, Self::Worker, Self::Link, Self::Web, Self::Traces];
 
@@ -313,7 +312,7 @@ impl Observer {
         Arc::new(Self {
             clock: Clock::start(),
             counts: zeros(Count::ALL.len()),
-            errors: zeros(Part::ALL.len()),
+            errors: zeros(Component::ALL.len()),
             throttle: Mutex::new(Throttle::new(LOG_INTERVAL, KEYS_MAX)),
             overload: AtomicU8::new(0),
             reports: Mutex::default(),
@@ -389,10 +388,9 @@ impl Observer {
     /// Counts a background error. If it should be logged, returns the number of errors with the
     /// same three arguments that were suppressed since the last line.
     #[must_use = "the line is for the caller to write, with its fields"]
-    // RENAME: record_error
-    pub fn trouble(
+    pub fn record_error(
         &self,
-        component: Part,
+        component: Component,
         what: &'static str,
         subject: impl Display,
     ) -> Option<u64> {
@@ -405,8 +403,7 @@ impl Observer {
 
     /// All metrics in Prometheus' text format.
     #[must_use]
-    // RENAME: prometheus_text
-    pub fn text(&self) -> String {
+    pub fn prometheus_text(&self) -> String {
         let mut text = String::new();
         self.write_counts(&mut text);
         self.write_errors(&mut text);
@@ -417,12 +414,12 @@ impl Observer {
 
     fn write_counts(&self, text: &mut String) {
         for family in FAMILIES {
-            family_head(text, family.name, family.help, family.is_gauge);
+            write_family_header(text, family.name, family.help, family.is_gauge);
             for &(count, name, value) in Count::ALL {
                 if name == family.name {
                     let labels: &[(&str, &str)] = &[(family.label, value)];
                     let labels = if family.label.is_empty() { &[] } else { labels };
-                    sample(text, name, labels, value_at(&self.counts, count as usize));
+                    write_sample(text, name, labels, value_at(&self.counts, count as usize));
                 }
             }
         }
@@ -430,29 +427,29 @@ impl Observer {
 
     fn write_errors(&self, text: &mut String) {
         let name = "hyperscale_node_background_errors_total";
-        family_head(text, name, "Background errors, by component.", false);
-        for component in Part::ALL {
+        write_family_header(text, name, "Background errors, by component.", false);
+        for component in Component::ALL {
             let count = value_at(&self.errors, component as usize);
-            sample(text, name, &[("part", component.as_str())], count);
+            write_sample(text, name, &[("part", component.as_str())], count);
         }
     }
 
     fn write_health(&self, text: &mut String) {
         let name = "hyperscale_node_overload";
         let help = "Overload state of this process: 0 healthy, 1 busy, 2 stressed, 3 overloaded.";
-        family_head(text, name, help, true);
-        sample(text, name, &[], self.overload() as u64);
+        write_family_header(text, name, help, true);
+        write_sample(text, name, &[], self.overload() as u64);
 
         let name = "hyperscale_node_ready";
-        family_head(text, name, "1 if `/readyz` responds with 200, else 0.", true);
-        sample(text, name, &[], self.readiness().is_ok().into());
+        write_family_header(text, name, "1 if `/readyz` responds with 200, else 0.", true);
+        write_sample(text, name, &[], self.readiness().is_ok().into());
 
         let name = "hyperscale_node_quorum";
         let help = "1 if this gate or manager is linked to a majority of voters that has a leader, \
                     else 0.";
-        family_head(text, name, help, true);
+        write_family_header(text, name, help, true);
         for (role, has_quorum) in self.reports().quorums() {
-            sample(text, name, &[("role", role.as_str())], has_quorum.into());
+            write_sample(text, name, &[("role", role.as_str())], has_quorum.into());
         }
     }
 }
@@ -464,7 +461,7 @@ fn value_at(values: &[AtomicU64], index: usize) -> u64 {
 /// Errors with the same key count as repetitions of each other.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct ErrorKey {
-    component: Part,
+    component: Component,
     what: &'static str,
     /// The peer, job, or other thing that the error is about.
     subject: String,
@@ -519,7 +516,7 @@ mod tests {
     use super::*;
 
     fn key(subject: &str) -> ErrorKey {
-        ErrorKey { component: Part::Link, what: "no link", subject: subject.to_owned() }
+        ErrorKey { component: Component::Link, what: "no link", subject: subject.to_owned() }
     }
 
     #[test]
@@ -553,12 +550,12 @@ mod tests {
         let observer = Observer::start();
         observer.add(Count::LateRequests, 7);
         observer.count(Count::LinkedWorkers);
-        assert_eq!(observer.trouble(Part::Web, "a test", "nobody"), Some(0));
+        assert_eq!(observer.record_error(Component::Web, "a test", "nobody"), Some(0));
 
-        let text = observer.text();
+        let text = observer.prometheus_text();
 
         let ours = |line: &&str| line.starts_with("hyperscale_");
-        assert_eq!(text.lines().filter(ours).count(), Count::ALL.len() + Part::ALL.len() + 2);
+        assert_eq!(text.lines().filter(ours).count(), Count::ALL.len() + Component::ALL.len() + 2);
         assert!(text.contains("\nhyperscale_manager_late_requests_total 7\n"), "{text}");
         assert!(text.contains("\nhyperscale_link_peers_linked{role=\"worker\"} 1\n"), "{text}");
         assert!(text.contains("background_errors_total{part=\"web\"} 1\n"), "{text}");
@@ -573,7 +570,7 @@ mod tests {
         for (at, (count, _, _)) in Count::ALL.iter().enumerate() {
             assert_eq!(*count as usize, at);
         }
-        for (at, component) in Part::ALL.iter().enumerate() {
+        for (at, component) in Component::ALL.iter().enumerate() {
             assert_eq!(*component as usize, at);
         }
     }

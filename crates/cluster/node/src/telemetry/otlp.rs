@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::chain;
 use crate::random::random;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 use crate::telemetry::span::Span;
 
 /// Enough for a job with a few thousand attempts during a collector restart; a few MiB.
@@ -236,7 +236,9 @@ async fn run(endpoint: OtlpEndpoint, queue: Arc<SpanQueue>, mut is_leaving: watc
             continue;
         };
 
-        if let Some(held_back) = queue.observer.trouble(Part::Traces, "export", &endpoint.host) {
+        if let Some(held_back) =
+            queue.observer.record_error(Component::Traces, "export", &endpoint.host)
+        {
             let spans = batch.len();
             tracing::warn!(error = chain(&error), spans, held_back, "failed to export spans");
         }
@@ -318,7 +320,7 @@ async fn send(
     observer.add(Count::SpanRefused, refused);
 
     if refused > 0
-        && let Some(held_back) = observer.trouble(Part::Traces, "refused spans", "")
+        && let Some(held_back) = observer.record_error(Component::Traces, "refused spans", "")
     {
         let why = partial.error_message;
         tracing::warn!(refused, why, held_back, "some spans rejected by the collector");

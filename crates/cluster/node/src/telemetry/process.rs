@@ -3,14 +3,14 @@
 use hyperscale_system::limits::descriptor_limit;
 use hyperscale_system::usage::ProcessUsage;
 
-use crate::telemetry::exposition::{family_head, sample};
+use crate::telemetry::exposition::{write_family_header, write_sample};
 
 /// Appends the metrics of this process, except those that the system does not provide.
 pub(crate) fn write(text: &mut String) {
     let ProcessUsage { cpu, resident, threads, descriptors } = ProcessUsage::read();
     if let Some(cpu) = cpu {
         let name = "process_cpu_seconds_total";
-        family_head(text, name, "User and system CPU time, in seconds.", false);
+        write_family_header(text, name, "User and system CPU time, in seconds.", false);
         text.push_str(&format!("{name} {:.2}\n", cpu.as_secs_f64()));
     }
 
@@ -22,8 +22,8 @@ pub(crate) fn write(text: &mut String) {
     ];
     for (name, help, value) in gauges {
         if let Some(value) = value {
-            family_head(text, name, help, true);
-            sample(text, name, &[], value);
+            write_family_header(text, name, help, true);
+            write_sample(text, name, &[], value);
         }
     }
 }

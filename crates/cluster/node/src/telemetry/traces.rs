@@ -20,7 +20,7 @@ use std::time::Duration;
 use hyperscale_gate::Event as GateEvent;
 use hyperscale_manager::Event as ManagerEvent;
 use hyperscale_model::{AttemptId, EndStatus, JobId, NodeId, PartId, Time, TraceId, WallTime};
-use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, Subject as FencedSubject};
+use hyperscale_wire::{AttemptEnd, FenceSubject as FencedSubject, LoadCause, RefuseAttempt};
 use hyperscale_worker::Event as WorkerEvent;
 
 use crate::clock::Clock;
@@ -209,7 +209,7 @@ impl Recorder {
             | ManagerEvent::StopIgnored { .. }
             | ManagerEvent::WorkerJoined { .. }
             | ManagerEvent::WorkerEnded { .. }
-            | ManagerEvent::LedgerSucceeds { .. }
+            | ManagerEvent::LostLedgerReplaced { .. }
             | ManagerEvent::StaleFence { .. }
             | ManagerEvent::LateDelta { .. }
             | ManagerEvent::AttemptSuspected { .. }
@@ -432,7 +432,7 @@ fn loss_failure(cause: LoadCause) -> Failure {
             failure("worker_drained", "the worker left before its load finished")
         }
         LoadCause::Memory => failure("memory", "the worker ran out of memory"),
-        other => failure("lost", other.words().sentence),
+        other => failure("lost", other.description().sentence),
     }
 }
 

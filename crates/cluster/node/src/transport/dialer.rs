@@ -23,7 +23,7 @@ use crate::random::random;
 use crate::roles::drive::deliver;
 use crate::security::tls::{Certificates, PeerIdentity};
 use crate::storage::files::put;
-use crate::telemetry::observe::Part;
+use crate::telemetry::observe::Component;
 use crate::transport::dial_list::{DialClaim, DialList};
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
 use crate::transport::net::{CONNECT_TIMEOUT, ConnectionError, Events, Net};
@@ -226,7 +226,8 @@ impl Dialer {
     }
 
     fn log_failure(&self, address: &str, error: &ConnectionError) {
-        if let Some(held_back) = self.net.observer.trouble(Part::Link, "no link", address) {
+        if let Some(held_back) = self.net.observer.record_error(Component::Link, "no link", address)
+        {
             let Hello { node, role, .. } = self.hello;
             let error = chain(error);
             tracing::warn!(
@@ -246,7 +247,9 @@ impl Dialer {
 
         if VoterList::of(&self.net.config, role).may_contain_this_node() {
             deliver(&self.events, LinkEvent::Itself).await;
-        } else if let Some(held_back) = self.net.observer.trouble(Part::Link, "itself", address) {
+        } else if let Some(held_back) =
+            self.net.observer.record_error(Component::Link, "itself", address)
+        {
             tracing::warn!(
                 address, %role, held_back,
                 "node connected to itself; a list that contains it needs an odd number of addresses"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hyperscale_ledger::{Input, Ledger};
 use hyperscale_model::{NodeId, Time};
-use hyperscale_wire::{Assembly, BetweenPeers, Message, ledger_chunks};
+use hyperscale_wire::{BetweenPeers, ChunkAssembler, Message, ledger_chunks};
 
 use crate::transport::links::Links;
 
@@ -13,7 +13,7 @@ use crate::transport::links::Links;
 pub(crate) struct LedgerChunks {
     /// The number of the last message sent, which all its chunks carry.
     last_number: u64,
-    assemblies: BTreeMap<NodeId, Assembly>,
+    assemblies: BTreeMap<NodeId, ChunkAssembler>,
 }
 
 impl LedgerChunks {
@@ -43,7 +43,7 @@ impl LedgerChunks {
         };
 
         let assembly = self.assemblies.entry(from).or_default();
-        if let Some(message) = assembly.take(number, offset, total, bytes) {
+        if let Some(message) = assembly.add_chunk(number, offset, total, bytes) {
             ledger.handle(now, Input::Peer { from, message });
         }
         None

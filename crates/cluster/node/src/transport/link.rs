@@ -299,7 +299,7 @@ impl Receiver<'_> {
             Err(error) => return Err(error.into()),
         };
 
-        if !message.may_pass(self.peer_role, self.our_role) {
+        if !message.is_allowed(self.peer_role, self.our_role) {
             return Err(LinkError::Forbidden {
                 from: self.peer_role,
                 to: self.our_role,

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use hyperscale_engine::Addresses;
 use hyperscale_ledger::Ledger;
 use hyperscale_model::{Incarnation, NodeId, Role, Time};
-use hyperscale_wire::{BetweenPeers, DecodeError, Hello, Letter, Message};
+use hyperscale_wire::{BetweenPeers, CoordinatorMessage, DecodeError, Hello, Message};
 
 use crate::discovery::advertised::AdvertisedNodes;
 use crate::discovery::members::GossipHandle;
 use crate::discovery::voter_list::Founding;
 use crate::error::chain;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 use crate::telemetry::readiness::{AwaitedNodes, HealthReport, VoterStatus};
 use crate::transport::link::LinkEvent;
 use crate::transport::outbox::{Outbox, PushOutcome};
@@ -163,7 +163,7 @@ impl Links {
 
         if self.is_id_taken(node, role, certificate.as_deref()) {
             outbox.close();
-            if let Some(held_back) = self.observer.trouble(Part::Link, "claimed", node) {
+            if let Some(held_back) = self.observer.record_error(Component::Link, "claimed", node) {
                 tracing::error!(
                     peer = %peer, held_back,
                     "link rejected, another certificate already uses this node ID"
@@ -218,8 +218,8 @@ impl Links {
             return Change::Nothing;
         }
 
-        if let Message::Managers { addresses, closed } = *message {
-            self.cluster.add(closed.into_iter().chain(addresses.values().copied()));
+        if let Message::Managers { addresses, protected } = *message {
+            self.cluster.add(protected.into_iter().chain(addresses.values().copied()));
             self.advertised.add(addresses, |node| self.up.contains_key(&node));
             return Change::Nothing;
         }
@@ -237,7 +237,9 @@ impl Links {
 
     fn log_unknown_message(&self, from: NodeId, error: &DecodeError) {
         self.observer.count(Count::DroppedUnknown);
-        if let Some(held_back) = self.observer.trouble(Part::Link, "unknown message", from) {
+        if let Some(held_back) =
+            self.observer.record_error(Component::Link, "unknown message", from)
+        {
             let error = chain(error);
             tracing::warn!(
                 %from, error, held_back,
@@ -315,7 +317,7 @@ impl Links {
             voters: voters.len(),
             reached,
             votes: voters.contains(&node),
-            freshness: ledger.standing(now),
+            freshness: ledger.freshness(now),
             takes_part,
             awaited: self.awaited.count(now),
         };
@@ -352,17 +354,17 @@ impl Links {
 
     /// Passes a coordinator message through a manager. A message from a worker goes to all gates,
     /// because the client may use any of them.
-    pub(crate) fn relay(&self, from: NodeId, mut message: Box<Letter>) {
+    pub(crate) fn relay(&self, from: NodeId, mut message: Box<CoordinatorMessage>) {
         if self.has_role(from, Role::Worker) {
             message.worker = from;
-            let message = Message::Letter(message);
+            let message = Message::Coordinator(message);
             for (&node, link) in &self.up {
                 if link.role == Role::Gate {
                     self.send(node, &message);
                 }
             }
         } else if self.has_role(message.worker, Role::Worker) {
-            self.send(message.worker, &Message::Letter(message));
+            self.send(message.worker, &Message::Coordinator(message));
         }
     }
 
@@ -385,12 +387,12 @@ impl Links {
                 let dropped =
                     if is_control { Count::DroppedSlowControl } else { Count::DroppedSlow };
                 self.observer.count(dropped);
-                if let Some(held_back) = self.observer.trouble(Part::Link, "slow", to) {
+                if let Some(held_back) = self.observer.record_error(Component::Link, "slow", to) {
                     tracing::warn!(%to, is_control, held_back, "frames dropped on a slow link");
                 }
             }
             Err(error) => {
-                if let Some(held_back) = self.observer.trouble(Part::Link, name, to) {
+                if let Some(held_back) = self.observer.record_error(Component::Link, name, to) {
                     tracing::error!(
                         %to, message = name, %error, held_back,
                         "cannot send the message"
@@ -405,16 +407,16 @@ impl Links {
     pub(crate) fn advertise_managers(&self, new: NodeId) {
         let addresses: BTreeMap<_, _> = self.addresses(Role::Manager).collect();
         // Workers close these addresses to tests, so that no test can reach the cluster itself.
-        let closed: BTreeSet<_> = (self.up.values())
+        let protected: BTreeSet<_> = (self.up.values())
             .filter(|up| up.role != Role::Worker)
             .flat_map(|up| up.listens.iter().copied())
             .collect();
-        if addresses.is_empty() && closed.is_empty() {
+        if addresses.is_empty() && protected.is_empty() {
             return;
         }
 
         let is_broadcast = self.up.get(&new).is_some_and(|up| up.role != Role::Worker);
-        let message = Message::Managers { addresses, closed };
+        let message = Message::Managers { addresses, protected };
         for (&node, up) in &self.up {
             if up.role != Role::Manager && (is_broadcast || node == new) {
                 self.send(node, &message);
@@ -507,7 +509,7 @@ mod tests {
             matches!(links.handle_event(probe(&second, 4)), Change::Nothing),
             "its link is down"
         );
-        assert_eq!(links.observer.text().matches("reason=\"old_link\"} 2").count(), 1);
+        assert_eq!(links.observer.prometheus_text().matches("reason=\"old_link\"} 2").count(), 1);
     }
 
     #[test]
@@ -577,9 +579,9 @@ mod tests {
         );
 
         assert_eq!(outbox.waiting(), (1, 0), "the next one waits for the link");
-        let text = links.observer.text();
+        let text = links.observer.prometheus_text();
         assert!(text.contains("background_errors_total{part=\"link\"} 2\n"), "{text}");
-        let again = links.observer.trouble(Part::Link, too_large.name(), NodeId(7));
+        let again = links.observer.record_error(Component::Link, too_large.name(), NodeId(7));
         assert_eq!(again, None, "it has its line in this minute");
     }
 
@@ -610,7 +612,7 @@ mod tests {
         let (control, other) = outbox.waiting();
         assert_eq!(control, 5_000, "probes, cancels, leases and ends are all kept");
         assert!(other <= 500, "{other} wait");
-        let text = links.observer.text();
+        let text = links.observer.prometheus_text();
         let dropped = format!("reason=\"slow\"}} {}\n", 5_000 - other);
         assert!(text.contains(&dropped), "{text}");
         assert!(text.contains("reason=\"slow_control\"} 0\n"), "{text}");

@@ -18,7 +18,7 @@ use crate::NodeConfig;
 use crate::error::chain;
 use crate::security::tls::PeerIdentity;
 use crate::storage::identity::Identity;
-use crate::telemetry::observe::{Observer, Part};
+use crate::telemetry::observe::{Component, Observer};
 use crate::transport::clones::CloneGuard;
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
 
@@ -150,7 +150,7 @@ pub(crate) async fn listen(net: Rc<Net>, listener: TcpListener, acceptors: Accep
             Ok(accepted) => accepted,
             Err(error) => {
                 // Most likely out of file descriptors; wait for links to end.
-                if let Some(held_back) = observer.trouble(Part::Link, "accept", "") {
+                if let Some(held_back) = observer.record_error(Component::Link, "accept", "") {
                     tracing::error!(%error, held_back, "failed to accept a connection");
                 }
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -198,7 +198,7 @@ async fn serve_connection(
     };
 
     if let Err(error) = ended
-        && let Some(held_back) = net.observer.trouble(Part::Link, "link ended", from.ip())
+        && let Some(held_back) = net.observer.record_error(Component::Link, "link ended", from.ip())
     {
         tracing::warn!(%from, error = chain(&error), held_back, "link ended");
     }
@@ -215,7 +215,7 @@ fn evict_connection(pending: &mut BTreeMap<u64, PendingConnection>, observer: &O
     let Some(oldest) = busiest.first().and_then(|number| pending.remove(number)) else { return };
 
     oldest.task.abort();
-    if let Some(held_back) = observer.trouble(Part::Link, "strangers", "") {
+    if let Some(held_back) = observer.record_error(Component::Link, "strangers", "") {
         tracing::warn!(held_back, "too many unauthenticated connections, oldest closed");
     }
 }

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use hyperscale_model::Class;
+use hyperscale_model::PriorityClass;
 use hyperscale_wire::{EncodeError, Message, encode_message};
 use tokio::sync::Notify;
 
@@ -48,8 +48,8 @@ impl Outbox {
     pub(crate) fn push(&self, message: &Message) -> Result<PushOutcome, EncodeError> {
         let frame = encode_message(message)?;
         let is_control = match message.class() {
-            Class::Control => true,
-            Class::Dispatch | Class::Progress | Class::Bulk => false,
+            PriorityClass::Control => true,
+            PriorityClass::Dispatch | PriorityClass::Progress | PriorityClass::Bulk => false,
         };
 
         let mut queue = self.0.queue.borrow_mut();

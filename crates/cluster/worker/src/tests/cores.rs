@@ -7,7 +7,7 @@ use super::*;
 fn on_core(shard: u16) -> Assignment {
     let mut assignment = assignment(1, 1);
     assignment.attempt.shard.shard = hyperscale_model::ShardIndex(shard);
-    assignment.seat = assignment.attempt;
+    assignment.allocation = assignment.attempt;
     assignment
 }
 
@@ -143,7 +143,7 @@ fn bpr_07_pressure_on_one_job_leaves_the_deltas_of_another_alone() {
     let pressed = bench.run(1);
     let mut other = assignment(2, 1);
     other.attempt.shard.job = JobId::from_parts(2, 2);
-    other.seat = other.attempt;
+    other.allocation = other.attempt;
     let (other, offer) = (other.attempt, ManagerToWorker::OfferAttempt(Box::new(other)));
     bench.receive(Message::ManagerToWorker(offer));
     bench.input(Input::Engine(EngineEvent::Prepared { attempt: other }));

@@ -129,7 +129,7 @@ impl Bench {
             }
             Trigger::EnginePrepared => self.engine(EngineEvent::Prepared { attempt }),
             Trigger::EngineUnprepared => {
-                self.engine(EngineEvent::Unprepared { attempt, message: "no".to_owned() })
+                self.engine(EngineEvent::PreparationFailed { attempt, message: "no".to_owned() })
             }
             Trigger::Started => {
                 self.receive(Message::ManagerToWorker(ManagerToWorker::StartAttempt {

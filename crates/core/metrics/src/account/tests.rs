@@ -1,4 +1,3 @@
-
 use super::LoadCause::{
     Cancelled, EarlierRelease, NoFreeVu, NoLeader, ScaledDown, Unexplained, WorkerDrained,
     WorkerLost,
@@ -11,7 +10,7 @@ fn attempt(begins_at: u64, due: u64, finished: u64) -> AttemptTotals {
 }
 
 fn gap(cause: LoadCause, number: u32, begins_at: u64, until: u64) -> Interruption {
-    Interruption { cause, stretch: Some(((0, number), begins_at, until)), estimate: 7, scale: 1.0 }
+    Interruption { cause, range: Some(((0, number), begins_at, until)), estimate: 7, scale: 1.0 }
 }
 
 fn account(
@@ -21,7 +20,13 @@ fn account(
     rest: LoadCause,
 ) -> Account {
     let attempts = attempts.iter().map(|&(number, it)| ((0, number), it)).collect();
-    let evidence = Evidence { counting, planned, attempts, interruptions: gaps.to_vec(), rest };
+    let evidence = AccountInputs {
+        measure: counting,
+        planned,
+        attempts,
+        interruptions: gaps.to_vec(),
+        remainder_cause: rest,
+    };
     let (account, _) = Account::of(&evidence);
     assert_eq!(account.accounted(), account.planned, "{account:?}");
     account
@@ -33,7 +38,7 @@ const HUNDRED: (LoadMeasure, u64) = (LoadMeasure::Iterations, 100);
 fn iterations_that_miss_max_duration_after_a_loss_are_attributed_to_it() {
     use LoadCause::MaxDuration;
     let mut second = attempt(22, 78, 60);
-    second.counts.miss(MaxDuration, 18);
+    second.counts.count_missing(MaxDuration, 18);
     let attempts = [(1, &attempt(0, 20, 20)), (2, &second)];
 
     let [lost, drained] = [WorkerLost, WorkerDrained]
@@ -46,7 +51,7 @@ fn iterations_that_miss_max_duration_after_a_loss_are_attributed_to_it() {
 #[test]
 fn an_iteration_with_a_request_that_could_not_be_sent_is_not_done() {
     let mut denied = attempt(0, 100, 100);
-    denied.counts.miss(LoadCause::TargetDenied, 30);
+    denied.counts.count_missing(LoadCause::TargetDenied, 30);
 
     let found = account(HUNDRED, &[(1, &denied)], &[], Unexplained);
 
@@ -102,8 +107,8 @@ fn load_that_two_attempts_left_unsent_is_missing_once() {
     use LoadCause::RowsUsedUp;
     for done in [0, 10] {
         let (mut first, mut second) = (attempt(0, 100, done), attempt(done, 100 - done, 0));
-        first.counts.miss(RowsUsedUp, 100 - done);
-        second.counts.miss(RowsUsedUp, 100 - done);
+        first.counts.count_missing(RowsUsedUp, 100 - done);
+        second.counts.count_missing(RowsUsedUp, 100 - done);
         let lost = [gap(WorkerLost, 1, 0, done)];
 
         let found = account(HUNDRED, &[(1, &first), (2, &second)], &lost, Unexplained);
@@ -163,8 +168,8 @@ fn a_worker_that_gave_up_without_a_lease_was_not_drained() {
 
 #[test]
 fn windows_of_an_earlier_release_give_an_estimate() {
-    let mut window = WindowFigures::default();
-    (window.figures.iterations, window.figures.dropped) = (80, 10);
+    let mut window = WindowStats::default();
+    (window.stats.iterations, window.stats.dropped) = (80, 10);
     let mut old = AttemptTotals::default();
     old.add(&window, true, 1_000);
 

@@ -25,19 +25,19 @@ fn sample(outcome: Outcome, latency: Duration) -> Sample {
 }
 
 /// Records ended requests as (outcome, milliseconds, count), and cut ones as (progress, age).
-fn recorder(ended: &[(Outcome, u64, u64)], cut: &[(Progress, u64)]) -> Recorder {
+fn recorder(ended: &[(Outcome, u64, u64)], cut: &[(RequestProgress, u64)]) -> Recorder {
     let mut recorder = Recorder::new(2, 1);
     for &(outcome, took, count) in ended {
         (0..count).for_each(|_| recorder.request(STEP, &sample(outcome, ms(took))));
     }
     for &(progress, age) in cut {
         recorder.request(STEP, &sample(Outcome::Cancelled, ms(age)));
-        recorder.cut(STEP, None, progress, ms(age));
+        recorder.interrupted_request(STEP, None, progress, ms(age));
     }
     recorder
 }
 
-fn settled(mut recorder: Recorder, thresholds: &[Threshold]) -> Figures<SparseHistogram> {
+fn settled(mut recorder: Recorder, thresholds: &[Threshold]) -> Stats<SparseHistogram> {
     let step = |name: &str| StepName {
         workflow: WorkflowIndex(0),
         name: name.to_owned(),
@@ -47,12 +47,13 @@ fn settled(mut recorder: Recorder, thresholds: &[Threshold]) -> Figures<SparseHi
         ([step("w/a"), step("w/b")], [CheckName { step: STEP, name: "ok".to_owned() }]);
     let mut figures = recorder.take();
     let names = Names { steps: &steps, checks: &checks };
-    Overdue::of(&figures, Duration::from_secs(10), thresholds, names).settle(&mut figures);
+    OverdueClassifier::of(&figures, Duration::from_secs(10), thresholds, names)
+        .classify(&mut figures);
     figures
 }
 
-fn silent(ages: &[u64]) -> Vec<(Progress, u64)> {
-    ages.iter().map(|age| (Progress::Silent, *age)).collect()
+fn silent(ages: &[u64]) -> Vec<(RequestProgress, u64)> {
+    ages.iter().map(|age| (RequestProgress::Silent, *age)).collect()
 }
 
 #[test]
@@ -142,7 +143,11 @@ fn an_age_above_a_limit_is_a_latency_and_leaves_the_outcome_alone() {
 
 #[test]
 fn checks_fail_and_first_bytes_are_late_only_where_nothing_came() {
-    let cut = [(Progress::Silent, 5_000), (Progress::Begun, 5_000), (Progress::Held, 5_000)];
+    let cut = [
+        (RequestProgress::Silent, 5_000),
+        (RequestProgress::Begun, 5_000),
+        (RequestProgress::Held, 5_000),
+    ];
 
     let figures = settled(recorder(&[(Outcome::Ok, 10, 10)], &cut), &[]);
 
@@ -154,7 +159,7 @@ fn checks_fail_and_first_bytes_are_late_only_where_nothing_came() {
 #[test]
 fn a_stream_that_still_delivers_is_unanswered_if_all_others_ended_much_sooner() {
     let unanswered = |ended: &[(Outcome, u64, u64)], age| {
-        let figures = settled(recorder(ended, &[(Progress::Flowing, age); 20]), &[]);
+        let figures = settled(recorder(ended, &[(RequestProgress::Flowing, age); 20]), &[]);
         figures.step(STEP).unwrap().unanswered()
     };
     let ended = [(Outcome::Ok, 100, 199), (Outcome::Ok, 1_000, 1)];
@@ -169,7 +174,7 @@ fn a_step_stays_the_sum_of_its_parts() {
     for (name, took) in [("fast", 10), ("slow", 3_000)] {
         let part = Some(recorder.part(STEP, name));
         (0..50).for_each(|_| recorder.request_of_part(STEP, part, &sample(Outcome::Ok, ms(took))));
-        recorder.cut(STEP, part, Progress::Silent, ms(2_000));
+        recorder.interrupted_request(STEP, part, RequestProgress::Silent, ms(2_000));
     }
 
     let figures = settled(recorder, &[]);
@@ -189,7 +194,9 @@ fn a_cut_iteration_counts_if_it_is_overdue_and_not_if_all_last_until_the_end() {
         };
         let series = recorder.series(key, MetricKind::Distribution);
         (0..ended).for_each(|_| recorder.record(series, Duration::ZERO, 0.1));
-        [100, 2_000, 3_000, 4_000].into_iter().for_each(|age| recorder.cut_short(series, ms(age)));
+        [100, 2_000, 3_000, 4_000]
+            .into_iter()
+            .for_each(|age| recorder.interrupted_duration(series, ms(age)));
 
         let figures = settled(recorder, &[]);
 
@@ -206,7 +213,7 @@ fn a_request_counts_in_its_due_window_however_late_it_is_reported() {
     use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, ShardId};
     let (second, mut timeline) =
         (Duration::from_secs(1), crate::Timeline::new(Duration::from_secs(1)));
-    timeline.keep(&[(Duration::ZERO, second)]);
+    timeline.track_periods(&[(Duration::ZERO, second)]);
     let shard = ShardId {
         job: JobId::from_parts(1, 1),
         part: Default::default(),
@@ -222,7 +229,7 @@ fn a_request_counts_in_its_due_window_however_late_it_is_reported() {
             seq: DeltaSeq::NONE,
             window,
             span: 1,
-            figures,
+            stats: figures,
         });
     };
 
@@ -246,5 +253,5 @@ fn a_request_counts_in_its_due_window_however_late_it_is_reported() {
         (step.outcomes.total(), step.latency.to_dense().max().as_millis(), failed)
     };
     assert_eq!([due(0, 1), due(1, 4), due(4, 5)], [(2, 4_000, 1), (2, 9, 0), (1, 11, 0)]);
-    assert_eq!(timeline.iter().last().unwrap().2.figures.requests(), 3, "by their ends, they stay");
+    assert_eq!(timeline.iter().last().unwrap().2.stats.requests(), 3, "by their ends, they stay");
 }

@@ -38,7 +38,7 @@ impl Plan {
             let name = if is_taken { format!("{masked} {}", index + 1) } else { masked };
             let renamed = StepName { name, ..step.clone() };
             let mut filters = self.thresholds.iter().map(|threshold| &threshold.filter);
-            if filters.all(|filter| filter.chooses(step) == filter.chooses(&renamed)) {
+            if filters.all(|filter| filter.matches_step(step) == filter.matches_step(&renamed)) {
                 self.steps[index] = renamed;
             }
         }

@@ -29,8 +29,7 @@ pub enum Ty {
 
 impl Ty {
     /// Describes the type for error messages.
-    // RENAME: description
-    pub const fn words(self) -> &'static str {
+    pub const fn description(self) -> &'static str {
         match self {
             Self::Any => "any value",
             Self::Null => "nothing",

@@ -11,8 +11,7 @@ use super::Value;
 /// `0x1F`, or an ID of twenty digits. It is output as that text, and compared by value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-// RENAME: VerbatimNumber
-pub struct Written {
+pub struct VerbatimNumber {
     #[serde(rename = "$written_number")]
     text: Arc<str>,
 }
@@ -31,7 +30,7 @@ impl Value {
         {
             return Self::Float(float);
         }
-        Self::Written(Written { text: text.into() })
+        Self::Written(VerbatimNumber { text: text.into() })
     }
 
     /// The value for calculations: a written number becomes the nearest ordinary one.
@@ -61,7 +60,7 @@ fn prints_as(float: f64, text: &str) -> bool {
         && (digits.len() <= 16 || float.to_string() == text)
 }
 
-impl Written {
+impl VerbatimNumber {
     /// The number as it was written.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -182,7 +181,7 @@ struct Scientific {
     digits: String,
 }
 
-impl From<i128> for Written {
+impl From<i128> for VerbatimNumber {
     fn from(whole: i128) -> Self {
         Self { text: whole.to_string().into() }
     }

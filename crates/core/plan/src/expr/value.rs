@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
-use super::{Value, Written};
+use super::{Value, VerbatimNumber};
 
 /// Maximum nesting of a value: that of parsed JSON, plus room for what expressions wrap around it.
 const DEPTH_MAX: usize = 256;
@@ -113,7 +113,7 @@ impl Value {
             (Self::Text(a), Self::Text(b)) => Some(a.cmp(b)),
             (Self::Written(a), Self::Written(b)) => Some(a.order(b)),
             (Self::Written(a), Self::Int(b)) => Some(a.order(&i128::from(*b).into())),
-            (Self::Int(a), Self::Written(b)) => Some(Written::from(i128::from(*a)).order(b)),
+            (Self::Int(a), Self::Written(b)) => Some(VerbatimNumber::from(i128::from(*a)).order(b)),
             _ => self.as_f64()?.partial_cmp(&other.as_f64()?),
         }
     }

@@ -31,8 +31,7 @@ const OVERLOAD_RATIO_MIN: f64 = 1.5;
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Bounds<'a> {
     /// The confirmed capacity, or else the highest passing rate below `above`.
-    // RENAME: passing
-    pub holds: Option<Bound<'a>>,
+    pub passing: Option<Bound<'a>>,
     /// The first trial at the lowest rate that fails, or that the generator cannot send.
     pub above: Option<&'a Trial>,
 }
@@ -60,13 +59,12 @@ impl Search {
                 rate: self.safe_rate(trial),
             }),
         };
-        Bounds { holds: passing, above: self.upper_bound() }
+        Bounds { passing, above: self.upper_bound() }
     }
 
     /// The trial that shows the target's normal latency: the fastest that passed.
     #[must_use]
-    // RENAME: healthiest_trial
-    pub fn normal(&self) -> Option<&Trial> {
+    pub fn healthiest_trial(&self) -> Option<&Trial> {
         self.trials_with(TrialOutcome::Holds).min_by(|a, b| a.p50_us.total_cmp(&b.p50_us))
     }
 
@@ -87,7 +85,7 @@ impl Search {
         let repetition = at_that_rate.find(|trial| trial.outcome != TrialOutcome::Unsettled);
 
         let last_recovery = self.trials.iter().rfind(|trial| trial.is_recovery())?;
-        let stays_slower = last_recovery.p50_us > self.normal()?.p50_us * SLOWDOWN_MAX;
+        let stays_slower = last_recovery.p50_us > self.healthiest_trial()?.p50_us * SLOWDOWN_MAX;
         let is_overstated = passing_rate > lowest_failure.rate() * OVERSTATED_MAX;
         (stays_slower && is_overstated).then_some((original, repetition))
     }

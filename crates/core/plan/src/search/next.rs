@@ -205,7 +205,7 @@ impl Search {
         };
 
         let recoveries = self.trials.iter().rev().take_while(|trial| trial.is_recovery()).count();
-        let rate = match self.normal() {
+        let rate = match self.healthiest_trial() {
             Some(_) if recoveries > 0 => last.rate() / 2.0,
             Some(healthy) => healthy.rate().min(last.rate()) / 2.0,
             None => {

@@ -20,8 +20,7 @@ const NAME_CHARS_KEPT: usize = 180;
 
 /// A test that is prepared for a capacity search.
 #[derive(Debug, Clone)]
-// RENAME: TrialTemplate
-pub struct Template {
+pub struct TrialTemplate {
     plan: Plan,
     /// The share of the rate that each workflow gets; 0 for those that run once.
     shares: Vec<f64>,
@@ -92,7 +91,7 @@ fn rate_shares(plan: &Plan) -> Result<Vec<f64>, SearchSetupError> {
             return Err(SearchSetupError::NoRatio(workflow.name.clone()));
         }
 
-        let dependencies = plan.before(index);
+        let dependencies = plan.dependencies_of(index);
         let follows_a_load = loads.iter().any(|(other, _)| dependencies.contains(other));
         if workflow.start_after != first.start_after || follows_a_load {
             return Err(SearchSetupError::Sequence(workflow.name.clone()));
@@ -118,7 +117,7 @@ const fn trial_distribution(load: &Load) -> Distribution {
     }
 }
 
-impl Template {
+impl TrialTemplate {
     /// Prepares a test; `vus` limits the VUs of each workflow.
     ///
     /// # Errors

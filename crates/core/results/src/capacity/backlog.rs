@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::capacity::trend::split_in_thirds;
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::SeriesPoint;
 use crate::statistics::median;
 
@@ -61,8 +61,8 @@ impl InFlight {
         // Count from the start of the job, because earlier requests can still be in flight.
         let mut count: f64 = 0.0;
         for point in series.iter().take_while(|point| point.end_ms() <= time.end) {
-            let started: u64 = point.figures.steps.iter().map(|(_, step)| step.started).sum();
-            count += started as f64 - point.figures.requests() as f64;
+            let started: u64 = point.stats.steps.iter().map(|(_, step)| step.started).sum();
+            count += started as f64 - point.stats.requests() as f64;
             if point.at_ms >= time.start {
                 in_flight.started += started as f64;
                 in_flight.counts.push((point.at_ms, count.max(0.0)));
@@ -87,11 +87,11 @@ fn change_by_chance(count: f64) -> f64 {
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 fn added_by_latency(series: &[SeriesPoint], time: &Range<u64>) -> f64 {
     let third_ms = time.end.saturating_sub(time.start) / 3;
-    let early = Stretch::in_range(series, time.start, time.start + third_ms);
-    let late = Stretch::in_range(series, time.end - third_ms, time.end);
+    let early = PeriodStats::in_range(series, time.start, time.start + third_ms);
+    let late = PeriodStats::in_range(series, time.end - third_ms, time.end);
 
-    let added = late.figures.steps.iter().filter_map(|(index, step)| {
-        let before = early.figures.step(*index).filter(|before| !before.latency.is_empty())?;
+    let added = late.stats.steps.iter().filter_map(|(index, step)| {
+        let before = early.stats.step(*index).filter(|before| !before.latency.is_empty())?;
         let longer = step.latency.mean().as_secs_f64() - before.latency.mean().as_secs_f64();
         Some(longer * step.started as f64 / late.length().as_secs_f64())
     });

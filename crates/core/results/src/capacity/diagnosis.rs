@@ -1,8 +1,8 @@
 //! Describes what gave way in a failed trial: the step, its status codes, its `Server-Timing`, and
-//! the target's metrics. They are compared with the healthy target of an earlier trial, [`Usual`].
+//! the target's metrics. They are compared with the healthy target of an earlier trial, [`HealthyStats`].
 
-use hyperscale_metrics::{Histogram, StepFigures, TargetMetrics, Threshold};
-use hyperscale_plan::{Excess, Search, Usual, UsualStep};
+use hyperscale_metrics::{Histogram, StepStats, TargetMetrics, Threshold};
+use hyperscale_plan::{Excess, HealthyStats, HealthyStepStats, Search};
 
 use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
 use crate::capacity::exact_rate;
@@ -10,7 +10,7 @@ use crate::capacity::trend::Thirds;
 use crate::findings::target_metrics::MetricChange;
 use crate::findings::wording::main_failure_clause;
 use crate::format::{share, us};
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::JobResult;
 use crate::statistics::median;
 use crate::threshold::is_about_failures;
@@ -31,7 +31,7 @@ pub(super) struct FailedTrial<'a> {
     /// Iterations per second.
     pub(super) rate: f64,
     /// All requests that ended after the warm-up.
-    pub(super) measured: &'a Stretch<'a>,
+    pub(super) measured: &'a PeriodStats<'a>,
     pub(super) thirds: &'a Thirds<'a>,
     pub(super) failed_threshold: Option<&'a Threshold>,
 }
@@ -39,7 +39,7 @@ pub(super) struct FailedTrial<'a> {
 /// The metrics of a step in some period.
 struct NamedStep<'a> {
     name: String,
-    stats: &'a StepFigures<Histogram>,
+    stats: &'a StepStats<Histogram>,
 }
 
 impl FailedTrial<'_> {
@@ -92,7 +92,7 @@ impl FailedTrial<'_> {
         Excess {
             // The centers of the first and the last third are two thirds apart.
             climb: self.thirds.climb().map_or(0.0, |climb| climb.rise() / (2.0 * third_seconds)),
-            failures: last.figures.outcomes().failed() as f64 / third_seconds,
+            failures: last.stats.outcomes().failed() as f64 / third_seconds,
             step_rate: at_end.map_or(0.0, |stats| stats.outcomes.total() as f64 / third_seconds),
             is_irregular: overloaded.is_some_and(|step| self.starts_irregularly(&step.name)),
         }
@@ -104,9 +104,9 @@ impl FailedTrial<'_> {
         let names = self.result.plan.names();
         let mut rates = Vec::new();
         for third in self.thirds.all() {
-            for period in Stretch::divide(third.points, 20, 0) {
+            for period in PeriodStats::divide(third.points, 20, 0) {
                 let started = period
-                    .figures
+                    .stats
                     .steps_and_parts()
                     .find(|(index, part, _)| names.step_or_part(*index, *part) == name)
                     .map_or(0, |(.., stats)| stats.started);
@@ -120,9 +120,8 @@ impl FailedTrial<'_> {
     }
 
     /// The steps that have latencies in a period.
-    fn steps<'s>(&self, period: &'s Stretch<'_>) -> impl Iterator<Item = NamedStep<'s>> {
-        let steps =
-            period.figures.steps_and_parts().filter(|(.., stats)| !stats.latency.is_empty());
+    fn steps<'s>(&self, period: &'s PeriodStats<'_>) -> impl Iterator<Item = NamedStep<'s>> {
+        let steps = period.stats.steps_and_parts().filter(|(.., stats)| !stats.latency.is_empty());
         steps.map(|(index, part, stats)| NamedStep {
             name: self.result.plan.names().step_or_part(index, part),
             stats,
@@ -131,9 +130,9 @@ impl FailedTrial<'_> {
 
     fn step_named<'s>(
         &self,
-        period: &'s Stretch<'_>,
+        period: &'s PeriodStats<'_>,
         name: &str,
-    ) -> Option<&'s StepFigures<Histogram>> {
+    ) -> Option<&'s StepStats<Histogram>> {
         self.steps(period).find(|step| step.name == name).map(|step| step.stats)
     }
 
@@ -152,12 +151,12 @@ impl FailedTrial<'_> {
     }
 
     /// The latency of a step in the fastest trial that passed.
-    fn recorded_latency(&self, name: &str) -> Option<&UsualStep> {
+    fn recorded_latency(&self, name: &str) -> Option<&HealthyStepStats> {
         self.search.usual.as_ref()?.steps.get(name)
     }
 
     /// The healthy latency of a step: as recorded, or at the start of a climb if that was faster.
-    fn usual_latency(&self, name: &str) -> Option<UsualStep> {
+    fn usual_latency(&self, name: &str) -> Option<HealthyStepStats> {
         let recorded = self.recorded_latency(name).cloned();
         if self.thirds.climb().is_none() {
             return recorded;
@@ -190,7 +189,7 @@ impl FailedTrial<'_> {
     fn server_timing_sentence(
         &self,
         step: &NamedStep<'_>,
-        usual: Option<&UsualStep>,
+        usual: Option<&HealthyStepStats>,
     ) -> Option<String> {
         // A request that times out has no header. If all did at the end, use the whole trial.
         let mut spent = &step.stats.spent;
@@ -217,7 +216,7 @@ impl FailedTrial<'_> {
     /// higher rate would explain, or at a twentieth of their minimum.
     fn changed_metrics(&self) -> Vec<MetricChange<'_>> {
         let Some(usual) = &self.search.usual else { return Vec::new() };
-        let Some(normal_trial) = self.search.normal() else { return Vec::new() };
+        let Some(normal_trial) = self.search.healthiest_trial() else { return Vec::new() };
         let Some(metrics) = &self.result.target_metrics else { return Vec::new() };
         let rate_factor = (self.rate / normal_trial.order.rate).max(1.0);
 
@@ -246,10 +245,10 @@ impl FailedTrial<'_> {
 }
 
 /// Records the healthy target from the measured time of a trial that passed.
-pub(super) fn usual_state(result: &JobResult, measured: &Stretch<'_>) -> Usual {
-    let mut usual = Usual::default();
+pub(super) fn usual_state(result: &JobResult, measured: &PeriodStats<'_>) -> HealthyStats {
+    let mut usual = HealthyStats::default();
 
-    let mut steps: Vec<_> = measured.figures.steps_and_parts().collect();
+    let mut steps: Vec<_> = measured.stats.steps_and_parts().collect();
     steps.sort_by_key(|(.., step)| std::cmp::Reverse(step.latency.len()));
     for (index, part, step) in steps.into_iter().take(STEPS_MAX) {
         usual.steps.insert(result.plan.names().step_or_part(index, part), usual_step(step));
@@ -277,16 +276,20 @@ fn keeps_growing(values: &[f64]) -> bool {
     values.len() > 2 && rises * 4 >= (values.len() - 1) * 3
 }
 
-fn usual_step(step: &StepFigures<Histogram>) -> UsualStep {
+fn usual_step(step: &StepStats<Histogram>) -> HealthyStepStats {
     let Latency { p50, mean, .. } = Latency::of(&step.latency);
     let parts = server_timing(&step.spent).into_iter();
     // The times come from the target's headers, and could have any size.
     let server_us = parts.map(|part| (part.name, part.mean_us.clamp(0.0, 1e12))).collect();
-    UsualStep { p50_us: p50, mean_us: mean, server_us }
+    HealthyStepStats { p50_us: p50, mean_us: mean, server_us }
 }
 
 /// The scraped values of one of the target's metrics within a period.
-fn values_in(metrics: &TargetMetrics, values: &[Option<f64>], period: &Stretch<'_>) -> Vec<f64> {
+fn values_in(
+    metrics: &TargetMetrics,
+    values: &[Option<f64>],
+    period: &PeriodStats<'_>,
+) -> Vec<f64> {
     let slot = |ms: u64| usize::try_from(ms / metrics.step_ms.max(1)).unwrap_or(usize::MAX);
     let within = values.iter().take(slot(period.end_ms())).skip(slot(period.start_ms()));
     within.flatten().copied().collect()

@@ -41,8 +41,7 @@ pub struct TrialProgress {
     /// The sum of the latencies of the requests that have ended, in microseconds.
     pub time_us: f64,
     /// Set if a threshold fails.
-    // RENAME: has_failed_threshold
-    pub is_broken: bool,
+    pub has_failed_threshold: bool,
 }
 
 impl TrialProgress {
@@ -59,15 +58,14 @@ impl TrialProgress {
             failed,
             in_flight,
             time_us,
-            is_broken,
+            has_failed_threshold: is_broken,
         })
     }
 }
 
 /// Watches a trial, so that a target is not overloaded for longer than needed.
 #[derive(Debug)]
-// RENAME: OverloadMonitor
-pub struct Overload {
+pub struct OverloadMonitor {
     order: Order,
     /// The job time at which load was first seen.
     began_ms: Option<u64>,
@@ -75,7 +73,7 @@ pub struct Overload {
     snapshots: Vec<TrialProgress>,
 }
 
-impl Overload {
+impl OverloadMonitor {
     /// Creates a monitor for a trial that has not started yet.
     #[must_use]
     pub const fn of(order: Order) -> Self {
@@ -83,8 +81,7 @@ impl Overload {
     }
 
     /// Records the progress of the trial, and returns whether the target is clearly overloaded.
-    // RENAME: should_stop
-    pub fn is_clear(&mut self, progress: TrialProgress) -> bool {
+    pub fn should_stop(&mut self, progress: TrialProgress) -> bool {
         if self.order.kind == TrialKind::Recovery {
             return false;
         }
@@ -117,14 +114,14 @@ impl Overload {
         // Three seconds are enough if a quarter of all requests have piled up, or if half of those
         // that ended have failed and a threshold fails too.
         let is_heavy = piled_up >= REQUESTS_MIN.max(ended / 3)
-            || (now.is_broken && failed >= REQUESTS_MIN.max(ended / 2));
+            || (now.has_failed_threshold && failed >= REQUESTS_MIN.max(ended / 2));
         if is_heavy && self.keeps_losing(1) {
             return true;
         }
 
         // It takes longer if the requests in flight have merely tripled, or only a threshold fails.
-        let is_mild =
-            piled_up >= (REQUESTS_MIN / 2).max(2 * after_warmup.in_flight) || now.is_broken;
+        let is_mild = piled_up >= (REQUESTS_MIN / 2).max(2 * after_warmup.in_flight)
+            || now.has_failed_threshold;
         is_mild && self.keeps_losing(LASTING_SECONDS)
     }
 

@@ -4,7 +4,7 @@ use hyperscale_plan::Threshold;
 
 use crate::capacity::backlog::Backlog;
 use crate::capacity::trend::Thirds;
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::JobResult;
 use crate::statistics::share_rise;
 use crate::threshold::{ThresholdView, is_about_failures, metric_label, needs_whole_run};
@@ -18,7 +18,7 @@ const CLEAR_CLIMB: f64 = 1.5;
 pub(super) struct Symptoms<'a> {
     pub(super) result: &'a JobResult,
     /// All requests that ended after the warm-up.
-    pub(super) measured: &'a Stretch<'a>,
+    pub(super) measured: &'a PeriodStats<'a>,
     pub(super) thirds: Thirds<'a>,
     pub(super) backlog: Backlog,
     /// The first threshold whose measured value fails.
@@ -94,7 +94,7 @@ impl<'a> Symptoms<'a> {
     /// Whether a failure is too persistent for chance, or a single stall, to explain it.
     pub(super) fn are_conclusive(&self) -> bool {
         let climbs_by = |factor| self.thirds.climb().is_some_and(|climb| climb.factor() > factor);
-        let fails_in = |third: &Stretch<'_>| self.failed_threshold_in(third).is_some();
+        let fails_in = |third: &PeriodStats<'_>| self.failed_threshold_in(third).is_some();
 
         // A short trial has less data, and so needs stronger signs.
         if !self.is_confirmation {
@@ -108,7 +108,7 @@ impl<'a> Symptoms<'a> {
         climbs_by(1.0) || self.failed_threshold_in(&self.thirds.last).is_some_and(is_persistent)
     }
 
-    fn failed_threshold_in(&self, third: &Stretch<'_>) -> Option<&'a Threshold> {
+    fn failed_threshold_in(&self, third: &PeriodStats<'_>) -> Option<&'a Threshold> {
         let mut thresholds = self.result.plan.thresholds.iter();
         thresholds
             .find(|threshold| !needs_whole_run(threshold) && third.fails(self.result, threshold))
@@ -117,8 +117,8 @@ impl<'a> Symptoms<'a> {
     /// The standard deviations by which the error rate of the last third is above that of the
     /// first.
     fn error_rate_rise(&self) -> f64 {
-        let first = self.thirds.first.figures.outcomes();
-        let last = self.thirds.last.figures.outcomes();
+        let first = self.thirds.first.stats.outcomes();
+        let last = self.thirds.last.stats.outcomes();
         share_rise((first.failed(), first.ended()), (last.failed(), last.ended()))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use hyperscale_metrics::{Figures, Recorder, Sample, StepIndex};
+use hyperscale_metrics::{Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Order, Threshold};
 
@@ -88,12 +88,12 @@ impl Queue {
             windows.truncate(1);
         }
         let busiest_core = if rate > self.generator { 1_000 } else { 100 };
-        let point = |(figures, at): (Figures<_>, u64)| SeriesPoint {
+        let point = |(figures, at): (Stats<_>, u64)| SeriesPoint {
             at_ms: at * 250,
             length_ms: 250,
             vus: 0,
             busiest_core,
-            figures,
+            stats: figures,
             strain: Default::default(),
         };
         windows.iter_mut().map(Recorder::take).zip(0..).map(point).collect()
@@ -107,7 +107,7 @@ impl Queue {
             vec![Threshold::of(BuiltIn::Latency, percentile, less, p95, "latency.p95 < X")];
         blank.summary.thresholds.truncate(1);
         (blank.summary.partial, blank.summary.totals) = (false, Default::default());
-        let template = Template::of(blank.plan.clone(), None).unwrap();
+        let template = TrialTemplate::of(blank.plan.clone(), None).unwrap();
         let (iterations_min, trials) = (template.iterations_min(), Vec::new());
         let mut search = Search {
             start_rate: 20.0,
@@ -161,13 +161,13 @@ fn a_search_has_confirmed_bounds_and_the_metrics_of_the_passing_rate() {
 
 #[test]
 fn a_search_without_two_bounds_says_why() {
-    use Verdict::{Broken, Inconclusive, Passed};
+    use Verdict::{Failed, Inconclusive, Passed};
     let queue = || Queue::new(4, 90.0, 1);
     let rows = [
         (queue().search(0.3, 50.0, 900.0), Passed, "Holds at 50/s, which is --max-rate"),
         (
             queue().search(0.001, 50.0, 900.0),
-            Broken,
+            Failed,
             "Holds at no rate; even at 1/s latency.p95 fails",
         ),
         (
@@ -224,7 +224,7 @@ fn refusals_that_go_on_are_no_backlog_although_latency_falls() {
     let mut result = Queue::new(4, 90.0, 1).search(9.0, 50.0, 900.0);
     let order = result.plan.run.searching.as_ref().unwrap().order;
     result.series = Queue { burst: 5.0, ..Queue::new(4, 90.0, 1) }.serve(order);
-    for (_, step) in result.series.iter_mut().flat_map(|it| &mut it.figures.steps) {
+    for (_, step) in result.series.iter_mut().flat_map(|it| &mut it.stats.steps) {
         let all = std::mem::take(&mut step.outcomes[Outcome::Ok]);
         (step.outcomes[Outcome::Ok], step.outcomes[Outcome::Http4xx]) = (all - all / 3, all / 3);
     }
@@ -266,7 +266,7 @@ fn the_answer_keeps_a_margin_that_is_wider_if_few_requests_come_at_random() {
     // The search before its last trial, which is at the answer.
     let mut search = result.plan.run.searching.unwrap().search;
     let margin = |search: &Search| {
-        let holds = search.bounds().holds.unwrap();
+        let holds = search.bounds().passing.unwrap();
         assert!(!holds.is_confirmed);
         1.0 - holds.rate / holds.trial.order.rate
     };

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use hyperscale_metrics::{Histogram, StepIndex};
 
-use crate::period::Stretch;
+use crate::period::PeriodStats;
 use crate::result::SeriesPoint;
 use crate::statistics::median;
 
@@ -27,9 +27,9 @@ const DEVIATION_PER_MAD: f64 = 1.48;
 
 /// The measured time of a trial, in three equal parts.
 pub(super) struct Thirds<'a> {
-    pub(super) first: Stretch<'a>,
-    pub(super) middle: Stretch<'a>,
-    pub(super) last: Stretch<'a>,
+    pub(super) first: PeriodStats<'a>,
+    pub(super) middle: PeriodStats<'a>,
+    pub(super) last: PeriodStats<'a>,
 }
 
 /// Divides a range of milliseconds into three of equal length, and drops the remainder.
@@ -41,12 +41,12 @@ pub(super) fn split_in_thirds(time: &Range<u64>) -> [Range<u64>; 3] {
 
 impl<'a> Thirds<'a> {
     pub(super) fn of(series: &'a [SeriesPoint], time: &Range<u64>) -> Self {
-        let [first, middle, last] =
-            split_in_thirds(time).map(|third| Stretch::in_range(series, third.start, third.end));
+        let [first, middle, last] = split_in_thirds(time)
+            .map(|third| PeriodStats::in_range(series, third.start, third.end));
         Self { first, middle, last }
     }
 
-    pub(super) const fn all(&self) -> [&Stretch<'a>; 3] {
+    pub(super) const fn all(&self) -> [&PeriodStats<'a>; 3] {
         [&self.first, &self.middle, &self.last]
     }
 
@@ -64,12 +64,12 @@ impl<'a> Thirds<'a> {
     }
 
     fn drifts(&self) -> impl Iterator<Item = Drift<'_>> {
-        self.last.figures.steps_and_parts().filter_map(|(step, part, _)| self.drift_of(step, part))
+        self.last.stats.steps_and_parts().filter_map(|(step, part, _)| self.drift_of(step, part))
     }
 
     /// The medians of a step, if it has enough requests and they changed significantly.
     fn drift_of<'p>(&self, step: StepIndex, part: Option<&'p str>) -> Option<Drift<'p>> {
-        let median_in = |third: &Stretch<'_>| {
+        let median_in = |third: &PeriodStats<'_>| {
             let latency = &third.measured_step(step, part)?.latency;
             (latency.len() >= REQUESTS_MIN).then(|| MedianLatency::of(latency))
         };
@@ -88,11 +88,13 @@ impl<'a> Thirds<'a> {
     /// from up to four periods in each third.
     #[expect(clippy::cast_precision_loss, reason = "times stay below 2^53")]
     fn scatter(&self, drift: &Drift<'_>) -> f64 {
-        let center_ms = |period: &Stretch<'_>| (period.start_ms() + period.end_ms()) as f64 / 2.0;
+        let center_ms =
+            |period: &PeriodStats<'_>| (period.start_ms() + period.end_ms()) as f64 / 2.0;
         let slope = drift.rise() / (center_ms(&self.last) - center_ms(&self.first)).max(1.0);
         let mean = (drift.first + drift.middle + drift.last) / 3.0;
 
-        let periods = self.all().into_iter().flat_map(|third| Stretch::divide(third.points, 4, 1));
+        let periods =
+            self.all().into_iter().flat_map(|third| PeriodStats::divide(third.points, 4, 1));
         let distances = periods.filter_map(|period| {
             let step = period.measured_step(drift.step, drift.part)?;
             let offset = MedianLatency::of(&step.latency).seconds - mean;

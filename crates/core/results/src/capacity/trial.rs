@@ -24,7 +24,7 @@ use super::symptoms::{Failure, Symptoms};
 use super::trend::Thirds;
 use crate::format::{share, us};
 use crate::number::millis;
-use crate::period::{Stretch, iteration_seconds};
+use crate::period::{PeriodStats, iteration_seconds};
 use crate::result::JobResult;
 use crate::summary::Summary;
 use crate::threshold::{ThresholdView, metric_label};
@@ -73,7 +73,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
     let SearchState { search, order } = state;
     let time = measured_time(result, order);
     // The slowest requests end after the load, and must be included.
-    let measured = Stretch::in_range(&result.series, time.start, u64::MAX);
+    let measured = PeriodStats::in_range(&result.series, time.start, u64::MAX);
     let mut views = thresholds_after_warmup(result, &measured);
 
     let first_not_passed = |is_selected: fn(&ThresholdView) -> bool| {
@@ -83,7 +83,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
     let evaluation = Evaluation {
         result,
         search,
-        under_load: Stretch::in_range(&result.series, time.start, time.end),
+        under_load: PeriodStats::in_range(&result.series, time.start, time.end),
         threshold_without_data: first_not_passed(|view| view.value.is_none()),
         symptoms: Symptoms {
             result,
@@ -107,10 +107,10 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
 }
 
 /// A trial with its metrics. It counts as passed until the evaluation finds otherwise.
-fn measure_trial(result: &JobResult, order: &Order, measured: &Stretch<'_>) -> Trial {
+fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) -> Trial {
     let summary = &result.summary;
     let latency = Latency::of(&measured.latency);
-    let outcomes = measured.figures.outcomes();
+    let outcomes = measured.stats.outcomes();
 
     Trial {
         job: summary.job,
@@ -140,7 +140,7 @@ struct Evaluation<'a> {
     /// The search before this trial.
     search: &'a Search,
     /// From the end of the warm-up to the end of the load.
-    under_load: Stretch<'a>,
+    under_load: PeriodStats<'a>,
     /// The first threshold that did not pass because it has no value.
     threshold_without_data: Option<&'a Threshold>,
     symptoms: Symptoms<'a>,
@@ -214,7 +214,7 @@ impl Evaluation<'_> {
     /// Decides whether a trial without signs of overload has tested its rate well enough to pass.
     fn decide_pass(&self, trial: Trial) -> Trial {
         let order = trial.order;
-        let stats = &self.symptoms.measured.figures;
+        let stats = &self.symptoms.measured.stats;
 
         if let Some(reason) = dropped_reason(&self.under_load, order.rate * order.measured_s) {
             with_outcome(trial, TrialOutcome::Generator, reason)
@@ -276,7 +276,7 @@ impl Evaluation<'_> {
     /// overload.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn not_recovered_reason(&self, trial: &Trial) -> Option<String> {
-        let Some(normal) = self.search.normal() else {
+        let Some(normal) = self.search.healthiest_trial() else {
             // No trial has passed, so there is nothing to compare with.
             if let Some(threshold) = self.symptoms.failed_threshold {
                 return Some(format!("{} still fails", metric_label(threshold)));
@@ -310,7 +310,7 @@ impl Evaluation<'_> {
         let Some(usual) = &self.search.usual else { return Vec::new() };
 
         let mut medians = Vec::new();
-        for (index, part, step) in self.symptoms.measured.figures.steps_and_parts() {
+        for (index, part, step) in self.symptoms.measured.stats.steps_and_parts() {
             let name = self.result.plan.names().step_or_part(index, part);
             if step.latency.len() > 1
                 && let Some(usual) = usual.steps.get(&name)
@@ -342,7 +342,7 @@ impl Median {
 /// Evaluates the thresholds again without the warm-up. A threshold that has no value then, such as
 /// one on a login, keeps its result for the whole job. The views are in the plan's order, followed
 /// by any pseudo-thresholds.
-fn thresholds_after_warmup(result: &JobResult, measured: &Stretch<'_>) -> Vec<ThresholdView> {
+fn thresholds_after_warmup(result: &JobResult, measured: &PeriodStats<'_>) -> Vec<ThresholdView> {
     let mut views = result.summary.thresholds.clone();
     for (threshold, view) in result.plan.thresholds.iter().zip(&mut views) {
         // A trial has its own, stricter rules for missing load and unanswered requests.
@@ -351,10 +351,10 @@ fn thresholds_after_warmup(result: &JobResult, measured: &Stretch<'_>) -> Vec<Th
         }
 
         if let Some(evaluated) = measured.evaluate(result, threshold) {
-            view.passed = evaluated.holds;
+            view.passed = evaluated.passes;
             view.value = evaluated.value;
             let since = view.broken_since_ms.unwrap_or(0).max(measured.start_ms());
-            view.broken_since_ms = (!evaluated.holds).then_some(since);
+            view.broken_since_ms = (!evaluated.passes).then_some(since);
         }
     }
     views
@@ -395,8 +395,8 @@ fn disturbance(summary: &Summary) -> Option<String> {
 
 /// The reason, if any iteration was dropped for lack of a VU, or too many for being late.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn dropped_reason(under_load: &Stretch<'_>, planned_iterations: f64) -> Option<&'static str> {
-    let stats = &under_load.figures;
+fn dropped_reason(under_load: &PeriodStats<'_>, planned_iterations: f64) -> Option<&'static str> {
+    let stats = &under_load.stats;
     if stats.dropped > stats.dropped_late {
         Some("all VUs are busy; raise --vus")
     } else if stats.dropped_late as f64 > planned_iterations * MISSING_MAX {

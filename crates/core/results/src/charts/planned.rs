@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{JobId, WallTime};
-use hyperscale_plan::{Action, Load, Pass, Plan, ScriptPart, Threshold, Workflow};
+use hyperscale_plan::{Action, IterationEstimate, Load, Plan, ScriptPart, Threshold, Workflow};
 
 use crate::charts::{
     ChartPlan, Limit, LoadUnit, PlannedLoad, PlannedStep, Share, failure_outcomes, rounded,
@@ -172,7 +172,7 @@ impl PlannedRequests {
         let mut by_step = vec![0.0; plan.steps.len()];
         let mut unit = LoadUnit::Requests;
         for workflow in plan.workflows.iter().filter(|workflow| is_load(workflow)) {
-            let estimate = Pass::of(&workflow.steps);
+            let estimate = IterationEstimate::of(&workflow.steps);
             for (step, requests) in estimate.by_step {
                 if let Some(sum) = by_step.get_mut(step) {
                     *sum += requests;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use hyperscale_model::Verdict;
 
-use crate::compare::measured::{RunLatencies, Side};
+use crate::compare::measured::{ComparedRun, RunLatencies};
 use crate::compare::step_names::Renames;
 use crate::{IDLE_SHOWN_MS, Summary, count};
 
@@ -14,7 +14,7 @@ const RENAMES_SHOWN: usize = 3;
 
 /// One clause for each circumstance that differs, or that is unusual in one of the runs.
 pub(super) fn differing_conditions(
-    [before, after]: [Side<'_>; 2],
+    [before, after]: [ComparedRun<'_>; 2],
     runs: &[RunLatencies<'_>; 2],
     renames: &[Renames; 2],
 ) -> Vec<String> {
@@ -43,7 +43,7 @@ pub(super) fn differing_conditions(
             clauses.push(format!("the result of the {which} run is partial"));
         }
     }
-    if first.verdict == Verdict::Broken {
+    if first.verdict == Verdict::Failed {
         clauses.push("the first run failed".to_owned());
     }
     clauses
@@ -51,8 +51,8 @@ pub(super) fn differing_conditions(
 
 /// Whether two runs had the same workflows and settings. Summaries have no plans, so they are
 /// matched by name.
-fn is_same_test(before: Side<'_>, after: Side<'_>) -> bool {
-    let [Side::Result(before), Side::Result(after)] = [before, after] else {
+fn is_same_test(before: ComparedRun<'_>, after: ComparedRun<'_>) -> bool {
+    let [ComparedRun::Result(before), ComparedRun::Result(after)] = [before, after] else {
         return before.summary().name == after.summary().name;
     };
 

@@ -10,15 +10,14 @@ const SLICES: usize = 20;
 
 /// One of two runs to compare.
 #[derive(Debug, Clone, Copy)]
-// RENAME: ComparedRun
-pub enum Side<'a> {
+pub enum ComparedRun<'a> {
     /// Only its summary is known, as `--out json` writes it.
     Summary(&'a Summary),
     /// Its plan and its metrics over time are known too.
     Result(&'a JobResult),
 }
 
-impl<'a> Side<'a> {
+impl<'a> ComparedRun<'a> {
     /// The summary, which both kinds have.
     #[must_use]
     pub const fn summary(self) -> &'a Summary {
@@ -46,13 +45,13 @@ pub(crate) struct RunLatencies<'a> {
 impl<'a> RunLatencies<'a> {
     /// `summary` is the run's summary without its warm-up, in which steps were renamed by `names`.
     pub(crate) fn of(
-        side: Side<'_>,
+        side: ComparedRun<'_>,
         summary: &'a Summary,
         names: &BTreeMap<String, String>,
     ) -> Self {
         let slices = match side {
-            Side::Summary(_) => Vec::new(),
-            Side::Result(result) => time_slices(result, names),
+            ComparedRun::Summary(_) => Vec::new(),
+            ComparedRun::Result(result) => time_slices(result, names),
         };
 
         let mut whole = TimeSlice::new();
@@ -111,7 +110,7 @@ fn time_slices(result: &JobResult, names: &BTreeMap<String, String>) -> Vec<Time
         result
             .series
             .iter()
-            .filter(|point| point.at_ms >= warmup_end_ms && point.figures.requests() > 0)
+            .filter(|point| point.at_ms >= warmup_end_ms && point.stats.requests() > 0)
     };
     let start = points().map(|point| point.at_ms).min().unwrap_or_default();
     let end = points().map(|point| point.at_ms.saturating_add(point.length_ms)).max();
@@ -121,7 +120,7 @@ fn time_slices(result: &JobResult, names: &BTreeMap<String, String>) -> Vec<Time
     for point in points() {
         let middle = u128::from(point.at_ms - start) + u128::from(point.length_ms / 2);
         let slice = usize::try_from(middle * SLICES as u128 / length).unwrap_or(0).min(SLICES - 1);
-        for (step, name, stats) in point.figures.steps_and_parts() {
+        for (step, name, stats) in point.stats.steps_and_parts() {
             let name = result.plan.names().step_or_part(step, name);
             let name = names.get(&name).cloned().unwrap_or(name);
             slices[slice].entry(name).or_default().merge(&stats.latency);

@@ -8,7 +8,7 @@ use crate::compare::shares::REAL_DEVIATIONS;
 use crate::compare::step_names::unmatched_steps;
 use crate::{
     AccountUnit, AccountView, LoadShape, Mismatch, MismatchKind, StepSummary, Summary, count_rise,
-    decimal, length, many, us,
+    decimal, length, pluralize, us,
 };
 
 /// A step behind a condition can miss a run by chance if the other has at most this many requests.
@@ -164,11 +164,11 @@ fn describe_shape(account: &AccountView, shape: LoadShape) -> String {
     let peak = if shape.is_rate {
         format!("{}/s", decimal(shape.peak))
     } else {
-        many(shape.peak as u64, "VU")
+        pluralize(shape.peak as u64, "VU")
     };
     match shape.duration_ms {
         Some(ms) => format!("{peak} for {}", length(ms)),
-        None => format!("{peak} for {}", many(account.planned as u64, "iteration")),
+        None => format!("{peak} for {}", pluralize(account.planned as u64, "iteration")),
     }
 }
 
@@ -187,5 +187,5 @@ fn inferred_load_difference(before: &Summary, after: &Summary) -> Option<String>
     let to = after.totals.iterations;
     let is_different = differ(from as f64, to as f64, INFERRED_LOAD_WITHIN)
         && !differ(before.latency_us.mean, after.latency_us.mean, INFERRED_LOAD_WITHIN);
-    is_different.then(|| format!("the load was {}, and is now {to}", many(from, "iteration")))
+    is_different.then(|| format!("the load was {}, and is now {to}", pluralize(from, "iteration")))
 }

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use crate::{JobResult, Latency, SeriesPoint};
-use hyperscale_metrics::{Figures, Histogram, SparseHistogram, StepFigures, StepIndex, Strain};
+use hyperscale_metrics::{Histogram, SparseHistogram, Stats, StepIndex, StepStats, Strain};
 use hyperscale_model::{Outcome, SplitMix, Verdict};
 
 use super::*;
@@ -15,17 +15,17 @@ fn run_of(seconds: u64, rate: u64, mut ms: impl FnMut(usize, u64) -> f64) -> Job
     let point = |second: u64| {
         let steps = [0, 1].map(|step: u16| {
             let mut latency = Histogram::new();
-            let mut figures = StepFigures::<SparseHistogram>::default();
+            let mut figures = StepStats::<SparseHistogram>::default();
             for _ in 0..rate {
                 latency.record(Duration::from_secs_f64(ms(step.into(), second) / 1e3));
                 figures.outcomes[Outcome::Ok] += 1;
             }
             whole[usize::from(step)].merge_dense(&latency);
-            (StepIndex(step), StepFigures { latency: latency.to_sparse(), ..figures })
+            (StepIndex(step), StepStats { latency: latency.to_sparse(), ..figures })
         });
-        let figures = Figures { steps: steps.into(), ..Figures::default() };
+        let figures = Stats { steps: steps.into(), ..Stats::default() };
         let (at_ms, strain) = (second * 1_000, Strain::default());
-        SeriesPoint { at_ms, length_ms: 1_000, vus: 5, busiest_core: 100, figures, strain }
+        SeriesPoint { at_ms, length_ms: 1_000, vus: 5, busiest_core: 100, stats: figures, strain }
     };
     result.series = (0..seconds).map(point).collect();
     let summary = &mut result.summary;
@@ -61,8 +61,13 @@ fn steady(seconds: u64, rate: u64, ms: f64) -> JobResult {
 fn both_ways(before: &JobResult, after: &JobResult, tolerance: Option<&str>) -> [Comparison; 2] {
     let tolerance = tolerance.map(|text| text.parse().unwrap());
     [
-        compare(Side::Result(before), Side::Result(after), tolerance, &[]),
-        compare(Side::Summary(&before.summary), Side::Summary(&after.summary), tolerance, &[]),
+        compare(ComparedRun::Result(before), ComparedRun::Result(after), tolerance, &[]),
+        compare(
+            ComparedRun::Summary(&before.summary),
+            ComparedRun::Summary(&after.summary),
+            tolerance,
+            &[],
+        ),
     ]
 }
 
@@ -156,8 +161,8 @@ fn three_slow_requests_in_a_hundred_are_found() {
         if number % 33 == 0 { 400.0 } else { 40.0 }
     });
 
-    for before in [Side::Result(&before), Side::Summary(&before.summary)] {
-        let comparison = compare(before, Side::Result(&after), None, &[]);
+    for before in [ComparedRun::Result(&before), ComparedRun::Summary(&before.summary)] {
+        let comparison = compare(before, ComparedRun::Result(&after), None, &[]);
         assert!(comparison.headline.starts_with("WORSE: p99"), "{}", comparison.in_words());
     }
 }
@@ -236,7 +241,7 @@ fn a_run_whose_own_comparison_was_inconclusive_is_sound() {
 fn changed(change: impl Fn(&mut [Summary; 2])) -> Comparison {
     let mut runs = [(); 2].map(|()| steady(20, 50, 40.0).summary);
     change(&mut runs);
-    compare(Side::Summary(&runs[0]), Side::Summary(&runs[1]), None, &[])
+    compare(ComparedRun::Summary(&runs[0]), ComparedRun::Summary(&runs[1]), None, &[])
 }
 
 fn slow(request: &str) -> Vec<crate::SlowView> {
@@ -368,8 +373,12 @@ fn shorter_delays_throughout_a_run_never_pass() {
         if step == 1 && number % 13 == 0 { 50.0 } else { 10.0 }
     });
 
-    let found =
-        compare(Side::Summary(&steady(34, 10, 10.0).summary), Side::Result(&after), None, &[]);
+    let found = compare(
+        ComparedRun::Summary(&steady(34, 10, 10.0).summary),
+        ComparedRun::Result(&after),
+        None,
+        &[],
+    );
 
     assert!(found.is_worse || found.is_alarming(), "{}", found.in_words());
 }
@@ -403,7 +412,8 @@ fn a_long_wait_is_a_known_difference() {
     let (first, mut second) = (crate::sample::result(), crate::sample::result());
     second.summary.waited_ms = 20_000;
 
-    let conditions = compare(Side::Result(&first), Side::Result(&second), None, &[]).conditions;
+    let conditions =
+        compare(ComparedRun::Result(&first), ComparedRun::Result(&second), None, &[]).conditions;
 
     let named: Vec<_> = conditions.iter().filter(|it| it.contains("waited")).collect();
     assert_eq!(named, ["the second run waited or was paused for 20 s"]);
@@ -436,7 +446,8 @@ fn searches_compare_by_their_rates() {
     ];
 
     for (after, start) in rows {
-        let comparison = compare(Side::Result(&before), Side::Result(&after), None, &[]);
+        let comparison =
+            compare(ComparedRun::Result(&before), ComparedRun::Result(&after), None, &[]);
 
         assert!(comparison.headline.starts_with(start), "{}", comparison.headline);
         assert_eq!(comparison.is_worse, start.starts_with("WORSE"));

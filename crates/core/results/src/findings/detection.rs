@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hyperscale_metrics::{Histogram, SparseHistogram, StepFigures};
+use hyperscale_metrics::{Histogram, SparseHistogram, StepStats};
 use hyperscale_model::Outcome;
 
 use super::rises::{Rise, RiseKind, Statistic, Subject};
@@ -40,13 +40,13 @@ const PLATEAU_FACTOR: f64 = 1.25;
 /// The requests of a subject in one point of a series.
 struct Sample<'a> {
     point: &'a SeriesPoint,
-    stats: &'a StepFigures<SparseHistogram>,
+    stats: &'a StepStats<SparseHistogram>,
 }
 
 pub(super) fn rises_of_steps(series: &[SeriesPoint]) -> Vec<Rise> {
     let mut steps = BTreeMap::<_, Vec<Sample<'_>>>::new();
     for point in series {
-        for (index, part, stats) in point.figures.steps_and_parts() {
+        for (index, part, stats) in point.stats.steps_and_parts() {
             steps.entry((index, part)).or_default().push(Sample { point, stats });
         }
     }
@@ -61,8 +61,8 @@ pub(super) fn rises_of_steps(series: &[SeriesPoint]) -> Vec<Rise> {
 pub(super) fn rises_of_all_requests(series: &[SeriesPoint]) -> Vec<Rise> {
     let mut totals = Vec::with_capacity(series.len());
     for point in series {
-        let mut total = StepFigures::default();
-        for (_, step) in &point.figures.steps {
+        let mut total = StepStats::default();
+        for (_, step) in &point.stats.steps {
             total.merge(step);
         }
         totals.push(total);
@@ -291,7 +291,7 @@ impl<'a> Curve<'a> {
     }
 
     /// The requests that represent the normal level in a range, which a rise must follow.
-    fn normal_stats(&self, range: Range<usize>, level: f64) -> StepFigures<Histogram> {
+    fn normal_stats(&self, range: Range<usize>, level: f64) -> StepStats<Histogram> {
         // An interval next to a high one can have slow requests that its median does not show, so
         // it is left out if enough others remain.
         let has_normal_neighbors = |&index: &usize| {
@@ -370,8 +370,8 @@ fn time_spanned(samples: &[Sample<'_>]) -> Range<u64> {
     }
 }
 
-fn merge_samples<'a>(samples: impl IntoIterator<Item = &'a Sample<'a>>) -> StepFigures<Histogram> {
-    let mut merged = StepFigures::default();
+fn merge_samples<'a>(samples: impl IntoIterator<Item = &'a Sample<'a>>) -> StepStats<Histogram> {
+    let mut merged = StepStats::default();
     for sample in samples {
         merged.merge(sample.stats);
     }
@@ -380,6 +380,6 @@ fn merge_samples<'a>(samples: impl IntoIterator<Item = &'a Sample<'a>>) -> StepF
 
 fn merge_intervals<'a>(
     intervals: impl IntoIterator<Item = &'a Interval<'a>>,
-) -> StepFigures<Histogram> {
+) -> StepStats<Histogram> {
     merge_samples(intervals.into_iter().flat_map(|interval| interval.samples))
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, StepFigures, StepIndex};
+use hyperscale_metrics::{Histogram, StepIndex, StepStats};
 
 use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
 use crate::statistics::share_rise;
@@ -26,9 +26,9 @@ pub(super) struct Rise {
     pub(super) kind: RiseKind,
     pub(super) statistic: Statistic,
     /// The requests at the normal level: before the rise, or after a cold start.
-    pub(super) normal: StepFigures<Histogram>,
+    pub(super) normal: StepStats<Histogram>,
     /// The requests at the high level.
-    pub(super) high: StepFigures<Histogram>,
+    pub(super) high: StepStats<Histogram>,
     /// The intervals before the rise in which the statistic was normal.
     pub(super) normal_times_ms: Vec<Range<u64>>,
     /// From when the statistic left its level to the end of its first high interval.
@@ -66,7 +66,7 @@ impl Rise {
 
     /// The seconds that the rise adds to an average request, by which rises are ranked.
     pub(super) fn size(&self) -> f64 {
-        let seconds = |stats: &StepFigures<Histogram>| match self.statistic {
+        let seconds = |stats: &StepStats<Histogram>| match self.statistic {
             Statistic::ErrorRate => self.statistic.of(stats) * FAILURE_SECONDS,
             Statistic::Median | Statistic::Tail => stats.latency.mean().as_secs_f64(),
         };
@@ -130,7 +130,7 @@ pub(super) enum Statistic {
 impl Statistic {
     /// The value for some requests, in seconds or as a fraction.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    pub(super) fn of(self, stats: &StepFigures<Histogram>) -> f64 {
+    pub(super) fn of(self, stats: &StepStats<Histogram>) -> f64 {
         match self {
             Self::Median => stats.latency.percentile(50.0).as_secs_f64(),
             Self::Tail => stats.latency.percentile(95.0).as_secs_f64(),
@@ -153,8 +153,8 @@ impl Statistic {
     /// that.
     pub(super) fn has_risen(
         self,
-        normal: &StepFigures<Histogram>,
-        high: &StepFigures<Histogram>,
+        normal: &StepStats<Histogram>,
+        high: &StepStats<Histogram>,
     ) -> bool {
         let from = self.of(normal);
         let to = self.of(high);
@@ -162,7 +162,7 @@ impl Statistic {
         // The test compares fractions of bad requests. For latency, a request is bad if it is
         // slower than the geometric mean of both levels.
         let slow_from = Duration::from_secs_f64((from * to).sqrt());
-        let bad_fraction = |stats: &StepFigures<Histogram>| match self {
+        let bad_fraction = |stats: &StepStats<Histogram>| match self {
             Self::ErrorRate => (stats.outcomes.failed(), stats.outcomes.ended()),
             Self::Median | Self::Tail => {
                 (stats.latency.to_sparse().above(slow_from.into()).len(), stats.latency.len())

@@ -136,7 +136,7 @@ impl Slots {
         for point in series {
             let first = slots.index(point.at_ms);
             let spanned = slots.index(point.length_ms).max(1);
-            let per_slot = point.figures.requests() as f64 / spanned as f64;
+            let per_slot = point.stats.requests() as f64 / spanned as f64;
             for requests in slots.requests.iter_mut().skip(first).take(spanned) {
                 *requests += per_slot;
             }

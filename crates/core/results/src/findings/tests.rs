@@ -60,7 +60,7 @@ fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
             };
             for _ in 0..requests {
                 recorder.request(StepIndex(step), &sample);
-                recorder.spend(StepIndex(step), None, |spent| {
+                recorder.update_phases(StepIndex(step), None, |spent| {
                     spent.record(&Phases { wait: latency, ..Phases::default() }, true);
                     for (name, ms) in parts.iter().filter(|it| !it.0.is_empty()) {
                         spent.record_server(name, Duration::from_millis(*ms));
@@ -69,7 +69,7 @@ fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
             }
         }
         let (at_ms, figures, strain) = (second * 1_000, recorder.take(), Default::default());
-        SeriesPoint { at_ms, length_ms: 1_000, vus: 5, busiest_core: 410, figures, strain }
+        SeriesPoint { at_ms, length_ms: 1_000, vus: 5, busiest_core: 410, stats: figures, strain }
     };
     (0..seconds).map(point).collect()
 }
@@ -97,7 +97,7 @@ fn a_cold_start_hides_no_later_rise() {
     );
     assert!(found.last().unwrap().ends_with("`warmup: 4s` leaves that out."), "{found:?}");
     result.plan.run.warmup = Duration::from_secs(4);
-    result.explain(&result.series.clone(), &[], &Default::default());
+    result.add_analysis(&result.series.clone(), &[], &Default::default());
     assert_eq!(result.summary.findings, found[..found.len() - 1]);
     assert_eq!(result.summary.after_warmup.unwrap().totals.requests, 26 * 25);
 }
@@ -232,7 +232,7 @@ fn a_rise_is_reported_with_its_step_and_correlated_changes() {
     let Ramp { holds, fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
     assert_eq!((holds, fails), (Some(114.9), Some(125.0)));
     assert_eq!(text, "Thresholds held up to 115 iterations/s; above that, latency.p95 failed");
-    result.explain(&result.series.clone(), &[], &Default::default());
+    result.add_analysis(&result.series.clone(), &[], &Default::default());
     assert!(!result.summary.findings[0].contains("/s"), "a result has one limit");
 }
 
@@ -286,7 +286,7 @@ fn a_stall_that_passes_does_not_end_a_ramp() {
 fn a_ramp_blames_busy_vus_only_if_the_account_does() {
     let text = |cause| {
         let mut result = run(|_| 0);
-        result.series[12..].iter_mut().for_each(|point| point.figures.dropped = 50);
+        result.series[12..].iter_mut().for_each(|point| point.stats.dropped = 50);
         let account = Account { planned: 2_000, missing: vec![(cause, 400)], ..Account::default() };
         result.summary.account =
             vec![crate::AccountView::new(&result.plan, &result.plan.workflows[0], &account)];
@@ -305,7 +305,7 @@ fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
     let key = SeriesKey { metric: "iteration_duration".to_owned(), tags, unit: Unit::SECONDS };
     let series = recorder.series(key, MetricKind::Distribution);
     recorder.record(series, Duration::ZERO, 6.0);
-    result.series[9].figures.merge(&recorder.take());
+    result.series[9].stats.merge(&recorder.take());
 
     assert_eq!(Ramp::of(&result, &result.series).unwrap().holds, Some(55.0));
 }
@@ -313,7 +313,7 @@ fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
 #[test]
 fn a_slow_step_that_begins_later_is_a_change_of_the_mix() {
     let mut result = run(|_| 490);
-    result.series[..10].iter_mut().for_each(|point| point.figures.steps.truncate(1));
+    result.series[..10].iter_mut().for_each(|point| point.stats.steps.truncate(1));
 
     assert!(findings(&result).last().unwrap().starts_with("The mix of requests changed"));
 }
@@ -339,11 +339,10 @@ fn a_ramp_that_waited_is_judged_in_the_time_of_its_test() {
 fn no_average_is_reported_if_many_requests_hung() {
     let mut result = run(|second| u64::from(second >= 12));
     for point in &mut result.series[12..] {
-        let (mut hung, step) =
-            (hyperscale_metrics::Histogram::new(), &mut point.figures.steps[1].1);
+        let (mut hung, step) = (hyperscale_metrics::Histogram::new(), &mut point.stats.steps[1].1);
         (0..50).for_each(|_| hung.record(Duration::from_secs(3)));
         step.latency.merge(&hung.to_sparse());
-        step.overdue.push((hyperscale_metrics::Progress::Silent, hung.to_sparse()));
+        step.overdue.push((hyperscale_metrics::RequestProgress::Silent, hung.to_sparse()));
     }
 
     let text = findings(&result).join(" ");

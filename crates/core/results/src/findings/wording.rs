@@ -3,14 +3,14 @@
 //! A `group` is a nonempty list of similar rises that began together in different steps. The
 //! sentences describe its first rise, which is the largest, and only name the others.
 
-use hyperscale_metrics::{Histogram, StepFigures};
+use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::{Outcome, OutcomeCounts};
 
 use super::rises::{LATENCY_FACTOR, Rise, Subject};
 use super::target_metrics::{MetricChange, changed_metrics};
 use crate::breakdown::{NAMED_FROM, NAMED_MAX, TimingGrowth, mean_request_us, phases_us};
-use crate::format::{job_time, length, many, share, us};
-use crate::period::Stretch;
+use crate::format::{job_time, length, pluralize, share, us};
+use crate::period::PeriodStats;
 use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
 use crate::totals::Latency;
@@ -92,7 +92,7 @@ impl Wording<'_> {
         text.push('.');
 
         if repetitions > 0 {
-            text += &format!(" It happened {}.", many(repetitions, "more time"));
+            text += &format!(" It happened {}.", pluralize(repetitions, "more time"));
         }
         text
     }
@@ -114,8 +114,8 @@ impl Wording<'_> {
     /// For a run in which nothing changed: describes the step with the most wait time among those
     /// with large `Server-Timing` values.
     pub(super) fn steady_server_timing(&self) -> Option<String> {
-        let whole_run = Stretch::of(self.series);
-        let by_wait_time = whole_run.figures.steps_and_parts().filter_map(|(index, part, step)| {
+        let whole_run = PeriodStats::of(self.series);
+        let by_wait_time = whole_run.stats.steps_and_parts().filter_map(|(index, part, step)| {
             let mean_us = mean_request_us(&step.spent)?;
             let timings =
                 TimingGrowth::explaining(mean_us, TimingGrowth::all(&step.spent, |_| 0.0));
@@ -170,7 +170,7 @@ impl Wording<'_> {
     fn names(&self, rises: &[&Rise]) -> String {
         let mut names: Vec<_> = rises.iter().take(NAMED_MAX).map(|rise| self.name(rise)).collect();
         if rises.len() > NAMED_MAX {
-            names.push(many((rises.len() - NAMED_MAX) as u64, "more step"));
+            names.push(pluralize((rises.len() - NAMED_MAX) as u64, "more step"));
         }
 
         match names.split_last() {
@@ -186,7 +186,7 @@ impl Wording<'_> {
         }
 
         let curve = LoadCurve::of(self.result)?;
-        let onset = Stretch::in_range(self.series, rise.onset_ms.start, rise.onset_ms.end);
+        let onset = PeriodStats::in_range(self.series, rise.onset_ms.start, rise.onset_ms.end);
         let load = curve.mean_load(&onset, 0);
         (load > 0.0).then(|| format!(", at a load of {}", curve.format_load(load)))
     }
@@ -197,8 +197,12 @@ impl Wording<'_> {
     }
 
     /// The metrics of all steps while a rise lasted.
-    fn period_of(&self, rise: &Rise) -> Stretch<'_> {
-        Stretch::in_range(self.series, rise.onset_ms.start, rise.recovered_ms.unwrap_or(u64::MAX))
+    fn period_of(&self, rise: &Rise) -> PeriodStats<'_> {
+        PeriodStats::in_range(
+            self.series,
+            rise.onset_ms.start,
+            rise.recovered_ms.unwrap_or(u64::MAX),
+        )
     }
 
     /// Whether most of the added time comes from a larger share of steps that were always slow, and
@@ -206,13 +210,13 @@ impl Wording<'_> {
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn is_caused_by_mix(&self, rise: &Rise) -> bool {
         let normal_from = rise.normal_times_ms.first().map_or(0, |time| time.start);
-        let before = Stretch::in_range(self.series, normal_from, rise.onset_ms.start);
-        if before.figures.parts.len() >= TOO_MANY_NAMES {
+        let before = PeriodStats::in_range(self.series, normal_from, rise.onset_ms.start);
+        if before.stats.parts.len() >= TOO_MANY_NAMES {
             return false;
         }
 
         let during = self.period_of(rise);
-        let added_by_steps = during.figures.steps_and_parts().filter_map(|(index, part, step)| {
+        let added_by_steps = during.stats.steps_and_parts().filter_map(|(index, part, step)| {
             let earlier = before.measured_step(index, part)?;
             let longer = step.latency.mean().saturating_sub(earlier.latency.mean());
             Some(longer.as_secs_f64() * step.latency.len() as f64)
@@ -254,7 +258,7 @@ fn error_rate(outcomes: &OutcomeCounts) -> String {
 }
 
 /// The most frequent way in which the requests of a step failed, such as "mostly with status 503".
-pub(crate) fn main_failure_clause(step: &StepFigures<Histogram>) -> String {
+pub(crate) fn main_failure_clause(step: &StepStats<Histogram>) -> String {
     let failures = step.outcomes.iter().filter(|(outcome, _)| outcome.is_failure());
     let Some((outcome, outcome_count)) = failures.max_by_key(|(_, count)| *count) else {
         return String::new();

@@ -6,7 +6,7 @@ use std::fmt;
 use hyperscale_metrics::{LoadCause, Threshold, ThresholdResult};
 
 use crate::account::percent;
-use crate::format::many;
+use crate::format::pluralize;
 use crate::threshold::is_lower_bound;
 
 /// The reason why a threshold is inconclusive.
@@ -43,7 +43,7 @@ impl fmt::Display for Doubt {
                     f,
                     "{} of its load is missing: {}",
                     percentage(share),
-                    cause.words().sentence
+                    cause.description().sentence
                 )
             }
             Self::MissingPeak(share, cause) => {
@@ -51,7 +51,7 @@ impl fmt::Display for Doubt {
                     f,
                     "{} of its peak load is missing: {}",
                     percentage(share),
-                    cause.words().sentence
+                    cause.description().sentence
                 )
             }
             Self::Unsent(share) => {
@@ -63,16 +63,16 @@ impl fmt::Display for Doubt {
                 write!(f, "{datacenter} started late, which alone could break it")
             }
             Self::Unanswered(count) => {
-                write!(f, "{} could break it", many(*count, "unanswered request"))
+                write!(f, "{} could break it", pluralize(*count, "unanswered request"))
             }
             Self::Unfinished(count) => {
-                write!(f, "{} could break it", many(*count, "unfinished iteration"))
+                write!(f, "{} could break it", pluralize(*count, "unfinished iteration"))
             }
             Self::Unreported(count) => {
                 write!(
                     f,
                     "up to {} of unknown outcome could break it: their metrics were lost",
-                    many(*count, "request")
+                    pluralize(*count, "request")
                 )
             }
         }
@@ -83,8 +83,7 @@ impl fmt::Display for Doubt {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Assessment {
     /// The measured value, and the result of comparing it with the limit.
-    // RENAME: result
-    pub judged: ThresholdResult,
+    pub result: ThresholdResult,
     /// Set if the threshold is inconclusive: it has then neither passed nor failed.
     pub doubt: Option<Doubt>,
     /// Set if it passes only because k6 would pass it.
@@ -102,8 +101,8 @@ enum Severity {
 impl Assessment {
     /// Orders two assessments of `threshold` so that the worse one is greater.
     pub(super) fn cmp_severity(&self, other: &Self, threshold: &Threshold) -> Ordering {
-        let value = self.judged.value.unwrap_or(0.0);
-        let other_value = other.judged.value.unwrap_or(0.0);
+        let value = self.result.value.unwrap_or(0.0);
+        let other_value = other.result.value.unwrap_or(0.0);
         let by_value = if is_lower_bound(threshold) {
             other_value.total_cmp(&value)
         } else {
@@ -116,7 +115,7 @@ impl Assessment {
     const fn severity(&self) -> Severity {
         if self.doubt.is_some() {
             Severity::Inconclusive
-        } else if self.judged.holds {
+        } else if self.result.passes {
             Severity::Passed
         } else {
             Severity::Failed

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterFilter, DatacenterMetrics, Figures, LoadCause, Source, SparseHistogram,
-    StepFigures, StepName, Threshold, ThresholdResult, Unit, judge, matches_any,
+    Aggregate, DatacenterFilter, DatacenterMetrics, LoadCause, Source, SparseHistogram, Stats,
+    StepName, StepStats, Threshold, ThresholdResult, Unit, evaluate, matches_any,
 };
 use hyperscale_plan::Plan;
 
@@ -39,7 +39,7 @@ pub struct Evidence<'a> {
     /// The plan that the job ran.
     pub plan: &'a Plan,
     /// Metrics over the whole duration and all datacenters.
-    pub totals: &'a Figures<SparseHistogram>,
+    pub totals: &'a Stats<SparseHistogram>,
     /// The load that each datacenter sent.
     pub sent: &'a [DatacenterLoad],
 }
@@ -93,7 +93,7 @@ impl Evidence<'_> {
         }
 
         // `best_effort` tolerates a lost datacenter, but not a failure that was measured there.
-        is_best_effort && datacenter.is_lost && !is_measured_failure(assessment.judged)
+        is_best_effort && datacenter.is_lost && !is_measured_failure(assessment.result)
     }
 
     /// The indices of the workflows whose load a threshold is about: those that produce its metric,
@@ -102,7 +102,7 @@ impl Evidence<'_> {
         let plan = self.plan;
         let filter = &threshold.filter;
         let workflow_if_selected =
-            |step: &StepName| filter.chooses(step).then_some(usize::from(step.workflow.0));
+            |step: &StepName| filter.matches_step(step).then_some(usize::from(step.workflow.0));
 
         let producers: BTreeSet<usize> = match metric_source(threshold) {
             Some(Source::Request) => plan.steps.iter().filter_map(workflow_if_selected).collect(),
@@ -131,7 +131,7 @@ impl Evidence<'_> {
     /// The indices of the workflows that recorded a series that a threshold selects.
     fn workflows_with_series(&self, threshold: &Threshold) -> impl Iterator<Item = usize> {
         let keys = self.totals.series.iter().map(|(key, _)| key);
-        keys.filter(|key| key.metric == threshold.metric && threshold.filter.chooses_series(key))
+        keys.filter(|key| key.metric == threshold.metric && threshold.filter.matches_series(key))
             .filter_map(|key| key.tags.get("workflow"))
             .filter_map(|name| {
                 self.plan.workflows.iter().position(|workflow| workflow.name == name)
@@ -173,12 +173,12 @@ impl Evaluation<'_> {
     fn assess(&self) -> Assessment {
         let Self { threshold, over, .. } = *self;
         let plan = self.job.plan;
-        let result = judge(threshold, plan.names(), &self.scopes, over, true);
+        let result = evaluate(threshold, plan.names(), &self.scopes, over, true);
 
         // Missing load does not excuse a measured failure.
         let is_left_out = !self.sent.is_empty() && self.sent.iter().all(|load| load.is_left_out);
         if is_measured_failure(result) && !is_left_out {
-            return Assessment { judged: result, doubt: self.delayed_datacenter(), warning: None };
+            return Assessment { result, doubt: self.delayed_datacenter(), warning: None };
         }
 
         let steps =
@@ -188,7 +188,7 @@ impl Evaluation<'_> {
 
         // `max_missing: 100%` accepts whatever was measured.
         if max_missing(plan) >= 1.0 {
-            return Assessment { judged: result, doubt: None, warning };
+            return Assessment { result, doubt: None, warning };
         }
 
         let profiles = self.job.profiles(self.workflows.iter().copied(), &self.sent);
@@ -198,7 +198,7 @@ impl Evaluation<'_> {
             .or_else(|| self.unanswered_requests(&samples, result))
             .or_else(|| self.unreported_requests(&samples, &profiles))
             .or_else(|| self.pass_without_requests(&profiles, result));
-        Assessment { judged: result, doubt, warning }
+        Assessment { result, doubt, warning }
     }
 
     /// A warning about a problem that the plan's policies ignore, because k6 does.
@@ -217,7 +217,7 @@ impl Evaluation<'_> {
 
     /// A doubt if the generator could not send too many of the covered requests.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn unsent_requests(&self, steps: &[&StepFigures<SparseHistogram>]) -> Option<Doubt> {
+    fn unsent_requests(&self, steps: &[&StepStats<SparseHistogram>]) -> Option<Doubt> {
         if self.job.plan.policies().excuses_generator_limits {
             return None;
         }
@@ -286,7 +286,7 @@ impl Evaluation<'_> {
         let needs_requests =
             matches!(metric_source(self.threshold), Some(Source::Request | Source::Check));
         let is_silent = was_running && needs_requests && self.reported_requests() == 0;
-        (is_silent && result.holds).then_some(Doubt::NoRequests)
+        (is_silent && result.passes).then_some(Doubt::NoRequests)
     }
 
     /// A doubt about a failure, if a lower bound on a rate or a count might have passed without the
@@ -310,7 +310,7 @@ impl Evaluation<'_> {
             // The delay made the job longer, and so lowered its mean rate.
             (Aggregate::Rate, None) => {
                 let without_delay = self.over.saturating_sub(load.behind);
-                judge(threshold, job.plan.names(), &self.scopes, without_delay, true).holds
+                evaluate(threshold, job.plan.names(), &self.scopes, without_delay, true).passes
             }
             // The time range may have begun before the datacenter did.
             (Aggregate::Rate | Aggregate::Count, Some((from, _))) => {
@@ -395,7 +395,7 @@ impl Evaluation<'_> {
     /// The number of requests of all steps in the covered workflows.
     fn reported_requests(&self) -> u64 {
         let mut requests = 0;
-        for (index, stats) in self.scopes.iter().flat_map(|scope| &scope.figures.steps) {
+        for (index, stats) in self.scopes.iter().flat_map(|scope| &scope.stats.steps) {
             if let Some(step) = self.job.plan.steps.get(index.get())
                 && self.workflows.contains(&usize::from(step.workflow.0))
             {
@@ -413,7 +413,7 @@ impl Evaluation<'_> {
 
 /// Whether a threshold fails because of its value, and not for lack of data.
 const fn is_measured_failure(result: ThresholdResult) -> bool {
-    !result.holds && result.value.is_some()
+    !result.passes && result.value.is_some()
 }
 
 /// Moves all profiles to the times for which they were planned.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::{
-    BuiltIn, DatacenterFilter, DatacenterMetrics, Figures, SparseHistogram, StepIndex, Threshold,
+    BuiltIn, DatacenterFilter, DatacenterMetrics, SparseHistogram, Stats, StepIndex, Threshold,
     matches_any,
 };
 use hyperscale_plan::Plan;
@@ -19,13 +19,12 @@ pub struct UnjudgedFailures(BTreeMap<StepIndex, u64>);
 impl UnjudgedFailures {
     /// Starts with all failed requests of a job.
     #[must_use]
-    pub fn of(totals: &Figures<SparseHistogram>) -> Self {
+    pub fn of(totals: &Stats<SparseHistogram>) -> Self {
         Self(totals.steps.iter().map(|(index, step)| (*index, step.outcomes.failed())).collect())
     }
 
     /// Removes the failures that a threshold selects; `scopes` are the metrics of its time range.
-    // RENAME: remove_covered_by
-    pub fn judge(
+    pub fn remove_covered_by(
         &mut self,
         threshold: &Threshold,
         plan: &Plan,
@@ -44,9 +43,9 @@ impl UnjudgedFailures {
             DatacenterFilter::Named(names) => matches_any(names, scope.datacenter),
             DatacenterFilter::All | DatacenterFilter::Each => true,
         });
-        for (index, stats) in scopes.flat_map(|scope| &scope.figures.steps) {
+        for (index, stats) in scopes.flat_map(|scope| &scope.stats.steps) {
             if let Some(step) = plan.steps.get(index.get())
-                && threshold.filter.chooses(step)
+                && threshold.filter.matches_step(step)
                 && let Some(uncovered) = self.0.get_mut(index)
             {
                 *uncovered = uncovered.saturating_sub(stats.outcomes.failed());
@@ -62,7 +61,7 @@ impl UnjudgedFailures {
 
     /// Whether the failures are a significant share of any workflow's requests.
     #[must_use]
-    pub fn are_many(&self, plan: &Plan, totals: &Figures<SparseHistogram>) -> bool {
+    pub fn are_many(&self, plan: &Plan, totals: &Stats<SparseHistogram>) -> bool {
         let mut workflows = BTreeMap::<_, (u64, u64)>::new();
         for (index, stats) in &totals.steps {
             let workflow = plan.steps.get(index.get()).map(|step| step.workflow);

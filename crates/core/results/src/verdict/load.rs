@@ -64,8 +64,7 @@ pub struct SentLoad {
     /// requests.
     pub unreported: Vec<Shortfall>,
     /// Present if the workflow has a fixed number of iterations.
-    // RENAME: stalls
-    pub standstills: Option<VuStalls>,
+    pub stalls: Option<VuStalls>,
 }
 
 /// Interruptions of VUs with a fixed number of iterations. The VUs catch up afterwards, so no
@@ -188,7 +187,7 @@ impl<'a> Profile<'a> {
     /// The load from the target's point of view: a fixed number of iterations counts as its VUs.
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
     fn at_target(&self) -> Self {
-        let Some(VuStalls { vus, times }) = &self.sent.standstills else { return self.clone() };
+        let Some(VuStalls { vus, times }) = &self.sent.stalls else { return self.clone() };
 
         let level = vu_micros(*vus, Duration::from_secs(1)) as f64;
         let segments = self

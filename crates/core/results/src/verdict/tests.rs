@@ -5,7 +5,7 @@ use hyperscale_metrics::LoadCause::{
     Unexplained, WorkerLost,
 };
 use hyperscale_metrics::{Account, LoadCause, OwnLimit};
-use hyperscale_model::Verdict::{Broken, Inconclusive, NotJudged, Passed};
+use hyperscale_model::Verdict::{Failed, Inconclusive, NotEvaluated, Passed};
 
 use super::*;
 use crate::sample;
@@ -37,9 +37,9 @@ fn the_table_of_verdicts() {
     type Row<'a> = (&'a [bool], &'a [(LoadCause, u64)], u64, f64, Verdict);
     let rows: &[Row<'_>] = &[
         (&[true], &[], 0, 0.1, Passed),
-        (&[], &[], 0, 0.0, NotJudged),
-        (&[true, false], &[], 0, 0.1, Broken),
-        (&[false], &[(WorkerLost, 950)], 0, 0.1, Broken),
+        (&[], &[], 0, 0.0, NotEvaluated),
+        (&[true, false], &[], 0, 0.1, Failed),
+        (&[false], &[(WorkerLost, 950)], 0, 0.1, Failed),
         (&[true], &[(WorkerLost, 950)], 0, 0.1, Inconclusive),
         (&[], &[(NoLeader, 101)], 0, 0.1, Inconclusive),
         (&[true], &[(NoLeader, 100)], 0, 0.1, Passed),
@@ -82,7 +82,7 @@ fn a_threshold_that_is_not_judged_makes_a_job_inconclusive_unless_another_failed
     views[0].passed = false;
 
     assert_eq!(open, (Inconclusive, Some("`failed < 1%` is not judged: why".to_owned())));
-    assert_eq!(verdict(&views, &[], None, 0.1), (Broken, None));
+    assert_eq!(verdict(&views, &[], None, 0.1), (Failed, None));
 }
 
 #[test]

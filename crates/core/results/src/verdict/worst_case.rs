@@ -5,8 +5,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, Comparison, DatacenterMetrics, Fixed, FlowMetric, Histogram, Progress,
-    Source, SparseHistogram, StepFigures, Threshold, Values, matches_any, of_series, read,
+    Aggregate, BuiltIn, Comparison, DatacenterMetrics, Fixed, FlowMetric, Histogram,
+    RequestProgress, Source, SparseHistogram, StepStats, Threshold, Values, matches_any,
+    read_metric, series_values,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, walk};
@@ -63,21 +64,21 @@ pub(super) fn covered_steps<'f>(
     plan: &Plan,
     scopes: &[DatacenterMetrics<'f, SparseHistogram>],
     covers_workflow: impl Fn(usize) -> bool,
-) -> Vec<&'f StepFigures<SparseHistogram>> {
+) -> Vec<&'f StepStats<SparseHistogram>> {
     let source = metric_source(threshold);
 
     // A protocol's own metrics belong to individual steps, which their series name in a tag.
     let tagged_steps: Vec<&str> = scopes
         .iter()
-        .flat_map(|scope| &scope.figures.series)
-        .filter(|(key, _)| key.metric == threshold.metric && threshold.filter.chooses_series(key))
+        .flat_map(|scope| &scope.stats.series)
+        .filter(|(key, _)| key.metric == threshold.metric && threshold.filter.matches_series(key))
         .filter_map(|(key, _)| key.tags.get("step"))
         .collect();
 
-    let steps = scopes.iter().flat_map(|scope| &scope.figures.steps);
+    let steps = scopes.iter().flat_map(|scope| &scope.stats.steps);
     let covered = steps.filter(|(index, _)| {
         plan.steps.get(index.get()).is_some_and(|step| match source {
-            Some(Source::Request | Source::Check) => threshold.filter.chooses(step),
+            Some(Source::Request | Source::Check) => threshold.filter.matches_step(step),
             Some(Source::Load) => false,
             None if tagged_steps.is_empty() || plan.policies().records_own_metrics => {
                 covers_workflow(usize::from(step.workflow.0))
@@ -94,10 +95,10 @@ impl<'a> MetricSamples<'a> {
         threshold: &'a Threshold,
         plan: &Plan,
         scopes: &[DatacenterMetrics<'_, SparseHistogram>],
-        steps: &[&StepFigures<SparseHistogram>],
+        steps: &[&StepStats<SparseHistogram>],
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
-        let values = read(metric, filter, plan.names(), scopes);
+        let values = read_metric(metric, filter, plan.names(), scopes);
         let unknown = UnknownSamples::of(threshold, plan, scopes, steps);
 
         let requests = steps.iter().map(|step| step.outcomes.total()).sum();
@@ -154,7 +155,7 @@ impl<'a> MetricSamples<'a> {
         let value = |values: &Values<Histogram>| self.threshold.value_of(Some(values), over);
         match self.extremes(absent, &unknown.overdue, lost_ratio).each_ref().map(value) {
             [Some(low), Some(high)] if op == Comparison::NotEqual => (low..=high).contains(&limit),
-            [Some(low), Some(high)] => !op.holds(low, limit) || !op.holds(high, limit),
+            [Some(low), Some(high)] => !op.passes(low, limit) || !op.passes(high, limit),
             // Unknown samples cannot change a gauge's value.
             _ => false,
         }
@@ -195,7 +196,7 @@ impl<'a> MetricSamples<'a> {
 
     /// The values that an unknown sample of a distribution could have.
     fn sample_range(&self, known: &SparseHistogram) -> RangeInclusive<Fixed> {
-        let (_, min, max) = known.extremes();
+        let (_, min, max) = known.sum_min_max();
         let is_percentile = matches!(self.threshold.aggregate, Aggregate::Percentile(_));
 
         match self.slowest {
@@ -214,7 +215,7 @@ impl UnknownSamples {
         threshold: &Threshold,
         plan: &Plan,
         scopes: &[DatacenterMetrics<'_, SparseHistogram>],
-        steps: &[&StepFigures<SparseHistogram>],
+        steps: &[&StepStats<SparseHistogram>],
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
         // Calls that hang in a custom client have no step and no age.
@@ -227,7 +228,7 @@ impl UnknownSamples {
         };
         let overdue = match built_in {
             BuiltIn::Latency | BuiltIn::ServiceTime => overdue_ages(steps, |_| true),
-            BuiltIn::FirstByte => overdue_ages(steps, Progress::is_silent),
+            BuiltIn::FirstByte => overdue_ages(steps, RequestProgress::is_silent),
             _ => SparseHistogram::default(),
         };
         let absent = match built_in {
@@ -250,14 +251,14 @@ impl UnknownSamples {
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
 
-        let overdue_series = scopes.iter().map(|scope| &scope.figures.unfinished.overdue);
-        let overdue = match of_series(metric, filter, overdue_series) {
+        let overdue_series = scopes.iter().map(|scope| &scope.stats.unfinished.overdue);
+        let overdue = match series_values(metric, filter, overdue_series) {
             Some(Values::Distribution(ages)) => ages.to_sparse(),
             Some(_) | None => SparseHistogram::default(),
         };
 
-        let unrecorded_series = scopes.iter().map(|scope| &scope.figures.unfinished.unrecorded);
-        let unrecorded = match of_series(metric, filter, unrecorded_series) {
+        let unrecorded_series = scopes.iter().map(|scope| &scope.stats.unfinished.unrecorded);
+        let unrecorded = match series_values(metric, filter, unrecorded_series) {
             Some(Values::Counter(count)) => count.get() as u64,
             Some(_) | None => 0,
         };
@@ -271,8 +272,8 @@ impl UnknownSamples {
 
 /// The ages of the overdue requests of these steps, selected by how far they had come.
 fn overdue_ages(
-    steps: &[&StepFigures<SparseHistogram>],
-    is_selected: fn(Progress) -> bool,
+    steps: &[&StepStats<SparseHistogram>],
+    is_selected: fn(RequestProgress) -> bool,
 ) -> SparseHistogram {
     let mut merged = SparseHistogram::default();
     for ages in steps.iter().flat_map(|step| step.overdue_ages(is_selected)) {
@@ -283,9 +284,9 @@ fn overdue_ages(
 
 /// Requests that timed out or became overdue while waiting for a connection. A step that has
 /// succeeded without ever opening one is exempt: it only waits for messages.
-fn unconnected(step: &StepFigures<SparseHistogram>) -> u64 {
+fn unconnected(step: &StepStats<SparseHistogram>) -> u64 {
     let only_listens = step.connect.is_empty() && step.outcomes[Outcome::Ok] > 0;
-    let overdue = step.overdue_ages(|progress| progress == Progress::Unwritten);
+    let overdue = step.overdue_ages(|progress| progress == RequestProgress::Unwritten);
     if only_listens { 0 } else { step.unwritten + overdue.map(SparseHistogram::len).sum::<u64>() }
 }
 
@@ -295,7 +296,7 @@ fn overdue_iterations(
     threshold: &Threshold,
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
 ) -> u64 {
-    let series = scopes.iter().flat_map(|scope| &scope.figures.series).map(|(key, _)| key);
+    let series = scopes.iter().flat_map(|scope| &scope.stats.series).map(|(key, _)| key);
     let metric_keys: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
     if metric_keys.iter().any(|key| key.tags.get("step").is_some()) {
         return 0;
@@ -306,7 +307,7 @@ fn overdue_iterations(
             && (metric_keys.is_empty()
                 || metric_keys.iter().any(|key| key.tags.get("workflow") == workflow))
     };
-    let overdue = scopes.iter().flat_map(|scope| &scope.figures.unfinished.overdue);
+    let overdue = scopes.iter().flat_map(|scope| &scope.stats.unfinished.overdue);
     let of_iterations = overdue.filter(|(key, _)| {
         key.metric == FlowMetric::IterationDuration.name() && is_selected(key.tags.get("workflow"))
     });
@@ -321,7 +322,7 @@ fn longest_timeout(threshold: &Threshold, plan: &Plan) -> Duration {
     const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
     let is_chosen = |step: hyperscale_plan::StepIndex| {
-        plan.steps.get(step.get()).is_some_and(|step| threshold.filter.chooses(step))
+        plan.steps.get(step.get()).is_some_and(|step| threshold.filter.matches_step(step))
     };
 
     let mut longest = Duration::ZERO;

@@ -1,7 +1,7 @@
 //! Counting of started requests, the execution lease, and the metrics of iterations, groups, and
 //! loops.
 
-use hyperscale_metrics::{Aggregate, DatacenterMetrics, Filter, Names, read};
+use hyperscale_metrics::{Aggregate, DatacenterMetrics, Filter, Names, read_metric};
 
 use super::*;
 
@@ -13,8 +13,8 @@ fn run(world: &World, load: &str, steps: &str) -> Observed {
 }
 
 fn value(observed: &Observed, metric: &str, aggregate: Aggregate) -> Option<f64> {
-    let scopes = [DatacenterMetrics { datacenter: "", figures: &observed.figures, vus: 0 }];
-    read(metric, &Filter::default(), Names { steps: &[], checks: &[] }, &scopes)?
+    let scopes = [DatacenterMetrics { datacenter: "", stats: &observed.figures, vus: 0 }];
+    read_metric(metric, &Filter::default(), Names { steps: &[], checks: &[] }, &scopes)?
         .aggregate(aggregate, SECOND)
 }
 
@@ -42,8 +42,8 @@ fn requests_that_the_target_holds_have_started_and_are_in_flight() {
 
     let waiting = observed.windows.iter().filter(|(_, window)| window.in_flight == 3);
     assert!(waiting.map(|(_, window)| window.oldest).max() > Some(SECOND / 2));
-    let first = observed.windows.iter().find(|(_, window)| !window.figures.steps.is_empty());
-    assert_eq!(first.unwrap().1.figures.requests(), 0, "a start counts before its end");
+    let first = observed.windows.iter().find(|(_, window)| !window.stats.steps.is_empty());
+    assert_eq!(first.unwrap().1.stats.requests(), 0, "a start counts before its end");
     assert_eq!((started(&observed), observed.figures.outcomes()[Outcome::Cancelled]), (3, 3));
     assert_eq!(observed.windows.last().unwrap().1.in_flight, 0);
 }

@@ -104,17 +104,17 @@ fn tmo_02_a_hung_core_loses_its_attempts_and_the_others_go_on() {
     assert!(engine.prepare(hangs) && engine.prepare(continues));
 
     let (mut found, mut end) = (Vec::new(), None);
-    let mut figures = Figures::<Histogram>::default();
+    let mut figures = Stats::<Histogram>::default();
     world.runtime.block_on(async {
         while end.is_none() {
             // As a worker does: leases are short, and renewed while its leader responds.
             engine.lease(Instant::now() + SECOND);
             let event = tokio::time::timeout(Duration::from_millis(200), events.recv()).await;
-            found.push(engine.lost());
+            found.push(engine.detect_lost_cores());
             let Ok(event) = event else { continue };
             let event = event.unwrap();
             let attempt = event.attempt();
-            for update in engine.join(event) {
+            for update in engine.merge_event(event) {
                 match update {
                     AttemptUpdate::Prepared => {
                         let now = Duration::ZERO;
@@ -122,7 +122,7 @@ fn tmo_02_a_hung_core_loses_its_attempts_and_the_others_go_on() {
                     }
                     AttemptUpdate::Window(_, window) => {
                         assert_eq!(attempt, healthy, "the hung core reports nothing");
-                        figures.merge(&window.figures);
+                        figures.merge(&window.stats);
                     }
                     AttemptUpdate::Ended { end: how, .. } => end = Some((attempt, how)),
                     other => panic!("{other:?}"),

@@ -265,9 +265,9 @@ fn stalling_server() -> Server {
 }
 
 fn metric_value(observed: &Observed, metric: &str, aggregate: Aggregate) -> f64 {
-    let scopes = [DatacenterMetrics { datacenter: "local", figures: &observed.figures, vus: 0 }];
+    let scopes = [DatacenterMetrics { datacenter: "local", stats: &observed.figures, vus: 0 }];
     let names = Names { steps: &[], checks: &[] };
-    let values = hyperscale_metrics::read(metric, &Filter::default(), names, &scopes);
+    let values = hyperscale_metrics::read_metric(metric, &Filter::default(), names, &scopes);
     values.and_then(|values| values.aggregate(aggregate, SECOND)).unwrap_or(0.0)
 }
 

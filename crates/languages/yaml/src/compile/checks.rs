@@ -54,7 +54,12 @@ impl<'n> Compiler<'n> {
             }
             let Some(check) = self.check_index(step, name, item.span) else { return checks };
             let is_late = self.read(Fields::of(item).get("after_capture"), Consts::bool);
-            checks.push(Check { check, condition, warn, is_late: is_late.unwrap_or(false) });
+            checks.push(Check {
+                check,
+                condition,
+                warn,
+                runs_after_captures: is_late.unwrap_or(false),
+            });
         }
         checks
     }
@@ -106,7 +111,7 @@ impl<'n> Compiler<'n> {
             // A name without an index has already been rejected.
             if let Some(local) = self.assigned(key) {
                 self.note_assignment(local, true);
-                captures.push(Capture { local, from, default, index, keeps });
+                captures.push(Capture { local, from, default, index, keeps_previous: keeps });
             }
         }
         captures

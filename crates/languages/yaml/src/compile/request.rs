@@ -514,7 +514,7 @@ impl<'n> Compiler<'n> {
             compile_condition(no_errors, &self.names(true)).map_err(|e| expr_error(key, e));
         let condition = self.ok(condition)?;
         let check = self.check_index(step, "no GraphQL errors".to_owned(), key.span)?;
-        Some(Check { check, condition, warn: false, is_late: false })
+        Some(Check { check, condition, warn: false, runs_after_captures: false })
     }
 
     /// Stores a file to send as a blob, and returns its path and hash.

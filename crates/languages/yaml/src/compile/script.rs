@@ -54,7 +54,7 @@ impl<'n> Compiler<'n> {
         Some(ScriptStep {
             step: step?,
             script: known.index,
-            is_cut_on_cancel: false,
+            is_interrupted_on_cancel: false,
             function,
             argument,
             result: fields.get("into").and_then(|name| self.assigned(name)),

@@ -287,8 +287,10 @@ impl<'n> Compiler<'n> {
                             && !value.ty.is_number()
                             && !matches!(value.ty, Ty::Duration | Ty::Bytes)
                         {
-                            let message =
-                                format!("a metric records numbers, found {}", value.ty.words());
+                            let message = format!(
+                                "a metric records numbers, found {}",
+                                value.ty.description()
+                            );
                             self.collector.push(Draft::error(node.span, message).link("metrics"));
                         }
                         let tags = tags.clone();
@@ -323,7 +325,7 @@ impl<'n> Compiler<'n> {
                 let times = self.expression(times_node)?;
                 if !times.ty.fits(Ty::Int) {
                     let message =
-                        format!("`times` must be a whole number, found {}", times.ty.words());
+                        format!("`times` must be a whole number, found {}", times.ty.description());
                     self.collector.push_once(Draft::error(times_node.span, message).link("repeat"));
                 }
                 if let Expr::Literal(value) = &times.expr
@@ -400,7 +402,7 @@ impl<'n> Compiler<'n> {
             _ => {
                 let list = self.expression(list_node)?;
                 if !list.ty.fits(Ty::List) {
-                    let message = format!("`in` must be a list, found {}", list.ty.words());
+                    let message = format!("`in` must be a list, found {}", list.ty.description());
                     self.collector
                         .push_once(Draft::error(list_node.span, message).link("for-each"));
                 }

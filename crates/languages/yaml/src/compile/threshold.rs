@@ -205,7 +205,7 @@ fn implied(thresholds: &[Threshold]) -> Vec<Threshold> {
         abort: false,
         for_at_least: Duration::ZERO,
         // No finished iterations means no failed ones.
-        as_counted: true,
+        uses_k6_rules: true,
         // The limit on `failed` already covers the requests that ended iterations.
         filter: Filter {
             tags: [(by.to_owned(), vec![format!("!{request}")])].into(),
@@ -451,7 +451,7 @@ impl<'n> Compiler<'n> {
             after,
             during,
             for_at_least,
-            as_counted,
+            uses_k6_rules: as_counted,
         })
     }
 

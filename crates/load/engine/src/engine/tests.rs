@@ -5,7 +5,7 @@
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
-use hyperscale_metrics::{LoadCause, LoadCounts, WindowFigures};
+use hyperscale_metrics::{LoadCause, LoadCounts, WindowStats};
 use hyperscale_model::{AttemptNumber, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
 use hyperscale_net::clock;
 use hyperscale_plan::{
@@ -62,7 +62,7 @@ struct Case {
 
 struct Observed {
     /// One for each second.
-    windows: Vec<WindowFigures>,
+    windows: Vec<WindowStats>,
     end: RunEnd,
     took: Duration,
 }
@@ -94,7 +94,7 @@ impl Case {
             cores: vec![0, 1],
             iterations_done: 0,
             load_sent: Duration::ZERO,
-            forerunners: 0,
+            ancestor_attempts: 0,
             rows: RowLease {
                 slice: Slice::whole(),
                 from: 0,
@@ -132,7 +132,7 @@ impl Case {
                 }
                 continue;
             };
-            for update in engine.join(event.unwrap()) {
+            for update in engine.merge_event(event.unwrap()) {
                 match update {
                     AttemptUpdate::Prepared => {
                         assert!(engine.run(attempt, Duration::ZERO, late, late, late));
@@ -143,7 +143,7 @@ impl Case {
                     }
                     AttemptUpdate::Unprepared(_)
                     | AttemptUpdate::RowsWanted
-                    | AttemptUpdate::Letter { .. } => {
+                    | AttemptUpdate::CoordinatorMessage { .. } => {
                         panic!("{update:?}")
                     }
                 }
@@ -248,14 +248,14 @@ fn engine_of_tasks() -> (Engine, mpsc::Receiver<CoreEvent>) {
 impl Observed {
     /// The iterations that ended in each second, up to the last one that has any.
     fn iterations(&self) -> Vec<u64> {
-        let mut counts: Vec<_> = self.windows.iter().map(|it| it.figures.iterations).collect();
+        let mut counts: Vec<_> = self.windows.iter().map(|it| it.stats.iterations).collect();
         counts.truncate(counts.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1));
         counts
     }
 
     /// Iterations that ended, were cut, and were dropped.
     fn totals(&self) -> [u64; 3] {
-        let figures = self.windows.iter().map(|it| &it.figures);
+        let figures = self.windows.iter().map(|it| &it.stats);
         figures.fold([0; 3], |[ended, cut, dropped], it| {
             [ended + it.iterations, cut + it.iterations_cut, dropped + it.dropped]
         })
@@ -351,10 +351,7 @@ fn dsp_13_iterations_that_were_due_before_a_late_start_are_dropped_and_counted()
 
     // Of the 40 that were due, those of the last half second follow at once.
     assert_eq!((observed.totals(), observed.missing_for(LoadCause::LateStart)), ([30, 0, 30], 30));
-    assert!(
-        observed.windows.iter().all(|it| it.figures.dropped_late == 0),
-        "not this core's fault"
-    );
+    assert!(observed.windows.iter().all(|it| it.stats.dropped_late == 0), "not this core's fault");
     assert_eq!(late(millis(100)).totals(), [60, 0, 0], "a short delay shifts the load");
 }
 

@@ -29,7 +29,7 @@ impl Run {
             if let Some(failure) = failure {
                 let error = format!("refused after the step had ended: {}", failure.message);
                 self.keep_error(step, failure.outcome, &error, clock::now());
-                self.recorder.borrow_mut().unsent(step, failure.outcome);
+                self.recorder.borrow_mut().failed_before_sending(step, failure.outcome);
             }
 
             for (metric, value) in values {

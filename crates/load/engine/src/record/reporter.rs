@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{PendingRequests, Threshold, WindowFigures};
+use hyperscale_metrics::{PendingRequests, Threshold, WindowStats};
 use hyperscale_net::clock;
 use hyperscale_plan::Workflow;
 
@@ -116,7 +116,7 @@ impl Reporter {
         let open = run.extras.window.replace(Some(next)).unwrap_or(closed);
         let counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
 
-        let stats = WindowFigures {
+        let stats = WindowStats {
             vus: vus.reported,
             busiest_core: usage.busy,
             exchanges: run.extras.examples.borrow_mut().take(),
@@ -131,7 +131,7 @@ impl Reporter {
             screenshots: run.extras.screenshots.borrow_mut().take(),
             ..counted
         };
-        if stats.figures.requests() > 0 {
+        if stats.stats.requests() > 0 {
             run.extras.requested_at.set(Some(at));
         }
 
@@ -146,7 +146,7 @@ impl Reporter {
         }
 
         let mut usage = self.strain.take();
-        if let Some(process) = self.program.outpost() {
+        if let Some(process) = self.program.external_process() {
             usage.strain.python = process.take_busy();
             usage.busy = usage.busy.max(usage.strain.python);
         }

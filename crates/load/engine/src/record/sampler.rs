@@ -115,7 +115,7 @@ impl Sampler {
     /// Passes the samples of a window to the sink.
     pub(crate) fn end_window(&self, vus: u64, vus_max: u64) {
         let vus = vus.cast_signed();
-        self.buffer.borrow_mut().hand_over(vus - self.vus.replace(vus), vus_max);
+        self.buffer.borrow_mut().flush(vus - self.vus.replace(vus), vus_max);
     }
 
     /// Adds samples that share their tags and have the current time.

@@ -67,7 +67,7 @@ async fn scrape_periodically(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
         {
             let mut unreported = run.extras.readings.borrow_mut();
             unreported.extend(readings);
-            Reading::limit(&mut unreported);
+            Reading::trim_to_limit(&mut unreported);
         }
 
         // Wait for the next multiple of the period that is at least half a period away.

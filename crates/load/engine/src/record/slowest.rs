@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{PartIndex, Phases, Recorder, SlowRequest, StepIndex};
+use hyperscale_metrics::{Phases, Recorder, SlowRequest, StepIndex, StepPartIndex};
 use hyperscale_model::Outcome;
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::{Trace, TraceId, server_times};
@@ -42,7 +42,7 @@ struct Entry {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FinishedRequest {
     pub(crate) step: StepIndex,
-    pub(crate) part: Option<PartIndex>,
+    pub(crate) part: Option<StepPartIndex>,
     pub(crate) at: Duration,
     pub(crate) latency: Duration,
     pub(crate) phases: Phases<Duration>,
@@ -50,7 +50,7 @@ pub(crate) struct FinishedRequest {
 }
 
 impl Slowest {
-    fn ranking(&mut self, step: StepIndex, part: Option<PartIndex>) -> &mut Ranking {
+    fn ranking(&mut self, step: StepIndex, part: Option<StepPartIndex>) -> &mut Ranking {
         let (all, at) = match part {
             Some(part) => (&mut self.parts, part.get()),
             None => (&mut self.steps, step.get()),
@@ -64,7 +64,7 @@ impl Slowest {
     pub(crate) fn wants(
         &mut self,
         step: StepIndex,
-        part: Option<PartIndex>,
+        part: Option<StepPartIndex>,
         latency: Duration,
     ) -> bool {
         latency > self.ranking(step, part).floor
@@ -131,7 +131,8 @@ impl Entry {
             phases,
             outcome,
             status: self.status,
-            request: secrets.mask_cut(self.request.as_bytes(), SlowRequest::REQUEST_BYTES_MAX),
+            request: secrets
+                .mask_truncated(self.request.as_bytes(), SlowRequest::REQUEST_BYTES_MAX),
             trace: self.trace.map(|trace| (trace.to_string(), trace.is_sampled)),
             server: server.map(|(name, time)| (secrets.mask(name), time)).collect(),
         }

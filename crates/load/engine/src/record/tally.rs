@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{LoadCause, LoadCounts};
-use hyperscale_plan::{Amount, Load, LoadKind, Slice};
+use hyperscale_plan::{Load, LoadKind, ScaleLevel, Slice};
 
 /// The load counts since the last window, and the state that is needed to continue them.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(crate) struct Tally {
 pub(crate) struct Share<'a> {
     pub(crate) load: &'a Load,
     pub(crate) slice: &'a Slice,
-    pub(crate) amount: Option<Amount>,
+    pub(crate) amount: Option<ScaleLevel>,
 }
 
 /// The load time between two counts.
@@ -83,7 +83,7 @@ impl Tally {
     /// Counts load that became due and was not sent.
     pub(crate) fn skip(&mut self, cause: LoadCause, amount: u64) {
         self.counts.due += amount;
-        self.counts.miss(cause, amount);
+        self.counts.count_missing(cause, amount);
     }
 
     /// Counts looping VUs as missing up to the load time `to`.
@@ -138,7 +138,7 @@ impl Tally {
         let Demand { due, wanted } = self.demand(share, interval);
         self.counts.due += due;
         self.counts.surplus += wanted.saturating_sub(due).cast_signed();
-        self.counts.miss(LoadCause::ScaledDown, due.saturating_sub(wanted));
+        self.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(wanted));
 
         // Some VUs ran no iterations at all. If the core had no lease, no rows could be drawn either,
         // so a wait for rows is not the cause.
@@ -149,7 +149,7 @@ impl Tally {
         let mut remaining = wanted;
         for (cause, vus) in ended.iter().copied().chain(starved).chain([self.failing_vus()]) {
             let missing = interval.vu_time(vus).min(remaining);
-            self.counts.miss(cause, missing);
+            self.counts.count_missing(cause, missing);
             remaining -= missing;
         }
 
@@ -162,7 +162,7 @@ impl Tally {
         for (cause, time) in suspensions {
             let suspended = running * time.as_micros() / interval.micros();
             let missing = u64::try_from(suspended).unwrap_or(remaining).min(remaining);
-            self.counts.miss(cause, missing);
+            self.counts.count_missing(cause, missing);
             remaining -= missing;
         }
 
@@ -208,7 +208,11 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn counted(amount: Option<Amount>, change: impl FnOnce(&mut Tally), lapsed: u32) -> LoadCounts {
+    fn counted(
+        amount: Option<ScaleLevel>,
+        change: impl FnOnce(&mut Tally),
+        lapsed: u32,
+    ) -> LoadCounts {
         let (load, slice) = (Load::ConstantVus { vus: 10, duration: 4 * SECOND }, Slice::whole());
         let mut tally = Tally::default();
         tally.begin(0, Duration::ZERO, Duration::ZERO);
@@ -221,7 +225,7 @@ mod tests {
     fn the_time_of_looping_vus_is_divided_among_its_causes() {
         let ended = |tally: &mut Tally| tally.ended = vec![(LoadCause::VuStopped, 2)];
 
-        let counts = counted(Some(Amount::Users(6)), ended, 1);
+        let counts = counted(Some(ScaleLevel::Users(6)), ended, 1);
 
         let missing = [
             (LoadCause::VuStopped, 8_000_000),
@@ -248,7 +252,7 @@ mod tests {
         assert_eq!(counts.missing, []);
         let mut still = [(LoadCause::NoLeader, 10_000_000), (LoadCause::GeneratorLate, 20_000_000)];
         still.sort_unstable();
-        assert_eq!(counts.stood_still, still);
+        assert_eq!(counts.paused_vu_time, still);
     }
 
     #[test]
@@ -260,7 +264,7 @@ mod tests {
         let share = Share { load: &load, slice: &Slice::whole(), amount: None };
         tally.advance(share, 2 * SECOND, Duration::ZERO);
 
-        assert_eq!(tally.take().stood_still, [(LoadCause::RowsLate, 6_000_000)]);
+        assert_eq!(tally.take().paused_vu_time, [(LoadCause::RowsLate, 6_000_000)]);
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(crate) fn variables(
     named
         .filter_map(|(name, value)| {
             let text = value.as_ref()?.json_text();
-            Some((name.clone(), redactor.mask_cut(text.as_bytes(), VARIABLE_BYTES_MAX)))
+            Some((name.clone(), redactor.mask_truncated(text.as_bytes(), VARIABLE_BYTES_MAX)))
         })
         .collect()
 }

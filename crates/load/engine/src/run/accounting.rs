@@ -31,7 +31,10 @@ impl Run {
 
     /// Notes the time at which missing load was due.
     pub(crate) fn miss_since(&self, due: Instant) {
-        self.tally.borrow_mut().counts.miss_since(self.clock.job_time(due).unwrap_or_default());
+        self.tally
+            .borrow_mut()
+            .counts
+            .mark_missing_since(self.clock.job_time(due).unwrap_or_default());
     }
 
     /// Counts a VU's load since an instant as missing: one iteration, or the elapsed time if VUs
@@ -47,7 +50,7 @@ impl Run {
             LoadKind::Iterations | LoadKind::Arrivals => 1,
         };
 
-        self.tally.borrow_mut().counts.miss(cause, amount);
+        self.tally.borrow_mut().counts.count_missing(cause, amount);
         self.miss_since(since);
     }
 

@@ -21,8 +21,7 @@ impl Run {
     }
 
     /// Ends the attempt, so that another one continues its load. With a reason, the core has failed.
-    // RENAME: release_load
-    pub fn give_back(&self, failure: Option<String>) {
+    pub fn release_load(&self, failure: Option<String>) {
         self.stop.lost.replace(failure);
         self.set_stopping(Stop::Now, clock::now());
     }
@@ -39,8 +38,7 @@ impl Run {
     }
 
     /// Sends a message to the coordinator of the test. The sender repeats one that is lost.
-    // RENAME: send_to_coordinator
-    pub fn send_letter(&self, bytes: Vec<u8>) {
+    pub fn send_to_coordinator(&self, bytes: Vec<u8>) {
         if self.core_state.events.try_send(self.event(CoreMessage::ToCoordinator(bytes))).is_err() {
             tracing::debug!("letter dropped, worker busy");
         }

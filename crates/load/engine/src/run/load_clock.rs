@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
-use hyperscale_plan::{Amount, LoadSteering};
+use hyperscale_plan::{LoadSteering, ScaleLevel};
 
 /// The clocks of an attempt on one core.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl LoadClock {
     }
 
     /// The scaling of the load, if any.
-    pub(crate) fn amount(&self) -> Option<Amount> {
+    pub(crate) fn amount(&self) -> Option<ScaleLevel> {
         self.steering.borrow().amount
     }
 
@@ -59,7 +59,7 @@ impl LoadClock {
     /// The next instant at which the load pauses or resumes.
     pub(crate) fn next_change(&self, after: Instant) -> Option<Instant> {
         let origins = self.origins.get()?;
-        Some(origins.job + self.steering.borrow().pauses.next_turn(self.job_time(after)?)?)
+        Some(origins.job + self.steering.borrow().pauses.next_transition(self.job_time(after)?)?)
     }
 
     /// The job time at an instant; `None` before the start.

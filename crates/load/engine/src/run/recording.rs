@@ -15,8 +15,7 @@ use super::Run;
 impl Run {
     /// Runs `count`, and attributes all that it records to the window that contains `due`.
     #[inline]
-    // RENAME: in_window_of
-    pub fn as_due_at<T>(&self, due: Instant, count: impl FnOnce() -> T) -> T {
+    pub fn in_window_of<T>(&self, due: Instant, count: impl FnOnce() -> T) -> T {
         // `None` selects the open window, which is the usual case and needs no division.
         let window = self.extras.window.get().filter(|open| !open.contains(due));
         let previous =
@@ -70,7 +69,7 @@ impl Run {
                 latency: Duration::ZERO,
                 request: String::new(),
                 answer: String::new(),
-                error: self.redactor().mask_cut(error.as_bytes(), Exchange::TEXT_BYTES_MAX),
+                error: self.redactor().mask_truncated(error.as_bytes(), Exchange::TEXT_BYTES_MAX),
                 screenshot: String::new(),
             };
             self.keep_example(example, at);
@@ -78,8 +77,7 @@ impl Run {
     }
 
     /// Sends a screenshot to the gate, unless its path has one. False if a job has no room for it.
-    // RENAME: save_screenshot
-    pub fn save(&self, screenshot: Screenshot) -> bool {
+    pub fn save_screenshot(&self, screenshot: Screenshot) -> bool {
         self.extras.screenshots.borrow_mut().keep(screenshot)
     }
 
@@ -89,9 +87,9 @@ impl Run {
             self.policy.prints_undeclared_credentials && self.transcript().is_some();
         let masked = |bytes_max| {
             if shows_credentials {
-                self.work.secrets.mask_cut(line.as_bytes(), bytes_max)
+                self.work.secrets.mask_truncated(line.as_bytes(), bytes_max)
             } else {
-                self.redactor().mask_cut(line.as_bytes(), bytes_max)
+                self.redactor().mask_truncated(line.as_bytes(), bytes_max)
             }
         };
         self.log.write(&self.work, self.transcript(), masked);

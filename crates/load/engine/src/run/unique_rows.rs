@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
-use hyperscale_plan::{Batch, DataIndex, Holding, Supply};
+use hyperscale_plan::{Batch, DataIndex, LeasedWork, Supply};
 
 use crate::schedule::draws::{Draws, NoRows};
 use crate::work::Work;
@@ -28,7 +28,7 @@ const LONG_WAIT: Duration = Duration::from_secs(1);
 pub struct RowDraws {
     draws: Option<Arc<Draws>>,
     /// Present if the workflow draws from work pools.
-    holding: Option<RefCell<Holding>>,
+    holding: Option<RefCell<LeasedWork>>,
     supply: Cell<Supply>,
     shortage: Cell<Option<Shortage>>,
     /// The start of the wait for rows. An update without a batch from a work pool does not end it.
@@ -48,7 +48,7 @@ enum Shortage {
 impl RowDraws {
     pub(crate) fn new(draws: Option<Arc<Draws>>, work: &Work) -> Self {
         let holding = work.rows.batches.clone().map(|batches| {
-            RefCell::new(Holding::new(
+            RefCell::new(LeasedWork::new(
                 &work.plan,
                 work.workflow(),
                 work.rows.slice.clone(),

@@ -32,8 +32,7 @@ impl VuCounts {
     }
 
     /// Iterations that a stop has interrupted.
-    // RENAME: interrupted
-    pub const fn cut(&self) -> u64 {
+    pub const fn interrupted(&self) -> u64 {
         self.interrupted.get()
     }
 

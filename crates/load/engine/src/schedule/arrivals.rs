@@ -123,7 +123,7 @@ impl VuPool {
 
         let lag = now - due_at;
         if !schedule.survives_scaling(due, self.run.clock.amount()) {
-            self.run.tally.borrow_mut().counts.miss(LoadCause::ScaledDown, 1);
+            self.run.tally.borrow_mut().counts.count_missing(LoadCause::ScaledDown, 1);
         } else if !self.run.lease.is_valid_at(now) {
             self.drop_start(LoadCause::NoLeader, lag);
         } else if !schedule.tolerates_lag(due, lag) {
@@ -143,7 +143,8 @@ impl VuPool {
         at: Instant,
         now: Instant,
     ) -> Result<(), LoadCause> {
-        let backlog = self.program.outpost().map_or(Duration::ZERO, |process| process.backlog());
+        let backlog =
+            self.program.external_process().map_or(Duration::ZERO, |process| process.backlog());
         if backlog > BACKLOG_MAX {
             return Err(LoadCause::GeneratorLate);
         }

@@ -104,7 +104,7 @@ impl VuPool {
         let run = &self.run;
         let iterations = match self.load.iterations() {
             Some(total) if run.rows.has_iterations() => run.slice.count(total),
-            Some(_) | None => self.load.due_in_all(&run.slice).saturating_sub(run.iterations_done),
+            Some(_) | None => self.load.total_due(&run.slice).saturating_sub(run.iterations_done),
         };
         let vus = run.slice.count(u64::from(self.load.vus_max())).min(iterations);
 
@@ -128,8 +128,8 @@ impl VuPool {
         let run = &self.run;
         let mut unstarted = match quota {
             Quota::Each(_) => {
-                let begun = run.vus.completed() + run.vus.cut() + run.vus.active();
-                self.load.due_in_all(&run.slice).saturating_sub(begun)
+                let begun = run.vus.completed() + run.vus.interrupted() + run.vus.active();
+                self.load.total_due(&run.slice).saturating_sub(begun)
             }
             // Other attempts may still draw the iterations of a work pool.
             _ if run.rows.has_iterations() => 0,

@@ -203,7 +203,7 @@ impl VuPool {
 
         // It is unknown how many numbers a lost attempt has used, so each attempt has its own range.
         let earlier_attempts =
-            u64::from(run.work.attempt.number.0 + run.work.forerunners).saturating_sub(1);
+            u64::from(run.work.attempt.number.0 + run.work.ancestor_attempts).saturating_sub(1);
         run.iterations.skip_to(earlier_attempts * ITERATIONS_PER_ATTEMPT);
     }
 

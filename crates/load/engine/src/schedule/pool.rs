@@ -192,7 +192,7 @@ impl VuPool {
     pub(crate) fn drop_start(&self, cause: LoadCause, lag: Duration) {
         let now = clock::now();
         let due = now.checked_sub(lag).unwrap_or(now);
-        self.run.as_due_at(due, || {
+        self.run.in_window_of(due, || {
             match cause {
                 LoadCause::GeneratorLate => self.run.recorder.borrow_mut().count_dropped_late(lag),
                 _ => self.run.recorder.borrow_mut().count_dropped(1),
@@ -200,7 +200,7 @@ impl VuPool {
             self.drop_iterations(1);
         });
 
-        self.run.tally.borrow_mut().counts.miss(cause, 1);
+        self.run.tally.borrow_mut().counts.count_missing(cause, 1);
         self.run.miss_since(due);
     }
 

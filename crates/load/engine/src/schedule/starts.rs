@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::LoadCounts;
 use hyperscale_model::SplitMix;
-use hyperscale_plan::{Amount, Arrivals, Distribution, Load, Slice};
+use hyperscale_plan::{Arrivals, Distribution, Load, ScaleLevel, Slice};
 
 use crate::error::ExecutionError;
 use crate::run::Run;
@@ -109,7 +109,7 @@ pub(crate) struct DueStart {
 
 impl DueStart {
     /// Returns whether this is an extra start of a load that has since been scaled back.
-    pub(crate) fn is_withdrawn(&self, amount: Option<Amount>) -> bool {
+    pub(crate) fn is_withdrawn(&self, amount: Option<ScaleLevel>) -> bool {
         self.is_added && amount.is_none_or(|amount| amount.share() <= 1.0)
     }
 }
@@ -150,7 +150,7 @@ impl Schedule {
     }
 
     /// Returns the next start, or `None` at the end of the load. `amount` is the user's scaling.
-    pub(crate) fn next(&mut self, amount: Option<Amount>) -> Option<DueStart> {
+    pub(crate) fn next(&mut self, amount: Option<ScaleLevel>) -> Option<DueStart> {
         if let Some(added) = self.added.pop_front() {
             return Some(added);
         }
@@ -173,7 +173,7 @@ impl Schedule {
         let after = match &mut self.poisson {
             None => self.arrivals.time_of(number)?,
             Some(poisson) => {
-                let area = poisson.next_area(scaled_up.map_or(1.0, Amount::share));
+                let area = poisson.next_area(scaled_up.map_or(1.0, ScaleLevel::share));
                 self.arrivals.time_of_area(area)?
             }
         };
@@ -191,7 +191,7 @@ impl Schedule {
     /// next.
     #[cold]
     #[expect(clippy::cast_precision_loss, reason = "start numbers are far below 2^53")]
-    fn add_scaled_starts(&mut self, planned: DueStart, amount: Amount) -> DueStart {
+    fn add_scaled_starts(&mut self, planned: DueStart, amount: ScaleLevel) -> DueStart {
         let distance = self.slice.global(self.local).map_or(1, |next| next - planned.number);
         let time = |offset: f64| {
             self.arrivals.time_of_area(planned.number as f64 + offset * distance as f64)
@@ -262,7 +262,7 @@ impl Schedule {
 
     /// Returns whether a scaled-down load keeps a start. Even schedules are thinned evenly, and
     /// Poisson schedules at random, which keeps their starts independent.
-    pub(crate) fn survives_scaling(&mut self, due: &DueStart, amount: Option<Amount>) -> bool {
+    pub(crate) fn survives_scaling(&mut self, due: &DueStart, amount: Option<ScaleLevel>) -> bool {
         let Some(amount) = amount.filter(|amount| amount.share() < 1.0) else { return true };
         match &mut self.poisson {
             Some(poisson) => poisson.thinning.chance(amount.share()),

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use hyperscale_expr::Unreadable;
-use hyperscale_metrics::{LoadCause, OwnLimit, PartIndex};
+use hyperscale_metrics::{LoadCause, OwnLimit, StepPartIndex};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, Unsent};
 use hyperscale_plan::{Retry, StepIndex};
@@ -44,8 +44,7 @@ pub trait Caller {
 
     /// Returns a message for the transcript if the response demands new credentials. The call is
     /// then repeated once, after [`Self::renew_credentials`]. `is_renewed` is set for that repetition.
-    // RENAME: credentials_refusal
-    fn refusal(
+    fn credentials_refusal(
         &self,
         _vu: &mut Self::Vu,
         _trace: &Trace,
@@ -71,8 +70,7 @@ pub trait Caller {
     }
 
     /// Records the partial measurements of a try whose VU was interrupted.
-    // RENAME: on_interrupted
-    fn on_cut(&self, _call: &InFlight, _answer: &mut Answer<'_>) {}
+    fn on_interrupted(&self, _call: &InFlight, _answer: &mut Answer<'_>) {}
 }
 
 /// Settings of a call.
@@ -94,9 +92,9 @@ pub struct CallOptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// As a request of its step, and of a part of the step if it has one.
-    Request(Option<PartIndex>),
+    Request(Option<StepPartIndex>),
     /// As the start of a request that lasts until the stream of this number is closed.
-    Opens(u64, PartIndex),
+    Opens(u64, StepPartIndex),
     /// As the end of that request.
     Closes(u64),
     /// Not at all: it is a message on a connection that is already counted.
@@ -108,8 +106,7 @@ pub struct TryResult {
     /// The protocol's outcome, with the reason if the server refused the call.
     pub result: Result<(Outcome, String), Failure>,
     /// The try timed out.
-    // RENAME: has_timed_out
-    pub is_late: bool,
+    pub has_timed_out: bool,
     /// End of the try, excluding time that the protocol reports as its own overhead.
     pub end: Instant,
     /// Values of the protocol's own metrics, each with the index of its metric.

@@ -9,7 +9,7 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{LoadCause, PartIndex};
+use hyperscale_metrics::{LoadCause, StepPartIndex};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::StepIndex;
@@ -47,8 +47,7 @@ pub struct Timeouts {
 
 /// A request that is counted when it is dropped: as cancelled during an exchange, and otherwise
 /// with its latest outcome.
-// RENAME: DeferredRequest
-pub struct Deferred {
+pub struct DeferredRequest {
     call: InFlight,
     sample: SampleCall,
     /// The total time of its exchanges so far.
@@ -62,9 +61,13 @@ pub struct Deferred {
     notes: Option<Box<Notes>>,
 }
 
-impl Deferred {
+impl DeferredRequest {
     /// Counts the start of a request.
-    pub fn begin(run: &Rc<Run>, (step, part): (StepIndex, PartIndex), sample: SampleCall) -> Self {
+    pub fn begin(
+        run: &Rc<Run>,
+        (step, part): (StepIndex, StepPartIndex),
+        sample: SampleCall,
+    ) -> Self {
         let now = clock::now();
         Self {
             call: InFlight::start(run, step, Some(part), now, now),
@@ -172,8 +175,7 @@ impl Deferred {
     }
 
     /// Applies the result that the test has decided on, which is a failure if it has a message.
-    // RENAME: set_result
-    pub fn judge(&mut self, failure: Option<String>) {
+    pub fn set_result(&mut self, failure: Option<String>) {
         let Some(ended) = &mut self.ended else { return };
         if self.unsent.is_some() {
             return;
@@ -187,12 +189,12 @@ impl Deferred {
     }
 
     /// Counts it under another name, or not at all.
-    pub fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
+    pub fn rename(&mut self, to: Option<(StepIndex, StepPartIndex)>) {
         self.call.rename(to);
     }
 }
 
-impl Drop for Deferred {
+impl Drop for DeferredRequest {
     fn drop(&mut self) {
         let Self { call, request, response, .. } = self;
         // Without an outcome, dropping `call` counts the request as cancelled.
@@ -218,7 +220,7 @@ impl Drop for Deferred {
         }
 
         if self.unsent.is_some() {
-            run.as_due_at(call.from, || call.withdraw());
+            run.in_window_of(call.from, || call.withdraw());
             return;
         }
 

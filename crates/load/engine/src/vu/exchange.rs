@@ -42,7 +42,7 @@ struct PendingAnswer<'a, C: Caller> {
 impl<C: Caller> Drop for PendingAnswer<'_, C> {
     fn drop(&mut self) {
         if self.answer.has_values() {
-            self.caller.on_cut(self.call, &mut self.answer);
+            self.caller.on_interrupted(self.call, &mut self.answer);
         }
     }
 }
@@ -89,19 +89,27 @@ pub fn exchange<C: Caller>(
                 end_try(result, &mut pending.answer, caller.options(), &call)
             };
 
-            let (retry_at, is_refused) = match caller.refusal(vu, &call.trace, is_renewed) {
-                Some(why) => (
-                    note_refused_credentials(vu.as_mut(), ready, caller, &call, try_result, why),
-                    true,
-                ),
-                None => match conclude_try(vu, ready, caller, &mut call, try_result, tries) {
-                    ControlFlow::Break(EndedCall { outcome, end, output }) => {
-                        vu.as_mut().finish_call(caller.options().role, call, outcome, end);
-                        return output;
-                    }
-                    ControlFlow::Continue(retry_at) => (retry_at, false),
-                },
-            };
+            let (retry_at, is_refused) =
+                match caller.credentials_refusal(vu, &call.trace, is_renewed) {
+                    Some(why) => (
+                        note_refused_credentials(
+                            vu.as_mut(),
+                            ready,
+                            caller,
+                            &call,
+                            try_result,
+                            why,
+                        ),
+                        true,
+                    ),
+                    None => match conclude_try(vu, ready, caller, &mut call, try_result, tries) {
+                        ControlFlow::Break(EndedCall { outcome, end, output }) => {
+                            vu.as_mut().finish_call(caller.options().role, call, outcome, end);
+                            return output;
+                        }
+                        ControlFlow::Continue(retry_at) => (retry_at, false),
+                    },
+                };
 
             // A try with refused credentials does not use up one of the test's retries.
             tries += u32::from(!is_refused);
@@ -157,7 +165,7 @@ async fn wait_for_retry<C: Caller>(
     }
 
     // Counted last, because a stop during the wait prevents the retry.
-    vu.run.as_due_at(call.from, || vu.run.recorder.borrow_mut().retry(call.step, None));
+    vu.run.in_window_of(call.from, || vu.run.recorder.borrow_mut().retry(call.step, None));
 }
 
 /// Evaluates a try. Returns `Continue` with the start time of the next one, if the call is retried.
@@ -172,7 +180,7 @@ fn conclude_try<C: Caller>(
     let end = try_result.end;
     let unsent = try_result.unsent();
     let Evaluation { mut outcome, mut message, has_failed_check, limit, output } =
-        call.run.as_due_at(call.from, || caller.evaluate_try(vu, call, try_result));
+        call.run.in_window_of(call.from, || caller.evaluate_try(vu, call, try_result));
     let vu = vu.as_mut();
     if vu.net.notes.is_some() && call.is_request() {
         vu.transcribe(call, tries, outcome, &message, end);
@@ -184,7 +192,7 @@ fn conclude_try<C: Caller>(
         vu.iteration.unsent = vu.iteration.unsent.or(unsent);
         call.keep_example(ready, outcome, &message, &vu.net.kept);
         if !call.finish_as_last_try(end) {
-            vu.run.as_due_at(call.from, || call.withdraw());
+            vu.run.in_window_of(call.from, || call.withdraw());
         }
         return ControlFlow::Break(EndedCall { outcome, end, output });
     }
@@ -279,7 +287,7 @@ impl Vu {
             call.trace.restart();
             call.trace.is_retry.set(false);
             call.start = start;
-            self.run.as_due_at(call.from, || self.run.recorder.borrow_mut().retry(step, None));
+            self.run.in_window_of(call.from, || self.run.recorder.borrow_mut().retry(step, None));
             return call;
         }
 
@@ -326,8 +334,8 @@ impl Vu {
         let error = format!("request not sent: {error}");
 
         run.keep_error(step, outcome, &error, start);
-        run.as_due_at(from, || {
-            run.recorder.borrow_mut().unsent(step, outcome);
+        run.in_window_of(from, || {
+            run.recorder.borrow_mut().failed_before_sending(step, outcome);
             self.fail_checks(checks);
         });
         self.transcribe(&call, 0, outcome, &error, start);
@@ -383,7 +391,7 @@ fn end_try(
         Err(Failure::new(Outcome::Timeout, message))
     });
     let result = result.map(|outcome| (outcome, std::mem::take(&mut answer.reason)));
-    TryResult { result, is_late, end, values, silence }
+    TryResult { result, has_timed_out: is_late, end, values, silence }
 }
 
 /// Returns the outcome of a failed try, given that the server may have executed one of the tries.

@@ -14,7 +14,7 @@ mod failure_example;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{PartIndex, Progress, Sample};
+use hyperscale_metrics::{RequestProgress, Sample, StepPartIndex};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
@@ -52,7 +52,7 @@ pub struct InFlight {
 #[derive(Clone, Copy)]
 struct Registration {
     slot: RequestSlot,
-    part: Option<PartIndex>,
+    part: Option<StepPartIndex>,
 }
 
 impl InFlight {
@@ -60,7 +60,7 @@ impl InFlight {
     pub(crate) fn start(
         run: &Rc<Run>,
         step: StepIndex,
-        part: Option<PartIndex>,
+        part: Option<StepPartIndex>,
         from: Instant,
         start: Instant,
     ) -> Self {
@@ -101,10 +101,10 @@ impl InFlight {
     }
 
     /// Counts the request under another name, or not at all.
-    pub(crate) fn rename(&mut self, to: Option<(StepIndex, PartIndex)>) {
+    pub(crate) fn rename(&mut self, to: Option<(StepIndex, StepPartIndex)>) {
         let Some(Registration { slot, part }) = self.open.take() else { return };
         let mut recorder = self.run.recorder.borrow_mut();
-        recorder.unstart(self.step, part);
+        recorder.undo_start(self.step, part);
         match to {
             Some((step, part)) => {
                 recorder.start(step, Some(part));
@@ -168,7 +168,7 @@ impl InFlight {
     pub(crate) fn withdraw(&mut self) {
         let Some(Registration { slot, part }) = self.open.take() else { return };
         self.run.extras.open_requests.borrow_mut().end(slot);
-        self.run.recorder.borrow_mut().withdraw(self.step, part);
+        self.run.recorder.borrow_mut().withdraw_unsent(self.step, part);
     }
 
     /// Closes the request, and records it in the window in which it was due.
@@ -177,7 +177,7 @@ impl InFlight {
         let Self { run, step, trace, .. } = &*self;
         run.extras.open_requests.borrow_mut().end(slot);
 
-        run.as_due_at(self.from, || {
+        run.in_window_of(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
             for _ in 0..trace.resent.get() {
                 recorder.retry(*step, part);
@@ -189,29 +189,35 @@ impl InFlight {
 
             // The phases of an interrupted request are incomplete, so only its progress counts.
             if sample.outcome == Outcome::Cancelled {
-                return recorder.cut(*step, part, self.progress(end), sample.latency);
+                return recorder.interrupted_request(
+                    *step,
+                    part,
+                    self.progress(end),
+                    sample.latency,
+                );
             }
 
             let phases = trace.phases(self.from, self.start.min(end), end);
-            recorder.spend(*step, part, |spent| spent.record(&phases, sample.status.is_some()));
+            recorder
+                .update_phases(*step, part, |spent| spent.record(&phases, sample.status.is_some()));
             if let Some(header) = trace.server_timing() {
                 for (name, time) in server_times(&header) {
-                    recorder.spend(*step, part, |spent| spent.record_server(name, time));
+                    recorder.update_phases(*step, part, |spent| spent.record_server(name, time));
                 }
             }
         });
     }
 
     /// Returns how far an interrupted request has come.
-    fn progress(&self, now: Instant) -> Progress {
+    fn progress(&self, now: Instant) -> RequestProgress {
         match self.trace.answered() {
-            _ if self.is_held => Progress::Held,
-            _ if self.trace.is_flowing(now) => Progress::Flowing,
-            Some(_) => Progress::Begun,
+            _ if self.is_held => RequestProgress::Held,
+            _ if self.trace.is_flowing(now) => RequestProgress::Flowing,
+            Some(_) => RequestProgress::Begun,
             None if self.trace.bytes_out.get() == 0 && self.trace.connect.get().is_none() => {
-                Progress::Unwritten
+                RequestProgress::Unwritten
             }
-            None => Progress::Silent,
+            None => RequestProgress::Silent,
         }
     }
 

@@ -31,7 +31,7 @@ impl Vu {
         let Some((_, start)) = series.and_then(|_| self.timers.as_mut()?.pop()) else { return };
         if self.iteration.unsent.is_none() {
             let seconds = self.own_time().saturating_duration_since(start).as_secs_f64();
-            self.run.as_due_at(start + self.without_lease, || self.run.record(series, seconds));
+            self.run.in_window_of(start + self.without_lease, || self.run.record(series, seconds));
         }
     }
 
@@ -49,8 +49,8 @@ impl Vu {
                 continue;
             }
             let age = now.saturating_duration_since(start);
-            run.as_due_at(start + self.without_lease, || {
-                run.recorder.borrow_mut().cut_short(series, age)
+            run.in_window_of(start + self.without_lease, || {
+                run.recorder.borrow_mut().interrupted_duration(series, age)
             });
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::otlp::{self, Kind, Message, Reading, Temporality};
+use hyperscale_metrics::otlp::{self, Kind, Message, PointValue, Temporality};
 use serde_json::json;
 
 use crate::delivery::endpoint::take_parameter;
@@ -152,13 +152,13 @@ impl Otlp {
 
 impl Point {
     fn encoded(&self, attributes: &Attributes, time: [u64; 2]) -> Message {
-        let point = |reading: Reading<'_>| otlp::point(encoded(attributes), time, reading);
+        let point = |reading: PointValue<'_>| otlp::point(encoded(attributes), time, reading);
         match self {
-            Self::Count(count) => point(Reading::Count(*count)),
-            Self::Sum(value) | Self::Gauge(value) => point(Reading::Double(*value)),
+            Self::Count(count) => point(PointValue::Count(*count)),
+            Self::Sum(value) | Self::Gauge(value) => point(PointValue::Double(*value)),
             Self::Latencies(all) => {
                 let (offset, buckets) = exponential(&all.latency);
-                point(Reading::Exponential {
+                point(PointValue::Exponential {
                     sum: all.seconds,
                     scale: 3,
                     offset,

@@ -222,9 +222,14 @@ impl Counts {
 
 /// Where a bucket begins, in milliseconds.
 pub(crate) fn lower_edge(bucket: u16) -> f64 {
-    let (octave, part) = (bucket / CoarseHistogram::PARTS, bucket % CoarseHistogram::PARTS);
+    let (octave, part) = (
+        bucket / CoarseHistogram::BUCKETS_PER_OCTAVE,
+        bucket % CoarseHistogram::BUCKETS_PER_OCTAVE,
+    );
     let lowest = CoarseHistogram::LOWEST.as_secs_f64() * 1e3;
-    lowest * f64::from(octave).exp2() * (1.0 + f64::from(part) / f64::from(CoarseHistogram::PARTS))
+    lowest
+        * f64::from(octave).exp2()
+        * (1.0 + f64::from(part) / f64::from(CoarseHistogram::BUCKETS_PER_OCTAVE))
 }
 
 /// Converts latencies to an exponential histogram with growth factor 2^(1/8), as Prometheus and

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::otlp::{self, Kind, Message, Reading, Temporality};
+use hyperscale_metrics::otlp::{self, Kind, Message, PointValue, Temporality};
 use hyperscale_metrics::{MetricKind, SampleBatch, SampleMetric, SampleUnit};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
@@ -136,22 +136,22 @@ fn points(
         SampleUnit::Milliseconds => "ms",
         SampleUnit::Bytes => "By",
     };
-    let point = |suffix: &str, kind, reading: Reading<'_>| {
+    let point = |suffix: &str, kind, reading: PointValue<'_>| {
         let time = [total.first_ns, now_ns.max(total.last.1)];
         let instrument = Instrument { name: format!("{}{suffix}", metric.name), unit, kind };
         (instrument, otlp::point(attributes(labels), time, reading))
     };
     match metric.kind {
-        MetricKind::Counter => vec![point("", Kind::Counter, Reading::Double(total.sum))],
-        MetricKind::Gauge => vec![point("", Kind::Gauge, Reading::Double(total.last.0))],
+        MetricKind::Counter => vec![point("", Kind::Counter, PointValue::Double(total.sum))],
+        MetricKind::Gauge => vec![point("", Kind::Gauge, PointValue::Double(total.last.0))],
         MetricKind::Rate => [(".occurred", total.non_zero), (".total", total.count)]
             .into_iter()
             .filter(|(_, count)| *count > 0)
-            .map(|(suffix, count)| point(suffix, Kind::Counter, Reading::Count(count)))
+            .map(|(suffix, count)| point(suffix, Kind::Counter, PointValue::Count(count)))
             .collect(),
         MetricKind::Distribution => {
             let Total { sum, min, max, distribution: ref buckets, .. } = *total;
-            let reading = Reading::Histogram { sum, min, max, buckets, bounds: &BOUNDS };
+            let reading = PointValue::Histogram { sum, min, max, buckets, bounds: &BOUNDS };
             vec![point("", Kind::Histogram, reading)]
         }
     }

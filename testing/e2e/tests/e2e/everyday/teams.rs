@@ -156,7 +156,7 @@ fn only_tests_that_use_an_addition_need_upgraded_workers() {
         let (folder, all) = (world.path(""), hyperscale_protocols::ALL);
         let test = test_file(test.as_bytes(), "t.yaml", &folder, &[], all, Purpose::Run).unwrap();
 
-        let found = hyperscale_migrate::later_addition_in(&test.plan);
+        let found = hyperscale_migrate::feature_added_in_revision_2(&test.plan);
 
         assert_eq!(found, wanted.map(|name| format!("`{name}`")), "{step}");
     }

@@ -4,9 +4,9 @@
 //! is therefore set afterward: it is what the part has drawn, plus its share of the undrawn
 //! iterations.
 
-use hyperscale_metrics::{Account, Evidence, Leftover, LoadCause};
+use hyperscale_metrics::{Account, AccountInputs, Leftover, LoadCause};
 use hyperscale_model::WorkflowIndex;
-use hyperscale_plan::{Stock, StockShare};
+use hyperscale_plan::{WorkPool, WorkPoolShare};
 
 use crate::owner::OwnedJob;
 use crate::owner::account::{DroppedIterations, EndedPart};
@@ -18,7 +18,7 @@ impl OwnedJob {
         &self,
         parts: &[EndedPart<'_>],
         workflow: WorkflowIndex,
-        evidence: &mut [Evidence<'_>],
+        evidence: &mut [AccountInputs<'_>],
     ) -> Vec<Option<DroppedIterations>> {
         let Some((pool, share)) = self.iteration_pool(parts, workflow) else {
             return vec![None; parts.len()];
@@ -39,17 +39,20 @@ impl OwnedJob {
         &self,
         parts: &[EndedPart<'a>],
         workflow: WorkflowIndex,
-    ) -> Option<(usize, &'a StockShare)> {
-        let pool = Stock::of(&self.plan)
+    ) -> Option<(usize, &'a WorkPoolShare)> {
+        let pool = WorkPool::of(&self.plan)
             .iter()
             .position(|pool| pool.is_of_iterations() && pool.readers == [workflow])?;
         let first = parts.first()?;
 
         // A leader of an earlier release ignores the pools of a part that has moved to it.
-        if self.report(usize::from(first.index.0)).is_some_and(|report| report.stocks.is_empty()) {
+        if self
+            .report(usize::from(first.index.0))
+            .is_some_and(|report| report.work_pools.is_empty())
+        {
             return None;
         }
-        Some((pool, first.target.stocks.get(pool)?))
+        Some((pool, first.target.work_pools.get(pool)?))
     }
 
     /// Divides the iterations of one pool among the parts that have drawn from it.
@@ -58,7 +61,7 @@ impl OwnedJob {
         parts: &[EndedPart<'_>],
         workflow: WorkflowIndex,
         pool: usize,
-        evidence: &mut [Evidence<'_>],
+        evidence: &mut [AccountInputs<'_>],
     ) -> Vec<Option<DroppedIterations>> {
         let mut undrawn: u64 = evidence.iter().map(|part| part.planned).sum();
         for part in evidence.iter_mut() {
@@ -77,10 +80,11 @@ impl OwnedJob {
 
             // A part that ended early keeps that as the cause. A completed part can come up twice,
             // and then already has the cause of the leftover.
-            let is_completed = matches!(part.rest, LoadCause::Unexplained | LoadCause::TooFewVus)
-                || dropped[index].is_some();
+            let is_completed =
+                matches!(part.remainder_cause, LoadCause::Unexplained | LoadCause::TooFewVus)
+                    || dropped[index].is_some();
             if is_completed && let Some(Leftover { cause, counters }) = &leftover {
-                part.rest = *cause;
+                part.remainder_cause = *cause;
                 let iterations = dropped[index].get_or_insert_with(|| DroppedIterations {
                     count: 0,
                     counters: counters.clone(),
@@ -99,12 +103,12 @@ impl OwnedJob {
         &self,
         parts: &[EndedPart<'_>],
         pool: usize,
-        evidence: &[Evidence<'_>],
+        evidence: &[AccountInputs<'_>],
     ) -> Vec<(usize, u64)> {
         let mut limits = Vec::new();
         let mut first_incomplete = None;
         for (index, (part, evidence)) in parts.iter().zip(evidence).enumerate() {
-            if part.end.is_missing || evidence.rest == LoadCause::MetricsLost {
+            if part.end.is_missing || evidence.remainder_cause == LoadCause::MetricsLost {
                 first_incomplete.get_or_insert(index);
             } else {
                 let free = self.pool_report(part.index, pool).map_or(0, |report| report.free);
@@ -122,7 +126,7 @@ impl OwnedJob {
         parts: &[EndedPart<'_>],
         workflow: WorkflowIndex,
     ) -> Option<Leftover> {
-        for (index, pool) in Stock::of(&self.plan).iter().enumerate() {
+        for (index, pool) in WorkPool::of(&self.plan).iter().enumerate() {
             if pool.is_of_iterations() || !pool.readers.contains(&workflow) {
                 continue;
             }
@@ -139,7 +143,7 @@ impl OwnedJob {
 
 /// Why shared iterations are left although their workflow has completed everywhere. If time ran out
 /// after a loss, the loss is the cause.
-fn reported_leftover(parts: &[Evidence<'_>]) -> Option<Leftover> {
+fn reported_leftover(parts: &[AccountInputs<'_>]) -> Option<Leftover> {
     let reported = parts
         .iter()
         .flat_map(|part| part.attempts.values())
@@ -149,7 +153,8 @@ fn reported_leftover(parts: &[Evidence<'_>]) -> Option<Leftover> {
     let gap_causes = || parts.iter().flat_map(|part| &part.interruptions).map(|gap| gap.cause);
     let is_handover =
         |cause: &LoadCause| matches!(cause, LoadCause::Moved | LoadCause::WorkerDrained);
-    let lost_part = parts.iter().map(|part| part.rest).find(|cause| cause.hides_requests());
+    let lost_part =
+        parts.iter().map(|part| part.remainder_cause).find(|cause| cause.hides_requests());
     let loss = gap_causes().find(|cause| !is_handover(cause)).or(lost_part);
 
     let cause = match reported.map(|leftover| leftover.cause) {

@@ -4,7 +4,7 @@ use hyperscale_gate::{DatacenterChange, Event};
 use hyperscale_model::{DatacenterId, EndStatus, NodeId, TraceId};
 
 use crate::roles::ledger::log_voters;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 
 /// Logs and counts an event. Events that can repeat quickly are throttled, and the field
 /// `held_back` gives the number of suppressed lines.
@@ -84,7 +84,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         // Outdated authority and unreadable data.
         Event::StaleFence { from, fence, held } => {
             observer.count(Count::StaleFence);
-            if let Some(held_back) = observer.trouble(Part::Gate, "stale fence", from) {
+            if let Some(held_back) = observer.record_error(Component::Gate, "stale fence", from) {
                 tracing::warn!(
                     %from, %fence, %held, held_back,
                     "message with a stale fencing token rejected"
@@ -92,12 +92,12 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             }
         }
         Event::Deposed { subject, held } => {
-            if let Some(held_back) = observer.trouble(Part::Gate, "deposed", held) {
+            if let Some(held_back) = observer.record_error(Component::Gate, "deposed", held) {
                 tracing::warn!(?subject, %held, held_back, "another node has taken over");
             }
         }
         Event::Malformed { what, error } => {
-            if let Some(held_back) = observer.trouble(Part::Gate, "unreadable", what) {
+            if let Some(held_back) = observer.record_error(Component::Gate, "unreadable", what) {
                 tracing::error!(what, error, held_back, "unreadable");
             }
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use hyperscale_gate::{Reply, Request, RequestId};
 use hyperscale_history::{History, Retention};
 use hyperscale_model::{ClientId, JobId, NodeId};
-use hyperscale_wire::{HistoryTransfer, Letter};
+use hyperscale_wire::{CoordinatorMessage, HistoryTransfer};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::error::NodeError;
@@ -16,9 +16,9 @@ use crate::telemetry::observe::Observer;
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Forwards messages from the coordinator of a job to its workers.
-    SendCoordinatorMessages(Vec<Letter>),
+    SendCoordinatorMessages(Vec<CoordinatorMessage>),
     /// Waits for messages from the workers of a job to its coordinator.
-    FetchCoordinatorMessages(JobId, oneshot::Sender<Vec<Letter>>),
+    FetchCoordinatorMessages(JobId, oneshot::Sender<Vec<CoordinatorMessage>>),
     /// A request of a client.
     Request { id: RequestId, client: ClientId, request: Request, reply: oneshot::Sender<Reply> },
     /// The client has stopped waiting for the reply to a request.
@@ -82,8 +82,10 @@ impl GateHandle {
     /// # Errors
     ///
     /// If the gate has stopped.
-    // RENAME: send_coordinator_messages
-    pub async fn send_letters(&self, messages: Vec<Letter>) -> Result<(), NodeError> {
+    pub async fn send_coordinator_messages(
+        &self,
+        messages: Vec<CoordinatorMessage>,
+    ) -> Result<(), NodeError> {
         self.commands
             .send(Command::SendCoordinatorMessages(messages))
             .await
@@ -96,8 +98,10 @@ impl GateHandle {
     /// # Errors
     ///
     /// If the gate has stopped.
-    // RENAME: fetch_coordinator_messages
-    pub async fn fetch_letters(&self, job: JobId) -> Result<Vec<Letter>, NodeError> {
+    pub async fn fetch_coordinator_messages(
+        &self,
+        job: JobId,
+    ) -> Result<Vec<CoordinatorMessage>, NodeError> {
         let (reader, messages) = oneshot::channel();
         let sent = self.commands.send(Command::FetchCoordinatorMessages(job, reader)).await;
         sent.map_err(|_gone| NodeError::Stopped)?;

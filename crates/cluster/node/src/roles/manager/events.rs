@@ -1,11 +1,11 @@
 //! Turns the events of a manager into log lines and metrics.
 
 use hyperscale_manager::Event;
-use hyperscale_model::{Class, TraceId};
-use hyperscale_resilience::Crossing;
+use hyperscale_model::{PriorityClass, TraceId};
+use hyperscale_resilience::LevelChange;
 
 use crate::roles::ledger::log_voters;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::telemetry::observe::{Component, Count, Observer};
 use crate::telemetry::traces::trace_of;
 
 /// Logs and counts an event. Events that can repeat quickly are throttled, and the field
@@ -23,12 +23,12 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             tracing::warn!("lost leadership of the datacenter");
         }
         Event::Electorate(electorate) => log_voters(electorate),
-        Event::LedgerSucceeds { leader, fence } => {
+        Event::LostLedgerReplaced { leader, fence } => {
             tracing::warn!(%leader, %fence, "took the place of the datacenter's lost ledger");
         }
 
         // Overload.
-        Event::ManagersAlert(Crossing { from: was, to }) => {
+        Event::ManagersAlert(LevelChange { from: was, to }) => {
             // The gauge is 0 without an alert, so the alerts are numbered from 1.
             observer.set(Count::ManagersAlert, to.map_or(0, |trouble| trouble as u64 + 1));
             match to {
@@ -37,10 +37,12 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             }
         }
         Event::Shed { class } => match class {
-            Class::Dispatch => observer.count(Count::ShedDispatch),
-            Class::Progress => observer.count(Count::ShedProgress),
-            Class::Bulk => observer.count(Count::ShedBulk),
-            Class::Control => tracing::error!("control message shed; please report this as a bug"),
+            PriorityClass::Dispatch => observer.count(Count::ShedDispatch),
+            PriorityClass::Progress => observer.count(Count::ShedProgress),
+            PriorityClass::Bulk => observer.count(Count::ShedBulk),
+            PriorityClass::Control => {
+                tracing::error!("control message shed; please report this as a bug")
+            }
         },
 
         // The admission and the deadline of a part.
@@ -53,7 +55,8 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         }
         Event::PartRefused { part, why } => {
             observer.count(Count::PartRefused);
-            if let Some(held_back) = observer.trouble(Part::Manager, "part refused", part) {
+            if let Some(held_back) = observer.record_error(Component::Manager, "part refused", part)
+            {
                 tracing::warn!(
                     job = %part.job, trace_id = %TraceId::from(part.job), %part, ?why, held_back,
                     "part refused"
@@ -77,7 +80,8 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             );
         }
         Event::EndUnacknowledged { part, times } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "end unheard", part) {
+            if let Some(held_back) = observer.record_error(Component::Manager, "end unheard", part)
+            {
                 tracing::error!(
                     job = %part.job, trace_id = %TraceId::from(part.job), %part, times, held_back,
                     "end of a part not acknowledged by any gate"
@@ -104,7 +108,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         // Attempts that fail.
         Event::AttemptLost { attempt, worker, cause, .. } => {
             observer.count(Count::AttemptLost);
-            if let Some(held_back) = observer.trouble(Part::Manager, "attempt lost", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Manager, "attempt lost", attempt)
+            {
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
                 tracing::warn!(
@@ -119,7 +125,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             tracing::info!(%job, %trace_id, %attempt, %worker, ?why, "attempt refused");
         }
         Event::AttemptSuspected { attempt, worker } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "no progress", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Manager, "no progress", attempt)
+            {
                 observer.count(Count::AttemptSuspected);
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
@@ -162,7 +170,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             tracing::warn!(%worker, %witness, "worker's process ended, its load moves at once");
         }
         Event::StopIgnored { worker, attempt } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "stop ignored", worker) {
+            if let Some(held_back) =
+                observer.record_error(Component::Manager, "stop ignored", worker)
+            {
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
                 tracing::error!(
@@ -175,7 +185,8 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         // Rejected messages.
         Event::StaleFence { from, fence, held } => {
             observer.count(Count::StaleFence);
-            if let Some(held_back) = observer.trouble(Part::Manager, "stale fence", from) {
+            if let Some(held_back) = observer.record_error(Component::Manager, "stale fence", from)
+            {
                 tracing::warn!(
                     %from, %fence, %held, held_back,
                     "message with a stale fencing token rejected"
@@ -184,7 +195,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         }
         Event::LateDelta { attempt, requests } => {
             observer.add(Count::LateRequests, *requests);
-            if let Some(held_back) = observer.trouble(Part::Manager, "late delta", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Manager, "late delta", attempt)
+            {
                 tracing::warn!(
                     job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt, requests,
                     held_back,
@@ -193,7 +206,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             }
         }
         Event::Malformed { what, error } => {
-            if let Some(held_back) = observer.trouble(Part::Manager, "unreadable", what) {
+            if let Some(held_back) = observer.record_error(Component::Manager, "unreadable", what) {
                 tracing::error!(what, error, held_back, "unreadable");
             }
         }

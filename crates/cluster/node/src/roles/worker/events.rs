@@ -2,8 +2,8 @@
 
 use hyperscale_worker::Event;
 
-use crate::JOINED;
-use crate::telemetry::observe::{Count, Observer, Part};
+use crate::JOINED_LOG_TARGET;
+use crate::telemetry::observe::{Component, Count, Observer};
 use crate::telemetry::traces::trace_of;
 
 /// Logs and counts an event. Events that can repeat quickly are throttled, and the field
@@ -13,20 +13,20 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         // Contact with the leader.
         Event::LeaderChanged { leader, fence } => {
             tracing::info!(
-                target: JOINED, %leader,
+                target: JOINED_LOG_TARGET, %leader,
                 "connected to the datacenter's leader ({fence})"
             );
         }
         Event::LeaseLost => {
             observer.count(Count::LeaseLost);
-            if let Some(held_back) = observer.trouble(Part::Worker, "lease lost", "") {
+            if let Some(held_back) = observer.record_error(Component::Worker, "lease lost", "") {
                 tracing::warn!(held_back, "load stopped, no leader reachable");
             }
         }
         Event::LeaseRegained => tracing::info!("load resumed, leader reachable again"),
         Event::StaleFence { from, fence, held } => {
             observer.count(Count::StaleFence);
-            if let Some(held_back) = observer.trouble(Part::Worker, "stale fence", from) {
+            if let Some(held_back) = observer.record_error(Component::Worker, "stale fence", from) {
                 tracing::warn!(
                     %from, %fence, %held, held_back,
                     "message with a stale fencing token rejected"
@@ -63,7 +63,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         // Attempts that the worker or the leader does not accept.
         Event::AttemptRefused { attempt, why } => {
             observer.count(Count::AttemptRefused);
-            if let Some(held_back) = observer.trouble(Part::Worker, "attempt refused", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Worker, "attempt refused", attempt)
+            {
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
                 tracing::warn!(%job, %trace_id, %attempt, ?why, held_back, "attempt refused");
@@ -71,7 +73,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
         }
         Event::AttemptForgotten { attempt, uncounted_requests } => {
             observer.count(Count::AttemptForgotten);
-            if let Some(held_back) = observer.trouble(Part::Worker, "attempt forgotten", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Worker, "attempt forgotten", attempt)
+            {
                 tracing::warn!(
                     job = %attempt.shard.job, trace_id = %trace_of(attempt), %attempt,
                     uncounted_requests, held_back,
@@ -82,12 +86,14 @@ pub(super) fn log(observer: &Observer, event: &Event) {
 
         // A lack of cores or memory.
         Event::CoreLost { core } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "core lost", core) {
+            if let Some(held_back) = observer.record_error(Component::Worker, "core lost", core) {
                 tracing::error!(core, held_back, "load thread ended or hung, core disabled");
             }
         }
         Event::MemoryShort { attempt, used, limit } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "memory short", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Worker, "memory short", attempt)
+            {
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
                 tracing::error!(
@@ -99,7 +105,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
 
         // An engine that does not do what the worker expects.
         Event::StopIgnored { attempt } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "stop ignored", attempt) {
+            if let Some(held_back) =
+                observer.record_error(Component::Worker, "stop ignored", attempt)
+            {
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
                 tracing::error!(
@@ -109,7 +117,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             }
         }
         Event::Stalled { attempt } => {
-            if let Some(held_back) = observer.trouble(Part::Worker, "stalled", attempt) {
+            if let Some(held_back) = observer.record_error(Component::Worker, "stalled", attempt) {
                 let job = attempt.shard.job;
                 let trace_id = trace_of(attempt);
                 tracing::error!(

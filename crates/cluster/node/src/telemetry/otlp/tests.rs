@@ -33,7 +33,7 @@ fn queue() -> (Arc<Observer>, Arc<SpanQueue>) {
 
 /// The span counters: exported, refused, dropped.
 fn counted(observer: &Observer) -> [u64; 3] {
-    let text = observer.text();
+    let text = observer.prometheus_text();
     ["exported", "refused", "dropped"].map(|outcome| {
         let name = format!("hyperscale_traces_spans_total{{outcome=\"{outcome}\"}} ");
         let line = text.lines().find_map(|line| line.strip_prefix(&name)).unwrap();

@@ -6,8 +6,9 @@ use hyperscale_metrics::LoadCause::{
     BestEffort, Cancelled, GeneratorLate, LateStart, NoFreeVu, ScaledDown, WorkerLost,
 };
 use hyperscale_metrics::{
-    Account, DatacenterMetrics, Figures, LoadCause, MetricKind, Overdue, Progress, Recorder,
-    Sample, SeriesIndex, SeriesKey, Shortfall, SparseHistogram, StepIndex, Unit,
+    Account, DatacenterMetrics, LoadCause, MetricKind, OverdueClassifier, Recorder,
+    RequestProgress, Sample, SeriesIndex, SeriesKey, Shortfall, SparseHistogram, Stats, StepIndex,
+    Unit,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, ScriptIndex, ScriptPart, ScriptStep, Slice};
@@ -59,7 +60,7 @@ workflows:
         let halves = Slice::whole().split_evenly(2);
         let sent = ["eu", "us"].into_iter().zip(halves).map(|(name, half)| {
             let workflows = plan.workflows.iter().map(|workflow| SentLoad {
-                account: Account { planned: workflow.load.due_in_all(&half), ..Account::default() },
+                account: Account { planned: workflow.load.total_due(&half), ..Account::default() },
                 running: (Duration::ZERO, seconds(100.0)),
                 ..SentLoad::default()
             });
@@ -102,11 +103,13 @@ workflows:
     }
 
     /// Adds requests that were cancelled after 0.8 s.
-    fn cut(mut self, step: u16, progress: Progress, count: u64) -> Self {
-        (0..count)
-            .for_each(|_| self.recorders[0].cut(StepIndex(step), None, progress, seconds(0.8)));
+    fn cut(mut self, step: u16, progress: RequestProgress, count: u64) -> Self {
+        (0..count).for_each(|_| {
+            self.recorders[0].interrupted_request(StepIndex(step), None, progress, seconds(0.8))
+        });
         let cancelled = (0..count).map(|_| Outcome::Cancelled);
-        cancelled.for_each(|outcome| self.recorders[0].unsent(StepIndex(step), outcome));
+        cancelled
+            .for_each(|outcome| self.recorders[0].failed_before_sending(StepIndex(step), outcome));
         self
     }
 
@@ -155,16 +158,20 @@ workflows:
         self
     }
 
-    fn figures(&mut self) -> ([Figures<SparseHistogram>; 2], Figures<SparseHistogram>) {
+    fn figures(&mut self) -> ([Stats<SparseHistogram>; 2], Stats<SparseHistogram>) {
         let mut parts = self.recorders.each_mut().map(Recorder::take);
-        let sum = |parts: &[Figures<SparseHistogram>]| {
-            let mut all = Figures::default();
+        let sum = |parts: &[Stats<SparseHistogram>]| {
+            let mut all = Stats::default();
             parts.iter().for_each(|part| all.merge(part));
             all
         };
-        let overdue =
-            Overdue::of(&sum(&parts), seconds(100.0), &self.plan.thresholds, self.plan.names());
-        parts.iter_mut().for_each(|part| overdue.settle(part));
+        let overdue = OverdueClassifier::of(
+            &sum(&parts),
+            seconds(100.0),
+            &self.plan.thresholds,
+            self.plan.names(),
+        );
+        parts.iter_mut().for_each(|part| overdue.classify(part));
         let totals = sum(&parts);
         (parts, totals)
     }
@@ -179,14 +186,18 @@ workflows:
     fn state(self) -> String {
         match self.assess() {
             Assessment { doubt: Some(doubt), .. } => doubt.to_string(),
-            Assessment { judged, .. } => if judged.holds { "held" } else { "failed" }.to_owned(),
+            Assessment { result: judged, .. } => {
+                if judged.passes { "held" } else { "failed" }.to_owned()
+            }
         }
     }
 }
 
-fn scopes(parts: &[Figures<SparseHistogram>]) -> Vec<DatacenterMetrics<'_, SparseHistogram>> {
+fn scopes(parts: &[Stats<SparseHistogram>]) -> Vec<DatacenterMetrics<'_, SparseHistogram>> {
     let named = ["eu", "us"].into_iter().zip(parts);
-    named.map(|(datacenter, figures)| DatacenterMetrics { datacenter, figures, vus: 0 }).collect()
+    named
+        .map(|(datacenter, figures)| DatacenterMetrics { datacenter, stats: figures, vus: 0 })
+        .collect()
 }
 
 /// Turns the plan into that of a script from an earlier release, whose policies are implied.
@@ -195,7 +206,7 @@ fn as_script(plan: &mut Plan) {
     plan.workflows[1].steps[0].action = Action::Script(Box::new(ScriptStep {
         step: StepIndex(2),
         script: ScriptIndex(0),
-        is_cut_on_cancel: false,
+        is_interrupted_on_cancel: false,
         function: "default".to_owned(),
         argument: None,
         result: None,
@@ -250,7 +261,7 @@ fn the_peak_of_fixed_iterations_is_that_of_their_vus() {
         let amount = hyperscale_metrics::vu_micros(5, to.saturating_sub(from));
         let times = [vec![], vec![Shortfall { from, to, cause: WorkerLost, amount }]];
         for (sent, times) in job.sent.iter_mut().zip(times) {
-            sent.workflows[0].standstills = Some(VuStalls { vus: 5, times });
+            sent.workflows[0].stalls = Some(VuStalls { vus: 5, times });
         }
         job.state()
     };
@@ -434,7 +445,8 @@ fn unanswered_requests_count_as_failed_and_as_the_slowest() {
         ("'failed.count{step=w/b} < 1'", 50, "held".to_owned()),
     ];
     for (threshold, count, expected) in rows {
-        let state = Job::healthy(STEADY, threshold, "").cut(0, Progress::Silent, count).state();
+        let state =
+            Job::healthy(STEADY, threshold, "").cut(0, RequestProgress::Silent, count).state();
 
         assert_eq!(state, expected, "{threshold} with {count}");
     }
@@ -444,7 +456,7 @@ fn unanswered_requests_count_as_failed_and_as_the_slowest() {
 fn a_request_with_retries_can_take_all_its_tries_and_waits() {
     let state = |limit: &str| {
         let job = Job::healthy(STEADY, &format!("'latency.max{{step=w/b}} < {limit}'"), "");
-        job.ended(0, 1, Outcome::Ok, 100).cut(1, Progress::Silent, 3).state()
+        job.ended(0, 1, Outcome::Ok, 100).cut(1, RequestProgress::Silent, 3).state()
     };
 
     assert_eq!(
@@ -459,18 +471,24 @@ fn a_stream_that_still_delivers_has_not_failed() {
         |threshold, progress| Job::healthy(STEADY, threshold, "").cut(0, progress, 100).state();
     let open = "100 unanswered requests could break it";
 
-    assert_eq!(state("failed < 1%", Progress::Held), "held");
-    assert_eq!(state("failed < 1%", Progress::Begun), open);
-    assert_eq!(state("first_byte.p95 < 1s", Progress::Begun), "held");
-    assert_eq!(state(P95, Progress::Held), open);
+    assert_eq!(state("failed < 1%", RequestProgress::Held), "held");
+    assert_eq!(state("failed < 1%", RequestProgress::Begun), open);
+    assert_eq!(state("first_byte.p95 < 1s", RequestProgress::Begun), "held");
+    assert_eq!(state(P95, RequestProgress::Held), open);
 }
 
 #[test]
 fn a_step_that_never_answers_is_not_judged_unless_the_test_allows_anything() {
     let job = |threshold, run| {
-        let mut job = Job::healthy(STEADY, threshold, run).cut(0, Progress::Silent, 100);
-        (0..5)
-            .for_each(|_| job.recorders[0].cut(StepIndex(1), None, Progress::Silent, seconds(5.0)));
+        let mut job = Job::healthy(STEADY, threshold, run).cut(0, RequestProgress::Silent, 100);
+        (0..5).for_each(|_| {
+            job.recorders[0].interrupted_request(
+                StepIndex(1),
+                None,
+                RequestProgress::Silent,
+                seconds(5.0),
+            )
+        });
         job.ended(0, 1, Outcome::Cancelled, 5).state()
     };
 
@@ -550,7 +568,7 @@ fn values_that_failed_requests_have_prevented_are_unknown() {
         assert_eq!(state, expected, "{threshold} with {count}");
     }
     let job = Job::healthy(STEADY, "good > 98%", "").recorded("good", Rate, 1);
-    assert_eq!(job.cut(0, Progress::Silent, 3).state(), open(4));
+    assert_eq!(job.cut(0, RequestProgress::Silent, 3).state(), open(4));
 }
 
 #[test]
@@ -562,8 +580,8 @@ fn an_iteration_that_hangs_in_a_request_is_unknown_once() {
             0,
         );
         let series = job.series("iteration_duration", MetricKind::Distribution, &[]);
-        (0..overdue).for_each(|_| job.recorders[0].cut_short(series, seconds(5.0)));
-        job.cut(0, Progress::Silent, unanswered).state()
+        (0..overdue).for_each(|_| job.recorders[0].interrupted_duration(series, seconds(5.0)));
+        job.cut(0, RequestProgress::Silent, unanswered).state()
     };
 
     assert_eq!([state(5, 5), state(4, 5)], ["held"; 2]);
@@ -576,7 +594,7 @@ fn the_metric_of_a_protocol_lacks_only_the_requests_of_its_step() {
         let mut job = Job::healthy(STEADY, "size.p95 < 2", "");
         let series = job.series("size", MetricKind::Distribution, &[("step", step)]);
         (0..100).for_each(|_| job.recorders[0].record(series, Duration::ZERO, 1.0));
-        job.cut(0, Progress::Silent, 10).state()
+        job.cut(0, RequestProgress::Silent, 10).state()
     };
 
     assert_eq!([state("w/a"), state("w/b")], ["10 unfinished iterations could break it", "held"]);
@@ -591,7 +609,7 @@ fn iterations_that_never_end_could_have_failed() {
             0,
         );
         let series = job.series("iteration_duration", MetricKind::Distribution, &[]);
-        (0..overdue).for_each(|_| job.recorders[0].cut_short(series, seconds(5.0)));
+        (0..overdue).for_each(|_| job.recorders[0].interrupted_duration(series, seconds(5.0)));
         let of_x = job.series_of("x", "size", MetricKind::Distribution, &[]);
         job.recorders[0].record(of_x, Duration::ZERO, 1.0);
         job.recorded("good", MetricKind::Rate, 0).state()
@@ -629,7 +647,7 @@ fn connections_that_never_open_could_have_been_the_slowest() {
         }
         let late = Sample { outcome: Outcome::Timeout, ..unopened };
         (0..timeouts).for_each(|_| job.recorders[0].request(StepIndex(0), &late));
-        job.cut(0, Progress::Unwritten, overdue).cut(0, Progress::Silent, 50).state()
+        job.cut(0, RequestProgress::Unwritten, overdue).cut(0, RequestProgress::Silent, 50).state()
     };
 
     for threshold in ["connect.p95 < 1s", "tls.p95 < 1s"] {
@@ -669,7 +687,7 @@ fn a_request_of_a_script_can_take_a_minute() {
         if let Action::Script(script) = &mut job.plan.workflows[1].steps[0].action {
             script.part = ScriptPart::Step;
         }
-        job.cut(0, Progress::Silent, 3).cut(2, Progress::Silent, 3).state()
+        job.cut(0, RequestProgress::Silent, 3).cut(2, RequestProgress::Silent, 3).state()
     };
 
     assert_eq!(state("'latency.max{step=x/c} < 59s'"), "3 unanswered requests could break it");
@@ -680,7 +698,8 @@ fn a_request_of_a_script_can_take_a_minute() {
 #[test]
 fn a_period_is_undecided_if_its_unanswered_requests_could_fail_a_threshold() {
     let is_undecided = |count| {
-        let mut job = Job::healthy(STEADY, "failed < 1%", "").cut(0, Progress::Silent, count);
+        let mut job =
+            Job::healthy(STEADY, "failed < 1%", "").cut(0, RequestProgress::Silent, count);
         let (parts, _) = job.figures();
         crate::verdict::evidence::is_undecided(
             &job.plan.thresholds[0],
@@ -710,7 +729,7 @@ fn a_zero_count_is_not_judged_in_a_period_without_requests() {
 fn a_counter_that_was_never_raised_is_zero() {
     let assessment = Job::healthy(STEADY, "errors.count < 5", "").assess();
 
-    assert_eq!((assessment.judged.holds, assessment.judged.value), (true, Some(0.0)));
+    assert_eq!((assessment.result.passes, assessment.result.value), (true, Some(0.0)));
     assert_eq!(Job::healthy(STEADY, "errors.count > 5", "").state(), "failed");
     assert_eq!(Job::healthy(STEADY, "good > 5%", "").state(), "failed");
 }
@@ -720,7 +739,7 @@ fn a_threshold_needs_the_requests_that_the_generator_could_not_send() {
     let state = |unsent| {
         let mut job =
             Job::healthy(STEADY, "'failed{step=w/b} < 1%'", "").ended(0, 1, Outcome::Ok, 90);
-        (0..unsent).for_each(|_| job.recorders[0].withdraw(StepIndex(1), None));
+        (0..unsent).for_each(|_| job.recorders[0].withdraw_unsent(StepIndex(1), None));
         job.state()
     };
 
@@ -783,7 +802,7 @@ fn each_datacenter_is_judged_by_itself_and_the_worst_is_shown() {
     let job = |threshold: &str| {
         Job::healthy(STEADY, &format!("{{ expect: {threshold}, datacenter: each }}"), "")
     };
-    let more = |threshold| job(threshold).ended(0, 0, Outcome::Ok, 100).assess().judged.value;
+    let more = |threshold| job(threshold).ended(0, 0, Outcome::Ok, 100).assess().result.value;
     let lost = |job: Job| job.missing(0, (0.0, 100.0), WorkerLost, 60).state();
 
     assert_eq!(
@@ -799,15 +818,15 @@ fn each_datacenter_is_judged_by_itself_and_the_worst_is_shown() {
 fn a_script_overlooks_what_k6_overlooks_but_not_a_lost_worker() {
     let job = |recorded: bool| {
         let mut job = Job::healthy(STEADY, "good > 99%", "");
-        job.plan.thresholds[0].as_counted = true;
+        job.plan.thresholds[0].uses_k6_rules = true;
         as_script(&mut job.plan);
         if recorded { job.recorded("good", MetricKind::Rate, 0) } else { job }
     };
 
     let [hanging, empty, healthy] =
-        [job(true).cut(0, Progress::Silent, 5), job(false), job(true)].map(Job::assess);
+        [job(true).cut(0, RequestProgress::Silent, 5), job(false), job(true)].map(Job::assess);
 
-    assert!([&hanging, &empty].iter().all(|it| it.judged.holds && it.doubt.is_none()));
+    assert!([&hanging, &empty].iter().all(|it| it.result.passes && it.doubt.is_none()));
     assert_eq!(
         hanging.warning.unwrap(),
         "5 unanswered requests could break it, but it passes as in k6"
@@ -819,7 +838,7 @@ fn a_script_overlooks_what_k6_overlooks_but_not_a_lost_worker() {
         Some(Doubt::Unreported(50))
     );
     assert_eq!(
-        job(true).cut(0, Progress::Silent, 5).unreported((0.0, 1.0), WorkerLost, 1).state(),
+        job(true).cut(0, RequestProgress::Silent, 5).unreported((0.0, 1.0), WorkerLost, 1).state(),
         "held"
     );
 }
@@ -845,7 +864,7 @@ fn a_threshold_on_failures_judges_only_those_that_it_selects() {
         let (parts, totals) = job.figures();
 
         let mut failures = UnjudgedFailures::of(&totals);
-        failures.judge(&job.plan.thresholds[0], &job.plan, &scopes(&parts));
+        failures.remove_covered_by(&job.plan.thresholds[0], &job.plan, &scopes(&parts));
 
         assert_eq!(
             (failures.count(), failures.are_many(&job.plan, &totals)),
@@ -863,7 +882,7 @@ fn only_a_threshold_on_failed_requests_judges_the_failures_of_a_script() {
         job.plan.thresholds[0].metric = metric.to_owned();
         let (parts, totals) = job.figures();
         let mut failures = UnjudgedFailures::of(&totals);
-        failures.judge(&job.plan.thresholds[0], &job.plan, &scopes(&parts));
+        failures.remove_covered_by(&job.plan.thresholds[0], &job.plan, &scopes(&parts));
         failures.count()
     };
 

@@ -78,11 +78,11 @@ fn request_bytes(prepared: &Ready, response: &KeptResponse) -> Vec<u8> {
 
 /// Masks the credentials in a text, and truncates it to the size of an example.
 fn mask(text: &[u8], redactor: &Redactor) -> String {
-    redactor.mask_cut(text, Exchange::TEXT_BYTES_MAX)
+    redactor.mask_truncated(text, Exchange::TEXT_BYTES_MAX)
 }
 
 /// Masks a body whose end is missing. Leaving out its last byte lets the redactor know that the body
 /// may end in the middle of a secret.
 fn mask_truncated(body: &[u8], redactor: &Redactor) -> String {
-    redactor.mask_cut(body, body.len().saturating_sub(1).min(Exchange::TEXT_BYTES_MAX))
+    redactor.mask_truncated(body, body.len().saturating_sub(1).min(Exchange::TEXT_BYTES_MAX))
 }
