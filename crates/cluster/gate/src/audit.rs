@@ -1,4 +1,8 @@
 //! Audit trail entries for the decisions of the gates.
+//!
+//! A *part* is the share of a job that runs in one datacenter. A gate has a *session* while it is
+//! active and can own jobs. The names of the actions appear in the audit trail, so they do not
+//! follow the names of the entries.
 
 use hyperscale_model::{Decision, JobId};
 use hyperscale_results::{Annotation, AnnotationContent};
@@ -30,6 +34,8 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
         }
         Entry::StartAsked { job, .. } => about_job("job_start_asked", job),
         Entry::PartMoved { job, part, to, returned, .. } => {
+            // A datacenter returns a part that waits too long for cores. Any other move means that
+            // the datacenter did not accept the part in time.
             let why = if returned.is_some() { ", returned" } else { "" };
             let detail = format!("part {} to {to}{why}", part.0);
             Decision { detail, ..about_job("part_moved", job) }

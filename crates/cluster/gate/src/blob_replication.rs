@@ -63,10 +63,12 @@ impl Gate {
 
     /// Asks other gates to store blobs that an entry will refer to. True once a majority has them.
     pub(crate) fn replicate_blobs(&mut self, now: Time, replication: &mut BlobReplication) -> bool {
+        // No committed entry refers to these blobs yet, so `drop_blobs` would delete them.
         for &hash in &replication.hashes {
             self.peers.keep_blob(now, hash);
         }
 
+        // This gate has the blobs already, and counts toward the majority if it is a voter.
         let wanted = self.peers.others_needed();
         let has_enough = |hash: &BlobHash| {
             let holders = replication.holders.iter().filter(|(_, known)| known == hash);

@@ -47,6 +47,8 @@ impl Gate {
 
         let by = by.to_owned();
         let at = self.wall_time(now);
+        // `review_waiting` proposes the entry until it is committed or times out. After the commit,
+        // `on_cancel_committed` responds to the client.
         self.waiting.add(now, id, Awaited::Stop { job, workflow, by, mode, at });
         self.review_waiting(now);
     }

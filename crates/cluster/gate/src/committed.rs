@@ -2,6 +2,11 @@
 //!
 //! The replicated state changes in the same way on all gates. The effects in this module depend on
 //! the jobs that this gate owns, and on the clients that wait here.
+//!
+//! A gate has a *session* while it is active and can own jobs. A *steer* is a client's request to
+//! pause, resume, or scale a job; `fail_steers` rejects the pending ones once the job is stopping.
+//! A *history gap* means that this gate may lack past results, and must fetch them from other
+//! gates.
 
 use hyperscale_model::{EndStatus, JobId, ProposalId, Time};
 use hyperscale_results::stopped_by;
@@ -20,7 +25,10 @@ impl Gate {
         bytes: &[u8],
         proposal: Option<ProposalId>,
     ) {
+        // A commit proves that the ledger exists, so this gate must never bootstrap another one.
         self.peers.note_founded();
+        // This ID is set if this gate handed the entry to the ledger, possibly on behalf of another
+        // gate. The ID inside the entry is that of the original proposer.
         if let Some(proposal) = proposal {
             self.proposals.note_committed(proposal);
         }
@@ -38,6 +46,7 @@ impl Gate {
         if by == (self.config.node, self.config.incarnation) {
             self.proposals.note_own_committed(proposal);
             self.on_own_committed(proposal, &entry);
+            // This gate has now applied all earlier entries, so it knows whether the job exists.
             if let Entry::ReadBarrier { job } = &*entry {
                 self.on_read_barrier(*job);
             }
@@ -57,6 +66,8 @@ impl Gate {
                 self.event(Event::SessionOpened { gate: *gate });
                 self.note_contact(now, *gate);
                 self.sync_owned_jobs(now);
+                // Both cleanups do nothing until this gate has caught up with the ledger, which the
+                // opening of its own session proves.
                 self.drop_replicas();
                 self.drop_blobs(now);
             }
@@ -146,6 +157,8 @@ impl Gate {
             Entry::JobForgotten { job } => self.on_job_forgotten(*job, applied),
             Entry::NodeRemoved { .. } => {
                 self.note_removed();
+                // A removal can also record the wanted number of voters, so that a non-voting node
+                // takes the place of the removed one.
                 self.note_resized(now);
             }
             Entry::Resized { .. } => self.note_resized(now),

@@ -167,6 +167,8 @@ impl DatacenterRegistry {
             .flat_map(|(gate, reached)| reached.iter().map(move |leader| (gate, leader)))
             .collect();
 
+        // Each route is another gate with a leader that it has reported as reachable. The detours
+        // are rebuilt from them, so a detour ends once the leader responds directly.
         self.detours.clear();
         for (gate, ReachedLeader { node, fence, status }) in routes {
             let datacenter = &status.datacenter;
@@ -283,6 +285,7 @@ impl DatacenterRegistry {
         let detector = self.federation.get(datacenter)?;
 
         let linked = record.managers.keys().filter(|manager| self.managers.contains(manager));
+        // A manager's circuit breaker opens after offers that it did not accept in time.
         let breakers_open =
             linked.clone().filter(|manager| self.breakers.is_blocked(now, manager)).count();
         // A detour reaches the leader even if all direct links are down or hang.
@@ -291,7 +294,10 @@ impl DatacenterRegistry {
 
         Some(Candidate {
             datacenter: datacenter.clone(),
+            // The router excludes an unreachable datacenter. `Recovering` keeps it eligible, but
+            // ranks it as degraded.
             standing: if has_detour { Standing::Recovering } else { detector.standing(now) },
+            // Unlike the health that clients see, this ignores lost workers.
             health: placement_health(status),
             is_stale: now >= record.last_status_at + self.stale_after,
             managers: u32::try_from(managers).unwrap_or(u32::MAX),

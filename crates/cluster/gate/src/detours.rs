@@ -33,6 +33,8 @@ impl Gate {
         let reaches_all = |reached: &[ReachedLeader]| {
             open.iter().all(|name| reached.iter().any(|leader| leader.status.datacenter == **name))
         };
+        // Other gates list the leaders that they reach in their heartbeats. Only a gate with a
+        // session, which marks it as active in the ledger, can own a job.
         let candidates = self
             .peers
             .reached_by()
@@ -40,6 +42,8 @@ impl Gate {
                 self.state.sessions.contains_key(gate) && reaches_all(reached)
             })
             .map(|(gate, _)| gate);
+        // Hashing picks the same candidate in each review, and `propose` drops the entry while an
+        // earlier handover of this job is pending.
         let Some(to) = owner(job, candidates) else { return };
 
         let fence = owned.fence();

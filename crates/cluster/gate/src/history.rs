@@ -206,6 +206,7 @@ impl Gate {
         }
 
         let is_whole = self.has_whole_history();
+        // A gate has a session only if it votes and has caught up with the ledger.
         let must_redirect = self.repair.gap.is_some() || !self.has_session();
         let can_serve =
             |gate: &NodeId| self.has_history(*gate) == Some(true) && self.peers.votes(*gate);
@@ -213,6 +214,8 @@ impl Gate {
         let alternative = others.max_by_key(|gate| self.state.sessions.contains_key(gate));
 
         let wait = self.config.decision_wait;
+        // `on_own_committed` clears `after` once an entry that this gate proposed after the request
+        // is committed.
         let can_read_here =
             |awaited: &Awaited| is_whole && matches!(awaited, Awaited::History { after: None });
         let is_over = |waiting: &WaitingClient| {

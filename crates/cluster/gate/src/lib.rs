@@ -244,11 +244,14 @@ impl Gate {
         match input {
             Input::ManagerConnected { manager } => {
                 self.datacenters.connect(manager);
+                // Commands that were sent over an earlier link may have been lost.
                 self.owned_jobs.values_mut().for_each(OwnedJob::resend_all);
             }
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
             Input::Health(health) => self.peers.set_health(health),
+            // From now on, this gate never bootstraps a new ledger.
             Input::LedgerExists => self.peers.note_founded(),
+            // The index helps to detect a start from an old copy of the data directory.
             Input::Resumed { last_index } => self.peers.resume_at(last_index),
             Input::Certificate { ends } => self.peers.set_certificate_ends(ends),
             Input::HistoryFetched { is_done } => self.on_history_fetched(now, is_done),
@@ -266,6 +269,7 @@ impl Gate {
             }
             Input::Refused { proposal } => self.on_refused(now, proposal),
             Input::Leadership { leads, leader } => self.on_leadership(now, leads, leader),
+            // The electorate lists the voting and the non-voting members of the ledger.
             Input::Electorate(electorate) => {
                 if electorate.voters != self.peers.electorate().voters {
                     self.event(Event::Electorate(electorate.clone()));
@@ -388,6 +392,7 @@ impl Gate {
 
     fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
         self.note_message(now, from);
+        // A manager's message about a job of another gate is forwarded to that gate, if possible.
         let Some(message) = self.pass_up(from, message) else { return };
 
         match message {
@@ -395,12 +400,15 @@ impl Gate {
             Message::GateToGate(message) => self.on_gate_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
+            // A delta is a numbered batch of metrics from a worker.
             Message::Delta(delta) => self.on_delta(now, from, delta),
             Message::Drain { node } => {
                 if node == self.config.node {
                     self.outputs.push(Output::Leave);
                 }
             }
+            // The sender has rejected a message of this gate, because it knows the higher fencing
+            // token `held`. For a job, this means that there is a newer owner.
             Message::StaleFence { subject, held } => {
                 self.event(Event::Deposed { subject, held });
                 self.on_deposed(subject, held);
@@ -435,6 +443,7 @@ impl Gate {
         match message {
             GateToGate::Propose { proposal, entry } => self.on_propose(from, proposal, entry),
             GateToGate::ProposalRefused { proposal } => self.on_proposal_refused(now, proposal),
+            // A replica is a gate's copy of a job's metrics, and `mark` is its version.
             GateToGate::ReplicaUpdate { job, mark, changes } => {
                 self.on_replica_changes(from, job, mark, &changes)
             }
@@ -448,8 +457,10 @@ impl Gate {
                 self.on_replica_position(now, from, job, fence, mark);
             }
             GateToGate::ReplicaSnapshotRequest { job } => self.on_replica_request(now, from, job),
+            // Gates relay messages between an owner and a manager that cannot reach each other.
             GateToGate::ForwardToManager { to, message } => self.pass_down(to, *message),
             GateToGate::ForwardToOwner { from, message } => self.on_passed_up(now, from, *message),
+            // The only client requests that gates forward are those that watch a job.
             GateToGate::ClientRequest { number, question } => {
                 self.on_forwarded_watch(now, from, number, &question)
             }

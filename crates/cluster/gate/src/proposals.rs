@@ -103,6 +103,8 @@ impl Gate {
     /// Proposes an entry, unless one with the same subject is pending. Does nothing while the
     /// ledger is unavailable, so callers repeat the proposal until they see its effect.
     pub(crate) fn propose(&mut self, now: Time, subject: ProposalSubject, entry: &Entry) {
+        // A voter becomes active by committing the entry that opens its session, so entries about
+        // sessions cannot require one.
         let may_propose = self.may_propose() || matches!(subject, ProposalSubject::Session(_));
         let Some(leader) = self.proposals.leader else { return };
         let reaches_leader = self.proposals.leads || self.peers.is_linked(leader);
@@ -116,6 +118,7 @@ impl Gate {
         }
 
         let proposal = self.proposals.next();
+        // Proposal IDs start again after a restart, which the incarnation tells apart.
         let by = (self.config.node, self.config.incarnation);
         match encode_value(&ProposedEntry { by, proposal, entry: Cow::Borrowed(entry) }) {
             Ok(entry) => {

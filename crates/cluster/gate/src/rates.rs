@@ -2,6 +2,9 @@
 //!
 //! Each attempt contributes its own newest second, so clock skew and transit delays do not matter.
 //! If a running attempt is silent, the sums are marked as incomplete.
+//!
+//! An *attempt* is one run of a piece of the load on a worker. It sends its metrics in batches
+//! called *deltas*, each of which covers `span` windows: one, or more under backpressure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -80,7 +83,8 @@ impl RateTracker {
         last.in_flight += reported.in_flight;
         last.oldest = last.oldest.max(reported.oldest);
         last.requests.extend(reported.stats.steps_and_parts().map(|(index, part, step)| {
-            // Nodes before 0.2.0 count a request only at its end.
+            // Nodes before 0.2.0 count a request only at its end. Their deltas are recognized by
+            // the lack of `load`.
             let started =
                 if reported.load.is_some() { step.started } else { step.outcomes.total() };
             ((index, part.map(Arc::from)), started)

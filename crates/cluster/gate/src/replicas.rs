@@ -274,6 +274,7 @@ impl ReplicaStore {
 impl Gate {
     /// Acknowledges to managers what a majority has stored, and updates lagging replicas.
     pub(crate) fn review_replicas(&mut self, now: Time, job: JobId) {
+        // This is the number of other voters that form a majority together with this gate.
         let others = self.peers.others_needed();
         let resend = self.config.resend;
         let linked: Vec<NodeId> = self.peers.linked_voters().collect();
@@ -397,6 +398,9 @@ impl Gate {
         let window = self.config.window;
         let held = self.replicas.position_of(job);
         let is_next = held.fence == mark.fence && mark.position == held.position + 1;
+        // The default position means that this gate has no replica. An owner that took over
+        // existing metrics starts at position 1, so a batch that leads to 1 always builds on an
+        // empty state.
         let is_first = held == ReplicaPosition::default() && mark.position == 1;
         if is_next || is_first {
             let changes: Vec<Change> = match decode_value(packed) {

@@ -39,6 +39,7 @@ fn check(
     reachable: &BTreeSet<NodeId>,
 ) -> Result<(), ResizeError> {
     let count = asked.voters;
+    // The operator may name nodes that must vote, and has to name all of them to shrink the set.
     let named = &asked.nodes;
     let is_shrinking = count < voters.len();
 
@@ -84,6 +85,7 @@ impl Gate {
             return Err(refusal(message.to_owned()));
         }
 
+        // Without a datacenter, the request is about the gates' own ledger.
         let datacenter = asked.datacenter.as_ref();
         let (Some(voters), Some(members)) =
             (self.voters_of(datacenter), self.members_of(now, datacenter))
@@ -95,6 +97,8 @@ impl Gate {
         check(asked, &voters, &members.keys().copied().collect())
             .map_err(|error| refusal(error.to_string()))?;
 
+        // Releases before 0.2.0 are not "current", and cannot read the change. The gates are
+        // checked even for a datacenter, because the entry goes into their ledger.
         let mut releases = members
             .into_iter()
             .chain(self.peers.versions().filter(|(gate, _)| self.peers.is_linked(*gate)));

@@ -24,11 +24,14 @@ impl Gate {
     pub(crate) fn review(&mut self, now: Time) {
         self.send_heartbeats(now);
         self.review_datacenters(now);
+        // A session marks a gate as active, so that it can own jobs. The electorate is the set of
+        // voting and non-voting members of the ledger.
         self.review_sessions(now);
         self.review_missing_voters(now);
         self.review_electorate(now);
 
         self.review_takeovers(now);
+        // For each job, store its new metrics, copy them to the other gates, and advance the job.
         let jobs: Vec<JobId> = self.owned_jobs.keys().copied().collect();
         for job in &jobs {
             self.checkpoint(now, *job);
@@ -36,10 +39,14 @@ impl Gate {
             self.review_job(now, *job);
         }
 
+        // Clients wait for pending submissions, for other commits, and for jobs that are unknown
+        // here.
         self.review_pending(now);
         self.review_waiting(now);
         self.review_unknown(now);
 
+        // An ended job first has its result stored, then loses its metrics, and is *forgotten*
+        // (removed from the replicated state) after the retention time.
         self.keep_results();
         self.review_history(now);
         self.drop_ended_jobs(now);
@@ -51,6 +58,7 @@ impl Gate {
         if has_forgotten_jobs || self.peers.has_expired_blobs(now) {
             self.drop_blobs(now);
         }
+        // Blobs are plans, data files, results, and replicas, which are fetched from other nodes.
         self.blobs.tick(now);
         let blob_requests: Vec<(NodeId, Message)> = self.blobs.drain().collect();
         for (to, message) in blob_requests {

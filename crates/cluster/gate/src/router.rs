@@ -272,6 +272,8 @@ pub(crate) fn spill<'a>(
         let is_near_enough = there.distance.zip(here).map(|(there, here)| {
             there.upper_bound.saturating_sub(here.upper_bound) <= SPILL_EXTRA_LATENCY
         });
+        // The other datacenter must have free cores, so the only wait there is the time to reach
+        // it. An unknown latency rules it out.
         let wait_there =
             latency_ms(there).map_or(Duration::MAX, |ms| Duration::from_secs_f64(ms / 1e3));
         is_too_long(waiting.wait)

@@ -91,6 +91,7 @@ impl Gate {
             Request::Cancel { job, workflow, mode } => {
                 self.cancel(now, id, client.as_str(), job, workflow, mode);
             }
+            // To steer a job is to pause, resume, or scale it.
             Request::Steer { job, pause, scale } => {
                 self.steer(now, id, client.as_str(), job, pause, &scale);
             }
@@ -101,6 +102,7 @@ impl Gate {
                 let jobs = jobs.map(|(&job, state)| self.job_view(job, state)).collect();
                 self.reply(id, Reply::Jobs(jobs));
             }
+            // An interim result is the result that the job would have if this gate were lost now.
             Request::Interim { job } if !self.state.is_over(job) => self.interim_result(id, job),
             Request::Results { job } | Request::Interim { job } => self.reply_results(id, job),
             Request::Watch { job, after, charts } => {
@@ -108,6 +110,7 @@ impl Gate {
             }
             Request::Owned => self.list_owned(id),
             Request::Export { job, fence, after } => self.export(id, job, fence, after),
+            // A mark is a note on a run, or makes the run a baseline.
             Request::Mark { job, what } => self.annotate(now, id, client, job, what),
 
             Request::Datacenters => {
@@ -183,11 +186,14 @@ impl Gate {
 
     /// Responds to clients whose request was committed in entries that a snapshot has replaced.
     pub(crate) fn answer_committed_requests(&mut self) {
+        // `on_accepted` leaves a submission pending if the state has no job with its key.
         let keys: Vec<IdempotencyKey> = self.pending.keys().cloned().collect();
         for key in &keys {
             self.on_accepted(key);
         }
 
+        // A cancel needs no further wait if it is recorded, or if its job has ended or was
+        // forgotten.
         let stops: Vec<(JobId, Option<WorkflowIndex>)> = self
             .waiting
             .iter()

@@ -153,12 +153,15 @@ impl Gate {
 
     /// Opens this gate's session, and ends those of gates that are gone.
     pub(crate) fn review_sessions(&mut self, now: Time) {
+        // `propose` drops an entry while one with the same subject is pending. Forgetting the
+        // overdue proposals, of any subject, lets them be repeated.
         let wait = self.config.decision_wait;
         self.proposals.forget_late(now, wait);
 
         let gate = self.config.node;
         let incarnation = self.config.incarnation;
         if self.is_leaving {
+            // The only voter keeps its session, because no other gate could take over its jobs.
             if self.has_session() && !self.peers.is_only_voter() {
                 let entry = Entry::SessionEnded { gate, incarnation, has_left: true };
                 self.propose(now, ProposalSubject::Session(gate), &entry);
@@ -166,7 +169,8 @@ impl Gate {
             return;
         }
 
-        // A spare owns nothing. A removed gate may still lead, until it has lost its vote.
+        // A spare (a gate without a vote) owns nothing. A removed gate may still lead, until it has
+        // lost its vote.
         if !self.has_session() && self.peers.votes(gate) && !self.state.is_removed(gate) {
             self.propose(
                 now,

@@ -3,6 +3,9 @@
 //! Each attempt sends its metrics as numbered *deltas*. [`Statistics`] counts each delta exactly
 //! once and in order, into totals per datacenter and into timelines. It is stored in checkpoints,
 //! so its fields are part of the data format.
+//!
+//! An *attempt* is one run of a piece of the load on a worker. Its *watermark* tracks which deltas
+//! have arrived, and `contiguous` is the last one before which none is missing.
 
 mod thresholds;
 
@@ -196,7 +199,7 @@ impl Statistics {
         }
     }
 
-    /// Gates before 0.2.0 count cut and dropped iterations only per datacenter. If a single
+    /// Gates before 0.2.0 count interrupted and dropped iterations only per datacenter. If a single
     /// workflow has reported there, they enter its account; with several, they cannot be
     /// attributed.
     pub(crate) fn account_for_totals(&mut self) {
@@ -251,6 +254,7 @@ impl Statistics {
         }
 
         source.iterations += delta.stats.stats.iterations;
+        // A delta covers `span` windows from the window number `window` on. Its end is a job time.
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
         source.account_for(delta, end, self.series.window().saturating_mul(delta.span));

@@ -58,6 +58,8 @@ impl Gate {
 
         // The quota applies to the whole job, including workflows that were scaled earlier.
         let earlier = state.steering().amounts;
+        // The share is the factor on a workflow's planned load. A new amount overrides an earlier
+        // one.
         let share = |index: usize| {
             let mut all = amounts.iter().copied().chain(earlier.clone());
             let amount = all.find(|(workflow, _)| usize::from(workflow.0) == index);

@@ -32,7 +32,7 @@ pub(crate) struct PendingSubmission {
     entry: Entry,
     pub(crate) replication: BlobReplication,
     since: Time,
-    /// Start of the wait for the commit, after the blobs were replicated.
+    /// Start of the wait for the commit. Each review resets it until the blobs are replicated.
     proposed: Option<Time>,
 }
 
@@ -82,6 +82,8 @@ impl Gate {
         let (parts, left_out) = self
             .choose_datacenters(now, &decoded)
             .map_err(|error| self.retryable_after_start(now, error))?;
+        // There must be enough unique data rows for the VUs. If each datacenter runs the whole
+        // load, that depends on the number of datacenters.
         if let Err(error) = decoded.check_vu_rows(parts.len() as u64) {
             return refuse(RequestErrorKind::BadPlan, error.to_string());
         }
@@ -192,8 +194,10 @@ impl Gate {
             let is_replicated = self.replicate_blobs(now, &mut pending.replication);
             let proposed = pending.proposed.get_or_insert(now);
             if is_replicated {
+                // Each review repeats this call. `propose` drops the entry while it is pending.
                 self.propose(now, ProposalSubject::Submission(key.clone()), &pending.entry);
             } else {
+                // The wait for the commit must not run out during the replication.
                 *proposed = now;
             }
 
@@ -204,6 +208,8 @@ impl Gate {
             } else {
                 self.config.decision_wait
             };
+            // The first deadline limits the commit alone. The second one limits the whole
+            // submission, including the replication.
             let is_late =
                 now >= *proposed + self.config.decision_wait || now >= pending.since + timeout;
             self.pending.insert(key.clone(), pending);

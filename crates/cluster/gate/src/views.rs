@@ -21,6 +21,7 @@ impl Gate {
             free_cores: 0,
             software: SOFTWARE.to_owned(),
             name: self.config.name.clone(),
+            // `true` says that the gate is alive; its health supplies the other signals.
             load: NodeLoad::of(self.peers.health().signals(true)),
         };
 
@@ -33,7 +34,8 @@ impl Gate {
             } else {
                 NodeState::Following
             },
-            // A spare has no session.
+            // A voter has a session in the ledger while it is active. A gate without a vote never
+            // has one, so its link decides.
             is_fresh: self.state.sessions.contains_key(&node)
                 || (!self.peers.votes(node) && self.peers.is_linked(node)),
             cores: 0,

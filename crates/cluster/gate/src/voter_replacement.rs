@@ -3,6 +3,8 @@
 //! A voter is only removed if a spare is available, because fewer voters are no safer. The proposed
 //! entry is the same as for a removal by the operator: if the node returns, it stops. It can only
 //! join as a new node with an empty disk, so it never votes without knowing earlier decisions.
+//!
+//! A *spare* is a gate or manager that follows its ledger without a vote, also called a *learner*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,6 +50,7 @@ impl Gate {
                 let by =
                     format!("reap_voters_after: unreachable for {} s", now.since(since).as_secs());
                 let entry = self.removal(node, cluster, by);
+                // Each review repeats this call. `propose` drops the entry while it is pending.
                 self.propose(now, ProposalSubject::Removal(node), &entry);
             }
         }

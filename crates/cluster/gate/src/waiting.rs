@@ -53,6 +53,8 @@ pub(crate) enum Awaited {
 impl Awaited {
     /// The entry to propose for this client, if any.
     fn proposal(&mut self, state: &State) -> Option<(ProposalSubject, Entry)> {
+        // Only one proposal can be pending for each subject. The number in a job's subject keeps
+        // different requests apart, so that a graceful cancel does not hold up an immediate one.
         match self {
             Self::Stop { job, workflow: None, by, mode, at } => {
                 let entry = Entry::CancelAsked { job: *job, by: by.clone(), mode: *mode, at: *at };
@@ -89,6 +91,8 @@ impl Awaited {
                     .then(|| (ProposalSubject::Resize(datacenter.clone()), entry.clone()))
             }
 
+            // A read barrier has no effect, but its commit proves that this gate has applied all
+            // earlier entries. `after` is `None` once that is known.
             Self::History { after } => after.map(|_| {
                 (ProposalSubject::ReadBarrier(NO_JOB), Entry::ReadBarrier { job: NO_JOB })
             }),

@@ -63,6 +63,7 @@ impl Gate {
     /// Serves a client's watch request: as the owner, from the result of an ended job, or by
     /// forwarding the request to the owner.
     pub(crate) fn on_watch(&mut self, now: Time, id: RequestId, question: WatchRequest) {
+        // `watch` takes the request only if this gate owns the job and has loaded it.
         if self.watch(now, Watcher::Client(id), question) {
             return;
         }
@@ -81,6 +82,8 @@ impl Gate {
         }
 
         let owner = state.gate;
+        // If the ledger names this gate as the owner, it has not finished taking over the job, or
+        // has learned of a newer owner before the ledger shows it.
         if owner == self.config.node || !self.peers.is_linked(owner) {
             let message = "no reachable gate has taken over the job yet; try again";
             return self.reply_error(id, RequestErrorKind::NotReady, message);

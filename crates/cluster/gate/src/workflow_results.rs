@@ -107,6 +107,8 @@ fn combine_ends(
         .collect::<Option<_>>()?;
 
     let is_skipped = |end: &&End<'_>| matches!(end.status, EndStatus::Skipped { .. });
+    // `combine` picks the status with the highest precedence. It is made for whole jobs, so it
+    // never returns `Skipped`.
     let mut status = EndStatus::combine(ends.iter().map(|end| end.status));
     if status == EndStatus::Completed
         && let Some(skipped) = ends.iter().find(is_skipped)
@@ -125,6 +127,7 @@ fn combine_ends(
         })
         .collect();
 
+    // The joined values can exceed the size limit, in which case the workflow fails without values.
     let (status, published) = enforce_publish_limit(status, &Context::default(), published);
     Some(WorkflowResult { workflow, status, published })
 }

@@ -1,4 +1,8 @@
 //! Which datacenters run a job, and which one takes a part that must leave its own.
+//!
+//! A *part* is the share of a job that runs in one datacenter. A *spillover* moves a part that is
+//! still waiting for cores. A *work pool* holds shared iterations or unique data rows, which are
+//! handed out on demand. A node's *revision* says which protocol features it supports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +32,8 @@ impl Gate {
         let requirements = requirements_of(&plan.run);
         let mut candidates = self.datacenters.candidates(now);
         await_workers(&mut candidates, &requirements);
+        // The ranking lists the eligible datacenters, best first. If the test names its
+        // datacenters, all others are excluded.
         let ranking = self.datacenters.router.route(now, &candidates, &requirements);
 
         // A named datacenter is never silently replaced by another.
@@ -67,6 +73,8 @@ impl Gate {
         let weights: Vec<u32> = chosen
             .iter()
             .map(|name| match &plan.run.split {
+                // A datacenter that is still waiting for its workers has no cores, but needs a
+                // share too.
                 Split::Weighted => cores.get(name).copied().unwrap_or(0).max(1),
                 Split::Even | Split::Each => 1,
                 Split::Shares(shares) => shares.get(name.as_str()).copied().unwrap_or(0),
@@ -91,6 +99,7 @@ impl Gate {
                 slice,
                 rows,
                 work_pools: pool_shares.iter().map(|shares| shares[index].clone()).collect(),
+                // Only a part that takes over from a lost datacenter has a predecessor.
                 continues: None,
             });
         }
@@ -181,6 +190,7 @@ impl Gate {
     pub(crate) fn spillover_target(&self, now: Time, part: PartId) -> Option<DatacenterId> {
         let state = self.state.jobs.get(&part.job)?;
         let owned = self.owned_jobs.get(&part.job)?;
+        // The datacenter reports this estimate only while the part waits for its first cores.
         let wait = owned.report(usize::from(part.part.0))?.wait?;
         let run = &owned.plan().run;
         let may_choose = matches!(run.datacenters, Datacenters::Choose(_));
@@ -202,9 +212,13 @@ impl Gate {
         let (from, _) = state.parts.get(usize::from(part.part.0))?;
         let waiting =
             QueuedPart { datacenter: &from.datacenter, wait, cores: cores_at_start(owned.plan()) };
+        // Unlike `has_tried`, this includes the datacenters that have returned the part. They
+        // remain a fallback for a part that must move, but do not justify another spillover.
         let has_had_part =
             |name: &DatacenterId| state.parts.iter().any(|(target, _)| target.datacenter == *name);
         let ranking = rank(now, &candidates, &requirements_of(run));
+        // A move is worthwhile if the other datacenter is healthy, has enough free cores and no
+        // queue, is not much farther away, and at least halves the wait.
         spill(&waiting, &candidates, &ranking)
             .find(|name| !has_had_part(name) && self.why_too_old(owned.plan(), name).is_none())
             .cloned()

@@ -1,4 +1,8 @@
 //! Probes the datacenters, and follows the statuses and leaders that they report.
+//!
+//! `federation` is the failure detector. It marks a silent datacenter as *suspected*, and later as
+//! *lost*. The first response after that makes it *reached*, and it has *healed* once it has stayed
+//! reachable for a while. A *detour* is a route to a leader through another gate.
 
 use std::collections::BTreeSet;
 
@@ -54,6 +58,8 @@ impl Gate {
 
         match acked {
             AckValidity::Fresh => self.record_status(now, before, status),
+            // A response is stale if it matches no open probe, or comes from a deposed leader. Only
+            // the second case is logged.
             AckValidity::Stale if self.datacenters.known_leader(&datacenter) == Some(leader) => {}
             AckValidity::Stale => self.refuse_leader(from, &datacenter, leader),
         }
@@ -175,6 +181,7 @@ impl Gate {
 
         for manager in asked {
             let ProbeSeq(number) = self.datacenters.federation.probe(now, datacenter);
+            // Probes also tell the managers which of them were removed, and how many should vote.
             let removed = self.removed_of(datacenter);
             // A gate that is still replaying its log may have an outdated number of voters.
             let wanted = if self.has_session() {
@@ -199,7 +206,8 @@ impl Gate {
             Change::Reached if was_silent => format!("{datacenter} responds again"),
             Change::Reached => return,
             Change::Suspected => format!("{datacenter} does not respond"),
-            // Each job announces how long it waits.
+            // Each job announces a loss itself, with the time for which it waits. A recovery was
+            // already announced when the datacenter was reached.
             Change::Lost | Change::Healed => return,
         };
 

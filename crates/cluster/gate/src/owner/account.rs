@@ -3,6 +3,9 @@
 //! Attempts report what they have done, and leaders report *gaps*, in which a shard had no running
 //! attempt. This module adds the planned amounts, and a cause for the *rest* that neither explains.
 //! Amounts are iterations, or VU-microseconds for looping VUs.
+//!
+//! A *part* is one datacenter's share of a job, and its *slice* is its fraction of the load. The
+//! part divides each workflow into *shards*, and an *attempt* is one run of a shard on a worker.
 
 mod shared_iterations;
 
@@ -148,6 +151,8 @@ impl OwnedJob {
                 gaps.extend(self.visible_gap(gap, name_of));
             }
             let by_part = ended.iter().map(|part| part.index).zip(&mut accounts);
+            // Workers cannot tell whether unique rows were used up, lost, or late, so the causes
+            // that they have reported may need a correction.
             self.explain_shortage(job, index, by_part.collect());
 
             let left_out_load = workflow.load.total_due(&Slice::whole()) * left_out_copies;
@@ -179,6 +184,8 @@ impl OwnedJob {
             .zip(&reported)
             .map(|(part, attempts)| self.evidence(job, part, workflow, index, attempts))
             .collect();
+        // If iterations were handed out on demand, this replaces each part's planned load by what
+        // it has drawn, plus its share of the undrawn iterations.
         let dropped = self.assign_shared_iterations(parts, index, &mut evidence);
 
         let mut accounts = Vec::new();
@@ -197,6 +204,7 @@ impl OwnedJob {
             });
         }
 
+        // A replay of recorded traffic plans one iteration for each row of the recording.
         if workflow.load.recording().is_some() {
             balance_replay(&mut accounts, evidence.iter().map(|part| part.planned).sum());
         }
@@ -214,9 +222,12 @@ impl OwnedJob {
     ) -> AccountInputs<'a> {
         let load = &workflow.load;
         let slice = &part.target.slice;
+        // A part that took over from a lost datacenter has the progress of each workflow at that
+        // time.
         let inherited = part.target.continues.as_ref().map(|(_, workflows)| workflows.as_slice());
 
         let mut rest = self.cause_of_rest(part.index, index, part.end);
+        // A slice can use no core if it is too small to get a single VU or iteration.
         if rest == LoadCause::Unexplained && load.cores_max(slice) == 0 {
             rest = LoadCause::TooFewVus;
         } else if rest == LoadCause::Unexplained && inherited.is_some() && attempts.is_empty() {
@@ -308,12 +319,14 @@ impl OwnedJob {
 
     /// Cause of a workflow's missing load that no attempt or gap explains.
     fn cause_of_rest(&self, part: PartIndex, workflow: WorkflowIndex, end: &PartEnd) -> LoadCause {
+        // The datacenter never reported its end. With `best_effort`, the test accepts that.
         if end.is_missing {
             return match self.plan.run.best_effort {
                 Some(_) => LoadCause::BestEffort,
                 None => LoadCause::DatacenterLost,
             };
         }
+        // `cut_short` marks an interim result, which lacks the metrics of the rest of the job.
         if self.cut_short.is_some() || !self.statistics.is_complete(&end.attempts) {
             return LoadCause::MetricsLost;
         }
@@ -331,7 +344,9 @@ impl OwnedJob {
             EndStatus::Skipped { .. } => LoadCause::WorkflowSkipped,
             EndStatus::Failed { cause } => match cause {
                 FailureCause::Threshold { .. } | FailureCause::Test { .. } => LoadCause::Aborted,
+                // The workflow needed a value that an earlier workflow never published.
                 FailureCause::Context { .. } => LoadCause::WorkflowSkipped,
+                // `Poison` means that a shard made too many workers fail.
                 FailureCause::Placement { .. } | FailureCause::Poison { .. } => {
                     LoadCause::NotPlaced
                 }

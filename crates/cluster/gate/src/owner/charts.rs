@@ -102,9 +102,13 @@ impl OwnedJob {
         let mut cells_left = CHART_CELLS_MAX;
         let mut cursor = ChartCursor { changed: complete, ..seen };
 
-        // Both timelines have the same windows, in the same order.
+        // Only exports to a metrics backend set `has_metrics`. They also need the full metrics in
+        // `series`, which has the same windows as the charts, in the same order.
         let mut series = self.statistics.series().iter().filter(|_| seen.has_metrics).peekable();
         for (at, length, point) in self.statistics.charts().iter() {
+            // Late metrics can change a window that the client already has. `seen.until` is the end
+            // of its newest window, and `seen.changed` is the job time up to which it has the
+            // changes.
             let is_new = at >= seen.until || point.changed() >= seen.changed;
             if !is_new || at + length > complete {
                 continue;

@@ -93,6 +93,7 @@ impl OwnedJob {
         let times: Vec<_> =
             (0..self.plan.workflows.len()).map(|index| self.workflow_times(index)).collect();
         let reports: Vec<_> = self.reports().collect();
+        // Without a report, no wait or pause is known, so test time equals job time.
         let test = if reports.is_empty() {
             TestClock::default()
         } else {
@@ -195,6 +196,7 @@ impl OwnedJob {
             return None;
         }
 
+        // The load time of a run excludes its pauses.
         let lengths = runs.iter().map(|(report, (from, to))| report.pauses.load_time(*from, *to));
         let shortest = lengths.min().filter(|length| !length.is_zero())?;
         Some(DatacenterSkew {
@@ -210,7 +212,8 @@ impl OwnedJob {
 /// cores resumes later than the others.
 pub(super) fn pauses(reports: &[&PartReport]) -> Pauses {
     // A datacenter that has ended or is lost has missed later load changes, so its report only
-    // counts up to the time at which it was written.
+    // counts up to the time at which it was written. The steering version identifies the last
+    // pause, resume, or scaling that a datacenter has applied.
     let latest_version = reports.iter().map(|report| report.steering_version).max();
     let is_up_to_date = |report: &PartReport| Some(report.steering_version) == latest_version;
 

@@ -1,4 +1,7 @@
 //! Turns the owner's commands for a part into messages to the leader of its datacenter.
+//!
+//! A *part* is the share of a job that runs in one datacenter. Each message carries the job's
+//! fencing token (`fence`), with which the leader rejects the commands of a previous owner.
 
 use std::time::Duration;
 
@@ -68,6 +71,8 @@ impl Gate {
             progress.commanded_at = Some(now);
         }
         if let Some(to) = spilled_to {
+            // The destination reports its free cores with a delay, so for a while, no other waiting
+            // part is recalled for it.
             self.datacenters.on_spill(now, &to);
         }
         for message in messages {
@@ -112,7 +117,8 @@ impl Gate {
     ) -> PartOffer {
         // A leader with a new ledger must refuse a part that may have run, instead of running it
         // again. Unless a part was replaced, a committed start implies that all parts were
-        // accepted.
+        // accepted. `is_known` requests that refusal, and `is_starting` means that the start is
+        // committed.
         let has_original_parts = state.latest_parts().count() == state.parts.len();
         let is_known = state.is_starting
             && (progress.is_accepted || progress.report.is_some() || has_original_parts);
@@ -124,16 +130,19 @@ impl Gate {
             plan: state.plan,
             slice: target.slice.clone(),
             rows: target.rows.clone(),
+            // If datacenters share the load, a workflow waits for its dependencies in all of them.
             is_shared: self.is_shared(part.job),
             window: self.config.window,
             secrets: owned.secrets.clone(),
             tenant: Tenant {
                 client: Some(state.key.client.clone()),
                 cores_max: self.config.allowances.cores.of(&state.key.client),
+                // "Current" means release 0.2.0 or later.
                 gates_are_current: self.peers.are_current(),
             },
             terms: self.terms(state, target, &owned.plan),
             is_known,
+            // A part that takes over from a lost datacenter continues at that one's progress.
             resumes: target.continues.as_ref().map(|(_, workflows)| Resumption {
                 job_time: self.elapsed(now, part.job),
                 workflows: workflows.clone(),

@@ -1,4 +1,9 @@
 //! Keeps the datacenters of a job in step: their starts, their deadlines, and their work pools.
+//!
+//! A *part* is the share of a job that runs in one datacenter. A *work pool* holds shared
+//! iterations or unique rows, called *numbers*. An *order* tells a part which numbers arrive, and
+//! whether to give (*cede*) some to another part. A part that was *given up* has ended without a
+//! final report.
 
 use std::time::Duration;
 
@@ -99,6 +104,8 @@ impl Gate {
         // An extension of the deadline applies to all parts, so that none times out while it waits
         // for another.
         let extended_by = owned.deadline() - owned.plan.run.deadline;
+        // A part grants extensions itself, and `report.extended_by` confirms the one that it got
+        // from this gate. Nodes before `Revision::RECOVERY` do not support the latter.
         let own_extension: Duration =
             report.scheduling.deadline_extensions.iter().map(|extension| extension.by).sum();
         let lacks_extension = own_extension.max(report.extended_by) < extended_by

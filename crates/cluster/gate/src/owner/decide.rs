@@ -122,6 +122,7 @@ pub(super) fn decide(facts: &PartFacts) -> PartAction {
     }
 
     if let Some(status) = &facts.reported {
+        // A datacenter reports a whole part as skipped only if it has returned the part.
         let was_given_back = matches!(status, EndStatus::Skipped { .. });
         if !was_given_back {
             return PartAction::End(status.clone());
@@ -145,6 +146,7 @@ pub(super) fn decide(facts: &PartFacts) -> PartAction {
         return PartAction::Move;
     }
 
+    // Managers with a new ledger no longer know the part, so it only waits to be given up.
     if !facts.may_command || matches!(facts.loss, Some((Loss::NewLedger, _))) {
         return PartAction::Wait;
     }
@@ -172,6 +174,8 @@ fn command(facts: &PartFacts) -> PartAction {
             commands.push(Command::StopWorkflows);
         }
     } else if !facts.has_started && facts.are_all_accepted {
+        // The start is committed before any part gets the command, so that a later owner does not
+        // move a part that may be running. Each review has one action, and commands go first.
         if facts.is_starting && facts.until_start <= START_AHEAD {
             commands.push(Command::Start(facts.start_margin.max(facts.until_start)));
         } else if !facts.is_starting && commands.is_empty() {

@@ -95,7 +95,10 @@ impl Gate {
         let interval = self.config.evaluation_interval * self.evaluation_slowdown();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.next_evaluation = now + interval;
+        // Thresholds that cover only a period need the metrics of that period to be retained. The
+        // flag says that all gates run a release that can replicate these periods.
         owned.keep_periods(elapsed, self.peers.are_current());
+        // `None` means that this is not the final evaluation.
         let aborting = owned.evaluate_thresholds(state, elapsed, None);
 
         if let Some(expression) = aborting
@@ -145,6 +148,7 @@ impl Gate {
         if state.has_open_parts() {
             return;
         }
+        // The result is computed only once. After that, only its replication and commit remain.
         if owned.ending.is_some() {
             return self.propose_end(now, job);
         }
@@ -152,13 +156,18 @@ impl Gate {
             return;
         }
 
+        // The end of a part lists the last batches of metrics that the gate must have received.
         let is_incomplete =
             state.part_ends().any(|end| !owned.statistics.is_complete(&end.attempts));
         let status = final_status(&owned.plan, state);
         let elapsed = self.elapsed(now, job);
+        // The job's length excludes the wait for the last reports and metrics, if the datacenters
+        // have reported when their workflows ended.
         let length = owned.load_time().unwrap_or(elapsed);
 
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        // The periods that thresholds cover shift with waits and pauses, so they are updated once
+        // more.
         owned.keep_periods(length, self.peers.are_current());
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let closing = Closing { job, status: &status, length, is_incomplete };

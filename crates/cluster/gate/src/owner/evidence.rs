@@ -4,6 +4,12 @@
 //! The account of load says how much is missing. This module adds *when* it was due, so that a
 //! threshold can check the load of its own period. It also bounds the requests that lost workers
 //! may have sent without reporting them.
+//!
+//! A *part* is one datacenter's share of a job. An *attempt* is one run of a piece of that load (a
+//! *shard*) on a worker, and a *gap* is a period in which a shard had no running attempt. A worker
+//! may only send load while it has a *lease* from its leader. A *shortfall* is an amount of missing
+//! load or of unreported requests, with its period and cause. Unlike *job time*, *test time*
+//! excludes waits and pauses.
 
 use std::time::Duration;
 
@@ -143,6 +149,8 @@ impl OwnedJob {
     /// The load of the datacenters that could not run the job. Each missing copy of the whole load
     /// is booked under one of them.
     fn load_of_left_out(&self, job: &Job, clock: &Clock) -> Vec<DatacenterLoad> {
+        // Load is only missing if each datacenter was to run the whole load. A split load went to
+        // the other datacenters, and `copies` is then 0.
         let (copies, cause) = left_out(&self.plan, job);
 
         let mut datacenters = Vec::new();
@@ -271,6 +279,8 @@ impl OwnedJob {
             let timed = sent.shortfalls.iter().filter(|shortfall| shortfall.cause == cause);
             let amount = total.saturating_sub(timed.map(|shortfall| shortfall.amount).sum());
             sent.shortfalls.push(Shortfall { from, to, cause, amount });
+            // `rest` is the cause of the load that no attempt or gap explains. A cause hides
+            // requests if the load ended without a final report, so they may have been sent.
             if cause == run.load.rest && cause.hides_requests() {
                 let amount = requests(amount, run.requests_per_unit);
                 sent.unreported.push(Shortfall { from, to, cause, amount });
@@ -352,10 +362,12 @@ impl OwnedJob {
         lease: Option<Duration>,
         is_timed: bool,
     ) -> Vec<Shortfall> {
+        // Leaders before 0.2.0 do not report the range, so the attempt is then unknown.
         let attempt =
             gap.range.map(|stretch| AttemptId { shard: gap.shard, number: stretch.attempt });
         let (newest, has_ended) =
             attempt.and_then(|id| self.statistics.newest(id)).unwrap_or_default();
+        // An attempt whose last window has arrived has reported all of its requests.
         if has_ended {
             return Vec::new();
         }
@@ -365,9 +377,12 @@ impl OwnedJob {
         let sending =
             lease.map_or(length, |lease| length.min(lease + self.statistics.series().window()));
         let share = if length.is_zero() { 1.0 } else { sending.div_duration_f64(length) };
+        // A load with a duration can send more than the estimate in `planned`, whereas a number of
+        // iterations limits the requests however long the gap lasts.
         let at_last_rate = if is_timed { newest.rate * sending.as_secs_f64() } else { 0.0 };
         let started = (planned as f64 * share).max(at_last_rate).ceil() as u64;
 
+        // These are the number of requests in flight, and the age of the oldest one.
         let (open, oldest) = newest.open;
         let from = gap.from;
         let cause = gap.cause;

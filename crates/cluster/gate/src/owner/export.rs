@@ -92,6 +92,7 @@ impl Gate {
 
     /// Responds with the windows after the cursor that the gate's outputs may send now.
     pub(crate) fn export(&mut self, id: RequestId, job: JobId, fence: Fence, after: ChartCursor) {
+        // Gates before this protocol revision cannot decode a claim in a replica.
         let all_gates_read_claims = self.peers.revision() >= Revision::RECOVERY;
         let owned = self.owned_jobs.get_mut(&job).filter(|owned| owned.fence == fence);
         let Some((owned, state)) = owned.zip(self.state.jobs.get(&job)) else {
@@ -116,6 +117,7 @@ impl Gate {
             }
         };
 
+        // This tells the outputs which windows earlier owners have sent, or may have sent.
         let inherited = owned.exporting.inherited;
         self.reply(id, Reply::Export(Box::new(Export { update, inherited, is_over })));
     }

@@ -49,6 +49,8 @@ impl Gate {
 
         // Each request gets one update, after which its watcher asks again.
         let watchers = std::mem::take(&mut owned.watchers);
+        // A gate that reaches neither a majority of gates nor the job's datacenters may have lost
+        // the job. Its watchers get an error that sends them to another gate.
         if self.is_cut_off(now, job) {
             for (watcher, _) in watchers {
                 self.respond_cut_off(watcher);
@@ -61,6 +63,8 @@ impl Gate {
         let is_over = state.is_none_or(|job| job.ended.is_some());
         let Some(owned) = self.owned_jobs.get(&job) else { return };
         let mut updates = Vec::new();
+        // `after` is the last event that a watcher has, and `charts` is its position in the charts,
+        // if it wants them.
         for (watcher, WatchRequest { after, charts, .. }) in watchers {
             let charts = charts.zip(state).map(|(seen, state)| owned.new_charts(job, state, seen));
             let update = JobUpdate {
@@ -91,6 +95,7 @@ impl Gate {
             latency.merge_dense(&step.latency);
         }
         let outcomes = merged.outcomes();
+        // An attempt is one run of a piece of the load on a worker.
         let current = owned.rates.current_rates(now, owned.running_attempts(state).into_iter());
 
         // The load on the generators, in the newest windows that all attempts have reported.
@@ -105,7 +110,9 @@ impl Gate {
             last_windows(SATURATION_PERIOD).map(|(_, point)| (self.config.window, point)),
         );
 
+        // The steering is the combined effect of all requests to pause, resume, or scale the job.
         let steering = state.steering();
+        // The clock gives the test time, which excludes waits and pauses, unlike `elapsed`.
         let clock = owned.clock(elapsed);
         Some(LiveView {
             job,
@@ -113,6 +120,7 @@ impl Gate {
             state: self.job_state(job, state),
             elapsed_ms: millis(elapsed),
             planned_ms: owned.expected_end(&clock, elapsed).map(millis),
+            // There is a total only if every workflow has a known number of iterations.
             planned_iterations: plan
                 .workflows
                 .iter()
@@ -142,6 +150,7 @@ impl Gate {
             datacenters: self.live_datacenters(now, state, owned),
             lag_p99_us: Latency::of(&merged.lag).p99,
             busy_share: f64::from(busiest_permille) / 1e3,
+            // With a test duration of zero, only the fixed minimum time at the limit applies.
             generator_limited: limited.is_bottleneck(Duration::ZERO),
             examples: statistics.live_examples(plan),
             idle: IdleView::all(&clock.test),

@@ -1,4 +1,7 @@
 //! Builds the owner's state of a job from the ledger, the plan, and this gate's replica.
+//!
+//! A *replica* is a gate's stored copy of a job's metrics, events, and reports. A *claim* in it
+//! records which metrics windows an owner may have exported, so that none is exported twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +48,7 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job) else { return };
         let (plan, plan_error) = match plan {
             Ok(plan) => (Arc::new(plan), None),
+            // The placeholder plan lets the owner end the job with a result.
             Err(error) => (Arc::new(Plan::lost(&state.name, 0)), Some(error)),
         };
         let secrets = decrypt_secrets(&self.config, job, state).unwrap_or_else(|| {

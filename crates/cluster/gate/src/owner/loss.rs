@@ -1,4 +1,8 @@
 //! Gives up a part whose datacenter is lost, and continues its load elsewhere if that is safe.
+//!
+//! A *part* is the share of a job that runs in one datacenter. Workers may only send load while
+//! they have a *lease* from their leader. A workflow can *publish* values for the workflows that
+//! depend on it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -121,6 +125,7 @@ impl Gate {
             return None;
         }
         let name = target.datacenter.clone();
+        // This is only true if a majority of gates has lost contact with the datacenter.
         let is_lost = self.is_lost(now, &name);
         let wait = self.config.part_wait;
         let without_majority = self.datacenters.without_majority(now, &name);
@@ -131,6 +136,8 @@ impl Gate {
         progress.lost_since = if is_lost { progress.lost_since.or(Some(now)) } else { None };
         // Workers that the new managers do not reach send load until their lease ends.
         let lease = progress.report.as_ref().and_then(|report| report.lease).unwrap_or_default();
+        // `unknown_since` is set once managers with a new ledger have refused the part as unknown.
+        // `since` gives the time left until each deadline, or zero once it has passed.
         let losses = [
             progress
                 .unknown_since
@@ -197,6 +204,9 @@ impl Gate {
 
         let report = owned.report(index);
         let reported = report.map(|report| report.rows.as_slice()).unwrap_or_default();
+        // Unique rows that the part held but did not report count as possibly sent. It held either
+        // a fixed share or, with work pools, a share that transfers between datacenters have
+        // changed.
         let rows = if !state.is_starting {
             Vec::new() // No part has received a start command.
         } else if target.work_pools.is_empty() {
@@ -208,6 +218,8 @@ impl Gate {
         let end = PartEnd { is_missing: true, loss, gaps, rows, ..PartEnd::new(status) };
 
         let may_move = self.may_continue_elsewhere(now, state, &target.datacenter, loss);
+        // `report.may_move` confirms that the datacenter had committed to the terms that allow a
+        // move. The substitute needs `Revision::RECOVERY` in order to resume a load midway.
         let workflows = report
             .filter(|report| may_move && report.may_move)
             .and_then(|report| inherited_progress(&owned.plan, report, self.elapsed(now, job)));

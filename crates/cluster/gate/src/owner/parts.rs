@@ -61,7 +61,9 @@ impl Gate {
         let latency = self.datacenters.one_way_latency(&target.datacenter);
         let start_delay = self.farthest_latency(state).saturating_sub(latency);
 
-        // A scheduled start shifts all time limits.
+        // A scheduled start shifts all time limits. Without a schedule, 0 is a wall-clock time in
+        // the past, which results in no delay. `waits_from` is when the job was accepted, or last
+        // returned by a datacenter.
         let start_at = run.start_at.unwrap_or(0);
         let scheduled_delay = Duration::from_millis(start_at.saturating_sub(state.waits_from.0));
         let waited = self.since(now, state.waits_from);
@@ -82,11 +84,14 @@ impl Gate {
         let resend = self.config.resend + latency * 4;
         let is_command_due = progress.commanded_at.is_none_or(|sent| now >= sent + resend);
         let report = progress.report.as_ref();
+        // A part is steered once it has confirmed the latest pause, resume, or scaling.
         let is_steered = progress.is_steered(state.steering_version());
         let lacks_workflow_results = !self.missing_workflow_results(part).is_empty();
 
         Some(PartFacts {
             is_ended: end.is_some(),
+            // After a change of leader or owner, only another offer tells the datacenter where to
+            // send the remaining metrics.
             needs_statistics: progress.needs_offer
                 && end.as_ref().is_some_and(|end| !owned.statistics.is_complete(&end.attempts)),
             reported: progress.reported_end.as_ref().map(|(result, _)| result.status.clone()),
@@ -101,6 +106,7 @@ impl Gate {
             unanswered_for: now.since(heard_at),
             dispatch_wait: self.config.dispatch_wait,
             is_named: matches!(run.datacenters, Datacenters::Named(_)),
+            // If the part is waiting for cores, another datacenter may be able to start it sooner.
             sooner: self.spillover_target(now, part),
             may_command: self.datacenters.leader_of(&target.datacenter).is_some() && is_command_due,
             needs_update: lacks_workflow_results

@@ -1,4 +1,8 @@
 //! The events of a job that follow from the reports of its datacenters.
+//!
+//! A *part* is the share of a job that runs in one datacenter. It divides each workflow into
+//! *shards*. An *attempt* is one run of a shard on a worker, and a *gap* is a period in which a
+//! shard had no running attempt.
 
 use hyperscale_model::{EndStatus, NodeId, SlowWork};
 use hyperscale_plan::units::show_duration;
@@ -25,6 +29,7 @@ pub(super) fn events_between(
 ) -> Vec<ReportEvent> {
     let mut events = Vec::new();
 
+    // A `Ready` workflow waits for the resource in `lacks`, and is announced again if that changes.
     let has_new_wait_reason = report.scheduling.lacks.is_some()
         && before.is_some_and(|before| before.scheduling.lacks != report.scheduling.lacks);
     for (index, workflow) in report.workflows.iter().enumerate() {
@@ -119,6 +124,8 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
     let from = gap.from.as_secs_f64();
 
     let (kind, text) = match (load, gap.cause) {
+        // The leader moves load off its cores for two reasons: to free them while the job is paused
+        // (its last pause is still open), or to spread the load over more cores.
         (_, LoadCause::Moved) if report.pauses.is_open() => (
             "cores_released",
             format!(
@@ -133,6 +140,7 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
                  with new VUs"
             ),
         ),
+        // A workflow with a single iteration, such as a setup, is repeated as a whole.
         (Load::Once { .. }, _) => {
             ("repeat", format!("{why}; {name} runs again unless it had finished"))
         }

@@ -1,4 +1,9 @@
 //! Handles what datacenters send about their parts: responses to offers, reports, and metrics.
+//!
+//! A *part* is the share of a job that runs in one datacenter. An *attempt* is one run of a piece
+//! of that load on a worker, which sends its metrics as numbered *deltas*. A response to an offer
+//! repeats the owner's fencing token (`fence`), whereas a report carries that of the datacenter's
+//! leader.
 
 use std::time::Duration;
 
@@ -109,6 +114,7 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job) else { return };
         let Some(owned) = self.owned_jobs.get(&job) else { return };
         let Some(progress) = owned.parts.get(usize::from(part.0)) else { return };
+        // A part in another datacenter has taken over this share, and only its reports count.
         if state.is_replaced(part) {
             return;
         }
@@ -125,6 +131,8 @@ impl Gate {
         let fence = owned.fence;
         let first_start = if state.started.is_none() { report.started } else { None };
         self.record_report(now, report);
+        // Each report repeats this until the start is committed. `propose` drops the entry while an
+        // earlier one is pending.
         if let Some(at) = first_start {
             let entry = Entry::JobStarted { job, fence, part, at };
             self.propose(now, ProposalSubject::Job(JobChange::Start, job, 0), &entry);
@@ -163,6 +171,7 @@ impl Gate {
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         let Some(progress) = owned.parts.get_mut(usize::from(part.0)) else { return };
 
+        // The steering version identifies the last pause, resume, or scaling that was applied.
         if report.steering_version < state.steering_version() && state.steering().is_paused {
             keep_waiting(&mut report, progress.report.as_ref());
         }
@@ -170,6 +179,7 @@ impl Gate {
         if let Some(job_time) = report.job_time {
             owned.job_time.get_or_insert(JobClock::new(now, job_time)).apply_report(now, job_time);
         }
+        // The next checkpoint copies the report to the other gates, for a later owner.
         owned.queue_report(&report);
 
         let name_of = |node| self.datacenters.name_of(node);

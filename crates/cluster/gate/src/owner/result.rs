@@ -1,4 +1,9 @@
 //! The result of a job: at its end, or so far, for a client that may lose the gate.
+//!
+//! A *part* is the share of a job that runs in one datacenter. The *accounts* compare planned and
+//! actual load, and their *gaps* are periods in which some load was not running. The *skew* is how
+//! far one datacenter lagged behind the others. An *overdue* request was interrupted so late that
+//! its age counts as a timing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +63,8 @@ impl Gate {
 
         // A result needs an end for each part, so the open parts end in a copy of the job.
         let mut state = state.clone();
+        // Despite this status, an interim result never passes: `interim` sets `cut_short`, which
+        // makes the verdict inconclusive.
         let status = EndStatus::Completed;
         for (index, (_, end)) in state.parts.iter_mut().enumerate() {
             let report = owned.report(index);
@@ -80,7 +87,7 @@ impl Gate {
 }
 
 impl OwnedJob {
-    /// A copy of all that a result needs, for a job that is cut short for this reason.
+    /// A copy of all that a result needs, for a job whose metrics end early for this reason.
     fn interim(&self, reason: String) -> Self {
         let copy_part = |progress: &PartProgress| PartProgress {
             report: progress.report.clone(),
@@ -96,6 +103,7 @@ impl OwnedJob {
             statistics: self.statistics.clone(),
             rates: Default::default(),
             changes: Vec::new(),
+            // The copy is never replicated, so it gets an empty tracker.
             replication: Replication::new(true),
             parts: self.parts.iter().map(copy_part).collect(),
             failing_since: self.failing_since.clone(),
@@ -125,7 +133,8 @@ impl OwnedJob {
             || state.part_ends().any(|end| end.is_missing);
 
         // Time after the last load would lower all rates, so it is removed before the clock is
-        // read.
+        // read. That is the time in which VUs only waited to learn that no work was left, and the
+        // time that the stop listeners of a locustfile took.
         let is_shorter = self.drop_last_waits(state, &accounts);
         let length = if is_shorter { self.load_time().unwrap_or(length) } else { length };
         self.drop_stop_listeners();
@@ -146,6 +155,8 @@ impl OwnedJob {
                 threshold.not_judged = Some("the gate was lost".to_owned());
             }
         } else if *status == EndStatus::Completed {
+            // Even without thresholds, a job fails if it cannot have tested its target, for example
+            // because it sent no request.
             self.add_load_failures(&metrics.totals, &unjudged);
         }
 
@@ -218,6 +229,8 @@ impl OwnedJob {
         let mut summary = Summary {
             waited_ms: millis(clock.idle_time(IdleCause::Waiting)),
             paused_ms: millis(clock.idle_time(IdleCause::Paused)),
+            // These failures are only shown if they are a significant fraction of some workflow's
+            // requests.
             unjudged_failures: unjudged
                 .are_many(&self.plan, &metrics.totals)
                 .then(|| unjudged.count()),
@@ -260,15 +273,19 @@ impl OwnedJob {
             exchanges: self.statistics.exchanges().to_vec(),
             events: self.events.iter().cloned().collect(),
             charts: self.all_charts(state),
+            // `add_analysis` fills this in below, from the metrics scraped from the target.
             target_metrics: None,
             screenshots: self.statistics.screenshots.complete().cloned().collect(),
+            // Only a capacity search has trials.
             failing_trial: None,
         };
 
-        // No window has the undrawn iterations, but the series must add up to the totals.
+        // Shared iterations that no worker has started count as dropped. No window has them, but
+        // the series must add up to the totals.
         if let Some(last) = result.series.last_mut() {
             last.stats.merge(&metrics.dropped);
         }
+        // The k6 runtime records a `vus` metric itself. Otherwise, it is derived from the series.
         if !result.plan.policies().records_own_metrics {
             result.count_vus();
         }

@@ -2,6 +2,11 @@
 //!
 //! A worker only sees that it gets no more work. The owner knows whether the work was used up, was
 //! lost with a worker or datacenter, or arrived late.
+//!
+//! An *account* compares the planned and actual load of a workflow in one *part*, which is one
+//! datacenter's share of the job. A *shortfall* is an amount of missing load with its period and
+//! cause. A *work pool* hands out iterations or unique rows to the workflows that are its
+//! *readers*.
 
 use std::time::Duration;
 
@@ -99,9 +104,13 @@ impl OwnedJob {
             .plan
             .workflow(workflow)
             .is_some_and(|workflow| workflow.load.kind() == LoadKind::Looping);
+        // Without any iteration, there is no average, and `u64::MAX` blames the loss for all such
+        // load.
         let load_per_row =
             if is_looping { done.checked_div(iterations).unwrap_or(u64::MAX) } else { 1 };
 
+        // If every datacenter has reported its end, the rows were lost with a worker. With
+        // `best_effort`, the test accepts the loss of a datacenter.
         let cause = if !job.part_ends().any(|end| end.is_missing) {
             LoadCause::WorkerLost
         } else if self.plan.run.best_effort.is_some() {

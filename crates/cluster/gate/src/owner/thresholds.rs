@@ -122,6 +122,8 @@ impl OwnedJob {
                     events.push(format!("threshold `{}` failed", threshold_label(threshold)));
                 }
                 let since = *failing_since.get_or_insert(elapsed);
+                // `since` is a job time. The conversion to test time keeps waits and pauses from
+                // counting toward `for_at_least`.
                 let failing_for = round.clock.now.saturating_sub(round.clock.test.test_time(since));
                 if threshold.abort && failing_for >= threshold.for_at_least {
                     aborting.get_or_insert_with(|| threshold_label(threshold));
@@ -146,10 +148,12 @@ impl OwnedJob {
         let threshold = after_warmup.as_ref().unwrap_or(written);
         let mut times =
             Times { load_end: round.load_end, ..self.times(threshold, clock, round.elapsed) };
+        // `times.run` is the divisor of rates, which must exclude the warm-up like the counts do.
         if after_warmup.is_some() {
             let (warmup_end, _) = clock.after_warmup();
             times.run = self.time_after(written, clock, warmup_end);
         }
+        // A doubt is a reason why the value is inconclusive, such as missing load.
         let Assessment { result, doubt, warning } = self.assess(threshold, times, round);
 
         let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
@@ -161,6 +165,7 @@ impl OwnedJob {
             }
             Some(_) => true,
             None if is_of_vus && !round.knows_vus => false,
+            // A result is tentative while it has too few samples.
             None => has_begun && clock.now >= threshold.after && !result.is_tentative,
         };
 
@@ -355,6 +360,8 @@ impl OwnedJob {
         } else if outcomes.ended() == 0 {
             failures.push("no request was answered before the load ended".to_owned());
         } else {
+            // `unjudged` has the failures that no threshold selects. Thresholds may accept
+            // failures, but not those of a test that has not sent a single byte.
             let has_sent = totals.steps.iter().any(|(_, step)| step.bytes_out > 0);
             if outcomes.failed() == outcomes.ended() && (unjudged.count() > 0 || !has_sent) {
                 failures.push("all requests failed".to_owned());

@@ -168,6 +168,8 @@ fn cession(
     want: Urgency,
     holders: &[Holder<'_>],
 ) -> Option<TransferRequest> {
+    // Urgency rises from `Nothing` via `Soon` (a worker will run out) to `Now` (a VU is waiting).
+    // `want` is the urgency of the receiver.
     let donors = with_reports(holders).filter(|(holder, report)| {
         // Two parts that each lack one pool of a workflow must not keep swapping them, so at equal
         // urgency, numbers only move to the lower index.
@@ -188,6 +190,7 @@ fn cession(
     }
 
     let (_, report) = donors.iter().find(|(holder, _)| holder.part == from)?;
+    // The request has the donor's next sequence number, so repeating it transfers nothing more.
     let earlier_transfers =
         report.transfers.iter().filter(|transfer| transfer.from == from).count();
     Some(TransferRequest { to, number: u32::try_from(earlier_transfers).ok()?, urgency: want })

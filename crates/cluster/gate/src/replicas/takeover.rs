@@ -55,6 +55,7 @@ enum Step {
 impl Gate {
     /// Starts taking over the jobs assigned to this gate, and releases those that it has lost.
     pub(crate) fn sync_owned_jobs(&mut self, now: Time) {
+        // Until this process has its session in the ledger, it may be replaying old assignments.
         let is_active = self.has_session();
         let fence_of = |job: &JobId| {
             let state = self.state.jobs.get(job)?;
@@ -139,6 +140,7 @@ impl Gate {
             self.send(gate, request);
         }
         for (job, fence) in ready {
+            // `load_job` returns false if this gate lacks the plan.
             if self.load_job(now, job, fence) || self.wait_for_plan(now, job, fence) {
                 self.replicas.takeovers.remove(&job);
             }
@@ -158,6 +160,7 @@ impl Gate {
             let is_empty = position.is_none_or(|position| *position == ReplicaPosition::default());
             !is_empty || self.state.predates_job(gate, job)
         };
+        // If fewer than a majority of the voters count, all of those that do must respond.
         let uncounted_voters =
             self.peers.electorate().voters.iter().filter(|gate| !counts(**gate)).count();
         let needed = self.peers.majority().min(self.peers.voter_count() - uncounted_voters);
@@ -166,6 +169,8 @@ impl Gate {
             .filter(|gate| counts(**gate))
             .count();
 
+        // In any case, a majority must have responded, and thereby have learned to reject the
+        // previous owner. `others_needed` is 0 if this gate is a majority by itself.
         let others_needed = self.peers.others_needed();
         if takeover.held.len() < others_needed || counted < needed {
             let awaited = linked

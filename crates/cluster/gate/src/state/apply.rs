@@ -3,6 +3,9 @@
 //! Entries can be committed twice, late, or in conflict with each other. Each rule therefore checks
 //! its preconditions, and returns `None` to ignore the entry. The rules depend only on the state
 //! and the entry, so all gates come to the same result.
+//!
+//! A gate has a *session* while it is active and can own jobs, and its *incarnation* increases with
+//! each restart. A *part* is the share of a job that runs in one datacenter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +47,7 @@ impl State {
             Entry::JobAccepted { job, key, plan, name, at, sealed, parts, left_out } => {
                 // The first submission with an idempotency key wins.
                 let position = self.keys.binary_search_by(|(known, _)| known.cmp(key)).err()?;
+                // The owner is chosen by a hash, so all gates choose the same one.
                 let gate = owner(*job, self.sessions.keys().copied())?;
                 self.keys.insert(position, (key.clone(), *job));
                 self.jobs.insert(
@@ -111,6 +115,8 @@ impl State {
                 require(is_new)?;
                 job.stopped_workflows.push((*workflow, by.clone()));
             }
+            // A pause, resume, or scaling only applies to the version `base` on which it was
+            // proposed, so a duplicate has no effect.
             Entry::Steered { job, base, steer } => {
                 let job = self.running_job(*job)?;
                 require(job.steering_version() == *base && job.steers.len() < STEERS_MAX)?;
@@ -147,6 +153,7 @@ impl State {
                 require(!job.has_open_parts())?;
                 job.ended = Some(JobEnd {
                     status: status.clone(),
+                    // Gates before 0.2.0 cannot read this verdict, so a separate flag carries it.
                     verdict: if *is_inconclusive { Verdict::Inconclusive } else { *verdict },
                     partial: *partial,
                     at: *at,
@@ -156,6 +163,8 @@ impl State {
 
             Entry::JobForgotten { job } => self.forget_job(*job)?,
             Entry::Marked(mark) => self.add_annotation(mark)?,
+            // Neither entry changes the state. A barrier only shows its proposer that it has caught
+            // up, whereas an import counts as applied, so that it enters the audit trail.
             Entry::ReadBarrier { .. } => return None,
             Entry::HistoryImported { .. } => {}
             Entry::Resized { datacenter, base, count, nodes, .. } => {
@@ -212,7 +221,8 @@ impl State {
     ) -> Option<()> {
         require(!self.is_removed(node))?;
 
-        // Recording the number of voters lets a spare take the place of the node.
+        // Recording the number of voters lets a spare take the place of the node. A spare is a node
+        // without a vote, and a `datacenter` of `None` stands for the gates.
         if let Some(count) = voters
             && self.wanted(datacenter).is_none()
         {

@@ -63,6 +63,8 @@ impl Statistics {
         names: &[&str],
         times: Times,
     ) -> Option<ThresholdResult> {
+        // The age of a request can only prove that an upper limit on the latency is exceeded, and
+        // is only used for thresholds that abort the job.
         if !threshold.aborts_on_pending_requests() {
             return None;
         }
@@ -79,6 +81,7 @@ impl Statistics {
             let index =
                 if by_datacenter.len() == 1 { 0 } else { usize::from(attempt.shard.part.0) };
             if let Some((_, stats)) = by_datacenter.get_mut(index) {
+                // The ages were measured at `until`, the end of the source's newest window.
                 let is_in_period = |age| (from..to).contains(&source.until.saturating_sub(age));
                 source.pending.add_to_latencies(stats, is_in_period);
             }
@@ -87,7 +90,8 @@ impl Statistics {
         let stats = by_datacenter.iter().map(|(name, stats)| (*name, stats));
         let scopes = self.scopes(threshold, stats, times, false);
         let mut result = evaluate(threshold, plan.names(), &scopes, times.run, false);
-        // A few VUs that hang never collect many samples, and a maximum cannot recover anyway.
+        // A few VUs that hang never collect many samples, and a maximum cannot recover anyway. A
+        // tentative result has too few samples to abort the job.
         result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;
         (!result.passes).then_some(result)
     }

@@ -63,11 +63,14 @@ impl OwnedJob {
         pool: usize,
         evidence: &mut [AccountInputs<'_>],
     ) -> Vec<Option<DroppedIterations>> {
+        // The planned shares add up to the size of the pool. A part has drawn as many iterations as
+        // its workers' reports and its interruptions explain.
         let mut undrawn: u64 = evidence.iter().map(|part| part.planned).sum();
         for part in evidence.iter_mut() {
             part.planned = Account::explained(part);
             undrawn = undrawn.saturating_sub(part.planned);
         }
+        // The leftover says why iterations remained, and which metrics count them as dropped.
         let leftover =
             reported_leftover(evidence).or_else(|| self.leftover_without_rows(parts, workflow));
 
@@ -79,7 +82,8 @@ impl OwnedJob {
             undrawn -= assigned;
 
             // A part that ended early keeps that as the cause. A completed part can come up twice,
-            // and then already has the cause of the leftover.
+            // and then already has the cause of the leftover. `Unexplained` and `TooFewVus` are the
+            // causes that a completed part starts with.
             let is_completed =
                 matches!(part.remainder_cause, LoadCause::Unexplained | LoadCause::TooFewVus)
                     || dropped[index].is_some();
