@@ -1,10 +1,14 @@
 //! Audit trail entries for the decisions of a datacenter.
+//!
+//! A *part* is the share of a job that runs in this datacenter. Its workflows are divided into
+//! *shards*, and an *attempt* is one execution of a shard on a worker.
 
 use hyperscale_model::Decision;
 
 use crate::state::{CloseReason, Entry};
 
-/// The audit record for an applied entry; `None` for frequent ones, such as leases and starts.
+/// The audit record for the entry at `index` in the ledger; `None` for routine entries, such as
+/// leases, starts of attempts, and the end of an attempt that was not lost.
 pub(crate) fn audit_record(index: u64, entry: &Entry) -> Option<Decision> {
     let record = |what: &str| Decision::new(index, what);
 

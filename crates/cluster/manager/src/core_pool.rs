@@ -35,7 +35,7 @@ pub(crate) struct Holder {
     pub(crate) is_handing_over: bool,
 }
 
-/// An allocation with the attempts that hold held.
+/// An allocation with the attempts that hold it.
 #[derive(Debug, Clone)]
 pub(crate) struct HeldAllocation {
     pub(crate) allocation: Allocation,

@@ -164,6 +164,8 @@ fn assign_cores(
         }
     }
 
+    // `place` returns one result per request, with `None` for a workflow that must wait. It does
+    // not change `free`.
     let mut assignments = Vec::new();
     for ((part, workflow), shards) in ready.into_iter().zip(place(&requests, free)) {
         let Some(shards) = shards else { continue };

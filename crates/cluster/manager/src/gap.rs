@@ -159,18 +159,23 @@ impl ShardTimeline<'_> {
         // A refusal costs nothing if another attempt starts together with the workflow.
         let is_unplaced = matches!(closed.why, CloseReason::Refused(_))
             && later_attempts.iter().all(|later| later.started != Some(self.started));
+        // An attempt that finished, was stopped, aborted, or was refused has no `gap_cause`.
         let cause = if is_unplaced { LoadCause::NotPlaced } else { closed.why.gap_cause()? };
 
-        // An attempt that never started only prolongs the previous gap, if there is one.
+        // An attempt that never started only prolongs the previous gap, if there is one. A shard
+        // with an `origin` continues earlier load, and has a gap before its first attempt.
         let began = match attempt.started {
             Some(started) => started,
             None if index == 0 && self.shard.origin.is_none() => self.started,
             None => return None,
         };
+        // `closed.until` is the job time at which the attempt's counted metrics end.
         let from = closed.until.max(began).min(self.end);
         let resumption = self.resumption(index + 1);
         let end = resumption.unwrap_or_else(|| self.end_of_timeline());
 
+        // A fixed number of iterations has no schedule, so the length of the gap does not tell how
+        // many are missing.
         let missing = match self.load.iterations_of(&self.shard.slice) {
             Some(planned) => {
                 let is_final = resumption.is_none() && self.end == self.load_end;

@@ -194,6 +194,9 @@ impl LiveAttempt {
 }
 
 impl Leading {
+    /// Creates the state of a leader that took over at `since`, with the fencing token `fence`.
+    /// Open attempts get an inherited relay, which holds their metrics back until the gate has
+    /// reported which ones it has counted.
     pub(crate) fn new(fence: Fence, since: Time, confirmed_until: Time, state: &State) -> Self {
         Self {
             fence,
@@ -291,6 +294,8 @@ impl Manager {
         // earlier placements are committed or refused.
         let mut allocator = None;
         if !leading.proposals.has_placements() {
+            // Reservations count the cores of pending placements per worker. All are zero now, so
+            // this only keeps the entries of former workers from accumulating.
             leading.proposals.clear_reservations();
             allocator = Some(Allocator::default());
         }
@@ -307,6 +312,10 @@ impl Manager {
             self.review_part(now, part, allocator.as_mut());
         }
 
+        // New placements and moves wait until a majority has confirmed this leader, because another
+        // manager may lead by now. The steps above are safe without that: entries need a majority
+        // to commit, and the code that starts attempts, expires leases, or forwards metrics checks
+        // the confirmation itself.
         if is_confirmed && let Some(mut allocator) = allocator {
             self.place_ready(now, &mut allocator);
             self.plan_moves(now, &mut allocator);

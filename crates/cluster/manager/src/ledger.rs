@@ -75,6 +75,8 @@ impl Manager {
                     leading.proposals.remove(proposal);
 
                     // This leader computed the start from its own clock, so it can convert it back.
+                    // `at` and `wall_at_zero`, the origin of this node's monotonic time, are
+                    // wall-clock milliseconds. The job clock reads zero at the start.
                     if let Entry::PartStarted { part, at } = &entry
                         && applied == Applied::Changed
                     {
@@ -83,6 +85,7 @@ impl Manager {
                         leading.job_clocks.insert(*part, JobClock::new(start, Duration::ZERO));
                     }
                 }
+                // Only the leader emits events and notifies gates and workers.
                 self.after_applied(now, &entry, applied);
             }
             Leadership::Barrier { .. } | Leadership::Follower { .. } => {}

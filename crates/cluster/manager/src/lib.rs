@@ -39,6 +39,12 @@
 //! | Cores | `sizing`, `placement`, `core_pool`, `forecast` |
 //! | Running load | `job_time`, `steering`, `rows`, `relay`, `gap` |
 //! | Other nodes and health | `roster`, `peers`, `status`, `shedding` |
+//!
+//! # Terms
+//!
+//! A *blob* is a plan or a data file, identified by its hash. The *electorate* is the set of
+//! managers that vote in the ledger, with their spares. The *founder* is the one manager that
+//! creates the ledger. `Peers` tracks the other managers, and also holds this manager's own status.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -171,14 +177,16 @@ impl Manager {
             leading.is_refused = false;
         }
 
-        // This compares a worker's report with the stored one, which the input is about to replace.
+        // Routine inputs, such as metrics and unchanged worker reports, are too frequent for a
+        // review each. The check comes first, because it needs the report that the input replaces.
         let is_routine = self.is_routine(now, &input);
         self.on_input(now, input);
         if self.is_halted {
             return;
         }
 
-        // Any input may have made one of these tasks due. Each checks that for itself.
+        // Any input may have made one of these tasks due. Each checks that for itself. A blob that
+        // no part refers to is kept only for a while, and then expires.
         if self.peers.has_expired_blobs(now) {
             self.drop_blobs(now);
         }
@@ -204,6 +212,7 @@ impl Manager {
             Input::Disconnected { node } => self.on_disconnected(now, node),
             Input::Message { from, message } => self.on_message(now, from, message),
 
+            // These two come from gossip. `as_of` orders the health against a worker's own reports.
             Input::MemberGone { node } => self.on_member_gone(now, node),
             Input::MemberHealth { node, as_of: (incarnation, version), health } => {
                 self.on_worker_health(node, incarnation, version, health);
@@ -211,24 +220,28 @@ impl Manager {
             Input::Health(health) => self.peers.set_health(health),
 
             Input::LedgerExists => self.peers.note_founded(),
+            // The end of the log at startup can reveal that the data directory is an old copy.
             Input::Resumed { last_index } => self.peers.resume_at(last_index),
             Input::Committed { index, entry, proposal } => {
                 self.on_committed(now, index, &entry, proposal);
             }
             Input::Refused { proposal } => self.on_refused(proposal),
             Input::Leadership { leads, leader } => self.on_leadership(leads, leader),
+            // A majority has acknowledged this leader, which may grant leases until that time.
             Input::Confirmed { until } => self.on_confirmed(now, until),
             Input::Electorate(electorate) => self.on_electorate(electorate),
             Input::TakeSnapshot { index } => self.on_take_snapshot(index),
             Input::Restored { snapshot } => self.on_restored(now, &snapshot),
 
             Input::Blob { bytes } => {
-                // Keep the blob for now: the log replay may delete unused blobs before it reaches
-                // the entry that needs this one.
+                // The blob was on the disk at startup. Keep it for now: the log replay may delete
+                // unused blobs before it reaches the entry that needs this one.
                 let hash = self.blobs.insert(bytes);
                 self.peers.keep_blob(now, hash);
             }
+            // The new bytes are mapped from the disk, which frees the copy in memory.
             Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
+            // A gate in this process has the blob. It is used only if it was being fetched.
             Input::BlobShared { from, hash, bytes } => {
                 if let Some(bytes) = self.blobs.on_verified_blob(hash, bytes) {
                     self.on_blob(now, from, hash, bytes);

@@ -1,4 +1,9 @@
 //! Routes each message from another node to its handler, and checks the fencing tokens of gates.
+//!
+//! A *part* is the share of a job that runs in this datacenter. The job's *owner* is the gate that
+//! coordinates it, and each new owner has a higher fencing token (`fence`). Gates repeat their
+//! commands. That is harmless, because `propose` skips an entry that is already pending, and does
+//! nothing on a follower.
 
 use hyperscale_model::{AttemptId, Fence, JobId, NodeId, PartId, Time};
 use hyperscale_wire::{
@@ -25,7 +30,10 @@ impl Manager {
             Message::WorkerToManager(message) => self.on_worker_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
+            // An inquiry whether a worker's process has exited, or the proof that it has.
             Message::ExitProbe(message) => self.on_exit_message(from, message),
+            // Deltas carry a worker's metrics to the gate. The worker keeps them until it receives
+            // the gate's acknowledgment.
             Message::Delta(delta) => self.on_delta(now, delta),
             Message::DeltaAck { attempt, through, iterations, until, pressure } => {
                 if let Some(worker) = self.on_delta_ack(attempt, through, iterations, until) {
@@ -71,7 +79,9 @@ impl Manager {
                 }
             }
 
-            // The job's owner keeps the datacenters of the job consistent with each other.
+            // The job's owner keeps the datacenters of the job consistent with each other. It
+            // settles a workflow that has ended everywhere, steers (pauses or scales) the load,
+            // supplies shared iterations and rows, and aligns starts and deadlines.
             GateToManager::SettleWorkflow { part, fence, workflow, status, published } => {
                 if self.accepts_command(from, part, fence) {
                     self.settle_workflow(now, part, workflow, status, published);
@@ -93,11 +103,15 @@ impl Manager {
                 }
             }
 
-            // These messages carry no fencing token of an owner.
+            // These messages carry no fencing token of an owner. An orphan is a part whose job has
+            // ended without it.
             GateToManager::OrphanPart { part } => self.on_orphan(now, part),
             GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
             GateToManager::Probe { number, removed, wanted, silent_leader } => {
+                // The gate may still follow the silent leader of a ledger that the managers have
+                // lost. This leader then needs a higher fencing token than that one had.
                 self.replace_lost_ledger(now, silent_leader);
+                // The gates decide which managers are removed, and which voters are wanted.
                 self.on_voter_settings(now, removed, wanted);
                 let status = self.datacenter_status(now);
                 self.send(from, ManagerToGate::ProbeAck { number, status });

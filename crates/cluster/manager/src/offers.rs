@@ -3,6 +3,9 @@
 //! The leader fetches the plan and data files of an offer from the gate, copies them to a majority
 //! of managers, and only then proposes [`Entry::PartAccepted`]. Any later leader can therefore run
 //! the part. Gates repeat their offers, also for running parts, so every step tolerates duplicates.
+//!
+//! A *blob* is a plan or a data file. A job's *owner* is the gate that coordinates it, and each new
+//! owner has a higher fencing token (`fence`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,6 +37,7 @@ impl Manager {
     /// Handles the offer of a new part, or of a known part by the same or a new owner.
     pub(crate) fn on_offer(&mut self, now: Time, from: NodeId, offer: PartOffer) {
         let PartOffer { part, fence, .. } = offer;
+        // Only a leader that a majority has recently confirmed accepts parts.
         if self.leading_at(now).is_none() {
             let why = match self.other_leader() {
                 Some(leader) => RefusePart::NotLeader { leader: Some(leader) },
@@ -50,7 +54,8 @@ impl Manager {
             Some(held) if fence < held => {
                 return self.reject_stale_fence(from, part.job, fence, held);
             }
-            // The part started under a ledger that was lost. Accepting it would repeat its load.
+            // The gate knows that the part may have started here, so the ledger that recorded it
+            // was lost. Accepting it would repeat its load.
             None if offer.is_known => {
                 return self.refuse_part(from, part, fence, RefusePart::Unknown);
             }
@@ -70,6 +75,8 @@ impl Manager {
             }
         }
 
+        // An overloaded manager sheds new parts only. This refusal is temporary, and `sheds` emits
+        // its own event for it.
         let is_new = !self.state.parts.contains_key(&part) && !self.offers.contains_key(&part);
         if is_new && self.sheds(PriorityClass::Dispatch) {
             let why = RefusePart::NotReady { retry_after: OFFER_AGAIN_AFTER };
@@ -102,6 +109,7 @@ impl Manager {
     /// everything to a majority, and accept it.
     fn advance_offer(&mut self, now: Time, pending: PendingOffer) {
         let PendingOffer { from, offer, started, .. } = pending;
+        // This function runs again whenever a blob arrives, or another manager has stored one.
         if self.blobs.get(offer.plan).is_none() {
             self.blobs.fetch(now, offer.plan, from);
             return;
@@ -111,6 +119,7 @@ impl Manager {
             let why = RefusePart::BadPlan { message: "cannot read the plan".to_owned() };
             return self.refuse_part(from, offer.part, offer.fence, why);
         };
+        // `slice` and `rows` are this datacenter's shares of the load and of the unique data rows.
         if !offer.slice.is_valid() || !offer.rows.is_valid() || offer.window < WINDOW_MIN {
             let why = RefusePart::BadPlan { message: "invalid slice or window".to_owned() };
             return self.refuse_part(from, offer.part, offer.fence, why);
@@ -161,6 +170,8 @@ impl Manager {
             self.peers.keep_blob(now, hash);
         }
 
+        // `blob_holders` lists the other managers that have confirmed a `KeepBlob`. Spare managers
+        // have no vote in the ledger, so their copies do not count toward the majority.
         let copies_needed = self.peers.others_needed();
         let is_replicated = hashes.iter().all(|hash| {
             let holders = leading.blob_holders.get(hash).into_iter().flatten();

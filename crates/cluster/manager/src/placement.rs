@@ -1,4 +1,7 @@
 //! Computes which workers run a workflow, and with how many cores each.
+//!
+//! A *slice* is a share of a workflow's load. Its *useful* cores are the most that it can occupy
+//! with at least one VU each. A worker's *fitness* is its class of health.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

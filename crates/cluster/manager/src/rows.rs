@@ -91,10 +91,14 @@ impl Manager {
         let id = reported.attempt;
         let Some(attempt) = self.state.attempt(id) else { return };
         let lease_end = attempt.lease_end();
+        // `rows_until` is the end of the lease as the worker knows it, and `rows_wanted` is the end
+        // that it asks for.
         let has_missed_lease = reported.rows_until < lease_end;
 
         // For an attempt that draws from work pools, `review_supply` decides on new leases.
         if let Some(draws) = reported.draws {
+            // The supply tells the worker whether the pools have work left. Repeat it together with
+            // the lease if either is outdated there. `None` recalls no rows.
             if has_missed_lease || self.last_supply(id) != Some(draws.supply) {
                 self.send_supply(id, None);
             }
@@ -109,6 +113,8 @@ impl Manager {
         if needs_more && let Some(available) = self.rows_in_fixed_share(id) {
             let until = available.min(reported.rows_wanted);
             if until > lease_end {
+                // The worker gets the lease after the commit. While an earlier lease of the attempt
+                // is pending, `propose` drops this one, and a later report asks again.
                 self.propose(Entry::RowsLeased { attempt: id, until });
             }
         }
@@ -180,6 +186,7 @@ pub(crate) fn rows_used(leading: &Leading, id: PartId, part: &Part, plan: &Plan)
         for (shard_index, shard) in workflow.shards() {
             for (number, attempt) in shard.numbered_attempts() {
                 let attempt_id = AttemptId { shard: shard_id(id, index, shard_index), number };
+                // The relay forwards the attempt's metrics (deltas), and sums their iterations.
                 let live = leading.live_attempts.get(&attempt_id);
                 counts.add(attempt.rows_sent(live.map_or(0, |live| live.relay.iterations)));
             }

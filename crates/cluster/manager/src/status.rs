@@ -1,4 +1,8 @@
 //! The datacenter status that gates receive.
+//!
+//! An *allocation* (`seat` in the protocol) is a set of cores on one worker, and its *holders* are
+//! the attempts that run there. It is *idle* if all of them are paused and would release the cores
+//! to another job. A worker is *lost* if it has disappeared without being drained.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +29,7 @@ impl Manager {
 
         let pool = self.core_pool(now);
         let workers_lost = count(self.lost_workers(now));
+        // The newest protocol revision that all managers and present workers support.
         let lowest_revision = self
             .present_workers(now)
             .map(|worker| worker.report.revision)
@@ -33,6 +38,7 @@ impl Manager {
 
         DatacenterStatus {
             datacenter: self.config.datacenter.clone(),
+            // The fencing token, if this manager leads and a majority has recently confirmed that.
             leading: self.leading_at(now),
             version: self.version,
             managers: u32::try_from(self.peers.voter_count()).unwrap_or(u32::MAX),
@@ -41,12 +47,17 @@ impl Manager {
             queue: count(self.state.parts.values().filter(|part| is_queued(part))),
             workers: count(self.present_workers(now)),
             cores: self.present_workers(now).map(|worker| worker.report.cores).sum(),
+            // Idle cores count as free, because a new job can reclaim them.
             free_cores: pool.free() + pool.reclaimable_cores(),
             nodes: self.node_statuses(now, &pool),
             demand: Demand { workers_lost, ..self.demand(&pool) },
+            // The backpressure on the metrics of workers.
             pressure: self.highest_pressure(),
             revision: lowest_revision,
+            // Unlike older releases, this manager gives load only to workers that support its plan.
             chooses_workers: true,
+            // Stranded workers have neither a lease nor any load. Their list shows the gates where
+            // load has stopped while the managers cannot commit anything.
             stranded: lacks_majority.then(|| self.stranded_workers(now)),
         }
     }
@@ -126,6 +137,7 @@ impl Manager {
         longest_gap: Option<Duration>,
     ) -> NodeStatus {
         let ListedWorker { node, view, report, is_lost } = worker;
+        // A worker is alive if it is connected, has reported recently, and is not dead by gossip.
         let is_alive = self.is_alive(now, view);
         let state = if report.is_draining {
             NodeState::Draining
@@ -144,12 +156,14 @@ impl Manager {
         let mut load = NodeLoad {
             lost: is_lost,
             silent_ms: millis(silent_for),
+            // A draining worker's remaining time dates from its last report.
             leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent_for))),
             moved_within_ms: if is_lost { longest_gap.map(millis) } else { None },
             ..NodeLoad::of(view.health.signals(is_alive))
         };
 
         let idle_cores = if is_lost { 0 } else { self.add_attempts_to_load(&mut load, node, pool) };
+        // The assigned cores include the idle ones, which a new job could get.
         let free_cores = if state == NodeState::Ready {
             (report.cores + idle_cores).saturating_sub(self.assigned_cores(node))
         } else {

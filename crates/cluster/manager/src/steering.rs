@@ -132,7 +132,8 @@ impl Manager {
         Some(load.arrivals()?.time_of(iteration).unwrap_or(load.duration()))
     }
 
-    /// The highest load time that an attempt can have reached by running on into a pause.
+    /// The highest load time that an attempt can have reached by running on into a pause. Returns
+    /// `None` if its workflow has not started, or was never paused.
     fn load_time_after_missed_pauses(
         &self,
         now: Time,
@@ -142,6 +143,8 @@ impl Manager {
         let part = self.state.part_of(attempt)?;
         let started = part.workflow(attempt.shard.workflow)?.started?;
         let elapsed = self.elapsed(now, attempt.shard.part_id())?;
+        // Each committed change raises `load_version`, and `steering_version` is the highest one
+        // that the worker has confirmed.
         let knows_all_pauses = live.steering_version >= part.load_version;
         let last_pause = part.pauses.iter().last();
         // A worker that hears nothing loses its lease before this, even allowing for slow commits.

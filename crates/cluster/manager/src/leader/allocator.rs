@@ -1,4 +1,7 @@
 //! Builds the pool of cores that a review assigns, and records the requests that it cannot satisfy.
+//!
+//! An *allocation* is a set of cores on one worker, and its *holders* are the attempts that run
+//! there. It has *headroom* if another job may join them.
 
 use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, PartId, Time};
@@ -57,6 +60,7 @@ impl Manager {
         pool
     }
 
+    /// Registers an open attempt as a holder of its allocation.
     fn add_to_pool(&self, pool: &mut CorePool, id: AttemptId, attempt: &Attempt) {
         let Some(part) = self.state.part_of(id) else { return };
 
@@ -64,6 +68,7 @@ impl Manager {
         let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
         let is_elastic = report.is_some_and(|report| is_current(&report.software));
         let usage = self.usage_of(id);
+        // `busy` and `SHARED_MAX` are thousandths of a core.
         let has_headroom =
             is_elastic && u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < STALLED_AFTER_MS;
 
@@ -71,6 +76,7 @@ impl Manager {
             attempt: id,
             client: part.tenant.client.clone(),
             portion: attempt.portion,
+            // An idle attempt is paused, and would release its cores to another job.
             is_idle: is_elastic && self.is_idle(id, part),
             is_handing_over: attempt.handed_over_at.is_some(),
         };
@@ -79,6 +85,7 @@ impl Manager {
             worker: attempt.worker,
             incarnation: attempt.incarnation,
             cores: attempt.cores,
+            // `add_holder` counts the attempts.
             attempts: 0,
         };
         pool.add_holder(allocation, holder, has_headroom);

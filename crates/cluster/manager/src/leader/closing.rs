@@ -3,6 +3,9 @@
 //! The closing entry fixes which metrics of an attempt count, and lets its shard continue
 //! elsewhere. A silent worker may still be sending load, so its attempts stay open until its
 //! process has certainly exited or its lease has expired.
+//!
+//! Metrics arrive in numbered *deltas*, which the attempt's *relay* forwards to the gate in order.
+//! A *draw* takes one unit of leased work, such as a unique data row.
 
 use std::collections::BTreeMap;
 
@@ -46,6 +49,9 @@ impl Manager {
             let Some(live) = leading.live_attempts.get(&id) else { continue };
             let Some(why) = self.close_reason(now, leading, attempt, live) else { continue };
 
+            // `published` holds the values for dependent workflows, such as the result of
+            // `setup()`. An attempt can be lost after its summary has arrived, and then publishes
+            // nothing.
             let summary = live.ended.as_ref();
             let published = match summary {
                 Some(summary) if matches!(why, CloseReason::Ended(_)) => summary.published.clone(),
@@ -53,17 +59,25 @@ impl Manager {
             };
             let closed = Closed {
                 why,
+                // The deltas that arrived without a gap count. The relay has the number of the last
+                // one, the job time up to which they reach, and their iterations.
                 last_delta: live.relay.through,
                 until: live.relay.until,
                 iterations: live.relay.iterations,
+                // A worker that learned of a pause late may have run ahead to this position in the
+                // load. The next attempt skips that load.
                 load_sent: self.load_sent(now, id, live),
+                // Without this count, all draws that a started attempt holds count as used.
                 draws_made: summary.and_then(|summary| summary.draws_made),
                 published,
+                // The last range of draws that the worker returned unused. It may not be committed
+                // yet, so closing frees it too.
                 gave_back: summary.and_then(|summary| summary.gave_back),
             };
             entries.push(Entry::AttemptClosed { attempt: id, closed });
         }
 
+        // This skips attempts whose closing entry is already pending.
         self.propose_all(entries);
     }
 

@@ -1,4 +1,8 @@
 //! What a leader does when an entry is committed: events, messages, and its own bookkeeping.
+//!
+//! *Steering* pauses, resumes, or scales load. A workflow is *settled* once it has ended in all
+//! datacenters. *Work pools* hold shared iterations and unique rows, which are *drawn* by attempts,
+//! *taken back* if unused, or *ceded* to another datacenter.
 
 use std::time::Duration;
 
@@ -28,6 +32,7 @@ impl Manager {
                 self.report_soon(now);
             }
             Entry::DeadlineExtended { part, earlier, .. } => {
+                // The length of an extension follows from the number of earlier ones.
                 let by = extension_after(*earlier).unwrap_or_default();
                 self.emit(Event::DeadlineExtended { part: *part, by });
                 self.report_soon(now);
@@ -65,6 +70,8 @@ impl Manager {
                 }
             }
             Entry::Drawn { attempt, .. } => {
+                // Recompute what is left in the pools first, because the worker receives that
+                // together with its new draws. `None` means that no draws are recalled.
                 self.review_supply(now, attempt.shard.part_id());
                 self.send_supply(*attempt, None);
             }

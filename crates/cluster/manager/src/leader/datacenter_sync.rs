@@ -63,10 +63,13 @@ impl Manager {
         plan: &Plan,
         entries: &mut Vec<Entry>,
     ) {
+        // A `start_wait` of zero means that the part does not wait for other datacenters.
         let wait_max = self.state.parts.get(&id).map_or(Duration::ZERO, |part| part.start_wait);
         if wait_max.is_zero() {
             return;
         }
+        // The owner is a gate, so its permission cannot arrive while all gates are silent. `gates`
+        // has the time of each gate's last message.
         let hears_gate = self.gates.values().any(|heard| now < *heard + self.config.stale_after);
         let Leadership::Leading(leading) = &mut self.leadership else { return };
 

@@ -21,14 +21,18 @@ impl Manager {
 
         match &attempt.closed {
             Some(closed) if delta.seq > closed.last_delta => return self.on_late_delta(&delta),
-            // The pending entry excludes the delta. If it is not committed, the worker resends.
+            // The pending entry that closes the attempt has already fixed the last delta that
+            // counts. If that entry is not committed, the worker resends this delta.
             None if leading.proposals.is_closing(id) => return,
             Some(_) | None => {}
         }
 
+        // After a takeover, a relay is synced only once the gate has reported what it has counted.
         let relay = leading.relay_of(id);
         if relay.is_synced && delta.seq <= relay.acknowledged {
-            // The gate has counted the delta, and the worker missed the acknowledgment.
+            // The gate has counted the delta, and the worker missed the acknowledgment. The worker
+            // reads only `through` and `pressure`. The relay does not store the gate's
+            // backpressure, so this copy asks for no slowdown.
             let ack = Message::DeltaAck {
                 attempt: id,
                 through: relay.acknowledged,

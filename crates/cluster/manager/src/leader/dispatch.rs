@@ -37,6 +37,7 @@ impl Manager {
         let Dispatch { attempt: id, command } = dispatch;
         let Leadership::Leading(leading) = &self.leadership else { return };
         let Some(attempt) = self.state.attempt(id) else { return };
+        // The worker must be connected, and must not have restarted since it got the attempt.
         if !self.can_reach(attempt) {
             return;
         }
@@ -84,7 +85,9 @@ impl Manager {
             return None;
         }
 
-        // Iterations from a work pool are numbered within the whole load, not within the shard.
+        // Iterations from a work pool are numbered within the whole load, not within the shard. An
+        // attempt has `held` batches only if it takes its work from such shared pools. `part.rows`
+        // is this datacenter's share of the unique data rows.
         let draws_iterations =
             attempt.held.is_some() && matches!(load, Some(Load::SharedIterations { .. }));
         let rows = RowLease {
@@ -94,6 +97,7 @@ impl Manager {
                 shard.slice.within(&part.rows)
             },
             batches: attempt.held.as_ref().map(|held| held.batches.clone()),
+            // Whether the pools have work left beyond this lease.
             supply: self.supply_of(part_id, id.shard.workflow),
             from: attempt.lease_start(),
             until: attempt.lease_end(),
@@ -105,11 +109,17 @@ impl Manager {
             plan: part.plan,
             slice: shard.slice.clone(),
             cores: attempt.cores,
+            // Attempts with the same allocation share their cores.
             allocation: attempt.allocation,
+            // The attempt skips the iterations and the stretch of the schedule that earlier
+            // attempts may have run.
             iterations_done: load.map_or(0, |load| shard.iterations_used(load)),
             load_sent: shard.load_sent(),
+            // A shard has an origin if it continues a split shard or a lost datacenter. Counting
+            // their attempts keeps its iteration numbers distinct from theirs.
             ancestor_attempts: shard.origin.map_or(0, |origin| origin.ancestor_attempts),
             rows,
+            // The user's pauses and scaling, and the values that dependencies have published.
             steering: part.load_steering(id.shard.workflow),
             context: workflow.context.clone(),
             secrets: secrets.cloned().unwrap_or_default(),

@@ -40,17 +40,22 @@ impl Manager {
         sent_at: Time,
         report: WorkerReport,
     ) {
+        // A worker whose lease has expired names the leader that it still follows. If that leader
+        // belongs to a ledger that the managers have lost, its fencing token may exceed ours. This
+        // manager then commits a higher token, because the worker would reject its grants.
         self.replace_lost_ledger(now, report.silent_leader);
 
         let Some(view) = self.workers.get_mut(&worker) else { return };
         view.last_heard = now;
+        // A message from the worker overrules gossip that has declared it dead.
         view.is_gone = false;
         let is_newest = view.report.as_ref().is_none_or(|stored| stored.version < report.version);
         if is_newest {
             self.store_report(now, worker, &report);
         }
 
-        // An unconfirmed leader grants nothing either, because another manager may lead by now.
+        // Only a leader that a majority has recently confirmed grants leases, because another
+        // manager may lead by now otherwise.
         let Some(fence) = self.leading_at(now) else {
             let leader = self.other_leader();
             self.send(worker, ManagerToWorker::NotLeader { leader });
@@ -138,6 +143,8 @@ impl Manager {
         let ReportedAttempts { open, unknown, ended, given_up } = attempts;
         let Some(view) = self.workers.get_mut(&worker) else { return };
         view.last_granted = Some(now);
+        // A draining worker is about to leave. It hands over the attempts for which other workers
+        // have room.
         let is_draining = view.report.as_ref().is_some_and(|report| report.is_draining);
 
         let hand_over =
@@ -151,9 +158,11 @@ impl Manager {
             if let Some(mode) = self.stop_mode_of(id, elapsed) {
                 stop.push((id, mode));
             }
+            // Repeat any pause, resumption, or scaling that the worker has not confirmed.
             if let Some(steering) = self.steering_after(id, reported.steering_version) {
                 steer.push((id, steering));
             }
+            // Leases of unique data rows are extended or repeated in separate messages.
             self.on_rows_reported(reported);
         }
 

@@ -3,6 +3,11 @@
 //!
 //! A move is a handover, and is not recorded in the ledger. If the leader fails meanwhile, the next
 //! leader continues the load on as many cores as it had.
+//!
+//! An *allocation* is a set of cores on one worker, and its *holders* are the attempts that run
+//! there. It is *saturated* if the worker reports that these cores are near their limit. A
+//! *claimant* is a part together with the core limits of its job and its client. The client's limit
+//! is the *allowance*.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -110,6 +115,7 @@ impl Manager {
         let mut planned = PlannedMoves::default();
         let mut promised = self.promised_cores();
 
+        // Only allocations on candidates, the workers that take new load, can grow.
         for held in pool.allocations.values().filter(|held| pool.is_candidate(&held.allocation)) {
             let Some(growth) = self.growth_on(now, held) else { continue };
             let part_id = growth.attempt.shard.part_id();
@@ -221,8 +227,11 @@ impl Manager {
         let planned = self.planned_workflow(id)?;
         let slice = &self.state.shard(id.shard)?.slice;
 
+        // `Sizing::Need` adds cores on demand. Otherwise, the load got all its cores at the start.
         let may_grow =
             self.sizing(part) == Sizing::Need && part.stop.is_none() && !part.steering.is_paused;
+        // Growing may split the shard's slice, its share of the load and of the part's unique rows.
+        // A slice can be subdivided only a limited number of times.
         let can_be_split =
             || slice.split_evenly(2).iter().all(|half| half.within(&part.rows).is_valid());
         if !may_grow || !can_be_split() {
@@ -232,6 +241,8 @@ impl Manager {
         let started = part.workflow(id.shard.workflow)?.started?;
         let load_time = part.pauses.load_time(started, self.elapsed(now, id.shard.part_id())?);
         let shares_cores = held.holders.iter().filter(|holder| !holder.is_idle).count() > 1;
+        // A move is worthwhile if the saturation has lasted, enough of the load remains, and the
+        // running iterations end quickly. The load must also gain cores, or stop sharing them.
         let wanted = cores_after_move(&SaturatedAttempt {
             strain: saturation,
             kind: planned.load.kind(),
@@ -246,7 +257,8 @@ impl Manager {
         Some(Growth { attempt: id, wanted, kept })
     }
 
-    /// The paused attempts that must release their cores for the unmet demand, and no more.
+    /// The paused attempts that must release their cores for the unmet demand. Only reclaimable
+    /// allocations qualify: all their holders are idle, and their worker takes new load.
     fn attempts_to_release(&self, pool: &CorePool, unserved: &[CoreDemand]) -> Vec<AttemptId> {
         let mut cores_wanted: u32 = 0;
         let mut limited_parts = Vec::new();

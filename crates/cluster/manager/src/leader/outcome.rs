@@ -111,6 +111,7 @@ impl WorkflowView<'_> {
             )
             | CloseReason::Refused(_)
             | CloseReason::Lost(_) => {
+                // `is_over` means that the load's planned duration has passed.
                 self.stop().is_some()
                     || has_failed
                     || self.is_over()

@@ -3,6 +3,10 @@
 //! A small part gets a *portion* of a core, which other jobs may share. Any other part gets whole
 //! cores. The ready workflows of a part must not wait for each other, so a workflow that gets no
 //! core runs on the cores of the part's other workflows.
+//!
+//! A *claimant* is a part together with the core limits of its job and its client. *Useful* cores
+//! are the most that a load can occupy with at least one VU each. Unless the test sets its cores,
+//! `Sizing::Need` gives it an estimated number, and `Sizing::All` a share of all free ones.
 
 use std::time::Duration;
 
@@ -62,6 +66,7 @@ impl Manager {
         parts_behind: u32,
     ) -> Result<Placements, Lack> {
         let claimant = self.claimant(ready.id, ready.part, ready.plan);
+        // The reason to report if nothing is placed: the client's limit, or a lack of free cores.
         let shortage = pool.shortage_for(claimant);
         let is_small = demand.portion.is_some();
 
@@ -70,6 +75,7 @@ impl Manager {
         } else {
             self.place_on_own_cores(pool, ready, demand.cores, parts_behind)?
         };
+        // These are the first shards of their workflows, so they are numbered from 0.
         for (view, shards) in ready.workflows.iter().zip(&placed) {
             pool.reserve_shards(claimant, view.index, 0, shards);
         }
@@ -106,7 +112,8 @@ impl Manager {
         let allowed = pool.cores_allowed(claimant);
         let free = pool.free();
 
-        // Rather than start on too few cores, wait until paused jobs have released theirs.
+        // Rather than start on too few cores, wait until paused jobs have released theirs. A part
+        // that is paused itself makes no job release cores, so it would wait in vain.
         if free < needed.min(allowed) && !part.steering.is_paused && pool.reclaimable_cores() > 0 {
             return Err(Lack::Cores);
         }
@@ -146,6 +153,8 @@ impl Manager {
                 request.cores = Some(estimate);
             }
         }
+        // `place` serves requests with a number of cores first, and limits each to its useful
+        // cores. A workflow for which none is left gets no shards.
         Ok(place(&requests, &selected).into_iter().map(Option::unwrap_or_default).collect())
     }
 
@@ -166,8 +175,11 @@ impl Manager {
 
         let mut entries = Vec::new();
         for (view, mut shards) in placed {
+            // A workflow that continues the load of a lost datacenter begins partway through it.
             let load_time = view.workflow.resumes_at.unwrap_or(Duration::ZERO);
             for shard in &mut shards {
+                // The unique rows or iterations that the shard may use before it must ask for more.
+                // A new shard has used 0 so far.
                 shard.rows =
                     self.first_lease_size(part, plan, view.index, &shard.slice, 0, load_time);
                 shard.worker_name = self.worker_name(shard.worker);

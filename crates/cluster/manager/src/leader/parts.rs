@@ -1,4 +1,8 @@
 //! Reviews a part as a whole: its deadline, its stop, its workflows, and its end.
+//!
+//! A *part* is the share of a job that runs in this datacenter. Its *job clock* gives the time
+//! since the start of the job (`elapsed`). The *test clock* (`Part::clock`) excludes pauses and
+//! waits, and decides when a workflow's start delay has passed.
 
 use std::sync::Arc;
 
@@ -20,6 +24,7 @@ impl Manager {
         self.ensure_job_clock(now, id);
         self.review_deadline(now, id, &plan);
         self.resume_if_stopping(now, id);
+        // A resumption that the user has requested waits until the paused load has cores again.
         self.review_resumption(now, id, &plan);
 
         // Before a part has started, only a stop can change its workflows.
@@ -36,7 +41,10 @@ impl Manager {
             review.entries.push(Entry::PartEnded { part: id, status });
         }
 
+        // Hold back the starts of workflows that still wait for the job's other datacenters.
         self.delay_unsynchronized_starts(now, id, &plan, &mut review.entries);
+        // `propose_all` skips entries whose subject already has a pending proposal, so each review
+        // can produce them again.
         self.propose_all(review.entries);
         for dispatch in review.dispatches {
             self.dispatch(now, dispatch);

@@ -133,6 +133,7 @@ impl Manager {
         let part = self.state.parts.get(&id)?;
         let elapsed = self.elapsed(now, id)?;
         let earlier = u32::try_from(part.grants.len()).ok()?;
+        // Each extension is half as long as the previous one, and their number is limited.
         let has_extension_left = extension_after(earlier).is_some();
         if !has_extension_left || part.stop.is_some() {
             return None;
@@ -144,6 +145,8 @@ impl Manager {
             .filter_map(|(id, attempt)| self.requested_extension(now, id, attempt, elapsed));
         let grant = requests.min_by_key(|grant| grant.since)?;
 
+        // Extensions only make up for time that slow work has taken, so another one would not move
+        // the deadline while earlier ones have time left.
         let taken = part.time_taken(part.grants.iter().chain([&grant]), elapsed);
         let has_used_up_grants = taken + EXTENSION_LEAD_TIME >= part.time_granted();
         let would_miss_deadline =
@@ -152,6 +155,8 @@ impl Manager {
             return None;
         }
 
+        // Extensions need the same release of all gates and managers as elastic cores do.
+        // `peers.health()` is this manager's own health.
         let may_extend = self.supports_elastic_cores(part)
             && self.peers.health().overload < OverloadState::Overloaded;
         may_extend.then_some(Entry::DeadlineExtended { part: id, earlier, grant })

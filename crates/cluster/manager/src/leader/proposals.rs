@@ -139,13 +139,16 @@ impl ProposalSubject {
             Entry::AttemptOpened { attempt, .. } => Self::AttemptOpening(*attempt),
             Entry::AttemptStarted { attempt, .. } => Self::AttemptStart(*attempt),
             Entry::AttemptClosed { attempt, .. } => Self::AttemptClose(*attempt),
+            // These all change the attempt's lease of unique rows or iterations.
             Entry::RowsLeased { attempt, .. }
             | Entry::Drawn { attempt, .. }
             | Entry::TakenBack { attempt, .. } => Self::Rows(*attempt),
+            // These move work of one pool to or from another datacenter.
             Entry::Ceded { part, work_pool, .. } | Entry::Received { part, work_pool, .. } => {
                 Self::WorkPool(*part, *work_pool)
             }
             Entry::ShardSplit { after, .. } => Self::Split(*after),
+            // An alignment adopts the extension that another datacenter has granted.
             Entry::DeadlineExtended { part, .. } | Entry::DeadlineAligned { part, .. } => {
                 Self::Extension(*part)
             }
@@ -153,7 +156,7 @@ impl ProposalSubject {
     }
 }
 
-/// The attempts that an entry places.
+/// The worker and cores of each attempt that an entry opens; empty if it opens none.
 fn placed_by(entry: &Entry) -> &[Placement] {
     match entry {
         Entry::WorkflowPlaced { shards, .. } | Entry::ShardSplit { into: shards, .. } => shards,

@@ -27,6 +27,7 @@ impl Manager {
             return;
         }
 
+        // A part that would take all free cores leaves a share for each part behind it.
         let mut parts_behind = u32::try_from(ready_parts.len()).unwrap_or(u32::MAX);
         let mut queue =
             FairQueue::new(ready_parts, allocator.core_pool(self, now), &leading.served);
@@ -50,7 +51,8 @@ impl Manager {
                 // A paused part takes cores that are left over, but does not ask for more.
                 Err(_) if ready.part.steering.is_paused => {}
                 Err(lack) => {
-                    // Otherwise, a stream of small jobs could keep every core partly in use.
+                    // A demand without a `portion` needs whole cores. Admit no more jobs to one
+                    // shared core, or a stream of small jobs could keep every core partly in use.
                     if lack == Lack::Cores && demand.portion.is_none() {
                         pool.close_shared_core();
                     }
@@ -59,6 +61,7 @@ impl Manager {
             }
         }
 
+        // These clients lose ties against other clients in later reviews.
         if let Leadership::Leading(leading) = &mut self.leadership {
             for client in served_clients {
                 leading.note_served(client);

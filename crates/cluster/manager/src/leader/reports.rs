@@ -1,4 +1,7 @@
 //! Reports to gates: metrics, states of parts, and their ends.
+//!
+//! A *part* is the share of a job that runs in this datacenter. The *owner* (`part.gate`) is the
+//! gate that coordinates the job. Metrics are sent in numbered *deltas*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -68,6 +71,7 @@ impl Manager {
         for id in parts {
             let Some(part) = self.state.parts.get(&id) else { continue };
             let Some(gate) = self.gate_for(now, id.job, part.gate) else { continue };
+            // The end of a part has its own backoff, independent of the report interval.
             if part.ended.is_some() {
                 self.send_end(now, id, gate);
             } else if is_report_due && let Some(report) = self.next_part_report(now, id) {
@@ -149,17 +153,22 @@ impl Manager {
             fence: leading.fence,
             seq: leading.report_seq,
             lease: Some(self.config.execution_lease),
+            // The gates may have moved such a part to another datacenter during an outage. It gets
+            // no new attempts until its owner has offered it to this leader again.
             may_move: part.may_move,
             needs_offer: part.may_move && is_active && !leading.offered.contains(&id),
 
             // Time and progress.
             started: part.started,
             job_time: self.job_time(now, id),
+            // The longest extension of the deadline in any datacenter of the job.
             extended_by: part.extended_by,
+            // Confirms the owner's latest pause, resumption, or scaling.
             steering_version: part.steering.version,
             pauses: part.pauses.clone(),
             workflows: workflows.map(|view| self.workflow_report(&view, &clock)).collect(),
             published: published_values(part),
+            // Confirms which workflows this leader knows to have ended in all datacenters.
             settled: settled.map(|(index, _)| index).collect(),
 
             // Resources.
@@ -167,10 +176,12 @@ impl Manager {
             cores: cores_held_by(open_attempts()),
             wait: if is_active { leading.waits.get(&id).map(|wait| wait.time) } else { None },
             scheduling: self.extensions_and_shortage(now, leading, id, part, plan),
+            // The unique data rows that were used, and the shared work that is left.
             rows: rows_used(leading, id, part, plan),
             work_pools: self.work_pool_reports(now, id),
 
-            // Missing load and metrics.
+            // Missing load and metrics. A gap is an interruption of a shard's load. Late requests
+            // were reported after their attempt had been closed, and are not counted.
             gaps: gaps(id, part, plan, elapsed),
             late_requests: late.map(|(_, deltas)| deltas.requests).sum(),
             progress_requests: unsynced_attempts(leading, id),

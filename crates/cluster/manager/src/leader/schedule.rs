@@ -1,4 +1,7 @@
 //! Schedules reviews, and recognizes inputs that need none.
+//!
+//! In a *review*, the leader compares the committed state with its observations, and proposes or
+//! sends what is missing.
 
 use std::time::Duration;
 
@@ -58,6 +61,7 @@ impl Manager {
         };
 
         for (&id, live) in &leading.live_attempts {
+            // Even a closed attempt can have metrics that the gate has not acknowledged.
             consider(live.relay.next_resend(self.delta_resend_interval()));
 
             let Some(open) = self.state.attempt(id).filter(|attempt| attempt.closed.is_none())
@@ -76,10 +80,13 @@ impl Manager {
         for &part in self.state.parts.keys() {
             consider(self.next_start(now, part));
         }
+        // The end of a part is sent again until a gate acknowledges it.
         for backoff in leading.end_sends.values() {
             consider(Some(backoff.next_send));
         }
 
+        // Inquiries ask whether disconnected workers have exited. Announcements go to connected
+        // workers that have no lease from this leader yet.
         consider(self.next_inquiry());
         if self.silent_workers(leading).next().is_some() {
             consider(Some(leading.next_announcement));
@@ -140,7 +147,8 @@ impl Manager {
         let Some(view) = self.workers.get(&worker) else { return false };
         let Some(previous) = &view.report else { return false };
 
-        // A worker that was out of contact may bring cores for waiting load.
+        // A worker that was out of contact may bring cores for waiting load. `is_gone` means that
+        // gossip has declared it dead, and it reports a `silent_leader` once its lease has expired.
         let was_in_contact = !view.is_gone
             && report.silent_leader.is_none()
             && view.last_granted.is_some()

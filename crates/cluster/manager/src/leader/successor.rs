@@ -2,6 +2,10 @@
 //!
 //! Usually the shard gets one new attempt. If its load spreads to more cores, and those form
 //! several allocations, it is split into one new shard for each.
+//!
+//! An *allocation* is a set of cores on one worker, and a *slice* is a shard's share of the load. A
+//! *claimant* is a part together with the core limits of its job and its client. *Load time* counts
+//! from the start of the workflow, and excludes pauses.
 
 use std::time::Duration;
 
@@ -43,6 +47,8 @@ impl Manager {
         let interrupted = InterruptedShard::new(*view, index, self.claimant(part_id, part, plan))?;
         let InterruptedShard { shard, last_id, last, claimant, .. } = interrupted;
 
+        // The start command needs `start_margin` to arrive. Earlier attempts may have started
+        // iterations up to `load_sent`, and those must not be repeated.
         let earliest = interrupted.load_time_in(self.config.start_margin);
         let continues_at = takes_over_at.unwrap_or(earliest).max(shard.load_sent());
         let pool = allocator.core_pool(self, now);
@@ -60,11 +66,14 @@ impl Manager {
             return None;
         };
 
+        // Keep later placements of this review off cores that are about to be vacated.
         pool.mark_handing_over(last.allocation, last_id);
         let load_time = interrupted.load_time_in(Duration::ZERO);
         for placement in &mut placements {
+            // On a core with other jobs, an attempt must declare its fraction (portion) of it.
             pool.fill_in_portion(part_id, placement);
             let slice = &placement.slice;
+            // The lease of unique data rows begins after all that earlier attempts may have used.
             let rows_from = shard.rows_end_of(slice);
             placement.rows =
                 self.first_lease_size(part, plan, view.index, slice, rows_from, load_time);
@@ -117,7 +126,8 @@ impl<'a> InterruptedShard<'a> {
     /// Placements on up to `cores` cores, of which `added` are new; `None` if no core is free.
     fn spread(&self, pool: &CorePool, cores: u32, added: u32) -> Option<Vec<Placement>> {
         // An attempt that still finishes its iterations shares its cores with the next one. The
-        // cores of a closed attempt are free, and must be selected again.
+        // cores of a closed attempt are free, and must be selected again. If all cores are `added`,
+        // the load is leaving cores that it shared with other attempts.
         let keeps_cores = added < cores && self.last.closed.is_none();
         let kept = if keeps_cores { pool.allocations.get(&self.last.allocation) } else { None };
         let wanted = if kept.is_some() { added } else { cores };

@@ -6,6 +6,10 @@
 //! An attempt that asks gets free numbers. If none are free, the leader recalls unused ones from
 //! other attempts, and its report makes the job's owner fetch some from other datacenters. Every
 //! move is committed first, so no number is ever in two places.
+//!
+//! The *owner* is the gate that coordinates the job. It sends one *order* for each pool, with the
+//! transfers to make and the supply in other datacenters. A request has `Urgency::Now` if a VU is
+//! waiting, and `Urgency::Soon` if the attempt asks ahead of time.
 
 use std::time::Duration;
 
@@ -217,6 +221,8 @@ impl Manager {
             self.report_work_pools(now, id);
         }
 
+        // `propose_all` skips entries whose subject already has a pending proposal, so each review
+        // can produce them again.
         self.propose_all(entries);
         for (attempt, recall) in recalls {
             self.send_supply_if_changed(now, attempt, recall);
@@ -276,6 +282,7 @@ fn work_pool_facts(
         let readers = consumers.iter().filter(|consumer| consumer.reads(pool));
         let has_free_numbers = pool.free.count() > 0;
         let is_held = readers.clone().any(Consumer::has_unused);
+        // A reader has no free draws as soon as any one of its pools is empty.
         let unserved = readers.filter(|reader| part.free_draws(reader.workflow()) == Some(0));
         let want = unserved.map(|reader| reader.want).max().unwrap_or_default();
 
@@ -288,6 +295,7 @@ fn work_pool_facts(
         };
         // Without recent orders, other datacenters may have numbers left, so VUs must not end yet.
         let elsewhere = orders.get(index).map_or(Supply::Ample, |order| order.elsewhere);
+        // A shared pool spans datacenters, so the better supply counts: `UsedUp < Scarce < Ample`.
         let supply = if pool.is_shared { here.max(elsewhere) } else { here };
 
         facts.push(WorkPoolFacts { has_free_numbers, is_held, want, supply });
@@ -327,6 +335,7 @@ fn lease_entries(part: &Part, consumers: &[Consumer<'_>], awaited: &[bool]) -> V
             Urgency::Soon | Urgency::Nothing => 0,
         };
 
+        // The counts may add up to more than is free. Applying an entry leases only what is left.
         let count = consumer.requested.min(available);
         if count > 0 {
             entries.push(Entry::Drawn { attempt: consumer.id, used: consumer.next_draw, count });

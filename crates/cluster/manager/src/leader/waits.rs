@@ -1,4 +1,7 @@
 //! Describes the running and waiting parts to the forecast, which estimates their waits for cores.
+//!
+//! `Leading::unserved` lists the requests for cores that the last review could not satisfy.
+//! `elapsed` and all times in a `Stage` count from the start of the job.
 
 use std::collections::BTreeMap;
 
@@ -56,6 +59,9 @@ impl Manager {
             && demands.all(|demand| demand.lack == Lack::Cores)
             && workflows.iter().any(|view| view.awaits_cores(&clock));
 
+        // With `Sizing::Need`, a workflow gets its lower estimate, for which the number of free
+        // cores (0 here) is irrelevant. With `None`, the forecast uses the workflow's own setting,
+        // or else a share of all free cores.
         let cores = plan.workflows.iter().map(|workflow| {
             plan.run.cores.or(match self.sizing(part) {
                 Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).needed),
@@ -78,6 +84,7 @@ impl Manager {
     /// The state of a workflow as input for the forecast.
     fn stage(&self, view: &WorkflowView<'_>) -> Stage {
         let WorkflowView { part_id, part, index, workflow, planned, elapsed, .. } = *view;
+        // Prefer the end in all datacenters, which dependent workflows wait for, to the local one.
         if let Some((_, at)) = part.end_of(index).or(workflow.ended.as_ref()) {
             return Stage::Ended(*at);
         }
@@ -92,10 +99,13 @@ impl Manager {
             .map(|(_, attempt)| (attempt.allocation, (attempt.worker, attempt.cores)))
             .collect();
 
+        // Paused load gives its cores to waiting jobs if all gates and managers support that. A
+        // workflow that runs once keeps them, because no later attempt could continue it.
         let releases_on_demand = self.stays_paused(part_id, part)
             && self.supports_elastic_cores(part)
             && !matches!(planned.load, Load::Once { .. });
         let duration = planned.load.duration();
+        // The time at which the cores become free; `None` if that depends on the end of a pause.
         let until = match workflow.started {
             _ if is_stopping => Some(elapsed),
             Some(_) if releases_on_demand => Some(elapsed),

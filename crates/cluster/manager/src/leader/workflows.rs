@@ -88,7 +88,8 @@ impl Manager {
     }
 
     fn review_placed_workflow(&self, view: &WorkflowView<'_>, review: &mut PartReview<'_>) {
-        // Stop the whole part first; the final status of its workflows depends on that.
+        // Stop the whole part first; the final status of its workflows depends on that. An abort is
+        // the test's own request to end the job, recorded when its attempt was closed.
         if view.part.stop.is_none()
             && let Some(abort) = view.committed_abort()
         {
@@ -96,6 +97,9 @@ impl Manager {
             return;
         }
 
+        // A workflow fails if its script hangs, or its shards are lost or refused too often. A
+        // shard is done if it needs no further attempt, but an earlier one may still be open after
+        // a handover.
         let failure = view.failure(&self.config);
         let has_failed = failure.is_some();
         let is_done = |shard: &Shard| view.is_shard_done(self, shard, has_failed);
@@ -104,6 +108,8 @@ impl Manager {
             return;
         }
 
+        // A failure stops the remaining attempts gracefully. If a stricter stop was requested too,
+        // the workers receive it with their lease grants.
         let requested_stop = view.stop().map(|stop| stop.mode);
         let stop_mode = if has_failed { Some(StopMode::Graceful) } else { requested_stop };
         let stays_paused = self.stays_paused(view.part_id, view.part);
@@ -113,6 +119,7 @@ impl Manager {
                 continue;
             }
 
+            // A paused shard that gave its cores to another job needs none until the job resumes.
             let waits_for_resumption = stays_paused && shard.has_released_cores();
             if !waits_for_resumption && !is_done(shard) {
                 self.continue_shard(view, index, None, review);
@@ -149,8 +156,8 @@ impl Manager {
         }
 
         if let Some(mode) = stop_mode {
-            // Lease grants repeat the stop; this message only speeds it up. A stricter mode is sent
-            // without waiting for the resend interval.
+            // Lease grants also repeat a requested stop, but not the stop after a failure. A
+            // stricter mode is sent without waiting for the resend interval.
             let sent_at =
                 live.stop_sent.filter(|(_, sent_mode)| *sent_mode >= mode).map(|(at, _)| at);
             if self.is_send_due(review.now, sent_at) {
@@ -161,6 +168,9 @@ impl Manager {
 
         // A split shard has its successors, and paused load needs none until it resumes.
         let needs_successor = shard.split_at.is_none() && live.moving != Some(Move::Release);
+        // The worker has named the point in the load at which it stops starting iterations. A
+        // successor that is placed now can take over there without a gap. If attempts must not
+        // overlap, as when each VU owns a unique row, it is placed after this one has closed.
         if live.hands_over_at.is_some() && needs_successor && self.may_overlap_attempts(view) {
             self.continue_shard(view, index, live.hands_over_at, review);
         }
@@ -178,6 +188,7 @@ impl Manager {
         review: &mut PartReview<'_>,
     ) {
         if !live.is_accepted {
+            // A refused attempt is about to be closed, and its shard then gets a new one.
             if live.refusal.is_none() && self.is_send_due(review.now, live.offered_at) {
                 review.dispatches.push(Dispatch { attempt: id, command: Command::Offer });
             }
@@ -190,6 +201,7 @@ impl Manager {
         // The start is committed before it is sent, so any leader knows whether load may have run.
         match attempt.started {
             None => {
+                // `elapsed` is the time since the job's start. The margin lets the command arrive.
                 let at = view.elapsed + self.config.start_margin;
                 review.entries.push(Entry::AttemptStarted { attempt: id, at });
             }

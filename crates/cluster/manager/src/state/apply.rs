@@ -4,6 +4,10 @@
 //! does not depend on the time or on workers; leaders use both to decide what to propose.
 //!
 //! The functions for single entries return `None` if the entry no longer fits.
+//!
+//! *Work pools* hold the shared iterations and unique data rows of a part. Attempts lease that work
+//! as *draws*, and a datacenter can *cede* some to another. A *slice* is a share of the load or of
+//! the rows. A *context* holds the values that workflows have published for their dependents.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,6 +54,9 @@ impl State {
     fn try_apply(&mut self, entry: &Entry) -> Option<()> {
         match entry {
             Entry::LeaderStarted { epoch, lease, .. } => {
+                // The epoch forms the high bits of fencing tokens, and rises when this ledger
+                // replaces a lost one. A new leader waits out `lease_max` before it gives up silent
+                // workers.
                 self.epoch = self.epoch.max(*epoch);
                 self.lease_max = self.lease_max.max(*lease);
                 Some(())
@@ -152,11 +159,14 @@ impl State {
         require(placements.iter().all(|placement| self.may_use_allocation(part, placement)))?;
 
         let workflow = self.live_workflow(part, index)?;
+        // `resumes_at` is set if the workflow continues the load of a lost datacenter. `part.part`
+        // is the index of this part within its job.
         let ancestor_attempts = u32::from(part.part.0) * ATTEMPTS_PER_PART;
         let origin = workflow.resumes_at.map(|at| Origin { at, ancestor_attempts });
         let ids = (0..).map(|shard| shard_id(part, index, ShardIndex(shard)));
         workflow.context = context.clone();
         for (placement, id) in placements.iter().zip(ids.clone()) {
+            // A new shard has used no rows, so its lease begins at row 0.
             workflow.shards.push(Shard::new(id, placement, 0, origin));
         }
 
@@ -215,17 +225,20 @@ impl State {
             (first_index..end_index).map(|shard| shard_id(part, index, ShardIndex(shard)));
 
         let parent = self.live_shard(after.shard)?;
+        // The entry is outdated unless `after` is still the newest attempt of an unsplit shard.
         require(number_of(parent.attempts.len()) == after.number && parent.split_at.is_none())?;
         parent.split_at = Some(at);
         if let Some(open) = parent.attempts.last_mut().filter(|last| last.closed.is_none()) {
             open.handed_over_at = Some(at);
         }
 
+        // Counting all earlier attempts keeps the new shards' iteration numbers distinct.
         let ancestor_attempts =
             parent.origin.map_or(0, |origin| origin.ancestor_attempts) + after.number.0;
         let origin = Origin { at, ancestor_attempts };
         let mut new_shards = Vec::new();
         for (placement, id) in into.iter().zip(new_ids.clone()) {
+            // Skip the unique rows of this slice that the parent may have used.
             let rows_from = parent.rows_end_of(&placement.slice);
             new_shards.push(Shard::new(id, placement, rows_from, Some(origin)));
         }
@@ -326,6 +339,7 @@ impl Part {
             may_move: terms.may_move,
         };
 
+        // `resumes` is set if the part continues the load of a datacenter that was given up.
         if let Some((started, progress)) = resumes {
             part.inherit(*started, progress);
         }
