@@ -85,6 +85,9 @@ impl Attempt {
     fn plan_pool_draws(&mut self, load: &Load) {
         let Assignment { slice, rows, iterations_done, load_sent, .. } = &self.assignment;
         let iterations = load.iterations_of(slice);
+        // One attempt may run any number of the shared iterations. Evenly spaced arrivals can be
+        // counted in advance, unlike random ones. Earlier attempts have covered the schedule up to
+        // `load_sent`, or `iterations_done` of a fixed number of iterations.
         let remaining = match load {
             Load::SharedIterations { .. } => None,
             Load::ConstantArrivalRate { distribution: Distribution::Even, .. }
@@ -230,6 +233,7 @@ impl Worker {
         // Skip the batches that are already leased. A late order must not reopen a used-up pool.
         let mut batches = order.batches;
         batches.retain(|batch| batch.draws.start >= lease.until);
+        // The supply tells whether the pools have work left beyond this attempt's lease.
         let supply = if report.supply == Supply::UsedUp { report.supply } else { order.supply };
         let has_changed = !batches.is_empty() || supply != report.supply;
         report.supply = supply;
@@ -244,7 +248,8 @@ impl Worker {
         }
 
         if !is_known_to_engine {
-            // The preparation will include the batches, or it is too late.
+            // Either the attempt is still fetching its files, and the engine will get these batches
+            // with the assignment, or it has ended.
             initial_batches.extend(batches);
             return;
         }

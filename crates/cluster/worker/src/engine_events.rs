@@ -2,6 +2,10 @@
 //!
 //! The engine runs on other threads, so an event can arrive after its attempt has moved on. Such an
 //! event is ignored.
+//!
+//! A *window* holds the metrics of one interval. Windows wait in the attempt's *outbox*, and are
+//! sent to the leader as *deltas* of one or more windows. A *draw* takes one unit of the work that
+//! the leader leases to the attempt, such as a unique data row.
 
 use std::time::Duration;
 
@@ -17,6 +21,7 @@ impl Worker {
     pub(super) fn on_engine_event(&mut self, now: Time, event: EngineEvent) {
         match event {
             EngineEvent::CoreLost { core } => {
+                // The core's thread has ended or hangs. Its attempts end with separate events.
                 self.lost_cores.insert(core);
                 self.outputs.push(Output::Event(Event::CoreLost { core }));
                 self.next_renewal = now; // Inform the leader immediately.
@@ -33,14 +38,19 @@ impl Worker {
             EngineEvent::Window { attempt, window, figures, draws_made } => {
                 self.on_window(now, attempt, window, *figures, draws_made);
             }
+            // A rising `steps` counter shows that a preparation has not stalled. `setup_extensions`
+            // counts how often the time limit of `setup()` was extended.
             EngineEvent::Progress { attempt, steps, setup_extensions } => {
                 if let Some(state) = self.attempts.get_mut(&attempt) {
                     state.monitor.on_steps(steps, setup_extensions);
                 }
             }
+            // The engine has given up unused draws that the leader recalled for other attempts.
             EngineEvent::TakenBack { attempt, draws } => self.on_taken_back(now, attempt, draws),
             EngineEvent::RowsWanted { attempt, draws_made } => {
                 let Some(state) = self.attempts.get_mut(&attempt) else { return };
+                // VUs are waiting for draws. Only a new request is urgent, because each lease
+                // renewal repeats a pending one.
                 let is_urgent = state.on_rows_wanted(draws_made);
                 if is_urgent {
                     self.report_to_leader(now);
@@ -51,6 +61,7 @@ impl Worker {
                 if !self.attempts.get(&attempt).is_some_and(Attempt::is_known_to_engine) {
                     return self.log_unexpected_event(attempt, "the end of the attempt");
                 }
+                // `published` holds the values for dependent workflows.
                 self.end(attempt, end, published, draws_made);
                 self.send_due_results(now, attempt);
             }
@@ -88,6 +99,8 @@ impl Worker {
         let is_outbox_full = self.outbox_bytes() > self.config.outbox_bytes;
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         let length = attempt.assignment.window;
+        // Both the gate (`pressure`) and the leader can ask for fewer deltas. `span_max` is the
+        // number of windows that one delta may cover, and `u32::MAX` means no limit.
         let pressure = attempt.pressure.max(attempt.leaders_pressure);
         let span_max = if is_outbox_full { u32::MAX } else { windows_per_delta(pressure, length) };
 

@@ -67,13 +67,15 @@ impl Worker {
     }
 
     fn worker_report(&self, now: Time) -> WorkerReport {
-        // Managers that have lost their ledger learn from this which token they must exceed.
+        // Without a lease, the worker names the leader that it still follows. Managers that have
+        // lost their ledger learn from this which fencing token they must exceed.
         let silent_leader = if self.holds_lease(now) { None } else { self.leader };
         let attempts =
             self.attempts.iter().map(|(&id, attempt)| self.attempt_report(now, id, attempt));
 
         WorkerReport {
             version: self.version,
+            // Includes busy cores, but not failed ones, nor free ones while memory is short.
             cores: self.offered_cores(),
             is_draining: self.drain.is_some(),
             leaves_in: self.drain.map(|drain| match drain {
@@ -88,6 +90,8 @@ impl Worker {
             health: self.health(),
             revision: Revision::CURRENT,
             capabilities: Some(self.config.capabilities.clone()),
+            // Lets other nodes prove that this process has exited, so that its load can move before
+            // the lease expires.
             process: self.config.process.clone(),
             silent_leader: silent_leader.map(|leader| (leader.node, leader.fence)),
         }

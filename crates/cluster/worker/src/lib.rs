@@ -130,6 +130,8 @@ impl Worker {
 
     /// Handles an input. [`Self::drain`] returns the resulting outputs.
     pub fn handle(&mut self, now: Time, input: Input) {
+        // Add the time since the last input to each attempt's stall timer first, so that an input
+        // which shows progress resets it.
         self.advance_monitors(now);
 
         match input {
@@ -138,6 +140,8 @@ impl Worker {
                 self.managers.remove(&manager);
             }
             Input::Message { from, message } => self.on_message(now, from, message),
+            // A gate in this process has a plan or data file (a blob), so no transfer is needed.
+            // The blob is used only if it was being fetched.
             Input::BlobShared { hash, bytes } => {
                 if self.blobs.on_verified_blob(hash, bytes).is_some() {
                     self.prepare_fetched(now);

@@ -14,13 +14,18 @@ impl Worker {
         match message {
             Message::ManagerToWorker(message) => self.on_manager_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
+            // The gate has stored the attempt's metrics up to the sequence number `through`. Its
+            // backpressure tells the worker how many windows to merge into one message.
             Message::DeltaAck { attempt, through, pressure, .. } => {
                 if let Some(state) = self.attempts.get_mut(&attempt) {
                     state.pressure = pressure;
                     state.outbox.acknowledge(through);
                 }
+                // An ended attempt is kept until its metrics and its end are acknowledged.
                 self.remove_acknowledged();
             }
+            // The leader asks whether another worker on this host has exited. The driver checks
+            // that and responds.
             Message::ExitProbe(ExitProbe::ProcessSought { process }) => {
                 self.outputs.push(Output::ConfirmExit { process, asked_by: from });
             }
@@ -63,7 +68,9 @@ impl Worker {
                 // The lease counts from the request, so that a delayed grant cannot extend it.
                 self.extend_lease(now, sent_at + lease);
 
-                // A grant also carries the leader's commands for the attempts in the report.
+                // A grant also carries the leader's commands for the attempts in the report. The
+                // worker forgets attempts that the leader has closed or does not know. Steering
+                // pauses, resumes, or scales load.
                 for (attempt, mode) in stop {
                     self.stop_for_leader(now, attempt, mode);
                 }
@@ -73,17 +80,21 @@ impl Worker {
                 for (attempt, steering) in steer {
                     self.steer(now, attempt, steering);
                 }
+                // `hand_over` lists the attempts of a leaving worker that have room elsewhere.
                 if self.is_draining() {
                     for attempt in hand_over {
                         self.hand_over(now, attempt);
                     }
                 }
+                // Orders apply to any worker: they move load to other cores, discard stalled
+                // attempts, and set the backpressure on metrics.
                 self.apply_orders(now, orders);
             }
             ManagerToWorker::NotLeader { leader: Some(leader) } => {
                 self.follow_redirect(now, leader)
             }
             ManagerToWorker::NotLeader { leader: None } => {}
+            // A new leader announces itself, so ask it for a lease at once.
             ManagerToWorker::Lead { .. } => self.renew(now, from),
 
             ManagerToWorker::OfferAttempt(assignment) => self.on_offer(now, from, *assignment),
@@ -101,6 +112,8 @@ impl Worker {
             ManagerToWorker::SteerAttempt { attempt, steering, .. } => {
                 self.steer(now, attempt, steering)
             }
+            // Both lease more unique rows or iterations: the first from the shard's fixed share,
+            // the second from pools that all attempts share.
             ManagerToWorker::LeaseRows { attempt, until, .. } => self.lease_rows(attempt, until),
             ManagerToWorker::SupplyAttempt { attempt, order, .. } => {
                 self.apply_draw_order(now, attempt, order)

@@ -168,9 +168,11 @@ impl Worker {
         }
 
         attempt.phase = Phase::Preparing;
+        // Restart the stall timer for the new phase.
         attempt.monitor.on_progress();
         attempt.runs_once = matches!(workflow.load, Load::Once { .. });
         attempt.has_arrivals = has_arrivals;
+        // Set how many unique data rows or iterations the attempt may request from the leader.
         attempt.plan_draws(&plan, &workflow.load);
 
         let preparation = Preparation {

@@ -7,6 +7,9 @@
 //! ```text
 //! open for merging ─► sealed ─► sent, and resent after a timeout ─► acknowledged and removed
 //! ```
+//!
+//! A *window* holds the metrics of one interval. A *delta* is a numbered message with one or more
+//! windows.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -63,7 +66,7 @@ impl Outbox {
         for piece in pieces {
             self.seal();
             // Older nodes drop the screenshot. With explicit counts of zero, the rest of the delta
-            // does not change their account of the load.
+            // does not change their totals of planned and actual load.
             let stats = WindowStats {
                 screenshots: vec![piece],
                 load: Some(LoadCounts::default()),
@@ -72,6 +75,7 @@ impl Outbox {
             let delta = self.next_delta(attempt, window, stats);
             self.waiting.push_back(Entry {
                 delta,
+                // No limit exceeds this one, so `has_room` never reopens the delta.
                 span_max: u32::MAX,
                 is_sealed: true,
                 sent_at: None,
@@ -258,6 +262,8 @@ fn split(mut stats: WindowStats) -> Vec<WindowStats> {
     let rest = WindowStats {
         stats: half,
         due_elsewhere,
+        // The counts of planned and actual load stay in the first piece. The others carry zeros,
+        // because `None` would mean that the worker does not report these counts.
         load: stats.load.as_ref().map(|_| LoadCounts::default()),
         ..WindowStats::default()
     };

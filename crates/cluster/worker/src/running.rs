@@ -29,7 +29,9 @@ const MOVE_LEAD: Duration = Duration::from_secs(2);
 const FINISHED_MAX: usize = 1_000;
 
 impl Worker {
-    /// Starts a prepared attempt. [`EngineCommand::Start`] describes the durations.
+    /// Starts a prepared attempt after the delay `start_in`. At that instant, the job has run for
+    /// `job_elapsed`, and the workflow for `load_elapsed`, including pauses. `late` is the delay
+    /// compared to the committed start; iterations that were due in it count as dropped.
     pub(super) fn start(
         &mut self,
         now: Time,
@@ -119,6 +121,8 @@ impl Worker {
     /// Stops an attempt. One that has not started ends at once. A running one ends when the engine
     /// reports that, or at its stop deadline.
     pub(super) fn stop(&mut self, now: Time, id: AttemptId, mode: StopMode) {
+        // From mildest to harshest: `Graceful` lets iterations finish, `Now` interrupts requests,
+        // and `Kill` drops everything, so that only the final metrics need time.
         let limit = match mode {
             StopMode::Graceful | StopMode::Now => self.config.stop_limit,
             StopMode::Kill => FINAL_METRICS_TIMEOUT.min(self.config.stop_limit),
@@ -128,9 +132,12 @@ impl Worker {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         match &mut attempt.phase {
             Phase::Fetching | Phase::Preparing | Phase::Prepared => {
+                // The engine learns of an attempt only after its files have been fetched.
                 if attempt.is_known_to_engine() {
                     self.outputs.push(Output::Engine(EngineCommand::Discard { attempt: id }));
                 }
+                // The attempt has published no values. `Some(0)` tells the leader that it has used
+                // none of its leased rows, whereas `None` would mean an unknown number.
                 self.end(id, AttemptEnd::Stopped, BTreeMap::new(), Some(0));
             }
             Phase::Running { stopping } => {
