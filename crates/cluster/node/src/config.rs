@@ -128,7 +128,8 @@ impl NodeConfig {
             otlp: None,
             quota: Quota::DEFAULT,
             allowances: hyperscale_gate::Allowances::NONE,
-            // The user has requested these cores for this one test.
+            // The user has requested these cores for this one test. A job without a core count
+            // therefore gets all cores, not an estimate of its need.
             sizing: Sizing::All,
             transcript: None,
             sampling: Sampling::default(),

@@ -94,6 +94,7 @@ impl Roles {
         let storage = config.open_storage()?;
         check_network_settings(&config)?;
         for &role in &config.roles {
+            // The report has no time, so that a slow start does not count as a stalled role.
             observer.reports().note(role, HealthReport::STARTING, None);
         }
 
@@ -216,16 +217,20 @@ impl RoleOpener<'_> {
         let mut settings =
             GateConfig::new(identity.node, identity.incarnation, clock.wall_at_zero(), key);
         settings.name.clone_from(&config.name);
+        // This number of gates creates the ledger. It is 0 for a spare, which only joins one.
         settings.gates = VoterList::of(config, Role::Gate).voters();
+        // The gate must still decrypt secrets that releases before 0.2.0 encrypted with this key.
         settings.own_key = Some(own_key);
         settings.has_fixed_voters = config.has_fixed_voters;
         settings.window = timers.window;
+        // Clients that watch a job get an update at least once per metrics window.
         settings.push = timers.window.min(settings.push);
         settings.retention = timers.retention;
         settings.quota = config.quota;
         settings.allowances = config.allowances.clone();
         settings.reap_voters_after = timers.reap_voters_after;
         settings.start_margin = config.start_margin;
+        // Without a listener, the only worker is in this process, and shares no iterations.
         settings.is_local = self.listener.is_none();
         Ok(settings)
     }
@@ -258,16 +263,19 @@ impl RoleOpener<'_> {
         settings.start_margin = config.start_margin;
         settings.execution_lease = timers.execution_lease;
         settings.leader_lease = timers.leader_lease;
+        // This number of managers creates the ledger. It is 0 for a spare, which only joins one.
         settings.managers = peers.voters();
         settings.stop_limit = timers.stop_limit;
         settings.sizing = config.sizing;
         settings.job_silence = timers.job_silence;
+        // Granting iterations in small batches limits how many are missing after a worker is lost.
         // Without a listener, the only worker is in this process.
         settings.leases_in_pieces = listener.is_some();
 
         let mut host =
             ManagerHost::open(settings, timers.ledger(), storage.clone(), Arc::clone(observer))?;
         host.traces = self.traces(Role::Manager, identity);
+        // A node may have to find itself in its list of peers before it may create the ledger.
         host.links.founding = peers.founding();
         Ok(OpenManager { host, identity })
     }
@@ -281,6 +289,8 @@ impl RoleOpener<'_> {
         let memory = MemoryGauge::new(config.memory);
         let memory_limit = memory.read().map_or(u64::MAX, |memory| memory.limit);
         let targets = self.worker_targets();
+        // This set is shared: links add the addresses of nodes, and the engine denies them to
+        // tests.
         let cluster_addresses = targets.cluster.clone();
         let writers = Writers::new(config.sampling.clone(), targets.clone());
         let (engine, core_events) = Engine::start(&engine_settings(config, targets, memory_limit))?;

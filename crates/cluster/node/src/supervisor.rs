@@ -8,6 +8,9 @@
 //! | draining | the worker has left, or any other [`LeaveMode`] | leaving |
 //! | any | all roles have left | ended |
 //! | any | a role fails, or this process turns out to be a clone | ended with an error |
+//!
+//! A *clone* is the younger of two running processes with the same gate or manager ID, which
+//! happens when a data directory is copied. It must stop, or the node could vote twice.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -122,6 +125,7 @@ pub(crate) async fn run(
     let result = tokio::select! {
         result = tasks.join_all() => result,
         error = net.clones.until_refused() => Err(error),
+        // This branch never completes. It makes the roles leave, which ends `join_all`.
         () = handle_leave_requests(leave_requests, commands, worker_left) => Ok(()),
     };
 
@@ -164,7 +168,8 @@ fn start_links(net: &Rc<Net>, hosts: &mut Hosts, listener: Option<TcpListener>) 
             .map(|identity| LocalRole { identity, events: to_gate.clone() }),
     };
 
-    // Gates and workers dial managers, never the other way around.
+    // Gates and workers dial managers, never the other way around. A hello is the handshake
+    // message, which names the dialing role and then the role it wants.
     let local_manager = acceptors.manager.as_ref();
     if let Some(OpenGate { host, identity }) = &mut hosts.gate {
         let hello = net.config.hello(*identity, Role::Gate, Role::Manager);
@@ -221,6 +226,7 @@ fn join_gossip(
     if let Some(OpenGate { host, identity }) = &mut hosts.gate {
         let to_gate = commands.gate.clone();
         let on_update = move |update| {
+            // Only managers use the health in gossip, to follow the state of their workers.
             if let MemberUpdate::Gone { node } = update {
                 report_member_update(&to_gate, GateCommand::MemberGone { node });
             }
@@ -347,6 +353,8 @@ async fn forward_core_events(
 
 /// Waits for a request to leave, and passes it to the roles. This function never returns, because
 /// the node must keep running until the roles have handed over their work.
+///
+/// `worker_left` completes when the worker's loop ends, and is `None` on a node without a worker.
 async fn handle_leave_requests(
     mut requests: mpsc::Receiver<LeaveMode>,
     commands: CommandSenders,

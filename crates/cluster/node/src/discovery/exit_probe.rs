@@ -45,6 +45,8 @@ pub(crate) fn announce(
         source: error.into(),
     })?;
 
+    // The random token names a file that this process keeps locked. The kernel releases the lock
+    // when the process dies, so an unlocked file proves the exit.
     let directory = std::env::temp_dir();
     let lock = LivenessLock::create(&directory, token).inspect_err(|error| {
         let directory = directory.display();
@@ -53,6 +55,7 @@ pub(crate) fn announce(
             "no lock file created, so a crash costs the whole lease"
         );
     });
+    // The host selects the workers that can see the file. An empty host means "no lock file".
     let host = if lock.is_ok() { LivenessLock::host() } else { String::new() };
 
     tokio::spawn(async move {

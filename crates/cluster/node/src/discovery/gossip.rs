@@ -109,6 +109,7 @@ impl Gossip {
         let (to_inputs, inputs) = mpsc::channel(QUEUE);
         let (notices, from_notices) = mpsc::channel(QUEUE);
 
+        // The sealer encrypts datagrams. Its random boot ID keeps nonces unique across restarts.
         let initial_keys = keys.borrow_and_update().clone();
         let sealer = Sealer::new(cluster, initial_keys, config.node, random()?);
 

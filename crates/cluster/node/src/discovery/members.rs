@@ -160,6 +160,8 @@ impl GossipHandle {
 
 impl Members {
     /// Binds the socket and starts reloading the keys. `None` if this process does not gossip.
+    ///
+    /// `listening` is the advertised address of the TCP listener, if this process has one.
     pub(crate) async fn open(
         config: &NodeConfig,
         listening: Option<&watch::Receiver<SocketAddr>>,
@@ -180,7 +182,8 @@ impl Members {
         let bound =
             socket.local_addr().map_err(io_error("cannot read the address of the socket"))?;
 
-        // With a fixed port, gossip has the same address as the listener for links.
+        // With a fixed port, gossip has the same address as the listener for links. Otherwise, a
+        // task keeps track of the address at which others reach this socket.
         let address = match listening {
             Some(listener_address) if bind.port() != 0 => listener_address.clone(),
             Some(_) | None => own_address::follow(config, bound, observer).await,
@@ -214,10 +217,14 @@ impl Members {
             return Ok(None);
         }
 
+        // Gossip has its own incarnation counter, which also rises when the member refutes a
+        // suspicion. `identity.incarnation` only rises when the role starts.
         let stored_incarnation = storage.gossip_incarnation(role.as_str())?;
         let mut own_address = self.address.clone();
         let mut settings =
             Config::new(identity.node, *own_address.borrow_and_update(), stored_incarnation);
+        // `reap_after` is the time for which a dead member is remembered. The default is the longer
+        // one of managers and workers.
         if role == Role::Gate {
             settings.reap_after = Config::REAP_GATES;
         }

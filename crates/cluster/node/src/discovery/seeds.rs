@@ -57,6 +57,9 @@ async fn resolve_file(path: &str) -> io::Result<BTreeSet<SocketAddr>> {
 
 /// Dials every address of a seed for as long as the seed resolves to it. `dial` spawns a task that
 /// keeps redialing one address.
+///
+/// `dial_list` shows which addresses are connected, and `snapshot` when the role last received a
+/// message from a datacenter's leader.
 pub(crate) async fn follow(
     seed: String,
     observer: Arc<Observer>,
@@ -79,6 +82,7 @@ pub(crate) async fn follow(
             }
             Err(error) => error.to_string(),
         };
+        // Repeated errors are throttled; `held_back` counts the suppressed lines.
         if !is_resolved
             && let Some(held_back) = observer.record_error(Component::Link, "no address", &seed)
         {

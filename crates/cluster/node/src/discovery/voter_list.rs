@@ -162,6 +162,7 @@ impl<'a> VoterList<'a> {
             SelfMatch::ByAddress if !self.contains_this_node() => {
                 format!("{count}, including this one")
             }
+            // The list is consistent, or the match is too uncertain to refuse the start.
             _ => return Ok(()),
         };
 

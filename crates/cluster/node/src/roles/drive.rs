@@ -106,6 +106,7 @@ async fn run_loop<H: Host>(
 
         let now = clock.now();
         let report = host.report(now);
+        // The health probes use the time of the report to detect a stalled loop.
         observer.reports().note(H::ROLE, report, Some(now));
 
         // A change of health is an input too, so its outputs are flushed before the loop waits.

@@ -9,6 +9,11 @@
 //! | handing over leadership | this gate does not lead, or is the only voter |
 //!
 //! After [`LEAVE_LIMIT`], the gate ends even if the last two steps are incomplete.
+//!
+//! The *ledger* is the gates' replicated log, and its *electorate* is its voters and spares. A
+//! *blob* is a plan or data file, named by its hash. A *checkpoint* holds the metrics of a running
+//! job, and the *history* holds finished runs. A *coordinator* runs beside the client, and
+//! exchanges messages with the test's processes on the workers; gates only relay them.
 
 mod events;
 pub(crate) mod handle;
@@ -94,6 +99,8 @@ impl GateHost {
 
         let audit = Audit::new(storage.trail("gate")?, Component::Gate, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "gate", node, timers, now)?;
+        // The last index lets the role detect a start from an old copy of its disk. If the ledger
+        // exists, the role must never create another; otherwise, the tick lets it try.
         gate.handle(now, Input::Resumed { last_index: ledger.last_index() });
         gate.handle(now, if ledger.is_founded() { Input::LedgerExists } else { Input::Tick });
 
@@ -137,6 +144,7 @@ impl GateHost {
                 return Ok(());
             }
             LedgerOutput::Send { to, message } => {
+                // A ledger message can be larger than a frame, so it is sent in chunks.
                 self.chunks.send(&self.links, to, &message);
                 return Ok(());
             }
@@ -172,6 +180,8 @@ impl GateHost {
     /// Carries out an output of the gate. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
+            // `execute_all` creates the ledger once that is allowed. This node may first have to
+            // find its own address in the list of voters.
             Output::BootstrapLedger { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
@@ -183,6 +193,8 @@ impl GateHost {
                 self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
             }
 
+            // `Outdated` means a start from an old copy of the data directory, and `Halt` that a
+            // committed entry or a snapshot cannot be read.
             Output::Removed => return Err(NodeError::Removed),
             Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
             Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
@@ -195,6 +207,7 @@ impl GateHost {
             Output::StoreBlob { hash, bytes } => {
                 // A large blob comes back as a memory mapping, which replaces the copy on the heap.
                 let mapped = self.storage.put_blob(Role::Gate, hash, &bytes)?;
+                // The manager and the worker of this process use these bytes without a transfer.
                 self.storage.shared_blobs.put(hash, mapped.as_ref().unwrap_or(&bytes));
                 if let Some(bytes) = mapped {
                     self.gate.handle(now, Input::BlobStored { hash, bytes });
@@ -208,6 +221,7 @@ impl GateHost {
             Output::StoreCheckpoint { job, checkpoint } => {
                 self.checkpoints.put(job, &checkpoint)?;
             }
+            // A change extends the checkpoint, and `mark` is the resulting version of the metrics.
             Output::StoreChange { job, mark, change } => {
                 self.checkpoints.add(job, mark, &change)?;
             }
@@ -215,6 +229,7 @@ impl GateHost {
             Output::StoreResult { result } => {
                 self.check_saved("results", self.handle.history.put(&result))?
             }
+            // Here, `mark` is an annotation of a run.
             Output::StoreMark { mark } => {
                 self.check_saved("note", self.handle.history.mark(&mark))?
             }
@@ -346,6 +361,7 @@ impl Host for GateHost {
                 self.pending_replies.insert(id, reply);
                 self.gate.handle(now, Input::Request { id, client, request });
             }
+            // The client has disconnected before its reply.
             Command::Abandon { id } => {
                 self.pending_replies.remove(&id);
                 self.gate.handle(now, Input::RequestAbandoned { id });
@@ -355,9 +371,12 @@ impl Host for GateHost {
                 self.forward_coordinator_messages(messages)
             }
             Command::FetchCoordinatorMessages(job, reader) => {
+                // Messages from workers wait in the job's mailbox until its coordinator asks.
                 self.mailboxes.fetch(now, job, reader)
             }
 
+            // Background tasks query and copy the histories of other gates. They send their
+            // messages through this driver, which owns the links.
             Command::History { to, transfer, reply } => {
                 self.transfers.send(&self.links, to, transfer, reply);
             }
@@ -365,6 +384,7 @@ impl Host for GateHost {
                 self.gate.handle(now, Input::HistoryFetched { is_done });
             }
 
+            // Gossip reports that another gate has died or left.
             Command::MemberGone { node } => self.gate.handle(now, Input::MemberGone { node }),
             Command::Leave => self.leave(now),
         }

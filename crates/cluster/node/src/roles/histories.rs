@@ -170,12 +170,14 @@ impl GateHandle {
         query: &HistoryRequest,
     ) -> Result<Vec<u8>, HistoryQueryError> {
         let unanswered = |why: &str| HistoryQueryError::Unanswered { gate, why: why.to_owned() };
+        // The number ties all chunks, and the requests for them, to this query.
         let number = self.next_request.fetch_add(1, Ordering::Relaxed);
         let mut transfer =
             HistoryTransfer::Asked { number, question: serde_json::to_string(query)? };
         let mut response = Vec::new();
 
         loop {
+            // The gate's driver sends the message, and drops `reply` if the link is down.
             let (reply, chunk) = oneshot::channel();
             let command = Command::History {
                 to: gate,

@@ -1,4 +1,7 @@
 //! Driver of a manager: connects its state machine to the ledger, the disk, and links.
+//!
+//! The *ledger* is the replicated log of the datacenter's managers, and its *electorate* is its
+//! voters and spares. A *blob* is a plan or data file, named by its hash.
 
 mod events;
 
@@ -88,6 +91,8 @@ impl ManagerHost {
         let audit =
             Audit::new(storage.trail("manager")?, Component::Manager, Arc::clone(&observer));
         let ledger = open_ledger(&storage, "manager", node, timers, now)?;
+        // The last index lets the role detect a start from an old copy of its disk. If the ledger
+        // exists, the role must never create another; otherwise, the tick lets it try.
         manager.handle(now, Input::Resumed { last_index: ledger.last_index() });
         manager.handle(now, if ledger.is_founded() { Input::LedgerExists } else { Input::Tick });
 
@@ -199,6 +204,8 @@ impl ManagerHost {
     /// Carries out an output of the manager. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
+            // `execute_all` creates the ledger once that is allowed. This node may first have to
+            // find its own address in the list of voters.
             Output::BootstrapLedger { voters } => self.links.founding.request(voters),
             Output::ChangeElectorate(change) => {
                 self.ledger.handle(now, LedgerInput::Change(change));
@@ -210,6 +217,8 @@ impl ManagerHost {
                 self.ledger.handle(now, LedgerInput::Snapshot { snapshot });
             }
 
+            // `Outdated` means a start from an old copy of the data directory, and `Halt` that a
+            // committed entry or a snapshot cannot be read.
             Output::Removed => return Err(NodeError::Removed),
             Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
             Output::Halt(data) => return Err(unreadable(&self.ledger, data)),

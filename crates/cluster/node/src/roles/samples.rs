@@ -11,6 +11,9 @@
 //! | closing | are passed on | the writer is done, or after [`CLOSING_MAX`] |
 //!
 //! The writer of an attempt that ends without a last window goes directly from open to closing.
+//!
+//! An *attempt* is one execution of a shard, which is one worker's slice of a workflow's load. A
+//! *window* holds the attempt's metrics for one interval.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -183,6 +186,7 @@ impl Writers {
             return None;
         }
 
+        // The attempt has ended without a last window that could carry the writer's totals.
         if matches!(event, EngineEvent::Ended { .. } | EngineEvent::PreparationFailed { .. }) {
             self.discard(now, attempt);
         }

@@ -2,6 +2,11 @@
 //!
 //! The worker's state machine and the engine do not know each other. This driver translates between
 //! them, and periodically reports the state of the load threads and of the memory.
+//!
+//! An *attempt* is one execution of a shard, which is one worker's slice of a workflow's load. A
+//! *window* holds the attempt's metrics for one interval. A *draw* uses up one unique data row, or
+//! one of a fixed number of iterations. A *coordinator* runs beside the client, and exchanges
+//! messages with the test's processes on the workers.
 
 mod events;
 
@@ -80,6 +85,8 @@ pub(crate) struct WorkerHost {
 }
 
 impl WorkerHost {
+    /// Creates the driver, with all periodic checks due at the first tick. The caller then sets the
+    /// public fields, such as the locks and the gossip handle.
     pub(crate) fn new(
         config: WorkerConfig,
         engine: Engine,
@@ -128,6 +135,7 @@ impl WorkerHost {
             }
 
             AttemptUpdate::CoordinatorMessage { core, bytes } => {
+                // Dropping the message is safe, because its sender repeats it until acknowledged.
                 let Some(manager) = self.worker.link_to_leader() else { return };
                 // The manager fills in the worker, which it knows from the link.
                 let message = CoordinatorMessage {
@@ -140,9 +148,11 @@ impl WorkerHost {
                 return self.links.send(manager, &Message::Coordinator(message.into()));
             }
 
+            // VUs are waiting for the leader to grant more rows.
             AttemptUpdate::RowsWanted => {
                 EngineEvent::RowsWanted { attempt, draws_made: self.engine.draws_made(attempt) }
             }
+            // `published` holds the named values that the test's iterations have published.
             AttemptUpdate::Ended { end, published, draws_made } => {
                 let end = attempt_end(end);
                 EngineEvent::Ended { attempt, end, published, draws_made: Some(draws_made) }
@@ -181,14 +191,18 @@ impl WorkerHost {
     fn command_engine(&mut self, now: Time, command: EngineCommand) {
         match command {
             EngineCommand::Prepare(preparation) => self.prepare(now, engine_work(*preparation)),
+            // The elapsed times place the start within the job and within the workflow's load.
+            // `late` is the delay after the committed start; iterations due in it count as dropped.
             EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late } => {
                 let is_delivered =
                     self.engine.run(attempt, start_in, job_elapsed, load_elapsed, late);
                 self.check_delivery(now, attempt, is_delivered);
             }
+            // The lease covers all attempts: the engine sends no request after `until`.
             EngineCommand::Lease { until } => {
                 self.engine.lease(self.observer.clock().instant(until));
             }
+            // Steering changes the load of an attempt while it runs.
             EngineCommand::Steer { attempt, steering } => {
                 let is_delivered = self.engine.steer(attempt, steering);
                 self.check_delivery(now, attempt, is_delivered);
@@ -196,6 +210,7 @@ impl WorkerHost {
 
             // Data rows and shared iterations, which the leader hands out in batches.
             EngineCommand::LeaseRows { attempt, until } => {
+                // Here, `until` is the row number at which the attempt's grant ends, not a time.
                 let is_delivered = self.engine.lease_rows(attempt, until);
                 self.check_delivery(now, attempt, is_delivered);
             }
@@ -204,6 +219,8 @@ impl WorkerHost {
                 self.check_delivery(now, attempt, is_delivered);
             }
             EngineCommand::TakeBack { attempt, keep } => {
+                // The attempt gives up half of its unused draws for other attempts, but retains at
+                // least `keep`. The result is the range that it will skip.
                 if let Some(draws) = self.engine.reclaim_draws(attempt, keep) {
                     self.notify_worker(now, EngineEvent::TakenBack { attempt, draws });
                 }
@@ -213,11 +230,13 @@ impl WorkerHost {
             EngineCommand::Stop { attempt, mode, within } => {
                 let stop = match mode {
                     StopMode::Graceful => Stop::Graceful,
+                    // A kill differs only in `within`, which the worker has set to zero.
                     StopMode::Now | StopMode::Kill => Stop::Now,
                 };
                 let is_delivered = self.engine.stop(attempt, stop, within);
                 self.check_delivery(now, attempt, is_delivered);
             }
+            // The attempt starts iterations up to the load time `at`, and then stops gracefully.
             EngineCommand::HandOver { attempt, at, within } => {
                 let is_delivered = self.engine.hand_over(attempt, at, within);
                 self.check_delivery(now, attempt, is_delivered);

@@ -37,6 +37,7 @@ pub(crate) async fn follow(
                 report_key_ids(in_use, &observer);
             }
             Err(error) => {
+                // Repeated errors are throttled; `held_back` counts the suppressed lines.
                 if let Some(held_back) = observer.record_error(Component::Link, "gossip keys", "") {
                     let error = crate::error::chain(&error);
                     tracing::warn!(error, held_back, "invalid gossip keys ignored");

@@ -357,6 +357,7 @@ fn parse_identity(
         roles: roles.split('+').map(str::to_owned).collect(),
         fingerprint: fingerprint(first),
         revoked,
+        // `accept` and `connect` fill in the address from their socket.
         address: None,
     })
 }

@@ -98,6 +98,8 @@ impl Storage {
     }
 
     /// Like [`Self::identity`], with a minimum incarnation.
+    ///
+    /// The incarnation rises with each start, so that peers can recognize a restart.
     pub(crate) fn identity_from(
         &self,
         name: &str,
@@ -220,6 +222,8 @@ impl Storage {
             DiskStore::create(&path, node, &[])
         };
         let store = store.map_err(ledger_error(&path, node))?;
+        // Reading the identity has already migrated the role's files. A ledger that still has an
+        // earlier format therefore comes from another backup or directory.
         if store.format() < LEDGER_FORMAT.version {
             return Err(ledger_error(&path, node)(StoreError::Outdated));
         }
@@ -229,6 +233,7 @@ impl Storage {
             stored.has_ledger = true;
             write_identity(&identity_path, &stored)?;
         }
+        // The wrapper encrypts the records on their way to the disk.
         Ok(Box::new(Sealed { store, seal: Seal::new(&self.secret_key()?) }))
     }
 

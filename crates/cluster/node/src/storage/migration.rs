@@ -22,6 +22,8 @@ use crate::storage::seal::{open_log, seal_batch};
 pub(crate) const DATA_FORMAT: Format = Format { name: "the data directory", version: 3 };
 
 /// Migrates the files of a role with a ledger from format `from`, except for `ROLE.json`.
+///
+/// `seal` encrypts and decrypts the records with the node's key.
 pub(crate) fn migrate(
     root: &Path,
     role: &str,
@@ -35,11 +37,14 @@ pub(crate) fn migrate(
 
     // The ledger is up to date if an earlier migration was interrupted after the rename.
     if old.format() < LEDGER_FORMAT.version {
+        // A ledger whose format differs from that in `ROLE.json` is from another backup or
+        // directory.
         if old.format() != from {
             return Err(ledger_error(&path, node)(StoreError::Outdated));
         }
         let records = converted_records(&mut old, from, seal)
             .map_err(disk(&path, "cannot migrate the ledger"))?;
+        // `create` writes the temporary file, and renames it over the old ledger.
         DiskStore::create(&path, node, &records)
             .map_err(|error| disk(&path, "cannot migrate the ledger")(io::Error::other(error)))?;
     }

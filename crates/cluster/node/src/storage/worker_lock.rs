@@ -51,6 +51,8 @@ impl WorkerLock {
             }
         };
 
+        // The ID names this very file under the running kernel. A copy of the directory has another
+        // ID, because locking the copy does not prove that the original worker has ended.
         let id = boot_id.map(|boot_id| LockId::new(&boot_id, metadata.dev(), metadata.ino()));
         Ok(Self { id, _file: file })
     }

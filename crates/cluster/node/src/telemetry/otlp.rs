@@ -236,6 +236,7 @@ async fn run(endpoint: OtlpEndpoint, queue: Arc<SpanQueue>, mut is_leaving: watc
             continue;
         };
 
+        // Repeated errors are throttled; `held_back` counts the suppressed lines.
         if let Some(held_back) =
             queue.observer.record_error(Component::Traces, "export", &endpoint.host)
         {

@@ -44,6 +44,8 @@ pub(crate) async fn watch(observer: Arc<Observer>, memory: MemoryGauge, counts_c
         let busy_before = thread_busy();
         let delay = measure_worst_delay(clock).await;
 
+        // Memory and CPU are fractions of their limits. A value of 0 never signals overload, so it
+        // replaces one that is unknown or does not count.
         let used = memory.read().map_or(0.0, |memory| memory.share());
         let busy = thread_busy().saturating_sub(busy_before);
         let cpu = cpu_share(busy, clock.now().since(began), quota);

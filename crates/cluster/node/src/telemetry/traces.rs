@@ -12,6 +12,9 @@
 //! ```
 //!
 //! A span contains only the events that this node has observed: after a takeover, the later ones.
+//!
+//! A *part* is the portion of a job that runs in one datacenter. A *shard* is one worker's slice of
+//! a workflow's load, and an *attempt* is one execution of a shard.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,6 +122,7 @@ impl Recorder {
             GateEvent::JobAccepted { job } => {
                 self.open(Subject::Job(*job));
             }
+            // `fence` is the fencing token that proves this gate's ownership of the job.
             GateEvent::JobTakenOver { job, fence } => {
                 let attributes = vec![("hyperscale.fence", text(fence))];
                 self.open(Subject::Job(*job)).add_event(at, "job taken over", attributes);
@@ -128,6 +132,7 @@ impl Recorder {
                 self.open(Subject::Job(*job)).add_event(at, "part moved", attributes);
             }
 
+            // Another gate has a higher fencing token, and so owns the job now.
             GateEvent::Deposed { subject: FencedSubject::Job(job), .. } => {
                 self.open.remove(&Subject::Job(*job)); // The new owner exports the span.
             }
@@ -183,6 +188,8 @@ impl Recorder {
                 let part = Subject::Part(attempt.shard.part_id());
                 self.open(part).add_event(at, "attempt opened", attributes);
             }
+            // `started` is `None` if the attempt sent no load, which gives a span of length zero.
+            // `counted_until` is the end of the metrics that were counted before the loss.
             ManagerEvent::AttemptLost { attempt, worker, cause, started, counted_until } => {
                 let mut open = OpenSpan::default();
                 if let Some(until) = counted_until {
@@ -232,6 +239,7 @@ impl Recorder {
                 let open = self.open(Subject::Attempt(*attempt));
                 open.add_event(at + *start_in, "load started", Vec::new());
             }
+            // The lease is the leader's permission to send load, and covers all attempts.
             WorkerEvent::LeaseLost => self.add_event_to_running(at, "lease lost"),
             WorkerEvent::LeaseRegained => self.add_event_to_running(at, "lease regained"),
 

@@ -4,6 +4,9 @@
 //! also move to another machine, so a copy can only be recognized while the original runs. The rule
 //! is the same at every node: of two running processes with one ID, the younger one is refused, and
 //! stops. The check is part of the handshake, so no role receives a message from that process.
+//!
+//! The younger process is called a *clone*. To tell processes apart, each handshake message (hello)
+//! has a *stamp*: the uptime of the process, and a random token that it draws at its start.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -86,6 +89,7 @@ impl CloneGuard {
             return Ok(None);
         }
 
+        // With the same token, this process has merely dialed itself, which a later check handles.
         let claims_our_identity = theirs.node == ours.node && theirs.role == ours.role;
         if claims_our_identity && stamp.token != self.token {
             if ours.process.is_some_and(|own| own.is_younger_than(stamp)) {

@@ -72,6 +72,9 @@ impl Dialer {
     }
 
     /// Keeps a gate or worker linked to all managers.
+    ///
+    /// It dials the seeds (configured addresses, host names, or address files), and the addresses
+    /// in `advertised`, which the role learns from its managers.
     pub(crate) fn dial_managers(self, advertised: &mut AdvertisedNodes) {
         let config = &self.net.config;
         let configured: Vec<String> = config.join.iter().chain(&config.peers).cloned().collect();
@@ -263,6 +266,8 @@ impl Dialer {
             return DialOutcome::Failed(ConnectionError::NoCertificates);
         };
 
+        // A second link to a node would replace the first and lose its messages in flight. The
+        // claim keeps other tasks from dialing these addresses until it is dropped.
         let claim = match timeout(CONNECT_TIMEOUT, lookup_host(address)).await {
             Ok(Ok(found)) => self.dial_list.try_claim(found.collect()),
             Ok(Err(error)) => return DialOutcome::Failed(error.into()),
@@ -285,8 +290,11 @@ impl Dialer {
             &self.net.clones,
             Some(self.events.clone()),
         );
+        // The link also ends if this node's address changes, so that a new one advertises it.
         let error: LinkError = self.net.until_moved(link).await;
 
+        // Of two gates or two managers, only the one with the higher ID opens their link. It
+        // refuses a call from the other one, and dials back.
         if error.is_itself() {
             DialOutcome::Itself(claim)
         } else if error.dials_back() {

@@ -9,6 +9,11 @@
 //! | verdicts | each end checks the other, and sends the result | both accept, or one refuses |
 //! | up | the role gets [`LinkEvent::Up`], then messages | a [`LinkError`] occurs |
 //! | down | the role gets [`LinkEvent::Down`] | |
+//!
+//! A *clone* is the younger of two running processes with the same gate or manager ID, which
+//! happens when a data directory is copied. It must stop, or the node could vote twice. Each hello
+//! has a *stamp* (a random token and the uptime of its process), by which `CloneGuard` recognizes a
+//! clone.
 
 use std::io;
 use std::net::IpAddr;
@@ -179,6 +184,8 @@ impl Drop for DownGuard {
 
 /// Runs a link from its handshake to its end. The dialing end reports to `events`, the accepting
 /// end to the role that it selects.
+///
+/// `peer_identity` comes from the peer's certificate, and is `None` within a process.
 pub(crate) async fn run<S>(
     stream: S,
     end: End<'_>,
@@ -203,6 +210,7 @@ where
     let Some(events) = selected_events.or(events) else { return LinkError::Closed };
     let Hello { node: peer, role: peer_role, .. } = theirs;
 
+    // The outbox is the send queue, which the role fills and `write_frames` empties.
     let outbox = Outbox::default();
     let certificate = peer_identity.map(|identity| identity.fingerprint().to_owned());
     let address = peer_identity.and_then(|identity| identity.address);
@@ -414,6 +422,8 @@ where
 
     let their_verdict: Result<(), HelloError> = frames.value().await?;
     if their_verdict == Err(HelloError::Cloned) {
+        // The peer knows an older process with our ID. If the guard trusts that peer, it stops this
+        // node.
         clones.on_refused(&ours, &theirs);
     }
     their_verdict.map_err(LinkError::RefusedByPeer)?;
@@ -449,6 +459,8 @@ impl Hellos {
     }
 }
 
+/// Sends and receives the hellos. The accepting end reads first, because the peer's hello names the
+/// local role that must respond.
 async fn exchange_hellos<R, W>(
     frames: &mut Frames<'_, R>,
     writer: &mut W,

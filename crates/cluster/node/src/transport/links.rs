@@ -2,6 +2,9 @@
 //!
 //! A role has at most one link to each node. [`Links`] decides which link is the current one, drops
 //! the events of all others, and handles the messages through which nodes find each other.
+//!
+//! Errors that can repeat are throttled: `record_error` returns `None` to suppress a log line, or
+//! else the number of lines that it has suppressed (`held_back`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -159,6 +162,7 @@ impl Links {
     ) -> Change {
         let Hello { node, role, incarnation, address, .. } = *peer;
         let listens = listening_addresses(&peer, ip);
+        // A worker denies these addresses to tests, so that no test can reach the cluster itself.
         self.cluster.add(listens.iter().copied());
 
         if self.is_id_taken(node, role, certificate.as_deref()) {
@@ -183,6 +187,7 @@ impl Links {
         self.awaited.on_up(node);
         self.review_advertised();
 
+        // `peer.to` is our own role, so this is a link between two gates or two managers.
         let shares_our_ledger = role == peer.to;
         if shares_our_ledger {
             self.add_peers(address.map(|address| (node, address)));
@@ -308,21 +313,25 @@ impl Links {
         let voters = &ledger.electorate().voters;
         let is_reached = |voter: &&NodeId| **voter == node || self.up.contains_key(voter);
         let reached = voters.iter().filter(is_reached).count();
+        // Learners receive the ledger's log, but do not vote.
         let spares = ledger.electorate().learners.len();
         self.publish_voter_counts(role, VoterCounts { all: voters.len(), reached }, spares);
 
         let status = VoterStatus {
             is_leaving,
+            // An unlisted node has not found itself in its list of voters, so it creates no ledger.
             is_unlisted: matches!(self.founding, Founding::Unlisted { .. }),
             voters: voters.len(),
             reached,
             votes: voters.contains(&node),
+            // Freshness says whether there is a leader, and this node has caught up with it.
             freshness: ledger.freshness(now),
             takes_part,
             awaited: self.awaited.count(now),
         };
 
         let report = status.report();
+        // The wait for links only delays the first readiness, and never makes a ready node unready.
         if report.readiness.is_ok() {
             self.awaited.end();
         }
@@ -383,6 +392,8 @@ impl Links {
         let name = message.name();
         match outbox.push(message) {
             Ok(PushOutcome::Fits) => {}
+            // The message is queued, but has displaced an older one. Control messages, such as
+            // leases and probes, have a queue of their own.
             Ok(PushOutcome::OldestDropped { is_control }) => {
                 let dropped =
                     if is_control { Count::DroppedSlowControl } else { Count::DroppedSlow };

@@ -149,7 +149,8 @@ pub(crate) async fn listen(net: Rc<Net>, listener: TcpListener, acceptors: Accep
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Most likely out of file descriptors; wait for links to end.
+                // Most likely out of file descriptors; wait for links to end. Repeated errors are
+                // throttled; `held_back` counts the suppressed lines.
                 if let Some(held_back) = observer.record_error(Component::Link, "accept", "") {
                     tracing::error!(%error, held_back, "failed to accept a connection");
                 }
@@ -240,6 +241,7 @@ async fn accept_link(
     peer_identity: &PeerIdentity,
     acceptors: &Acceptors,
 ) -> Result<(), ConnectionError> {
+    // `theirs.to` is the role that the peer wants to reach. Workers only dial, and never accept.
     let select_role = |theirs: &Hello| {
         let acceptor = match theirs.to {
             Role::Manager => acceptors.manager.as_ref(),
@@ -255,7 +257,8 @@ async fn accept_link(
         link::run(stream, End::Acceptor(&select_role), Some(peer_identity), &net.clones, None);
     let error = net.until_moved(link).await;
 
-    // These two refusals are a normal part of finding peers.
+    // These two refusals are a normal part of finding peers. Either the caller has the lower ID, so
+    // this node dials it instead, or this node has dialed its own address.
     if error.dials_back() || error.is_itself() {
         return Ok(());
     }

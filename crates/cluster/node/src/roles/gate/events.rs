@@ -1,4 +1,8 @@
 //! Turns the events of a gate into log lines and metrics.
+//!
+//! A *part* is the portion of a job that runs in one datacenter. A *session* is a gate's claim in
+//! the ledger (the gates' replicated log), on which its jobs depend. A `fence` is a fencing token,
+//! which proves authority until a higher one exists; `held` is the highest one known.
 
 use hyperscale_gate::{DatacenterChange, Event};
 use hyperscale_model::{DatacenterId, EndStatus, NodeId, TraceId};

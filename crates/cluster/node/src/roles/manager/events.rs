@@ -1,4 +1,8 @@
 //! Turns the events of a manager into log lines and metrics.
+//!
+//! A *part* is the portion of a job that runs in one datacenter. A *shard* is one worker's slice of
+//! a workflow's load, and an *attempt* is one execution of a shard. A `fence` is a fencing token,
+//! which proves authority until a higher one exists; `held` is the highest one known.
 
 use hyperscale_manager::Event;
 use hyperscale_model::{PriorityClass, TraceId};
@@ -23,6 +27,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             tracing::warn!("lost leadership of the datacenter");
         }
         Event::Electorate(electorate) => log_voters(electorate),
+        // Other nodes still followed `leader`, the silent leader of another ledger.
         Event::LostLedgerReplaced { leader, fence } => {
             tracing::warn!(%leader, %fence, "took the place of the datacenter's lost ledger");
         }
@@ -36,6 +41,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
                 None => tracing::info!(?was, "managers healthy again"),
             }
         }
+        // An overloaded manager refuses or thins out work by priority, but never control messages.
         Event::Shed { class } => match class {
             PriorityClass::Dispatch => observer.count(Count::ShedDispatch),
             PriorityClass::Progress => observer.count(Count::ShedProgress),
@@ -138,7 +144,8 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             }
         }
 
-        // Load that moves.
+        // Load that moves. This event means that a shard continues on another worker, so it counts
+        // as a reopening.
         Event::AttemptOpened { attempt, worker } => {
             observer.count(Count::AttemptReopened);
             tracing::info!(
@@ -146,6 +153,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
                 "attempt opened"
             );
         }
+        // The attempt's cores are near their limit, so its load moves to `cores` cores.
         Event::LoadSpreads { attempt, cores } => {
             observer.count(Count::LoadSpread);
             tracing::info!(
@@ -166,6 +174,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             observer.count(Count::WorkerJoined);
             tracing::info!(%worker, %incarnation, "worker joined");
         }
+        // `witness` is the node that has proved the exit of the process.
         Event::WorkerEnded { worker, witness } => {
             tracing::warn!(%worker, %witness, "worker's process ended, its load moves at once");
         }

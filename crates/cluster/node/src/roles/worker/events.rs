@@ -1,4 +1,9 @@
 //! Turns the events of a worker into log lines and metrics.
+//!
+//! An *attempt* is one execution of a shard, which is one worker's slice of a workflow's load. The
+//! worker may only send load while it has a *lease*, which its leader renews. A `fence` is a
+//! fencing token, which proves authority until a higher one exists; `held` is the highest one
+//! known.
 
 use hyperscale_worker::Event;
 
