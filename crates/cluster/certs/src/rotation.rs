@@ -156,6 +156,7 @@ fn plan_use(all: &[DirectoryKeys<'_>]) -> Result<Vec<GossipKeys>, CertError> {
         }
     }
 
+    // If only some directories lack the next key, this call completes an interrupted step.
     if all.iter().all(|before| before.keys.next.is_none()) {
         return Err(CertError::Invalid(format!(
             "{} already uses {} and has no next key; run `drop` to finish the change",
