@@ -149,6 +149,8 @@ impl Ledger {
         seed: u64,
         now: Time,
     ) -> Result<Self, OpenError> {
+        // `Node` holds the state that the library's adapters share. The seed also identifies this
+        // start, and the maximum election timeout limits the wait for a peer's response.
         let node = Rc::new(Node::recover(config.node, seed, config.election * 2, store)?);
         let executor = Executor::new(seed, now);
 
@@ -196,6 +198,7 @@ impl Ledger {
                 Err(error) => node.output(Output::Dropped { from, error: error.to_string() }),
             },
 
+            // The role responds to `Output::TakeSnapshot`, for which the snapshot builder waits.
             Input::Snapshot { snapshot } => {
                 if let Some(waiter) = node.snapshot_waiter.take() {
                     drop(waiter.send(snapshot)); // The builder may have been dropped.
@@ -207,12 +210,14 @@ impl Ledger {
 
             Input::Change(change) => self.change_electorate(change),
             Input::HandOver => {
+                // The successor is the other voter that has replicated the most of the log.
                 let Some(successor) = successor(&self.metrics()) else { return };
                 spawn(async move {
                     drop(raft.trigger().transfer_leader(successor).await);
                 });
             }
             Input::Unlinked(peer) => self.on_unlinked(peer),
+            // The executor fires the due timers for every input, so a tick needs nothing more.
             Input::Tick => {}
         }
     }
@@ -358,12 +363,15 @@ impl Ledger {
         }
 
         let metrics = self.metrics();
+        // The contact is the leader's last message, with the index that it had committed by then.
         if let Some(contact) = self.node.leader_contact.get()
             && metrics.last_applied.is_some_and(|last| last.index >= contact.commit_index)
         {
             self.caught_up_at = Some(contact.at);
         }
 
+        // The electorate is the set of voters and of learners, which receive the log without
+        // voting.
         let electorate = electorate(&metrics);
         if self.electorate != electorate {
             self.electorate = electorate.clone();

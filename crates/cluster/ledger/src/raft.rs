@@ -104,6 +104,7 @@ impl Node {
         let mut applied = None;
         let mut membership = StoredMembershipOf::<Types>::default();
         if let Some((meta, state)) = &snapshot {
+            // The stamp names the format and release of the snapshot. A newer format is refused.
             records::check_format(state.stamp.as_ref()).map_err(io::Error::other)?;
             applied = meta.last_log_id;
             membership = meta.last_membership.clone();

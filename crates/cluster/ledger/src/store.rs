@@ -163,6 +163,7 @@ impl DiskStore {
 
         let database = Database::create(&temporary)?;
         let transaction = database.begin_write()?;
+        // Opening a table for writing creates it, so that reads also work on an empty log.
         transaction.open_table(ENTRIES)?;
         transaction.open_table(STATE)?;
         transaction.open_table(OWNER)?.insert((), owner.0)?;

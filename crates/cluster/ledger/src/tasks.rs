@@ -55,6 +55,8 @@ pub(super) async fn send_heartbeats(raft: Consensus, every: Duration) {
 
 /// Handles a message from a peer. Each request runs as a task, which sends the response. If the
 /// library has shut down, no response is sent, and the peer's request times out.
+///
+/// A response repeats the `number` of its request, by which `on_response` finds the waiting task.
 pub(super) fn receive(node: Rc<Node>, raft: Consensus, from: u64, rpc: Rpc) {
     match rpc {
         Rpc::Append { number, request } => spawn(async move {
@@ -64,6 +66,7 @@ pub(super) fn receive(node: Rc<Node>, raft: Consensus, from: u64, rpc: Rpc) {
         }),
         Rpc::Vote { number, request, is_pre_vote } => spawn(async move {
             let request = request.into();
+            // A pre-vote asks whether the candidate could win, without starting a new term.
             let response =
                 if is_pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
             if let Ok(response) = response {
@@ -71,6 +74,7 @@ pub(super) fn receive(node: Rc<Node>, raft: Consensus, from: u64, rpc: Rpc) {
             }
         }),
 
+        // `vote` identifies the leader and its term, and `stamp` the format of the role's state.
         Rpc::Snapshot { number, vote, meta, state, stamp } => spawn(async move {
             let snapshot: SnapshotOf<Types, RoleState> =
                 Snapshot { meta: meta.into(), snapshot: RoleState { bytes: state, stamp } };

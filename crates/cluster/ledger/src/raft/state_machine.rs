@@ -63,9 +63,13 @@ impl RaftStateMachine<Types> for StateMachine {
             let log_id = entry.log_id();
 
             match entry.payload {
+                // A new leader appends a blank entry at the start of its term.
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(payload) => {
+                    // The stamp names the entry's format. A newer format stops this node.
                     self.0.check_format(payload.stamp.as_ref())?;
+                    // A proposal ID only has a meaning in the process that chose it. The boot ID
+                    // excludes the proposals that this node made before a restart.
                     let is_ours = payload.proposer == (self.0.id.0, self.0.boot_id);
                     self.0.output(Output::Committed {
                         index: log_id.index,
