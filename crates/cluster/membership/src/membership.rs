@@ -14,6 +14,9 @@
 //!
 //! Every state change of a member passes through `set_phase`, which is also the only place that
 //! reports it. Alarms only define when to check the state again, so outdated alarms have no effect.
+//!
+//! An *incarnation* is a counter that a node raises when it starts, and to *refute* a claim that it
+//! is suspect or dead.
 
 mod contacts;
 mod probes;
@@ -299,6 +302,7 @@ impl Membership {
     pub fn new(config: Config, now: Time, seed: u64) -> Self {
         let mut random = SplitMix::new(seed);
         let incarnation = config.stored_incarnation.next();
+        // The random offset keeps nodes that start together from probing at the same time.
         let first_probe = now + config.probe_period.mul_f64(random.unit());
 
         Self {

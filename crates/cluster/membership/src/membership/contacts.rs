@@ -86,6 +86,10 @@ impl Membership {
     }
 
     /// Pings an unconfirmed or dead member if that is due, and sets the next alarm.
+    ///
+    /// A member is unconfirmed while it is known only from gossip. If the rate limit leaves no
+    /// permit, an unconfirmed member is retried in the next gossip period, while a dead one skips
+    /// this turn.
     pub(super) fn contact_member(&mut self, now: Time, node: NodeId) {
         let has_permit = self.take_contact_permit(now);
         let Some(member) = self.members.get(&node) else { return };
@@ -105,7 +109,8 @@ impl Membership {
                 let contact_at = now + RARE_CONTACT_INTERVAL;
                 (Phase::Gone(Gone { contact_at, ..gone }), contact_at)
             }
-            // No contact is needed now, so the permit is returned.
+            // No contact is needed now, so the permit is returned. Alarms are never cancelled, so
+            // this one may be outdated.
             Phase::Unconfirmed(_) | Phase::Alive | Phase::Suspect(_) | Phase::Gone(_) => {
                 if has_permit {
                     self.contact_permits.used -= 1;

@@ -1,4 +1,8 @@
 //! Datagrams that arrive, and which senders are admitted.
+//!
+//! An *incarnation* is a counter that a node raises when it starts, and to *refute* a claim that it
+//! is suspect or dead. A member is *unconfirmed* while it is known only from gossip, and *gone*
+//! once it has died or left. A *record* is a gossiped claim about a member's state.
 
 use hyperscale_model::{NodeId, Time};
 
@@ -28,8 +32,11 @@ impl Membership {
             return;
         }
 
+        // If this ends a time of isolation, the suspects of this node get more time to refute.
         self.record_arrival(now);
         if let Some(member) = self.members.get_mut(&sender.node) {
+            // This is the sender's version of our metadata. Probes resend the metadata if it is
+            // old.
             member.held_version = datagram.held;
         }
         for record in &datagram.records {

@@ -3,6 +3,10 @@
 //! Records are ordered by *incarnation*, a counter that only the node itself raises. A higher
 //! incarnation replaces everything that is known about a lower one. Within one incarnation, the
 //! state only moves from alive to suspect to gone, so a node refutes a claim by raising it.
+//!
+//! A *record* is a gossiped claim (the belief) about a member (the subject). A member is
+//! *unconfirmed* while it is known only from gossip. A gone member is remembered, so that its
+//! messages can be refused, until it is *reaped*.
 
 use hyperscale_model::{Incarnation, NodeId, Time, Version};
 
@@ -29,7 +33,9 @@ impl Membership {
                 false
             }
             Phase::Alive if departure == Departure::Died => {
-                // This node missed the suspicion, but its outputs must not skip a state.
+                // This node missed the suspicion, but its outputs must not skip a state. The
+                // cluster size of 1 and the accuser are placeholders, because the phase and its
+                // gossip are replaced below.
                 let suspicion = Suspicion::new(now, self.suspicion_bounds(), 1, node);
                 self.set_phase(now, subject, Phase::Suspect(suspicion));
                 true
@@ -41,6 +47,7 @@ impl Membership {
             departure,
             is_reported,
             reap_at: now + self.config.reap_after,
+            // A dead member is still pinged occasionally, in case it was only partitioned.
             contact_at: now + RARE_CONTACT_INTERVAL,
         };
         self.set_phase(now, subject, Phase::Gone(gone));
@@ -68,6 +75,7 @@ impl Membership {
             return;
         }
         if subject.incarnation > member.incarnation {
+            // The check refuses an implausible jump, and an address that changes too often.
             if let Err(reason) = self.check_higher_incarnation(now, subject) {
                 return self.refuse(subject.node, reason);
             }
@@ -79,6 +87,7 @@ impl Membership {
             Belief::Alive => self.record_mention(now, subject.node),
             Belief::Suspect { accuser } => {
                 self.record_mention(now, subject.node);
+                // This starts a suspicion of an alive member, or adds the accuser to a running one.
                 self.suspect(now, subject.node, accuser);
             }
             Belief::Dead => self.mark_gone(now, subject.node, Departure::Died),
@@ -206,11 +215,13 @@ impl Membership {
         let Identity { node, incarnation, address } = subject;
         let state = phase.state();
         let belief = phase.belief();
+        // The driver sees every phase, except for the end of a member that was never confirmed.
         let is_reported = phase.is_reported();
 
         self.update_live_index(node, &phase);
         self.set_phase_alarms(now, node, &phase);
 
+        // The incarnation and the phase of a new entry are placeholders, which are replaced below.
         let member = self.members.entry(node).or_insert_with(|| Member {
             incarnation: Incarnation::NONE,
             address,
@@ -227,6 +238,7 @@ impl Membership {
         member.address = address;
         member.phase = phase;
         if matches!(state, MemberState::Dead | MemberState::Left) {
+            // Metadata of this incarnation and of earlier ones is refused from now on.
             member.ended = incarnation;
         }
 

@@ -1,4 +1,8 @@
 //! Datagrams that leave, with the gossip that they carry.
+//!
+//! A *record* is a claim about a member's state, and *metadata* is what a member publishes about
+//! itself. `record_of` returns no record for a member that is known only from gossip. The methods
+//! of `Writer` return false if an item does not fit into the datagram.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -69,6 +73,8 @@ impl Membership {
         records.rotate_left(start);
 
         for index in 0..WELCOME_MAX {
+            // The header names our version of the joiner's metadata, so that it can send a newer
+            // one.
             let held = self.metadata.get(&joiner.node).map(Versioned::order);
             let mut writer = Writer::new(Kind::Welcome { to }, self.identity(), held);
             if index == 0
@@ -116,6 +122,7 @@ impl Membership {
         }
 
         // Probes repair the receiver's copy of this node's metadata, in case it missed the gossip.
+        // `held_version` is the version that the receiver reported in its last datagram.
         if let Some(own) = self.metadata.get(&self.config.node)
             && is_probe
             && member.held_version.is_none_or(|held| held < own.order())
