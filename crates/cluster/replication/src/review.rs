@@ -44,11 +44,14 @@ impl Peers {
         now: Time,
         owners: impl Iterator<Item = NodeId>,
     ) -> Option<ElectorateChange> {
+        // There are no voters until the ledger exists.
         if self.electorate.voters.is_empty() || now < self.next_review {
             return None;
         }
         self.next_review = now + REVIEW_INTERVAL;
 
+        // `wanted` and `removed` are the requested size of the ledger and the nodes removed from
+        // the cluster. The rule returns `None` if no change is needed, or if none is safe yet.
         let next = next_voters(&VoterFacts {
             leader: self.node,
             electorate: &self.electorate,

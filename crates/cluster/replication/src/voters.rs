@@ -30,6 +30,8 @@ pub(crate) struct VoterFacts<'a> {
 /// The next set of voters, if it must change now.
 pub(crate) fn next_voters(facts: &VoterFacts<'_>) -> Option<BTreeSet<NodeId>> {
     let VoterFacts { electorate, removed, reachable, .. } = facts;
+    // These are the voters after any pending change. If the operator has never asked for a number,
+    // the wanted count is their number, rounded up to be odd.
     let voters = electorate.staying();
     let wanted_count = WantedVoters::count_or(facts.wanted, voters.len());
 
@@ -37,7 +39,8 @@ pub(crate) fn next_voters(facts: &VoterFacts<'_>) -> Option<BTreeSet<NodeId>> {
     survivors.retain(|voter| reachable.contains(voter) || !removed.contains(voter));
 
     let next = if survivors.len() < voters.len() {
-        // Voters that are both removed and unreachable are replaced at once.
+        // Voters that are both removed and unreachable are replaced at once. This step skips the
+        // check of the data, so it never increases the number of voters.
         let vacancies = wanted_count.min(voters.len()).saturating_sub(survivors.len());
         survivors.extend(facts.successors(vacancies));
         survivors
