@@ -183,6 +183,7 @@ impl AccountView {
             AccountUnit::Iterations => rounded as f64,
         };
 
+        // Each entry is a cause, and the amount of load that was not sent or not reported for it.
         let mut missing: Vec<_> =
             account.missing.iter().map(|&(cause, amount)| (cause, round(amount))).collect();
         missing.retain(|(_, amount)| *amount > 0);
@@ -210,6 +211,7 @@ impl AccountView {
             repeated: in_unit(round(account.repeated)),
             causes: causes.collect(),
             iterations: account.iterations,
+            // These are Hyperscale's own limits, such as the compute time or memory of a script.
             limits: account
                 .limited
                 .iter()

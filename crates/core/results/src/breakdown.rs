@@ -167,6 +167,8 @@ pub(crate) fn server_timing(spent: &PhaseTotals) -> Vec<ServerTiming> {
 
 impl SlowView {
     pub(crate) fn of(plan: &Plan, slow: &SlowRequest) -> Self {
+        // `trace` has the trace ID and its sampled flag. A tracing backend stores only sampled
+        // traces, so the others get no link.
         let sampled = slow.trace.as_ref().filter(|(_, is_sampled)| *is_sampled);
         let link = plan.run.observe.trace_link.as_ref().zip(sampled);
 

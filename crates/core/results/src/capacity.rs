@@ -33,18 +33,22 @@ const FAILING_NAMED: u64 = 20;
 /// Evaluates a job as a trial, and adds the search to its summary. Returns the search including
 /// this trial; `None` if the job is not a trial, or failed.
 pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
+    // The plan of a trial carries the search as it was before that trial. `left_s` is the remaining
+    // time budget of the search.
     let searching = result.plan.run.searching.as_deref()?;
     let name = result.plan.name.trim_end_matches(TrialTemplate::SUFFIX);
     result.summary.name = format!("{name} (trial)");
 
     let mut search = searching.search.clone();
     search.left_s -= std::time::Duration::from_millis(result.summary.duration_ms).as_secs_f64();
-    // A gate of this release has already evaluated the trial and updated the summary.
+    // The gate calls this function first, and the client calls it again on the gate's result. The
+    // trial is then already evaluated, unless the gate is of an earlier release.
     if let Some(known) = &result.summary.capacity {
         search.trials.clone_from(&known.trials);
     } else if matches!(result.summary.status.as_str(), "completed" | "cancelled") {
         let (trial, thresholds) = trial::evaluate(result, searching);
         set_verdict(&mut result.summary, &trial, thresholds);
+        // `broke` describes what gave way in the target. It is empty unless the trial failed.
         if !trial.broke.is_empty() {
             result.summary.findings.clone_from(&trial.broke);
         }
@@ -53,7 +57,8 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
         return None;
     }
 
-    // The fastest trial that passed shows the healthy target, with which later trials are compared.
+    // Among the trials that passed, the one with the lowest median latency shows the healthy
+    // target. `usual` keeps its metrics, with which later trials are compared.
     if let Some(normal) = search.healthiest_trial()
         && normal.job == result.summary.job
     {
@@ -63,6 +68,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     }
 
     result.summary.capacity = Some(Capacity::of(&search, None));
+    // `next` only computes the next trial. Its error is the reason why the search is over.
     if let Err(end) = search.next() {
         end_search(result, &search, end);
     }
@@ -160,6 +166,9 @@ impl Capacity {
 }
 
 /// A sentence with the rate that passed, what happened above it, and why the search ended.
+///
+/// `bounds.above` is the trial at the lowest rate that failed, or that the generator could not
+/// send. `ended` is `None` while the search goes on.
 fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>) -> String {
     let passed = describe_passed_rate(bounds);
     let limit =
@@ -181,6 +190,8 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
         SearchEnd::NeverHolds => format!("Holds at no rate; even {limit}"),
         SearchEnd::Generator if passed.is_none() => format!("No answer; even {limit}"),
         SearchEnd::Generator => format!("Holds at least {rate}; {limit}"),
+        // `contradicted` returns a trial that passed far above a rate that now fails, and the
+        // repetition of that trial if there was one.
         SearchEnd::NotRecovered if let Some((earlier, Some(_))) = search.contradicted() => {
             let earlier_rate = exact_rate(earlier.order.rate);
             format!("The target did not recover: {earlier_rate} held at first, but now {limit}")

@@ -49,10 +49,12 @@ pub fn compare(
     earlier_runs: &[&Summary],
 ) -> Comparison {
     let originals = [before.summary(), after.summary()];
+    // If either run is a capacity search, only the rates that were found can be compared.
     if let Some(comparison) = capacity::compare_searches(originals, tolerance) {
         return comparison;
     }
 
+    // A step can have another name in each run: it was renamed, or its URL contains an ID.
     let renames = step_names::common_names(originals);
     let old_summary = comparable_summary(before, &renames[0]);
     let new_summary = comparable_summary(after, &renames[1]);
@@ -80,6 +82,8 @@ pub fn compare(
         is_worse: changes.iter().any(Change::is_regression) && inconclusive.is_none(),
         inconclusive,
         tolerance: latency_tolerance,
+        // Conditions, such as other labels or cores, are only shown. Mismatches, such as other
+        // steps or another load, can make the comparison inconclusive.
         conditions: conditions::differing_conditions([before, after], &runs, &renames),
         changes,
         mismatches,
@@ -130,7 +134,8 @@ fn differences(
     let mut changes: Vec<Change> = latencies.iter().map(|result| result.change.clone()).collect();
     changes.extend(shares::failure_changes(summaries));
     changes.extend(outliers::unanswered_requests(runs));
-    // Outliers matter only if the other metrics have shown no regression.
+    // Outliers are requests far above the baseline's p99. They matter only if the other metrics
+    // have shown no regression.
     if !changes.iter().any(Change::is_regression) {
         changes.extend(outliers::slow_requests(runs, latency_tolerance));
     }
@@ -138,6 +143,7 @@ fn differences(
     // The durations of iterations are comparable only if they have the same steps.
     let mut mismatches = mismatches::different_steps(summaries);
     if mismatches.is_empty() {
+        // An iteration includes its steps, so it gets at least the tolerance of the noisiest one.
         let range = ToleranceRange { min: latency_tolerance, ..range };
         changes.extend(metrics::iteration_changes(runs, range));
     }
@@ -145,6 +151,7 @@ fn differences(
     let custom = metrics::custom_metric_differences(runs, range);
     changes.extend(custom.changes);
     mismatches.extend(custom.mismatches);
+    // The mix is the number of times that each step runs in an iteration.
     mismatches.extend(mismatches::different_mix(summaries));
     mismatches.extend(mismatches::different_load(summaries));
 
@@ -195,6 +202,7 @@ fn headline(comparison: &Comparison) -> String {
     if let Some(worst) = changes.iter().find(|change| change.is_regression()) {
         return format!("WORSE: {}", worst.in_words());
     }
+    // A mismatch that is not accepted would have made the comparison inconclusive.
     let accepted = if mismatches.is_empty() { "" } else { ", apart from accepted differences" };
     if let Some(best) = changes.iter().find(|change| change.is_real) {
         return format!("BETTER: {}{accepted}", best.in_words());

@@ -88,6 +88,7 @@ impl JobResult {
             tags: BTreeMap::new(),
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
         };
+        // The summary was built without the number of VUs, so an existing entry is a placeholder.
         match self.summary.metrics.iter_mut().find(|known| known.name == name) {
             Some(known) => *known = metric,
             None => self.summary.metrics.push(metric),

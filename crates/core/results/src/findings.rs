@@ -1,8 +1,12 @@
-//! Sentences about each step that got slower or began to fail, and what changed with it. They report
-//! correlations, never causes.
+//! Sentences about each step that got slower or began to fail, and what changed with it. They
+//! report correlations, never causes.
 //!
 //! `detection` finds the [`Rise`]s in a series, this file selects and groups them, and `wording`
 //! puts them into sentences, with the `target_metrics` that changed at the same time.
+//!
+//! A *rise* is a time in which the latency or the error rate of a step was above normal. It is a
+//! *blip* if it was over soon or began just before the end, a *cold start* if the run began with
+//! it, and *lasting* otherwise.
 
 mod detection;
 mod rises;
@@ -46,6 +50,7 @@ pub(crate) fn findings(result: &JobResult, series: &[SeriesPoint]) -> Vec<String
         sentences.push(wording.cold_start(group));
     }
 
+    // If nothing rose, say where the target spent its time according to `Server-Timing`.
     if sentences.is_empty() {
         sentences.extend(wording.steady_server_timing());
     }

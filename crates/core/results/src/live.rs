@@ -139,12 +139,15 @@ impl ScaleView {
         let is_users =
             matches!(load, Load::ExternallyControlled { .. }) || load.kind() == LoadKind::Looping;
         let (full_scale, initial) = match load {
+            // The user sets the VUs of this load while the job runs, up to `max_vus`.
             Load::ExternallyControlled { vus, max_vus, .. } => (*max_vus, *vus),
             _ if is_users => (load.vus_max(), load.vus_max()),
             _ => (100, 100),
         };
+        // `scale_vus` applies the scale to any number, so a full scale of 100 gives a percentage.
         let amount = amount.map_or(initial, |amount| amount.scale_vus(full_scale));
 
+        // `ceiling` is the percentage of the planned load up to which a workflow may be scaled.
         let most = match (load, workflow.ceiling) {
             (Load::ExternallyControlled { .. }, _) | (_, None) => full_scale,
             (_, Some(percent)) => {

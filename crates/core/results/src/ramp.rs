@@ -152,6 +152,7 @@ impl Ramp {
             applicable_thresholds(result, period)
                 .any(|threshold| period.evaluate(result, threshold).is_some())
         };
+        // A limit can be stated only if the load rose, and some threshold was measured.
         if periods.len() < PERIODS_MIN
             || loads.first() >= loads.last()
             || !periods.iter().any(has_values)
@@ -178,6 +179,7 @@ impl Ramp {
         Some(Self {
             unit: curve.unit,
             holds,
+            // If the generator or the cluster was the limit, no load is known to fail.
             fails: limit.filter(|limit| limit.has_target_failed()).map(|limit| limit.load),
             text: describe_ramp(&curve, holds, &levels[..limit_index], limit),
         })
@@ -258,6 +260,7 @@ fn applicable_thresholds<'a>(
 /// The reason why a period did not pass, if there is one. The target is blamed only if the cluster
 /// and the generator did their part.
 fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem> {
+    // A gap is a time in which load was not sent, for example because a worker was lost.
     let mut gaps = result.summary.gaps.iter();
     if let Some(gap) =
         gaps.find(|gap| gap.from_ms < period.end_ms() && gap.to_ms > period.start_ms())
@@ -265,6 +268,9 @@ fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem>
         return Some(Problem::Missing(gap.cause));
     }
 
+    // `unsent` counts the requests that the generator could not send. `dropped` counts the
+    // iterations that never started, because no VU was free or the generator was too late, and
+    // `dropped_late` only the latter.
     let stats = &period.stats;
     let unsent: u64 = stats.steps.iter().map(|(_, step)| step.unsent).sum();
     if period.generator_limit().is_some()
@@ -278,6 +284,7 @@ fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem>
     if let Some(failed) = thresholds().find(|threshold| period.fails(result, threshold)) {
         return Some(Problem::Target(format!("{} failed", metric_label(failed))));
     }
+    // A threshold is undecided if the period's unanswered requests could make it fail.
     if thresholds().any(|threshold| period.is_undecided(result, threshold)) {
         return Some(Problem::Target("requests went unanswered".to_owned()));
     }

@@ -189,6 +189,8 @@ impl GeneratorSaturation {
     }
 
     /// The cause of delays that are large enough to show in `latency`.
+    ///
+    /// `lag` has the delays between the planned and the actual starts of iterations.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     pub(crate) fn own_delays(
         self,

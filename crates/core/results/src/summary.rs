@@ -242,6 +242,8 @@ impl Summary {
             checks: checks_of(plan, stats),
             metrics: MetricSummary::all(
                 plan,
+                // `stats` merges all datacenters, so it has no name. The number of VUs is known
+                // only from the time series, from which `count_vus` later fills it in.
                 DatacenterMetrics { datacenter: "", stats, vus: 0 },
                 input.duration,
             ),
@@ -303,6 +305,8 @@ pub(crate) fn totals_of(stats: &Stats<Histogram>) -> Totals {
 }
 
 /// Summarizes each step, or each of its named parts. `time_of` gives the divisor of a step's rates.
+///
+/// A part has those requests of a step that got the same name at run time, as in a script.
 pub(crate) fn steps_of(
     plan: &Plan,
     stats: &Stats<Histogram>,
@@ -320,8 +324,10 @@ pub(crate) fn steps_of(
             first_byte_us: Latency::of(&step.first_byte),
             connect_us: Latency::of(&step.connect),
             tls_us: Latency::of(&step.tls),
+            // `spent` has the sums of the request phases and of the `Server-Timing` values.
             phases_us: phases_us(&step.spent),
             server_timing: server_timing(&step.spent),
+            // `add_analysis` adds the slowest requests to the summary's steps later.
             slowest: Vec::new(),
             metrics: MetricSummary::of_step(step, time_of(index)),
             tags: (plan.steps.get(index.get()).into_iter())

@@ -95,6 +95,7 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
         DatacenterFilter::Each => Some("each datacenter".to_owned()),
         DatacenterFilter::Named(names) => describe_filter("datacenter ", names),
     };
+    // `during` restricts a threshold to a time range, while `after` only delays its evaluation.
     let during = threshold
         .during
         .map(|(from, to)| format!("from {} to {}", job_time(millis(from)), job_time(millis(to))));
@@ -110,7 +111,8 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
         after,
     ];
 
-    // This tag is internal: only implicit thresholds have it.
+    // This tag marks iterations that a failed request ended. It is internal: only implicit
+    // thresholds, which the user has not written, have it.
     let tags = filter.tags.iter().filter(|(name, _)| *name != FlowMetric::ENDED_BY_REQUEST.0);
     let tags = tags.map(|(name, values)| describe_filter(&format!("{name} "), values));
     parts.into_iter().chain(tags).flatten().collect::<Vec<_>>().join("; ")

@@ -1,5 +1,9 @@
 //! Describes what gave way in a failed trial: the step, its status codes, its `Server-Timing`, and
-//! the target's metrics. They are compared with the healthy target of an earlier trial, [`HealthyStats`].
+//! the target's metrics. They are compared with the healthy target of an earlier trial,
+//! [`HealthyStats`].
+//!
+//! The search keeps those metrics in `usual`. `thirds` is the measured time of the failed trial in
+//! three equal parts, and a *climb* is a step whose median rose from each third to the next.
 
 use hyperscale_metrics::{Histogram, StepStats, TargetMetrics, Threshold};
 use hyperscale_plan::{Excess, HealthyStats, HealthyStepStats, Search};
@@ -220,6 +224,7 @@ impl FailedTrial<'_> {
         let Some(metrics) = &self.result.target_metrics else { return Vec::new() };
         let rate_factor = (self.rate / normal_trial.order.rate).max(1.0);
 
+        // Metrics that grow even on the healthy target, such as an uptime, say nothing.
         let series = metrics.series.iter().filter(|(name, _)| !usual.growing.contains(*name));
         let changes = series.filter_map(|(name, values)| {
             let initial = *values.iter().flatten().next()?;

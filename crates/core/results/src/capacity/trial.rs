@@ -9,6 +9,14 @@
 //! | `Disturbed` | Load or metrics are missing for another reason. |
 //!
 //! Only the first two say something about the target's capacity.
+//!
+//! An `Order` has the parameters of a trial: its rate, its warm-up, its measured time, and its
+//! kind. A short trial narrows the range of rates, a long one confirms a rate, and a recovery trial
+//! checks at a low rate whether the target is back to normal after an overload.
+//!
+//! A trial's `settles_s` is the time that its load needs to become steady. If the trial is
+//! unsettled, the search extends the warm-up of later trials at that rate or above to cover this
+//! time. A value of 0 asks for no extension.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -91,6 +99,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
             thirds: Thirds::of(&result.series, &time),
             backlog: Backlog::during(&result.series, &time),
             failed_threshold: first_not_passed(|view| view.value.is_some()),
+            // Such a view is a failed pseudo-threshold that reports a problem with the load.
             load_failure: views.iter().find(|view| view.is_about_load),
             is_confirmation: order.kind == TrialKind::Long,
         },
@@ -98,6 +107,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
     let trial = evaluation.decide(measure_trial(result, order, &measured));
 
     for (threshold, view) in result.plan.thresholds.iter().zip(&mut views) {
+        // A threshold is inconclusive (`not_judged`) if unanswered requests could make it fail.
         if view.passed && measured.is_undecided(result, threshold) {
             view.passed = false;
             view.not_judged = Some("unanswered requests could break it".to_owned());
@@ -152,6 +162,7 @@ impl Evaluation<'_> {
         if self.was_stopped() && self.under_load.length() < STOPPED_COUNTS_FROM {
             return with_outcome(trial, TrialOutcome::Disturbed, STOPPED);
         }
+        // A recovery trial does not measure capacity. It is only compared with the healthy target.
         if trial.order.kind == TrialKind::Recovery {
             return match self.not_recovered_reason(&trial) {
                 Some(reason) => with_outcome(trial, TrialOutcome::Fails, reason),
@@ -181,18 +192,23 @@ impl Evaluation<'_> {
         let repetitions = self.unsettled_trials_like(&order);
 
         if self.symptoms.is_improving() && repetitions < UNSETTLED_MAX {
-            // A backlog that appears a second time comes with each start, so the next warm-up must
-            // be long enough to work it off.
+            // A threshold failed, but the target got better during the trial. The first time, the
+            // rate is repeated with the same warm-up. A backlog that appears a second time comes
+            // with each start, so the next warm-up must be long enough to work it off.
             trial.settles_s =
                 if repetitions > 0 { order.warm_up_s + order.measured_s } else { 0.0 };
             let reason = "the target was still working off a backlog";
             return with_outcome(trial, TrialOutcome::Unsettled, reason);
         }
 
+        // A rate gets one more trial if the failure contradicts a confirmation run, or if a single
+        // stall could explain it. A stopped trial gets none, because the client stops only a trial
+        // that looks clearly overloaded.
         let may_be_chance = repetitions == 0
             && !self.was_stopped()
             && (self.has_confirmed_more_than(&order) || !self.symptoms.are_conclusive());
         if may_be_chance {
+            // The warm-up was not at fault, so the repetition keeps it.
             trial.settles_s = 0.0;
             let reason = format!("{}, perhaps by chance", failure.reason);
             return with_outcome(trial, TrialOutcome::Unsettled, reason);
@@ -206,12 +222,18 @@ impl Evaluation<'_> {
             thirds: &self.symptoms.thirds,
             failed_threshold: failure.threshold,
         };
+        // `broke` tells the user what gave way. From `excess`, the search estimates how far this
+        // rate is above the limit.
         trial.broke = failed.sentences();
         trial.excess = Some(failed.excess());
         with_outcome(trial, TrialOutcome::Fails, failure.reason)
     }
 
     /// Decides whether a trial without signs of overload has tested its rate well enough to pass.
+    ///
+    /// An idle iteration is one that finished without a request, although its workflow has some.
+    /// Only a confirmation run needs data for every threshold: a short trial merely narrows the
+    /// range, and measures a third as long.
     fn decide_pass(&self, trial: Trial) -> Trial {
         let order = trial.order;
         let stats = &self.symptoms.measured.stats;
@@ -276,6 +298,7 @@ impl Evaluation<'_> {
     /// overload.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn not_recovered_reason(&self, trial: &Trial) -> Option<String> {
+        // The reference is the trial with the lowest median latency among those that passed.
         let Some(normal) = self.search.healthiest_trial() else {
             // No trial has passed, so there is nothing to compare with.
             if let Some(threshold) = self.symptoms.failed_threshold {

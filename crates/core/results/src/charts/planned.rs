@@ -25,6 +25,7 @@ impl ChartPlan {
             .map(|(workflow, start)| start + workflow.load.duration())
             .max()
             .unwrap_or_default();
+        // Charts label the stages of only one workflow: the one with the most VUs.
         let largest = workflows()
             .filter(|(workflow, _)| is_load(workflow))
             .max_by_key(|(workflow, _)| workflow.load.vus_max());
@@ -52,6 +53,7 @@ impl ChartPlan {
             vus_max: plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum(),
             thresholds: plan.thresholds.iter().map(Limit::of).collect(),
             labels: plan.labels.clone(),
+            // If the test sets no seed, it is derived from the job's ID.
             seed: plan.run.seed_of(job),
             file: plan.source.clone(),
         }
@@ -137,6 +139,7 @@ fn labeled_stages(load: &Load, start: Duration) -> Vec<(u64, u64, String)> {
     };
 
     match load {
+        // A replay of recorded start times is also stored as a `RampingArrivalRate`.
         _ if load.recording().is_some() => {}
         Load::RampingVus { start_vus, stages, .. } => {
             let mut vus = *start_vus;

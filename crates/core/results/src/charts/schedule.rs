@@ -71,11 +71,15 @@ impl<'a> Schedule<'a> {
             .rfind(|(at, scaled, _)| usize::from(scaled.0) == index && *at <= from);
         let scale = last_change.map_or(1.0, |(.., scale)| *scale);
 
+        // Converts job time to the time for which this workflow has run, without pauses.
         let time = |at: Duration| self.pauses.load_time(*start, at);
         let mean = match (self.requests.unit, workflow.load.arrivals()) {
+            // VUs are sampled at the start of the window. Before the workflow starts and during a
+            // pause, its time does not advance, so `vus_at` would still report VUs.
             (LoadUnit::Users, _) if to <= *start || self.pauses.is_paused(from) => 0.0,
             (LoadUnit::Users, _) => workflow.load.vus_at(time(from)).map_or(0.0, f64::from),
             (_, Some(arrivals)) => {
+                // The area under the rate is the number of iterations planned up to a time.
                 let starts = arrivals.area_at(time(to)) - arrivals.area_at(time(from));
                 starts / (to - from).as_secs_f64()
             }

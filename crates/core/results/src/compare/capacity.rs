@@ -12,6 +12,7 @@ pub(super) fn compare_searches(
     runs: [&Summary; 2],
     tolerance: Option<Tolerance>,
 ) -> Option<Comparison> {
+    // The default is the upper end of the range that applies to latencies.
     let tolerance = tolerance.map_or(USUAL_MAX, Tolerance::share);
     let mut comparison = Comparison {
         before: runs[0].job,
@@ -25,6 +26,7 @@ pub(super) fn compare_searches(
         mismatches: Vec::new(),
     };
 
+    // Every trial has a `capacity`, but only the result of a whole search has `ended`.
     let searches = runs.map(|run| run.capacity.as_ref().filter(|search| search.ended.is_some()));
     let [before, after] = match searches {
         [None, None] => return None,

@@ -13,6 +13,9 @@ use crate::{IDLE_SHOWN_MS, Summary, count};
 const RENAMES_SHOWN: usize = 3;
 
 /// One clause for each circumstance that differs, or that is unusual in one of the runs.
+///
+/// Each array has the baseline first. `runs` are the same runs without their warm-ups, and
+/// `renames` map the names of their steps to those under which they are compared.
 pub(super) fn differing_conditions(
     [before, after]: [ComparedRun<'_>; 2],
     runs: &[RunLatencies<'_>; 2],
@@ -39,10 +42,12 @@ pub(super) fn differing_conditions(
         if idle_ms >= IDLE_SHOWN_MS {
             clauses.push(format!("the {which} run waited or was paused for {} s", idle_ms / 1_000));
         }
+        // A result is partial if load or metrics are missing.
         if run.partial {
             clauses.push(format!("the result of the {which} run is partial"));
         }
     }
+    // The first run is the baseline. If it failed, being no worse than it says little.
     if first.verdict == Verdict::Failed {
         clauses.push("the first run failed".to_owned());
     }

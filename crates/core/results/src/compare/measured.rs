@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{JobResult, Latency, Summary};
 use hyperscale_metrics::Histogram;
 
-/// Number of equal time slices into which a run is cut.
+/// Number of equal time slices into which a run is divided.
 const SLICES: usize = 20;
 
 /// One of two runs to compare.

@@ -1,4 +1,8 @@
 //! Changes of the duration of iterations, and of the custom metrics that have a threshold.
+//!
+//! An array of two has the baseline first. A change is *real* if it exceeds both the tolerance and
+//! chance, and *uncertain* if chance could hide such a change. An uncertain change is also
+//! *suspect* if it is for the worse by more than chance usually explains.
 
 use crate::{Better, Change, Latency, MetricSummary, MismatchKind, Summary, count_rise};
 use hyperscale_metrics::{FlowMetric, MetricKind, Unit};
@@ -48,7 +52,8 @@ pub(super) fn custom_metric_differences(
     tolerance: ToleranceRange,
 ) -> Differences {
     let summaries = runs.each_ref().map(|run| run.summary);
-    // If the thresholds disagree about the better direction, those of the new run decide.
+    // `judged_metrics` has each custom metric with a threshold, and the direction in which it gets
+    // better. If the runs disagree about that direction, the new run decides.
     let mut directions = summaries[0].judged_metrics.clone();
     directions.extend(summaries[1].judged_metrics.clone());
 
@@ -72,6 +77,8 @@ pub(super) fn custom_metric_differences(
             let zero = MetricSummary { values: Default::default(), ..known.clone() };
             changes.extend(compare([old.unwrap_or(&zero), new.unwrap_or(&zero)]));
         } else if FlowMetric::named(&name).is_none() {
+            // Flow metrics are exempt: Hyperscale itself records them, for iterations, groups, and
+            // loops.
             let verb = if new.is_some() { "is new" } else { "is gone" };
             mismatches.push(mismatch(MismatchKind::Steps, format!("the metric {name} {verb}")));
         }
@@ -175,6 +182,7 @@ impl ComparedSeries<'_> {
         let changes = [Percentile::P50, Percentile::P95].into_iter().filter_map(|percentile| {
             let scaled = self.compare_in_direction(steps, |steps| {
                 let result = compare_percentile(&self.name, percentile, steps, self.tolerance);
+                // The median is always reported, and the p95 only if it has enough samples.
                 result.is_reported().then_some(result.change)
             })?;
             Some(Change {
@@ -209,13 +217,16 @@ impl ComparedSeries<'_> {
         let is_worse = match self.better {
             Better::Lower => after > before,
             Better::Higher => after < before,
+            // The thresholds limit the metric in both directions.
             Better::Same => true,
         };
         let is_large = (after - before).abs() > tolerance * before.abs();
         let is_real = is_large && deviations.abs() > REAL_DEVIATIONS;
         let is_uncertain = is_large && !is_real && is_worse;
 
-        // The standard error cannot be recovered from a value that did not change: 0 / 0 is NaN.
+        // `noise` is the largest relative change that would not be real; `NOISE_UNKNOWN` is shown
+        // as too few requests. The standard error cannot be recovered from a value that did not
+        // change: 0 / 0 is NaN.
         let standard_error = (after - before) / deviations;
         let noise = REAL_DEVIATIONS * (standard_error / before).abs();
         let noise =

@@ -51,6 +51,7 @@ fn only_in(run: &Summary, other: &Summary, if_absent: &str, if_skipped: &str) ->
     }
 
     for check in &run.checks {
+        // The checks of a step that the other run lacks are not listed in addition to that step.
         let has_matched_step = steps.iter().all(|step| step.name != check.step);
         let is_frequent = check.passed.saturating_add(check.failed) > BY_CHANCE_MAX;
         if has_matched_step
@@ -77,6 +78,8 @@ pub(super) fn different_mix([before, after]: [&Summary; 2]) -> Vec<Mismatch> {
             [before, after].map(|run| workflow_iterations(run, &new.name));
         let old_ratio = old_requests / old_iterations;
         let new_ratio = new_requests / new_iterations;
+        // This is the change of the ratio in standard deviations. Beyond `REAL_DEVIATIONS`, chance
+        // does not explain it.
         let deviations = count_rise((old_requests, old_iterations), (new_requests, new_iterations));
 
         // The totals must differ too: a login of each VU has as many requests, however many

@@ -2,7 +2,7 @@
 //!
 //! Changes are natural logarithms of ratios, so that they are the same in both directions.
 //!
-//! With metrics over time, both runs are cut into the same time slices. A changing load affects
+//! With metrics over time, both runs are divided into the same time slices. A changing load affects
 //! both alike, so only the differences between corresponding slices count. A summary has no slices;
 //! there, the number of requests bounds the error of a percentile's rank.
 
@@ -125,7 +125,8 @@ pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<
         }
     };
 
-    // A late generator is late twice: when it sends, and when it reads the response.
+    // `lag_us` is the delay with which the generator started iterations. A late generator is late
+    // twice: when it sends, and when it reads the response.
     let [fast_lag, slow_lag] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
     let extra_lag = 2.0 * (slow_lag - fast_lag).max(0.0);
     noise = noise.max((extra_lag / low).ln_1p());
@@ -227,6 +228,8 @@ fn at_rank(latency: &Latency, rank: f64) -> f64 {
 
 /// Estimates the noise from the differences between corresponding slices. The share of the whole
 /// run's `rise` that most slices do not show is noise too.
+///
+/// `steps` has the faster run first. Returns `None` if too few slices have enough requests.
 #[expect(clippy::cast_precision_loss, reason = "there are few slices")]
 fn noise_of_slices(
     name: &str,

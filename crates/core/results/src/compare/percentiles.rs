@@ -1,4 +1,11 @@
 //! Changes of the percentiles of latencies.
+//!
+//! A change is *real* if it exceeds both the tolerance and chance, and *uncertain* if chance could
+//! hide such a change. It is *suspect* if it is not real, but for the worse by more than chance
+//! usually explains.
+//!
+//! Within a `ToleranceRange`, the tolerance grows with the noise. A tolerance that the user gives
+//! is a range of one value.
 
 use crate::{Change, Summary};
 use hyperscale_metrics::Unit;
@@ -67,6 +74,8 @@ pub(super) fn compare_percentile(
 ) -> PercentileResult {
     let [before, after] = steps.map(|step| percentile.of(step.latency));
     let rise = (after / before).ln();
+    // This is the largest change that chance explains. With too few requests it is infinite, unless
+    // the change is drastic.
     let chance = noise::change_by_chance(step, percentile, steps);
 
     // The tolerance grows with the noise, and always allows a minimal absolute change.
@@ -94,6 +103,7 @@ pub(super) fn compare_percentile(
     } else if has_enough_requests {
         real_from - (1.0 - LIKELY) * chance
     } else {
+        // `chance` can be infinite here, so a rougher estimate takes its place.
         noise::usual_rise_of_few_requests(steps)
     };
 
@@ -102,6 +112,7 @@ pub(super) fn compare_percentile(
         unit: Unit::SECONDS,
         before,
         after,
+        // `NOISE_UNKNOWN` is a finite placeholder, which is shown as too few requests.
         noise: real_from.exp_m1().min(Change::NOISE_UNKNOWN),
         is_real,
         is_worse: after > before,

@@ -1,4 +1,7 @@
 //! Changes of proportions: failed requests, failed checks, and custom rates.
+//!
+//! A *real* change for the worse is a regression. A *suspect* change may still be chance, and only
+//! makes the comparison inconclusive.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +36,7 @@ pub(super) fn proportion_change(
     }
     let from = before.part as f64 / before.total as f64;
     let to = after.part as f64 / after.total as f64;
+    // This is the increase in standard deviations; it is negative for a decrease.
     let deviations = share_rise((before.part, before.total), (after.part, after.total));
 
     // A change between none and all always counts, however few samples there are.

@@ -100,6 +100,7 @@ impl<'a> Uncertainty<'a> {
 
         // A step without any response may be slower than anything that was measured.
         for step in &after.summary.steps {
+            // `before.steps` has only the steps with measured latencies.
             let has_no_response = step.totals.requests > 0 && step.latency_us.count == 0;
             if has_no_response && before.steps.contains_key(&step.name) {
                 return Some(Self::Unanswered(&step.name));

@@ -237,6 +237,7 @@ impl<'a> Curve<'a> {
         let onset = self.onset(first, high.start, level);
         let normal_stats = self.normal_stats(first..onset, level);
         let high_stats = merge_intervals(&intervals[high.clone()]);
+        // `has_risen` includes the significance test, over the merged requests of both sides.
         if !self.statistic.has_risen(&normal_stats, &high_stats) {
             return None;
         }
@@ -245,6 +246,8 @@ impl<'a> Curve<'a> {
         let end_ms = intervals[high.end - 1].time_ms.end;
         let length_ms = end_ms - start_ms;
         let has_recovered = high.end < intervals.len();
+        // A rise that was still going on at the end of the run has an unknown length, so a shorter
+        // time is enough for it.
         let is_lasting = if has_recovered {
             let run_ms = intervals[intervals.len() - 1].time_ms.end - intervals[0].time_ms.start;
             length_ms > BLIP_MS.max(run_ms / 10)

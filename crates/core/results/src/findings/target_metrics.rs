@@ -2,6 +2,10 @@
 //!
 //! Many metrics move all the time: with the clock, with the request rate, or with the number of
 //! requests so far. A metric is named only if none of these explains its values after the onset.
+//!
+//! A *rise* is a time in which the latency or the error rate of a step was high. Its `onset_ms`
+//! lasts from when the step left its normal level to the end of its first high interval, and its
+//! `normal_times_ms` are the earlier intervals at the normal level.
 
 #![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
@@ -94,6 +98,7 @@ pub(super) fn changed_metrics<'m>(
             return None;
         }
 
+        // The early values are the last few before the time by which the change must show.
         let early_count = after.partition_point(|reading| reading.slot < early_end);
         let early = &after[early_count.saturating_sub(VALUES_MIN)..early_count];
         if !leaves_all_trends(&before, &after, early) {

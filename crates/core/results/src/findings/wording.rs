@@ -2,6 +2,10 @@
 //!
 //! A `group` is a nonempty list of similar rises that began together in different steps. The
 //! sentences describe its first rise, which is the largest, and only name the others.
+//!
+//! A rise has the requests at its `normal` and at its `high` level. Its `grown_timings` are the
+//! parts of the `Server-Timing` header that explain the added latency; a rise of failures has none.
+//! `Subject::All` marks a rise of all steps together.
 
 use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::{Outcome, OutcomeCounts};

@@ -1,5 +1,9 @@
 //! Final evaluation of thresholds. A threshold passes only if the part of the test that it covers
 //! got its load and has known outcomes.
+//!
+//! A `Doubt` is the reason why a threshold is inconclusive. `max_missing` is the fraction of the
+//! load that may be missing without one; a value of 1 accepts whatever was measured. A `Profile` is
+//! the planned and missing load of one workflow in one datacenter over time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,8 +49,8 @@ pub struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    /// Evaluates a threshold for the final verdict. `scopes` are the settled metrics of its time
-    /// range, whose length is `over`.
+    /// Evaluates a threshold for the final verdict. `scopes` are the final metrics of each
+    /// datacenter in the threshold's time range, whose length is `over`.
     #[must_use]
     pub fn assess(
         &self,
@@ -78,6 +82,8 @@ impl Evidence<'_> {
                     let assessment = assess_datacenters(&|name| name == load.datacenter);
                     (!self.is_excused(load, &assessment)).then_some(assessment)
                 });
+                // A failure is worse than a doubt, and a doubt is worse than a pass. Among equals,
+                // the worse value decides.
                 let worst = assessments.max_by(|a, b| a.cmp_severity(b, threshold));
                 // If all datacenters are excused, the threshold is evaluated without any data.
                 worst.unwrap_or_else(|| assess_datacenters(&|_| false))
@@ -114,6 +120,8 @@ impl Evidence<'_> {
                 .filter_map(|check| workflow_if_selected(plan.steps.get(check.step.get())?))
                 .chain(self.workflows_with_series(threshold))
                 .collect(),
+            // Metrics of the load as a whole, and custom metrics (`None`), have no steps in the
+            // plan.
             Some(Source::Load) | None => self.workflows_with_series(threshold).collect(),
         };
         if !producers.is_empty() {
@@ -173,9 +181,11 @@ impl Evaluation<'_> {
     fn assess(&self) -> Assessment {
         let Self { threshold, over, .. } = *self;
         let plan = self.job.plan;
+        // `true` marks the evaluation as final: no more data will arrive.
         let result = evaluate(threshold, plan.names(), &self.scopes, over, true);
 
-        // Missing load does not excuse a measured failure.
+        // Missing load does not excuse a measured failure. But if all selected datacenters were
+        // left out, a value such as a count of zero was not really measured.
         let is_left_out = !self.sent.is_empty() && self.sent.iter().all(|load| load.is_left_out);
         if is_measured_failure(result) && !is_left_out {
             return Assessment { result, doubt: self.delayed_datacenter(), warning: None };
@@ -183,6 +193,7 @@ impl Evaluation<'_> {
 
         let steps =
             covered_steps(threshold, plan, &self.scopes, |index| self.workflows.contains(&index));
+        // `samples` has the known values of the metric, and the number of unknown ones.
         let samples = MetricSamples::new(threshold, plan, &self.scopes, &steps);
         let warning = self.compatibility_warning(&samples);
 
@@ -298,6 +309,7 @@ impl Evaluation<'_> {
                 self.workflows.iter().filter_map(|index| datacenter.workflows.get(*index));
             covered.map(move |load| (&datacenter.datacenter, load))
         });
+        // `behind` is the time by which a datacenter started a workflow later than the first one.
         let (datacenter, load) = loads.max_by_key(|(_, load)| load.behind)?;
 
         let delay_matters =

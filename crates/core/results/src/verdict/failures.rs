@@ -30,8 +30,9 @@ impl UnjudgedFailures {
         plan: &Plan,
         scopes: &[DatacenterMetrics<'_, SparseHistogram>],
     ) {
-        // The tags of a script's requests are not known here, so any submetric counts as covering
-        // all.
+        // A k6 script records its own metrics, and has `http_req_failed` in place of `failed`. The
+        // tags of its requests are not known here, so a threshold on a submetric, such as
+        // `http_req_failed{name:pay}`, counts as covering all requests.
         if plan.policies().records_own_metrics && threshold.metric.starts_with("http_req_failed") {
             self.0.clear();
         }

@@ -1,5 +1,9 @@
 //! Worst-case analysis: would a threshold still pass if every unknown outcome were as bad as
 //! possible?
+//!
+//! A request or an iteration is *overdue* if it had already taken unusually long when it was
+//! interrupted. An overdue request is *unanswered*, unless it was a healthy stream. `scopes` are
+//! the metrics of each selected datacenter.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -57,8 +61,9 @@ pub(super) enum Unanswered {
     Ignored,
 }
 
-/// The steps in these metrics that a threshold covers. For a metric that is not a request metric,
-/// these are all steps of its workflows.
+/// The steps in these metrics that a threshold covers. For a metric of requests or checks, its
+/// filter selects them, and a metric of the load as a whole has none. Any other metric covers the
+/// steps that its series name, or else all steps of its workflows.
 pub(super) fn covered_steps<'f>(
     threshold: &Threshold,
     plan: &Plan,
@@ -80,6 +85,8 @@ pub(super) fn covered_steps<'f>(
         plan.steps.get(index.get()).is_some_and(|step| match source {
             Some(Source::Request | Source::Check) => threshold.filter.matches_step(step),
             Some(Source::Load) => false,
+            // `None` is a metric that is not built in. A k6 script records its own metrics, whose
+            // series do not name steps of the plan.
             None if tagged_steps.is_empty() || plan.policies().records_own_metrics => {
                 covers_workflow(usize::from(step.workflow.0))
             }
@@ -137,7 +144,8 @@ impl<'a> MetricSamples<'a> {
         unanswered: Unanswered,
         over: Duration,
     ) -> bool {
-        // Assume that the lost requests had as many samples each as the reported ones.
+        // Assume that the lost requests had as many samples each as the reported ones, or one each
+        // if none was reported.
         let lost_ratio = lost.unreported / lost.reported.max(1) as f64;
         let lost_samples =
             if lost.reported == 0 { lost.unreported } else { lost_ratio * self.reported as f64 };
@@ -154,9 +162,10 @@ impl<'a> MetricSamples<'a> {
         let Threshold { op, value: limit, .. } = *self.threshold;
         let value = |values: &Values<Histogram>| self.threshold.value_of(Some(values), over);
         match self.extremes(absent, &unknown.overdue, lost_ratio).each_ref().map(value) {
+            // `!=` can pass at both extremes, and still fail between them.
             [Some(low), Some(high)] if op == Comparison::NotEqual => (low..=high).contains(&limit),
             [Some(low), Some(high)] => !op.passes(low, limit) || !op.passes(high, limit),
-            // Unknown samples cannot change a gauge's value.
+            // The metric has no value for this aggregate, so there is nothing to compare.
             _ => false,
         }
     }
@@ -170,11 +179,13 @@ impl<'a> MetricSamples<'a> {
         overdue: &SparseHistogram,
         lost_ratio: f64,
     ) -> [Values<Histogram>; 2] {
+        // A metric that was never recorded is treated as a counter at zero.
         match self.values.clone().unwrap_or(Values::Counter(Fixed::default())) {
             Values::Rate { hits, total } => {
                 [hits, hits + absent].map(|hits| Values::Rate { hits, total: total + absent })
             }
-            // Each unknown sample adds one, or the mean of the known samples if that is more.
+            // The sum grows in proportion to the lost requests, but at least by one for each absent
+            // sample.
             Values::Counter(sum) => {
                 let raised = sum.get() + (sum.get() * lost_ratio).max(absent as f64);
                 [sum, Fixed::new(raised)].map(Values::Counter)
@@ -190,6 +201,7 @@ impl<'a> MetricSamples<'a> {
                 high.record_many(max, absent + overdue.len());
                 [low, high].map(|histogram| Values::Distribution(histogram.to_dense()))
             }
+            // Unknown samples are not taken to change a gauge's value.
             gauge @ Values::Gauge(_) => [gauge.clone(), gauge],
         }
     }
@@ -218,7 +230,8 @@ impl UnknownSamples {
         steps: &[&StepStats<SparseHistogram>],
     ) -> Self {
         let Threshold { metric, filter, .. } = threshold;
-        // Calls that hang in a custom client have no step and no age.
+        // A locustfile can send external requests with a custom client. Calls that hang there have
+        // no step and no age.
         let stuck =
             if plan.policies().has_external_requests { stuck_calls(filter, scopes) } else { 0 };
         let unanswered = stuck + steps.iter().map(|step| step.unanswered()).sum::<u64>();
@@ -228,6 +241,7 @@ impl UnknownSamples {
         };
         let overdue = match built_in {
             BuiltIn::Latency | BuiltIn::ServiceTime => overdue_ages(steps, |_| true),
+            // A silent request had not yet received the first byte of its response.
             BuiltIn::FirstByte => overdue_ages(steps, RequestProgress::is_silent),
             _ => SparseHistogram::default(),
         };
@@ -235,8 +249,10 @@ impl UnknownSamples {
             BuiltIn::Latency | BuiltIn::ServiceTime | BuiltIn::FirstByte => stuck,
             BuiltIn::Connect | BuiltIn::Tls => steps.iter().map(|step| unconnected(step)).sum(),
             BuiltIn::Failed => unanswered,
+            // An unanswered request is counted, so only its status is unknown.
             BuiltIn::Requests if !filter.status.is_empty() => unanswered,
-            // In a test file, the checks of unanswered requests already count as failed.
+            // A k6 script leaves out the checks of unanswered requests. In a test file, they
+            // already count as failed.
             BuiltIn::Checks if plan.policies().ignores_unanswered => unanswered,
             _ => 0,
         };
@@ -339,6 +355,7 @@ fn longest_timeout(threshold: &Threshold, plan: &Plan) -> Duration {
                     request.timeout.saturating_mul(times.saturating_add(1)).saturating_add(waits)
                 }
                 Action::Script(script) if is_chosen(script.step) => SCRIPT_TIMEOUT,
+                // A locustfile names its requests at run time, so any threshold may cover them.
                 Action::Locust(_) => SCRIPT_TIMEOUT,
                 _ => Duration::ZERO,
             };
