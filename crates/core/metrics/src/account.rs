@@ -1,4 +1,4 @@
-//! Load accounting for one workflow: planned = done + cut + missing.
+//! Load accounting for one workflow: planned = done + interrupted + missing.
 //!
 //! A workflow's load is divided into shards, and each shard runs in one attempt after another. Each
 //! attempt reports the range of the shard's planned load that it has covered, and the leading
@@ -12,6 +12,9 @@
 //! Load between two ranges is missing because of the interruption. If the ranges overlap instead,
 //! the overlap counts once as done, and is also reported as repeated. The remainder is attributed
 //! to the cause that ended the workflow, or to [`LoadCause::Unexplained`] if it completed.
+//!
+//! A worker sends load only while it has a *lease*, a permission that the leading manager renews. A
+//! *move* hands a running shard over to other cores.
 
 use std::collections::BTreeMap;
 
@@ -185,13 +188,15 @@ impl Account {
         match (inputs.remainder_cause, inputs.measure) {
             // Without exact counts, assume that VUs ran except during gaps.
             (LoadCause::Unexplained, LoadMeasure::VuTime) if !is_exact => account.done += remainder,
+            // Counts are inexact only if a node before 0.2.0 took part, so that is the cause.
             (LoadCause::Unexplained, _) if !is_exact => {
                 add_to(&mut account.missing, LoadCause::EarlierRelease, remainder);
             }
             (cause, _) => add_to(&mut account.missing, cause, remainder),
         }
 
-        // If they add up to more, then some load ran twice, or an estimate was too high.
+        // If they add up to more, then some load ran twice, or an estimate was too high. Only exact
+        // counts rule out the latter, so only then is the excess reported as repeated.
         let excess = account.accounted().saturating_sub(account.planned);
         let double_counted = account.remove_double_count(excess);
         if is_exact {
@@ -284,7 +289,8 @@ impl Account {
             LoadMeasure::Iterations | LoadMeasure::Once => (finished - limited, cut + limited),
         };
 
-        // Some causes are detected only after their load was counted as done.
+        // Some causes, such as a lack of local ports, are detected only after their load was
+        // counted as done.
         let mut missing = counts.missing.clone();
         for (cause, amount) in &mut missing {
             if cause.is_taken_from_done() {
@@ -293,6 +299,8 @@ impl Account {
             }
         }
 
+        // The surplus is the intended deviation from the plan, in either direction: Poisson
+        // arrivals are random, and the user can scale the load up.
         self.planned = self.planned.saturating_add_signed(counts.surplus);
         self.add(&Self {
             done,

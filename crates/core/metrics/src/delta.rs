@@ -1,4 +1,7 @@
 //! One window of one attempt, as sent from worker to gate.
+//!
+//! A *window* is one reporting interval of job time. An *attempt* is one run of a shard, which is a
+//! part of a workflow's load, on the cores of one worker.
 
 use std::time::Duration;
 

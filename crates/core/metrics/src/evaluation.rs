@@ -77,12 +77,15 @@ impl Threshold {
                 !passes && self.op.may_pass_if_higher(value.unwrap_or(0.0), self.value)
             }
             _ => {
+                // A metric without data has zero samples. For counters and gauges, `samples` is
+                // `None`, because their reliability does not depend on a sample size.
                 let samples = values.map_or(Some(0), Values::samples);
                 samples.is_some_and(|samples| samples < SAMPLES_MIN)
             }
         };
 
-        // An explicit `after` overrides the wait for more data.
+        // With `after`, the user sets how long the test runs before the threshold is evaluated,
+        // which replaces the wait for more data. Zero means that it is not set.
         let is_tentative = needs_more_data && self.after.is_zero();
         ThresholdResult { value, passes, is_tentative }
     }

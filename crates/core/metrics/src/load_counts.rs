@@ -1,4 +1,7 @@
 //! The counts that an attempt reports for load accounting.
+//!
+//! An *attempt* is one run of a shard, which is a part of a workflow's load, on one worker. The
+//! worker sends load only while it has a *lease*, a permission that the leading manager renews.
 
 use std::time::Duration;
 

@@ -48,6 +48,7 @@ pub(crate) fn ordinary_duration(
     // fraction of the test that it lasts, which is at most that of the slowest success.
     let chance_in_flight = successes.percentile(100.0).div_duration_f64(load_duration.max(SLACK));
     let too_many_older_than = |age: Duration, margin: Margin| {
+        // `times` does not say which requests failed, so assume that they were the slowest.
         let slow_successes = times.above(age.into()).len().saturating_sub(failed);
         let expected = slow_successes as f64 * chance_in_flight;
         interrupted.above(age.into()).len() as f64 > margin.extra + margin.factor * expected

@@ -1,4 +1,5 @@
-//! Classifies the requests and iterations that a stop has interrupted ("cut").
+//! Classifies the requests and iterations that a stop has interrupted. Their ages are in the fields
+//! named `cut`.
 //!
 //! A request that had only just started is ignored, because it might have ended a moment later. A
 //! request that is older than its step ordinarily takes is *overdue*: its outcome is unknown, and
@@ -244,7 +245,8 @@ fn take_interrupted_requests(
         }
 
         // A stream that far outlasts all others may never send what its step waits for, so it
-        // counts as an unfinished response instead of a healthy stream.
+        // counts as an unfinished response instead of a healthy stream. Without a measured limit,
+        // no stream has succeeded, so there is nothing to compare it with.
         let is_endless = progress == RequestProgress::Flowing && limits.is_measured;
         let progress = if is_endless { RequestProgress::Begun } else { progress };
         if !overdue.is_empty() {

@@ -95,6 +95,7 @@ fn read_built_in<H: AddToHistogram>(
         BuiltIn::Lag => distribution(all_stats.map(|stats| &stats.lag)),
         BuiltIn::Vus => {
             let vus: u32 = datacenters.iter().map(|metrics| metrics.vus).sum();
+            // A gauge's timestamp only decides which sample is the last, so any time will do here.
             Values::Gauge(Gauge::of(Duration::ZERO, Fixed::from(u64::from(vus))))
         }
     }
@@ -125,7 +126,8 @@ fn read_checks<H: AddToHistogram>(
     pass_rate
 }
 
-/// The values of a request metric; empty for any other metric.
+/// The values of a request metric; empty for any other metric. `statuses` filters only the number
+/// of requests, because no other metric is recorded by status.
 pub fn request_values<'a, H: AddToHistogram + 'a>(
     metric: BuiltIn,
     statuses: &[String],

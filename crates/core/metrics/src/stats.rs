@@ -158,6 +158,8 @@ impl<H: Merge> StepStats<H> {
         self.outcomes[sample.outcome] += 1;
         self.bytes_in += sample.bytes_in;
         self.bytes_out += sample.bytes_out;
+        // The verdict reads `unwritten` as requests that got no connection, so a request that
+        // opened one does not count, even if it sent nothing.
         self.unwritten += u64::from(
             sample.outcome == Outcome::Timeout && sample.bytes_out == 0 && sample.connect.is_none(),
         );

@@ -24,7 +24,8 @@ fn sample(outcome: Outcome, latency: Duration) -> Sample {
     }
 }
 
-/// Records ended requests as (outcome, milliseconds, count), and cut ones as (progress, age).
+/// Records ended requests as (outcome, milliseconds, count), and interrupted ones as (progress,
+/// age).
 fn recorder(ended: &[(Outcome, u64, u64)], cut: &[(RequestProgress, u64)]) -> Recorder {
     let mut recorder = Recorder::new(2, 1);
     for &(outcome, took, count) in ended {
@@ -69,7 +70,7 @@ fn a_cut_request_is_unanswered_if_it_is_older_than_its_step_ordinarily_takes() {
         (&[(Ok, 2_000, 100)], &[1_000, 3_000, 4_000], 0),
         // Timeouts are not ordinary.
         (&[(Ok, 10, 20), (Timeout, 30_000, 5)], &[1_000, 5_000, 20_000], 3),
-        // A known tail explains a few cut requests, but not a hang.
+        // A known tail explains a few interrupted requests, but not a hang.
         (&[(Ok, 10, 995), (Ok, 2_000, 5)], &[1_000, 1_500, 1_900], 0),
         (&[(Ok, 10, 995), (Ok, 2_000, 5)], &[1_000, 1_100, 1_200, 1_300, 1_400, 1_500], 6),
         (&[], &[900, 1_100], 1),
