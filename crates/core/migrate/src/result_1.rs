@@ -82,6 +82,7 @@ fn derive_metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
         MetricSummary::of_times(BuiltIn::Lag, &summary.lag_us),
     ]);
 
+    // `recorded` returns the test's custom metrics, each merged over the whole run.
     for mut custom in MetricSummary::recorded(plan, &figures, duration) {
         // Format 1 does not store the last value of a gauge.
         custom.values.remove("last");

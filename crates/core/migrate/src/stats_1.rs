@@ -156,6 +156,8 @@ impl Custom {
 }
 
 impl Point {
+    /// Converts the metrics of one interval. Fields that format 1 lacks get their defaults, such as
+    /// `strain`, which describes the limits that slowed the generator.
     pub(crate) fn convert(self, plan: &Plan) -> Result<SeriesPoint, ReadError> {
         let Self { at_ms, length_ms, vus, busiest_core, figures: counted } = self;
         let mut figures = Stats {
@@ -172,6 +174,8 @@ impl Point {
             figures.steps.push((index, step.convert()?));
         }
 
+        // Format 1 identifies a custom metric by its index in the plan, and has no tags. The
+        // current format has series with names, which must be sorted by key.
         for (index, custom) in counted.metrics {
             let metric = plan.metrics.get(index).ok_or(ReadError::Field("metrics"))?;
             let key = Arc::new(SeriesKey {
