@@ -1,5 +1,8 @@
 //! The planned amount of a load, in iterations, or in VU-microseconds if VUs loop for a duration.
 //! Amounts add up exactly over slices and over consecutive intervals.
+//!
+//! A *slice* is a fixed part of the load, such as that of one core. VUs are numbered over the whole
+//! workflow, and `slice.count(n)` is how many of the first `n` belong to the slice.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -77,6 +80,8 @@ fn vu_time(
         let length = stage.over.as_micros();
         let stage_end = stage_start + length;
         let changes = stage.to.abs_diff(initial_vus);
+        // The changes are evenly spaced over the stage. If `rounding` is to the nearest number of
+        // VUs, each happens half a step earlier.
         let level_start = |level: u32| match level {
             0 => stage_start,
             _ if level > changes => stage_end,

@@ -1,4 +1,8 @@
 //! Finds the policies of a plan, even if its release did not state them.
+//!
+//! *Policies* are the rules for running, evaluating, and reporting a test that differ between test
+//! languages. They make a k6 script or a locustfile behave as it does in its own tool. The defaults
+//! apply to YAML tests.
 
 use crate::ir::Plan;
 use crate::policies::{CoreSpread, Policies, TimeBase};

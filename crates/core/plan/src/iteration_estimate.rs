@@ -74,7 +74,9 @@ impl IterationEstimate {
             Action::Script(_) | Action::Locust(_) => {
                 Self { scripted: 1.0, is_exact: false, ..Self::EMPTY }
             }
+            // These can end the iteration before its remaining requests.
             Action::Stop(_) | Action::Fail(_) => Self { is_exact: false, ..Self::EMPTY },
+            // The duration of `PauseFor` is computed at run time, so the estimate leaves it out.
             Action::Assert(_)
             | Action::Clear(_)
             | Action::PauseFor(_)

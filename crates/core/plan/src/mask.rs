@@ -152,6 +152,8 @@ impl DecodedText {
 
     /// Collects the source ranges of sorted secrets, decoding up to `layers` more layers.
     fn search(&self, secrets: &[&[u8]], layers: usize, found: &mut Vec<Range<usize>>) {
+        // `layers` counts down from `LAYERS`, so a short secret is sought only in the original text
+        // and after one decoding.
         let is_sought = |secret: &&[u8]| secret.len() >= LONG_BYTES || layers + 1 >= LAYERS;
         self.find(&secrets.iter().copied().filter(is_sought).collect::<Vec<_>>(), found);
         if layers == 0 {

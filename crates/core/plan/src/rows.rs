@@ -2,9 +2,9 @@
 //! [work pools](crate::WorkPool): those of one process, and those on nodes of 0.2.0 or older.
 //!
 //! An iteration that reads `unique` sources makes one *draw*, which gives it a row of each of them.
-//! A workflow's draws are numbered over the whole run and cut into [`Slice`]s as its load is, so no
-//! two shards make the same draw. Workflows that read the same source get equal shares of its rows,
-//! so they need no coordination while they run.
+//! A workflow's draws are numbered over the whole run and split into [`Slice`]s as its load is, so
+//! no two shards make the same draw. Workflows that read the same source get equal shares of its
+//! rows, so they need no coordination while they run.
 //!
 //! Within its slice, a shard makes its draws in order and under a [`RowLease`]. An attempt that
 //! replaces a lost one starts after all leased draws, so no row is sent twice.
@@ -61,6 +61,8 @@ impl UniqueRows {
             return Self::default();
         }
 
+        // A workflow can read a source once per VU or once per iteration. VUs own the first rows,
+        // and only the iterations draw from the rest.
         let uses = DataUse::of_all(plan);
         let mut shares = Vec::new();
         for (index, source) in plan.sources().filter(|(_, source)| is_unique(source)) {

@@ -52,6 +52,8 @@ impl Plan {
     }
 
     fn check_settings(&self) -> Result<(), InvalidPlan> {
+        // `samples` is the number of failed requests that are kept as examples, and `max_missing`
+        // is the fraction of the planned load that may go unsent.
         if self.run.samples > SAMPLES_MAX {
             return Err(InvalidPlan::TooManySamples);
         }
@@ -62,6 +64,8 @@ impl Plan {
             return Err(InvalidPlan::DurationTooLong);
         }
 
+        // `observe` configures trace links and the target's metrics. `searching` is set if the job
+        // is a trial of a capacity search, and `order` has the rate and durations of that trial.
         self.run.observe.check()?;
         if let Some(trial) = &self.run.searching
             && !trial.search.is_plausible(&trial.order)
@@ -169,6 +173,8 @@ impl Plan {
         if workflow.locals.len() > LOCALS_MAX {
             return Err(WorkflowProblem::TooManyVariables);
         }
+        // A workflow publishes values to those that depend on it. `collect` is the maximum length
+        // of a published list, or `None` if only the last value is published.
         if workflow.publish.iter().any(|publish| publish.collect > Some(COLLECT_MAX)) {
             return Err(WorkflowProblem::TooManyCollectedValues);
         }
@@ -275,6 +281,7 @@ fn action_problem(action: &Action) -> Option<WorkflowProblem> {
             Some(WorkflowProblem::InvalidLoopMaximum)
         }
         Action::Choose(choices) => {
+            // Single choices may have a weight of zero, but at least one must be possible.
             let heaviest = choices.iter().map(|choice| choice.weight).max().unwrap_or(0);
             if (1..=WEIGHT_MAX).contains(&heaviest) {
                 None

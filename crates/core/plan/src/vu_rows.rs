@@ -178,7 +178,8 @@ impl Plan {
             return Ok(());
         }
 
-        // Iterations skip the VUs' rows of only one copy, so they would reuse those of the others.
+        // With `Split::Each`, every datacenter runs a copy of the whole load. Iterations skip the
+        // VUs' rows of only one copy, so they would reuse those of the others.
         if self.run.split == Split::Each {
             let problem = format!(
                 "with `each: true`, VUs and iterations cannot both take unique rows of `{name}`"

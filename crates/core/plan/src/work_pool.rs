@@ -85,6 +85,8 @@ impl WorkPool {
             return Vec::new();
         }
 
+        // A workflow can read a source once per VU or once per iteration. VUs own the first rows,
+        // and only the iterations draw from the rest.
         let uses = DataUse::of_all(plan);
         let mut pools: Vec<Self> = Vec::new();
         for (index, source) in finite_sources {

@@ -37,8 +37,10 @@ impl Value {
             Self::Float(number) => {
                 write!(out, "{}", serde_json::Value::from(*number)).unwrap_or_default();
             }
+            // This is a number that keeps its original spelling, such as an ID of twenty digits.
             Self::Written(number) => number.write_json(out),
             Self::Text(text) => quote(text, out),
+            // Bytes are displayed as base64, which needs no escaping.
             Self::Binary(bytes) => write!(out, "\"{bytes}\"").unwrap_or_default(),
             Self::List(items) => {
                 out.push('[');

@@ -149,9 +149,11 @@ impl Search {
         Ok(rate.max(self.lowest_rate()))
     }
 
-    /// Returns the rate of the next confirmation run while no long trial has passed below `upper`.
+    /// Returns the rate of the next confirmation run while no long trial has passed below `upper`,
+    /// the trial that bounds the search from above.
     /// Short trials have come near the limit, so the steps start small, and grow with each failure.
     fn step_down(&self, upper: &Trial) -> f64 {
+        // An inconclusive trial has neither passed nor failed, so it does not end the sequence.
         let consecutive_failures = self
             .trials
             .iter()
@@ -161,7 +163,9 @@ impl Search {
             .filter(|trial| trial.has_failed())
             .count();
 
-        // Chance hides a small step if requests come at random, and a collapse needs a large one.
+        // Two conditions each rule out the smallest remaining step down. If the failing requests
+        // are sent at random ("irregular"), chance would hide a small change of the rate. If
+        // failures exceed half of their rate, the target has collapsed and needs much less load.
         let has_collapsed =
             upper.excess.is_some_and(|excess| excess.failures > excess.step_rate / 2.0);
         let skipped = usize::from(upper.has_irregular_step()) + usize::from(has_collapsed);
@@ -169,7 +173,8 @@ impl Search {
         let after_smallest_step = upper.rate() / steps[0];
         let after_full_step = upper.rate() / steps[consecutive_failures.clamp(1, steps.len()) - 1];
 
-        // Aim a percent below the extrapolated limit, but at no less than half the failing rate.
+        // The extrapolated limit is the rate at which the overload of two failed trials would fall
+        // to zero. Aim a percent below it, but at no less than half the failing rate.
         let estimate =
             self.extrapolated_limit().map(|limit| (limit * 0.99).max(upper.rate() / 2.0));
         let rate = match estimate {

@@ -98,6 +98,7 @@ fn rate_shares(plan: &Plan) -> Result<Vec<f64>, SearchSetupError> {
         }
     }
 
+    // Only arrival rates have a peak rate, so a workflow that runs once gets a fraction of zero.
     let rates = plan.workflows.iter().map(|workflow| workflow.load.peak_rate().unwrap_or_default());
     let total_rate: f64 = rates.clone().sum();
     Ok(rates.map(|rate| rate / total_rate).collect())
