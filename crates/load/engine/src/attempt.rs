@@ -5,6 +5,10 @@
 //! | `Unstarted` | The start command arrives. | `Running` |
 //! | `Unstarted` | A stop or an abort arrives, or the external process cannot start. | `Over` |
 //! | `Running` | All VUs have exited, and the external process is closed. | `Over` |
+//!
+//! Metrics are reported in *windows*, which are equal intervals of the *job time*. The *load time*
+//! is the position in the workflow's load, and stops during pauses. An *external process* runs the
+//! code of the VUs if the engine does not, as for Python.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -166,6 +170,7 @@ impl Attempt {
 
         self.wait_for_start(times.at).await;
         let start_point = self.account_for_delay(times);
+        // These tasks read the target's own metrics until they are dropped.
         let scrapes = crate::record::scrapes::start(run, times.job_zero);
         let outcome =
             executor::execute(run, &self.program, self.prepared.take(), start_point).await;

@@ -1,4 +1,6 @@
 //! One core: a thread with its own Tokio runtime, and the attempts that run on it.
+//!
+//! An *attempt* is one execution of a part of a workflow's load.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -78,6 +80,7 @@ pub(crate) fn spawn(
             Err(error) => return drop(error_sender.send(error)),
         };
         drop(error_sender);
+        // The allocator keeps freed memory, so that responses do not cause new page faults.
         hyperscale_system::memory::keep_some_freed();
 
         // Commands and heartbeats run in the main future. A spawned task could wait behind
@@ -111,6 +114,7 @@ async fn send_heartbeats(heartbeats: &AtomicU64) {
 }
 
 /// Executes the commands of the engine, until the engine is dropped.
+/// A command for an attempt that is unknown or over is ignored.
 pub(crate) async fn serve(
     core: u32,
     config: EngineConfig,
@@ -149,7 +153,9 @@ pub(crate) async fn serve(
                     tokio::task::spawn_local(running.drive(times));
                 }
             }
+            // The execution lease permits all attempts of the core to send load until that time.
             Command::Lease { until } => core_state.lease.renew(until),
+            // The test's coordinator addresses the external processes that run its VUs.
             Command::FromCoordinator { job, bytes } => {
                 for (attempt, running) in &attempts {
                     if attempt.shard.job == job {
@@ -157,16 +163,19 @@ pub(crate) async fn serve(
                     }
                 }
             }
+            // The user has paused, resumed, or scaled the load.
             Command::Steer { attempt, steering } => {
                 if let Some(running) = attempts.get(&attempt) {
                     running.run.steer((*steering).clone());
                 }
             }
+            // The supply of unique data rows or shared iterations has changed.
             Command::Rows { attempt, batches, supply } => {
                 if let Some(running) = attempts.get(&attempt) {
                     running.run.on_rows(&batches, supply);
                 }
             }
+            // Another attempt continues the load from the load time `at`. This one ends by `by`.
             Command::HandOver { attempt, at, by } => {
                 if let Some(running) = attempts.get(&attempt) {
                     running.run.hand_over(at, by);

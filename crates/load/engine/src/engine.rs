@@ -1,4 +1,8 @@
 //! The worker's handle on the core threads.
+//!
+//! An *attempt* is one execution of a *slice*, which is a part of a workflow's load. A *draw*
+//! claims the unique data rows of one iteration, or one of a fixed number of iterations. All cores
+//! of an attempt draw from the same counter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -247,7 +251,7 @@ impl Engine {
             // The test has aborted on one core, so the other cores stop too.
             self.stop(attempt, stop.unwrap_or(Stop::Graceful), self.stop_limit);
         } else if let CoreMessage::Ended { stop: Some(Stop::Now), .. } = event.message {
-            // One core may have given its load back, and only a whole attempt can be replaced.
+            // One core may have released its load, and only a whole attempt can be replaced.
             self.stop(attempt, Stop::Now, self.stop_limit);
         }
 

@@ -112,6 +112,7 @@ impl Merger {
                 merger.on_ended(core, end, published);
                 merger.release_complete_windows(&mut updates);
 
+                // `next_windows` has one entry for each core of the attempt.
                 if merger.ended_cores == merger.next_windows.len()
                     && let Some(AttemptMerger { end, published, .. }) =
                         self.attempts.remove(&attempt)

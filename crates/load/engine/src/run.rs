@@ -128,6 +128,8 @@ pub struct Run {
 }
 
 impl Run {
+    /// Creates the state for the core that runs `slice`. The caller sets `lifecycle` and `sampler`
+    /// afterward, because they depend on the program, which needs a run to be loaded.
     pub(crate) fn new(
         work: Arc<Work>,
         slice: Slice,
@@ -139,9 +141,11 @@ impl Run {
         let workflow = plan.workflow(work.workflow()).ok_or(PrepareError::UnknownWorkflow)?;
         let protocols = new_protocols(&work, policy, core_state)?;
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
+        // `samples` is the number of failure examples to keep for each step and outcome.
         let examples = RefCell::new(Examples::new(plan.run.samples));
 
         // Iteration numbers come from a counter of the whole attempt, or from one of this core.
+        // Either counter skips its share of the iterations that earlier attempts have done.
         let iterations_done = policy.done_before(&work, &slice, workflow);
         let new_counter = |slice, done| {
             Arc::new(Iterations::new(slice, workflow.load.iterations_of(slice), done))

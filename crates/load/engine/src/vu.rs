@@ -135,6 +135,7 @@ impl AsMut<Self> for Vu {
 }
 
 impl Vu {
+    /// Creates a VU. `number` counts within the slice, which is this core's share of the load.
     pub(crate) fn new(run: Rc<Run>, control: Rc<Control>, number: u64) -> Self {
         let vu = run.slice.global(number).unwrap_or(number);
         let random = SplitMix::new(run.seed_of(vu, SEED_OF_VU));
@@ -212,6 +213,9 @@ impl Vu {
             }
         });
 
+        // An interrupted iteration records how long its timers have run. One with an unsent request
+        // is missing load. One that hit a limit of Hyperscale, such as the maximum body size, did
+        // send its load, and is counted separately.
         let limit = self.iteration.limit.take();
         if was_interrupted {
             self.interrupt_timers();

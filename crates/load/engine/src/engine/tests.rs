@@ -253,7 +253,7 @@ impl Observed {
         counts
     }
 
-    /// Iterations that ended, were cut, and were dropped.
+    /// Iterations that ended, were interrupted, and were dropped.
     fn totals(&self) -> [u64; 3] {
         let figures = self.windows.iter().map(|it| &it.stats);
         figures.fold([0; 3], |[ended, cut, dropped], it| {

@@ -1,4 +1,8 @@
 //! Reports the metrics of an attempt on one core, one window at a time.
+//!
+//! Besides its metrics, a window carries examples of failed requests (`exchanges`), the values that
+//! were scraped from the target (`readings`), the planned and missing load (`load`), and
+//! measurements of what slowed the core down, such as CPU throttling (`strain`).
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -135,6 +139,8 @@ impl Reporter {
             run.extras.requested_at.set(Some(at));
         }
 
+        // A core that has ended sends its VUs separately from `stats`. They count only if the
+        // attempt continues on another core.
         CoreMessage::Window { window: closed.number, stats: Box::new(stats), ended_vus: vus.ended }
     }
 

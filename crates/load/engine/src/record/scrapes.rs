@@ -54,6 +54,8 @@ async fn scrape_periodically(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
     let mut scraper = new_scraper(&scrape, &run.protocols);
     let timeout = scrape.every.max(TIMEOUT_MIN);
     loop {
+        // Like load, a scrape needs the execution lease, which expires when the worker loses
+        // contact with its leader.
         run.lease.until_valid().await;
         let began = clock::now();
         let fetched = tokio::select! {

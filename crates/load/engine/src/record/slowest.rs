@@ -71,6 +71,7 @@ impl Slowest {
     }
 
     /// Adds a request for which `wants` returned true.
+    /// `ready` is the prepared request, and `trace` has the measurements of its last try.
     pub(crate) fn keep(&mut self, ended: FinishedRequest, ready: &Ready, trace: &Trace) {
         let Ranking { floor, entries } = self.ranking(ended.step, ended.part);
 
@@ -100,6 +101,7 @@ impl Slowest {
         let rank = entries.partition_point(|other| other.ended.latency >= ended.latency);
         entries.insert(rank, entry);
 
+        // Until the ranking is full, a floor of zero lets any request enter.
         let last_place = entries.get(SlowRequest::PER_STEP - 1);
         *floor = last_place.map_or(Duration::ZERO, |entry| entry.ended.latency);
     }

@@ -2,6 +2,9 @@
 //!
 //! The unit depends on the kind of load. Looping VUs are counted in VU-microseconds, which this
 //! module derives from the passing time. Other loads are counted in iterations, as they become due.
+//!
+//! A core sends load only while it has the execution *lease*, which expires when the worker loses
+//! contact with its leader. Time without it therefore has the cause `NoLeader`.
 
 use std::time::Duration;
 
@@ -137,11 +140,13 @@ impl Tally {
     fn count_looping_vus(&mut self, share: Share<'_>, interval: Interval) {
         let Demand { due, wanted } = self.demand(share, interval);
         self.counts.due += due;
+        // The surplus is the load that the user has added by scaling beyond the plan.
         self.counts.surplus += wanted.saturating_sub(due).cast_signed();
         self.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(wanted));
 
-        // Some VUs ran no iterations at all. If the core had no lease, no rows could be drawn either,
-        // so a wait for rows is not the cause.
+        // Some VUs ran no iterations at all. After a stop, `wanted` covers only the VUs that still
+        // finish one, so ended and starved VUs are not subtracted. If the core had no lease, no
+        // rows could be drawn either, so a wait for rows is not the cause.
         let is_running = self.finishing.is_none();
         let ended = if is_running { &self.ended[..] } else { &[] };
         let starved =

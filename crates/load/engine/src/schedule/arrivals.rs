@@ -2,6 +2,10 @@
 //!
 //! Iterations start on a schedule, however long earlier ones take. A start that cannot happen near
 //! its time is dropped instead of postponed, so that the target gets no catch-up burst.
+//!
+//! The *load time* is the position in the load, and stops during pauses. In a *handover*, another
+//! attempt starts all iterations from an agreed load time on. A *session* is a sequence of starts
+//! in replayed traffic that one VU must run in order.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -38,6 +42,7 @@ impl VuPool {
 
         let mut last_wake_up = None;
         let mut starts = 0u64;
+        // `amount` is the user's current scaling of the load, and `due.after` is a load time.
         let mut next = schedule.next(run.clock.amount());
         while let Some(due) = next
             && !self.is_handed_over(&schedule, &due)
@@ -69,6 +74,7 @@ impl VuPool {
                 continue;
             }
 
+            // An extra start of a scaled-up load is void if the user has scaled back meanwhile.
             if due.is_withdrawn(run.clock.amount()) {
                 next = schedule.next(run.clock.amount());
                 continue;
@@ -137,6 +143,7 @@ impl VuPool {
     }
 
     /// Assigns an iteration to the VU of its session, to an idle VU, or to a new one.
+    /// `at` is the time at which it was due. The error is the cause for dropping it.
     fn start_iteration(
         &mut self,
         due: &DueStart,
@@ -158,7 +165,7 @@ impl VuPool {
         let draw = self.draw_rows()?;
         let start = Start {
             due: at,
-            // A long delay counts only as generator lag, not as latency.
+            // Latency counts from `intended`. A long delay counts only as generator lag.
             intended: if now - at > ON_TIME { now } else { at },
             number: due.number,
             draw,
@@ -167,6 +174,7 @@ impl VuPool {
         };
 
         if let Some(control) = session_vu {
+            // If the VU is still busy, this queues the start and returns false.
             if !control.continue_session(start) {
                 // The VU records no lag for a queued start, so the executor records its own.
                 self.run.recorder.borrow_mut().lag(now - at);
@@ -175,6 +183,7 @@ impl VuPool {
         }
 
         let idle = self.run.idle.borrow_mut().pop();
+        // VUs stay in `vus` after they exit, so its length is the next unused number.
         let control = idle.unwrap_or_else(|| self.spawn_vu(self.vus.len() as u64, Quota::Assigned));
         control.assign(start);
         if let Some(session) = due.session

@@ -4,6 +4,10 @@
 //! The arithmetic (VUs at an instant, start times, shares of cores) is pure code in
 //! `hyperscale-plan`; this module applies it to tasks. All loads end the same way: nothing new
 //! starts, running iterations get the workflow's `graceful_stop`, and then they are interrupted.
+//!
+//! The *tally* counts the load that was due, and the part of it that is missing. A *work pool*
+//! hands out shared iterations to all attempts of a workflow on demand. If the iterations come from
+//! one, `rows.has_iterations()` is true, and the attempt has no fixed share of them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -36,12 +40,14 @@ pub(crate) async fn execute(
     let work = &run.work;
     let kind = pool.load.kind();
     if kind == LoadKind::Arrivals {
-        // Skip the load that an earlier attempt may have sent.
+        // Skip the starts that an earlier attempt may have made, for example because it learned of
+        // a pause late. `load_sent` and `position` are both times within the load.
         begin.position = begin.position.max(work.load_sent);
     }
 
     // The tally begins after the load that precedes this attempt.
     let begins_at = match pool.load.iterations_of(&work.slice) {
+        // From a work pool, earlier attempts may have taken more than their nominal share.
         Some(_) if run.rows.has_iterations() => work.iterations_done,
         Some(all) => work.iterations_done.min(all),
         None => pool.load.due_before(&work.slice, begin.position),
@@ -77,6 +83,7 @@ impl VuPool {
         }
 
         // An attempt that replaces a lost one does not know how many iterations each VU has run.
+        // Its VUs therefore share the remaining iterations.
         let quota = match self.load {
             Load::PerVuIterations { iterations, .. } if self.run.work.iterations_done == 0 => {
                 Quota::Each(iterations)
@@ -88,6 +95,7 @@ impl VuPool {
         let mut yielded_at = clock::now();
         for number in 0..vus {
             self.spawn_vu(number, quota);
+            // The result is false if the load has ended or was stopped meanwhile.
             if !self.yield_while_spawning(number, &mut yielded_at).await {
                 break;
             }
@@ -133,8 +141,10 @@ impl VuPool {
             }
             // Other attempts may still draw the iterations of a work pool.
             _ if run.rows.has_iterations() => 0,
+            // This empties the counter, so cores that share it count each iteration only once.
             _ => run.iterations.take_rest(),
         };
+        // This updates only the metrics of dropped iterations. `skip` counts the missing load.
         self.drop_iterations(unstarted);
 
         // A VU that has ended early explains the rest of its own quota.
@@ -152,6 +162,8 @@ impl VuPool {
         tally.skip(cause, unstarted);
 
         // Only the gate knows how many iterations remain in a work pool, so it gets the cause.
+        // `Unexplained` means that nothing kept this core from running more of them. `counters`
+        // names the runtime's metrics of dropped iterations.
         if run.rows.has_iterations() && cause != LoadCause::Unexplained {
             let counters = self.program.dropped_counters(run);
             tally.counts.leftover = Some(Box::new(Leftover { cause, counters }));

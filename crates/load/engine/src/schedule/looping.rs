@@ -162,7 +162,7 @@ impl VuPool {
 
         while !self.is_over() && !self.is_stopped() {
             if run.rows.are_used_up() && self.tasks.is_empty() {
-                // No VU could run another iteration.
+                // All unique data rows are used, so no VU could run another iteration.
                 run.count_load_until_now();
                 self.count_missing_until(self.load.duration(), LoadCause::RowsUsedUp);
                 return;
@@ -175,11 +175,14 @@ impl VuPool {
             // Spawn no VUs during a pause: they would run their setup.
             while !is_paused && let Some(number) = ramp.next_to_spawn(&mut self.vus) {
                 self.spawn_vu(number, Quota::Unlimited);
+                // The result is false if the load has ended or was stopped meanwhile.
                 if !self.yield_while_spawning(number, &mut yielded_at).await {
                     return;
                 }
             }
 
+            // The tally counts these VUs as missing load from now on. `update_tally` first counts
+            // the time so far with the old numbers.
             if run.tally.borrow().ended != ramp.ended {
                 run.update_tally(|tally| tally.ended.clone_from(&ramp.ended));
             }

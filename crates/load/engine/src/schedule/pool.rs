@@ -229,11 +229,15 @@ impl VuPool {
 
     /// Lets running iterations finish within the workflow's `graceful_stop`, then interrupts them
     /// and gives their cleanup the same time. The deadline of a stop overrides the plan.
+    /// `Stop::Now` leaves time only for the cleanup. `Stop::Silent` discards the attempt, and
+    /// leaves no time at all.
     pub(crate) async fn drain(&mut self) {
         let grace = self.run.workflow().graceful_stop.min(self.run.stop_limit());
         self.is_draining = true;
+        // From now on, only the VUs that still run count as load that was due.
         self.run.update_tally(|tally| tally.finishing = Some(self.tasks.len() as u64));
 
+        // A VU that is asked to leave finishes its iteration, and starts no other.
         for vu in self.vus.values().filter(|vu| vu.exit.is_none()) {
             vu.control.leave();
         }

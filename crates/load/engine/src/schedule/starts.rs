@@ -6,6 +6,10 @@
 //! - An *even* schedule has a start wherever that area is an integer.
 //! - A *Poisson* schedule advances the area by random steps.
 //! - A *recorded* schedule replays the times of a recording.
+//!
+//! Starts are numbered within the whole load, and a core's *slice* is its subset of those numbers.
+//! `slice.count(n)` counts the slice's numbers below `n`, and `slice.global(i)` returns the one at
+//! index `i`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -124,6 +128,7 @@ impl Schedule {
         let slice = run.slice.clone();
         let skipped = arrivals.due_before(begin);
         let local = slice.count(skipped);
+        // An earlier attempt may have used the iteration numbers of the skipped starts.
         run.iterations.skip_to(skipped);
 
         let poisson = Poisson::for_run(run, &arrivals, begin);
@@ -159,6 +164,7 @@ impl Schedule {
             let start = recorded.next(&self.slice)?;
             let due = DueStart {
                 after: start.after,
+                // The number of a start selects its data row, which the recording determines.
                 number: start.row.into(),
                 local: self.local,
                 is_added: false,
@@ -168,6 +174,7 @@ impl Schedule {
             return Some(due);
         }
 
+        // Scaling down does not change the schedule: `survives_scaling` filters its starts.
         let scaled_up = amount.filter(|amount| amount.share() > 1.0);
         let number = self.slice.global(self.local)?;
         let after = match &mut self.poisson {

@@ -2,6 +2,9 @@
 //!
 //! That process follows redirects, and decides only after the response whether a request has
 //! failed. The latency is the sum of the exchanges on the wire, without that process's delays.
+//!
+//! The *execution lease* is the worker's permission to send load. It expires when the worker loses
+//! contact with its leader.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -100,6 +103,7 @@ impl DeferredRequest {
         let trace = &self.call.trace;
         if self.ended.take().is_some() {
             trace.redirected.set(trace.status.take().is_some_and(|status| status / 100 == 3));
+            // The time until the next response counts as waiting for the server.
             trace.follow_up();
         }
 
@@ -118,6 +122,8 @@ impl DeferredRequest {
 
         let took = clock::now() - start;
         self.took += took;
+        // Until the other process decides, the request stays open without waiting for the target.
+        // Thresholds must not take its growing age for latency.
         self.call.note_answered();
         self.ended = Some(match &result {
             Ok(outcome) => (*outcome, String::new()),
@@ -199,6 +205,7 @@ impl Drop for DeferredRequest {
         let Self { call, request, response, .. } = self;
         // Without an outcome, dropping `call` counts the request as cancelled.
         let Some((outcome, message)) = self.ended.take() else { return };
+        // `rename` may have excluded the request from the metrics.
         if !call.is_request() {
             return;
         }
@@ -207,6 +214,7 @@ impl Drop for DeferredRequest {
 
         if outcome != Outcome::Ok {
             match &request {
+                // A request that the other process has sent itself is not available here.
                 Some(request) => call.keep_example(request, outcome, &message, response),
                 None => run.keep_error(call.step, outcome, &message, call.start),
             }
@@ -216,9 +224,12 @@ impl Drop for DeferredRequest {
             let mut vu = Vu::new(Rc::clone(&run), Rc::default(), 0);
             vu.net.notes = self.notes.take();
             vu.net.kept = std::mem::take(response);
+            // The 0 is the number of earlier tries: the engine never retries these requests.
             vu.transcribe(call, 0, outcome, &message, end);
         }
 
+        // A request that the generator could not send says nothing about the target, so its start
+        // is taken back. `call.from` selects the window of metrics in which it was due.
         if self.unsent.is_some() {
             run.in_window_of(call.from, || call.withdraw());
             return;
@@ -267,6 +278,7 @@ async fn with_timeouts(
 
         // Progress moves the deadline, even to an earlier time if `silence` is the shorter timeout.
         let until_check = (deadline - now).min(silence);
+        // `None` means that it is time to check again. The exchange is only borrowed, and goes on.
         if let Some(result) =
             watchdog.run_with_timeout(now, until_check, None, watched.as_mut()).await
         {

@@ -10,6 +10,14 @@
 //!
 //! The future of [`exchange`] is part of each VU's task. Every variable that lives across one of its
 //! awaits costs memory for each VU, so the steps between the awaits are plain functions.
+//!
+//! The *lease* is the worker's permission to send load, which expires when it loses contact with
+//! its leader. A *group* is a sequence of steps that is retried as a whole. A VU has `notes` only
+//! if a *transcript* shows its requests to the user.
+//!
+//! The latency of a call counts from `call.from`, when it was due, and `in_window_of` attributes
+//! metrics to that time. `call.start` is the start of the current try, and `call.trace` has its
+//! measurements. The protocol writes the response to an `Answer`, which stores it in `net.kept`.
 
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -89,6 +97,7 @@ pub fn exchange<C: Caller>(
                 end_try(result, &mut pending.answer, caller.options(), &call)
             };
 
+            // If the server demands new credentials, the caller asks for one more try with them.
             let (retry_at, is_refused) =
                 match caller.credentials_refusal(vu, &call.trace, is_renewed) {
                     Some(why) => (
@@ -139,6 +148,7 @@ fn note_refused_credentials(
 }
 
 /// Waits for the next try, which has its own timeout.
+/// `is_refused` is set if the server has refused the credentials of the last try.
 async fn wait_for_retry<C: Caller>(
     vu: &mut C::Vu,
     caller: &C,
@@ -153,12 +163,14 @@ async fn wait_for_retry<C: Caller>(
     let vu = vu.as_mut();
     call.trace.restart();
     call.trace.is_retry.set(true);
+    // A large response would occupy the worker's memory budget throughout the wait.
     vu.net.kept.free_large();
     call.start = at;
     clock::sleep_until(at).await;
 
     call.start = clock::now();
     if !vu.run.lease.is_valid_at(call.start) {
+        // The request no longer waits for the target, so thresholds must ignore its age.
         call.note_answered();
         let waited = vu.wait_for_lease(call.start).await;
         call.exclude_time(waited);
@@ -198,6 +210,7 @@ fn conclude_try<C: Caller>(
     }
 
     if outcome != Outcome::Ok {
+        // A connect or TLS timeout is recorded as a lower bound of that phase's duration.
         call.note_unconnected(outcome, end);
     }
     let sample = |outcome, which| {
@@ -206,8 +219,10 @@ fn conclude_try<C: Caller>(
         }
     };
 
+    // Other calls, such as messages on an open stream, get neither retries nor examples here.
     if outcome != Outcome::Ok && call.is_request() {
         vu.net.sessions.drop_broken();
+        // The response may repeat the VU's OAuth token, which must not appear in a report.
         if let Some(header) = &vu.net.sessions.authorization() {
             call.run.mask_authorization(header);
         }
@@ -219,6 +234,8 @@ fn conclude_try<C: Caller>(
         if let Some(retry) = caller.retry()
             && let Some(delay) = delay_or_remark(failed.next_try_alone(retry, tries), &mut message)
         {
+            // The sample shows the outcome of this try alone. `fail_try` saves the outcome of the
+            // whole call, which counts if no later try completes.
             sample(failed.outcome, Try::Repeated);
             call.fail_try(outcome, end);
             return ControlFlow::Continue(end + delay);
@@ -238,9 +255,11 @@ fn conclude_try<C: Caller>(
     }
 
     sample(outcome, Try::Last);
+    // Only plain requests are ranked among the slowest, not streams or their messages.
     if matches!(caller.options().role, Role::Request(_)) {
         call.keep_if_slow(ready, outcome, end);
     }
+    // The iteration remembers the first limit of Hyperscale that it hit, such as the body size.
     vu.iteration.limit = vu.iteration.limit.or(limit);
     ControlFlow::Break(EndedCall { outcome, end, output })
 }
@@ -272,6 +291,8 @@ impl Vu {
         start: Instant,
     ) -> InFlight {
         let uncounted = |run| InFlight::uncounted(run, step, start, start);
+        // A part is a name within the step that has its own metrics. A stream is one request from
+        // `Opens` to `Closes`, so the messages in between are not counted.
         let part = match role {
             Role::Request(part) => part,
             Role::Opens(_, part) => Some(part),
@@ -285,6 +306,8 @@ impl Vu {
         // If this step has failed in an earlier try of its group, the same request continues.
         if let Some(mut call) = self.group.as_mut().and_then(|group| group.resume(step)) {
             call.trace.restart();
+            // Protocols take `is_retry` to mean that their last call is repeated, whereas a group
+            // starts over from its first step.
             call.trace.is_retry.set(false);
             call.start = start;
             self.run.in_window_of(call.from, || self.run.recorder.borrow_mut().retry(step, None));
@@ -377,13 +400,17 @@ fn end_try(
         |at: Instant| at.checked_sub(answer.own_time).map_or(start, |earlier| earlier.max(start));
     let end = without_overhead(clock::now());
     call.trace.first_byte.set(call.trace.first_byte.get().map(without_overhead));
+    // `late` is the time from the arrival of the response until the generator noticed it.
     if let Some(late) = answer.late {
         call.run.recorder.borrow_mut().lag(late);
     }
 
+    // If an event stream fails or times out, the time that it has waited for the next event is a
+    // lower bound for that event's metric. Read it before `take_values`, which ends the stream.
     let silence = answer.last_silence(end).filter(|_| !matches!(result, Some(Ok(_))));
     let is_late = result.is_none();
     let values = answer.take_values();
+    // `reason` is the server's reason for a rejection, or a detail for the message of a timeout.
     let result = result.unwrap_or_else(|| {
         let limit = current_limit(options.timeout, first_byte_limit_of(options, call));
         let separator = if answer.reason.is_empty() { "" } else { "; " };

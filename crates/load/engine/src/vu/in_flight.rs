@@ -8,6 +8,8 @@
 //! | `finish_as_last_try`, `give_up` | its last failed try |
 //! | `withdraw`, or `rename` to nothing | no request |
 //! | It is dropped. | its last failed try, or else cancelled |
+//!
+//! A *part* is a name within a step that has its own metrics.
 
 mod failure_example;
 
@@ -179,6 +181,7 @@ impl InFlight {
 
         run.in_window_of(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
+            // The protocol resends a request by itself if the server had closed an idle connection.
             for _ in 0..trace.resent.get() {
                 recorder.retry(*step, part);
             }
@@ -197,6 +200,8 @@ impl InFlight {
                 );
             }
 
+            // Phases divide the latency, for example into connecting and waiting. A request with a
+            // status counts as one that got a response.
             let phases = trace.phases(self.from, self.start.min(end), end);
             recorder
                 .update_phases(*step, part, |spent| spent.record(&phases, sample.status.is_some()));

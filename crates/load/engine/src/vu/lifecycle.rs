@@ -99,9 +99,11 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
         if run.lifecycle.has_start {
             // Boxed because it runs once, and must not make every VU's task larger.
             if let Err(failed) = Box::pin(setup::set_up(&mut vu, quota)).await {
+                // There is no cause if the first try was interrupted, so `leave` ends the VU.
                 cause = failed;
                 control.leave();
             }
+            // Iterations that get a new cookie jar begin with the cookies of the setup.
             vu.net.sessions.keep_cookies();
         }
 
@@ -116,10 +118,14 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             }
 
             if ended == Some(Flow::Next) {
+                // Only a completed iteration passes its variables on to other workflows.
                 run.publish(&vu.locals);
             } else if run.lifecycle.has_clean_up {
                 // The iteration failed or was interrupted. The executor limits the cleanup's time.
+                // The latency of the cleanup's first request must not count from `intended`, the
+                // scheduled start of the iteration.
                 vu.iteration.intended = None;
+                // `others` has the sessions of all protocols but HTTP.
                 vu.net.sessions.others.abandon_transactions(Ending::Unfinished);
                 vu.clean_up().await;
             }
@@ -133,10 +139,12 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
                 // next attempt begins after them.
                 && control.end_iteration(|| !run.is_stopping() || run.handover.get().is_some())
             {
+                // No recorded session reserves the VU, so the arrival rate may assign it any start.
                 run.idle.borrow_mut().push(Rc::clone(&control));
             }
         }
 
+        // A VU that was not asked to leave may have ended for lack of unique data rows.
         if cause.is_none()
             && !control.is_leaving()
             && run.rows.are_needed()
@@ -149,6 +157,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             vu.iteration.intended = None;
             vu.leave_iteration();
             control.until_interrupted(pin!(vu.stop())).await;
+            // Timers are still open if the teardown was interrupted.
             vu.interrupt_timers();
             vu.end_iteration(true);
         }

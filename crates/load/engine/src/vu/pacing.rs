@@ -75,6 +75,8 @@ impl Vu {
 
     /// Returns the start of the next iteration, if the last one has failed in a way that delays it.
     pub(super) fn take_delayed_start(&self) -> Option<Instant> {
+        // `healthy_since` is the start of the VU's first iteration, or of the one after its last
+        // failed connection. If it is not set, the first iteration is about to begin.
         let Some(healthy_since) = self.control.healthy_since.get() else {
             self.control.healthy_since.set(Some(clock::now()));
             return None;

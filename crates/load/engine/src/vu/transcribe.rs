@@ -23,6 +23,9 @@ impl Vu {
         let Self { run, locals, net, .. } = self;
         let (Some(transcript), Some(notes)) = (run.transcript(), &mut net.notes) else { return };
         let trace = &call.trace;
+        // `exchanges` has each request of the try with its response, such as those of redirects.
+        // `first` is the first request as it was sent, and `page` is the last response with its
+        // visible text, if it is HTML.
         let Notes { exchanges, page, checks, first, .. } =
             notes.finish(&run.work.secrets, &net.kept);
 
@@ -52,6 +55,7 @@ impl Vu {
             error: redactor.mask(error),
             exchanges: exchanges.collect(),
             page: page.map(|page| redactor.mask(&page)),
+            // `from` is when the request was due, and `start` is when this try began.
             latency: end.saturating_duration_since(call.from),
             first_byte: trace.answered().map(|at| at.saturating_duration_since(call.start)),
             connect: trace.connect.get(),

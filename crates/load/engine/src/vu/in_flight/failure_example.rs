@@ -26,11 +26,15 @@ impl InFlight {
         kept: &KeptResponse,
     ) {
         let Self { run, step, start, .. } = self;
+        // The test may log the response, which can repeat the credentials of this request. So the
+        // redactor needs the request even if no example is kept.
         run.extras
             .credentials
             .last_failed_request
             .replace(prepared.unmasked_text(Exchange::TEXT_BYTES_MAX));
 
+        // The first screenshot of a step and outcome is kept even beyond the limit of examples:
+        // taking it delays its failure, so later failures may have reached the limit.
         let screenshot = self.trace.take_screenshot();
         let screenshot =
             screenshot.filter(|_| run.extras.examples.borrow().wants_screenshot(*step, outcome));
@@ -47,6 +51,7 @@ impl InFlight {
 
         let request = request_bytes(prepared, kept);
         let mut response = mask(&without_credentials(&kept.head), &redactor);
+        // An HTML response is shown as its visible text.
         let body = match page_text(kept, redactor.known(), Exchange::TEXT_BYTES_MAX) {
             Some(page) => mask(page.as_bytes(), &redactor),
             None if is_whole => mask(&response_body, &redactor),
@@ -57,6 +62,7 @@ impl InFlight {
         let example = Exchange {
             step: *step,
             outcome,
+            // `run.keep_example` fills in the time.
             at: Duration::ZERO,
             latency: clock::now().saturating_duration_since(*start),
             request: mask(&request, &redactor),

@@ -1,4 +1,8 @@
 //! Decides when a VU starts its next iteration, and which number and rows that iteration gets.
+//!
+//! A *draw* claims the unique data rows of one iteration, or one of a fixed number of iterations.
+//! Draws are leased to the attempt in portions, so a VU may have to wait for the next portion.
+//! *Lag* is a delay that the generator has caused, and is recorded separately from latency.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,8 +27,11 @@ impl Vu {
         let run = Rc::clone(&self.run);
         let (row, draw) = match quota {
             Quota::Assigned => {
+                // An arrival rate assigns the start, and has already made its draw.
                 let Some(start) = self.control.next_start().await else { return false };
                 let now = clock::now();
+                // A queued start has waited for the previous iteration of its recorded session.
+                // That wait is latency, and the executor has recorded the lag before it.
                 if !start.was_queued {
                     run.recorder.borrow_mut().lag(now.saturating_duration_since(start.due));
                 }
@@ -32,6 +39,7 @@ impl Vu {
 
                 // The time that a new VU needs for its setup is lag, not latency.
                 let is_new = self.begun == 0 && run.lifecycle.has_start;
+                // The latency of the iteration's first request counts from `intended`.
                 self.iteration.intended = Some(if is_new { now } else { start.intended });
                 (start.number, start.draw)
             }
@@ -54,6 +62,8 @@ impl Vu {
             self.control.wait_while(|| run.clock.is_paused.get()).await;
             let has_more = match quota {
                 Quota::Each(times) => self.begun < times,
+                // With `has_iterations`, iterations come from a pool that all attempts share, and
+                // only the draw below can tell whether any are left.
                 Quota::Shared => run.rows.has_iterations() || run.iterations.has_more(),
                 Quota::Unlimited | Quota::Assigned => true,
             };
@@ -69,6 +79,7 @@ impl Vu {
 
             match run.draw() {
                 Ok(draw) => {
+                    // A draw may also claim only an iteration, without data rows.
                     if run.rows.are_needed() {
                         // The iteration was due when the wait for rows began.
                         let waited =
@@ -80,6 +91,7 @@ impl Vu {
                 Err(NoRows::UsedUp) => return None,
                 Err(NoRows::NotLeased) => {
                     waits_since.get_or_insert_with(clock::now);
+                    // If the wait is long, this number of VUs is reported as unable to run.
                     run.rows.waiting.update(|vus| vus + 1);
                     self.control.wait_while(|| run.rows.are_awaited()).await;
                     run.rows.waiting.update(|vus| vus - 1);

@@ -1,4 +1,6 @@
 //! Runs the setup of a VU, and retries it if it fails.
+//!
+//! The *tally* counts the planned load that is missing, including the time of VUs in `failing`.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -32,12 +34,16 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
     let mut tries = 0;
     let result = loop {
         vu.leave_iteration();
+        // `Next` is a success, `EndIteration` a failure that can be retried, and `EndVu` is final.
+        // `None` means that the VU was interrupted.
         let ended = control.until_interrupted(pin!(vu.start())).await;
         tries += 1;
         vu.interrupt_timers();
+        // This rolls back the transactions that the setup has left open.
         vu.net.sessions.others.end_setup(ended == Some(Flow::Next));
 
         // The tally has counted a looping VU as running during its first try.
+        // `has_stopped` means that the test has ended the VU on purpose.
         let is_unfinished = ended != Some(Flow::Next) && !vu.has_stopped;
         if tries == 1
             && is_unfinished
@@ -54,6 +60,7 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
                     // The VU counts as failing from now until the loop ends.
                     run.update_tally(|tally| {
                         tally.failing += 1;
+                        // `unsent` is set if the generator itself could not send a request.
                         tally.failure_cause = vu.iteration.unsent;
                     });
                 }
@@ -69,6 +76,7 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
     if tries > 1 {
         run.update_tally(|tally| tally.failing -= 1);
     }
+    // A limit that the setup has hit, such as the body size, must not count for an iteration.
     vu.iteration.limit = None;
     result
 }
