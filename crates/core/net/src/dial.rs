@@ -223,6 +223,7 @@ impl Dialer {
         let addresses = self.addresses(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
 
         let start = clock::now();
+        // `source` takes turns among the test's local addresses, if it names any.
         let connect = |address| stream::connect(address, self.resolver.source(address));
         let mut stream =
             happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;
@@ -246,6 +247,7 @@ impl Dialer {
         }
 
         let name = tls.server_name.as_deref().unwrap_or(&origin.host);
+        // Without a connector, the stream stays plaintext, and only its connect time is measured.
         Stream::secure(stream, start, connector.as_ref(), name, *tls_timeout).await
     }
 

@@ -45,7 +45,8 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
                 Some(Ok(connection)) => return Ok(connection),
                 // Another address would present the same bad certificate.
                 Some(Err(latest)) if latest.outcome == Outcome::Tls => return Err(latest),
-                // The address that the generator could not try may be the one that works.
+                // An earlier `Unsent` failure stays: the generator lacked a port or a file
+                // descriptor, and the address that it could not try may be the one that works.
                 Some(Err(_)) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
                 Some(Err(latest)) => failure = latest,
                 None => break,

@@ -50,6 +50,7 @@ impl FromStr for ProxyServer {
         let (scheme, _) = text.split_once("://").ok_or(ParseProxyError::Scheme)?;
         let (kind, default_port) = match &*scheme.to_ascii_lowercase() {
             "http" => (ProxyKind::Connect, 80),
+            // The two schemes mean the same here, because the proxy always resolves host names.
             "socks5" | "socks5h" => (ProxyKind::Socks5, 1080),
             _ => return Err(ParseProxyError::Scheme),
         };

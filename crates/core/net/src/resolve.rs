@@ -51,6 +51,7 @@ impl Resolver {
     /// The addresses of an origin, in the order to try them.
     pub(crate) async fn resolve(&self, origin: &Origin) -> Result<Vec<SocketAddr>, Failure> {
         let Origin { host, port, .. } = origin;
+        // The test's own `resolve` entries override DNS, and even a literal IP address.
         let addresses = match (self.settings.addresses_of(host, *port), host.parse()) {
             (Some(fixed), _) => {
                 self.filter_by_family(host, fixed.iter().map(|address| address.at(*port)))
@@ -114,6 +115,7 @@ impl Resolver {
                 Ok(_) => self.settings.dns.ttl,
                 Err(_) => Some(FAILURE_TTL),
             };
+            // Without a TTL, the addresses stay cached for the whole test.
             if ttl.is_none_or(|ttl| now.duration_since(found.at) < ttl) {
                 return found.addresses.clone();
             }
@@ -123,6 +125,7 @@ impl Resolver {
             Ok(found) => self.filter_by_family(host, found),
             Err(error) => {
                 let message = format!("cannot resolve `{host}`: {error}");
+                // If the generator has run out of file descriptors or ports, DNS is not at fault.
                 Err(match Unsent::of_lookup(&error) {
                     None => Failure::new(Outcome::Dns, message),
                     cause => Failure::unconnected(cause, message),

@@ -82,6 +82,8 @@ pub(crate) async fn connect(
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = socket.map_err(|error| Failure::of_opening(&error))?;
 
+    // With many connections to one address, Linux's default search for a free port becomes slow.
+    // Some systems lack the option that avoids it, so an error is not fatal.
     let has_many_connections = CONNECTIONS_OPENED.load(Ordering::Relaxed) >= MANY_CONNECTIONS;
     if has_many_connections && let Err(error) = hyperscale_system::take_next_free_port(&socket) {
         tracing::trace!(%error, "the system chooses local ports in its own way");
@@ -96,6 +98,7 @@ pub(crate) async fn connect(
     let stream = connect_unless_self(socket, address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
+            // `Unsent` blames the generator, which has run out of ports or file descriptors.
             _ => Unsent::of_connecting(&error, address)
                 .map_or(FailureKind::Other, FailureKind::Unsent),
         };

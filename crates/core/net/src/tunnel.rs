@@ -130,6 +130,7 @@ async fn socks_greeting(
                 _ => Err(TunnelError::WrongCredentials),
             }
         }
+        // The proxy accepts none of the offered methods.
         ([SOCKS_VERSION, _], Some(_)) => Err(TunnelError::WrongCredentials),
         ([SOCKS_VERSION, _], None) => Err(TunnelError::NoCredentials),
         _ => Err(TunnelError::Invalid("SOCKS5")),

@@ -39,6 +39,7 @@ impl Dialer {
         let mut session = Box::new(Dtls {
             socket,
             engine,
+            // A timer that is already due makes the first `advance` start the handshake.
             next_timer: start,
             peer_certificate: None,
             received: VecDeque::new(),
@@ -48,6 +49,7 @@ impl Dialer {
 
         let handshake = async {
             while !session.is_connected {
+                // This handles one datagram or timer. `scratch` is the core's shared read buffer.
                 session.advance(scratch).await?;
             }
             Ok(())
