@@ -1,7 +1,7 @@
 //! `hyperscale`: the command line.
 //!
 //! A command parses its flags, does its work over a gate's HTTP API, and ends with an exit code
-//! ([`exit::Exit`]). `run` starts the gate that it talks to within its own process.
+//! (`exit::Exit`). `run` starts the gate that it talks to within its own process.
 
 mod commands;
 mod config;

@@ -19,7 +19,7 @@ pub enum HistoryRequest {
     Run(JobId),
     /// The result in the format in which it is stored, or `null`.
     Result(JobId),
-    /// The notes of a run, as a list of [`hyperscale_results::Mark`].
+    /// The notes of a run, as a list of [`hyperscale_results::Annotation`].
     Notes(JobId),
     /// What [`History::compare`] returns.
     Compare {
