@@ -29,7 +29,7 @@ fn the_feature_full_has_every_feature_of_the_programs_crates() {
         let Some(member) = members.find(|member| member["name"] == name) else { continue };
         let enabled: BTreeSet<&str> = features.split(',').collect();
         for feature in member["features"].as_object().unwrap().keys() {
-            let is_for_users = feature != "slow-tests";
+            let is_for_users = !["slow-tests", "schemas"].contains(&feature.as_str());
             assert_eq!(
                 enabled.contains(feature.as_str()),
                 is_for_users,
