@@ -73,6 +73,7 @@ pub async fn read(body: Incoming, bytes_max: usize) -> Result<Bytes, Box<dyn Err
 /// The delay that `retry-after` asks for.
 #[must_use]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    // A value that is not ASCII is invalid, and counts as absent like any other invalid value.
     let header = |name| headers.get(name)?.to_str().ok();
     parse_retry_after(header(RETRY_AFTER)?, header(DATE))
 }
