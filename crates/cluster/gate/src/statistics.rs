@@ -12,7 +12,7 @@ mod thresholds;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::{
+use hyperscale_metrics::{LongWaits, 
     Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, LoadCause, LoadCounts,
     PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, Stats,
     Timeline, Watermark, WindowStats,
@@ -170,6 +170,9 @@ pub(crate) struct Statistics {
     /// Periods in which VUs with a fixed number of iterations were stalled.
     #[serde(default)]
     standstills: BTreeMap<(PartIndex, WorkflowIndex), Shortfalls>,
+    /// The long waits of VUs, in job time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) long_waits: BTreeMap<(PartIndex, WorkflowIndex), LongWaits>,
     /// Whether something was counted since the last checkpoint.
     #[serde(skip)]
     pub(crate) is_dirty: bool,
@@ -195,6 +198,7 @@ impl Statistics {
             busiest_core: 0,
             shortfalls: BTreeMap::new(),
             standstills: BTreeMap::new(),
+long_waits: BTreeMap::new(),
             is_dirty: false,
         }
     }
@@ -315,6 +319,8 @@ impl Statistics {
                 periods.entry(key).or_default().add(Shortfall { from, to, cause, amount });
             }
         }
+
+if !delta.stats.long_waits.is_empty() { self.long_waits.entry(key).or_default().merge(&delta.stats.long_waits); }
     }
 
     /// End of the last window in which an iteration of a workflow ended.

@@ -228,6 +228,14 @@ impl Account {
         amount
     }
 
+    /// Counts up to `amount` of the interrupted load, and then of the load that was done, as
+    /// missing instead. Returns the amount moved.
+    pub fn revoke(&mut self, cause: LoadCause, amount: u64) -> u64 {
+        let amount = self.remove_double_count(amount);
+        add_to(&mut self.missing, cause, amount);
+        amount
+    }
+
     /// Removes up to `amount` of a cause's missing load, as if it had never been planned. Returns
     /// the amount removed.
     pub fn remove_from_plan(&mut self, from: LoadCause, amount: u64) -> u64 {

@@ -12,10 +12,12 @@ pub enum LoadCause {
     MaxDuration,
     VuFailed,
     SetupUnfinished,
+    Stalled,
     TaskStuck,
     TaskSkipped,
     VuStopped,
     RowsUsedUp,
+    TooFewRows,
     Aborted,
     Deadline,
     WorkflowSkipped,
@@ -73,15 +75,17 @@ pub struct CauseDescription {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 37] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
         Self::SetupUnfinished,
+Self::Stalled,
         Self::TaskStuck,
         Self::TaskSkipped,
         Self::VuStopped,
         Self::RowsUsedUp,
+Self::TooFewRows,
         Self::Aborted,
         Self::Deadline,
         Self::WorkflowSkipped,
@@ -129,9 +133,10 @@ impl LoadCause {
                 (Target, "VUs failed in their setup, or ended after an error", "see the failures")
             }
             Self::SetupUnfinished => {
-                (Target, "VUs did not finish their setup", "see the steps of `each_vu.setup`")
+                (Target, "the setup of VUs failed or did not finish", "see the steps of `each_vu.setup`")
             }
-            Self::TaskStuck => {
+            Self::Stalled => (Target, "the target stopped answering", "see the slowest requests"),
+Self::TaskStuck => {
                 (Target, "tasks of a locustfile were stuck", "see what they wait for")
             }
 
@@ -142,7 +147,8 @@ impl LoadCause {
             ),
             Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
             Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
-            Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
+            Self::TooFewRows => (Test, "the unique rows ran out before the peak", "add rows, or shorten the ramp"),
+Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
             Self::Deadline => (Test, "the job exceeded its deadline", "raise `run.deadline`"),
             Self::WorkflowSkipped => (Test, "a workflow that it depends on did not complete", ""),
             Self::TooFewVus => (

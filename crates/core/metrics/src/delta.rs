@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
 use crate::{
-    Exchange, LoadCounts, PendingRequests, Reading, ScreenshotPiece, SlowRequest, SparseHistogram,
+    Exchange, LoadCounts, LongWaits, PendingRequests, Reading, ScreenshotPiece, SlowRequest, SparseHistogram,
     Stats, Strain,
 };
 
@@ -44,6 +44,9 @@ pub struct WindowStats {
     /// The requests that wait for their response, if a threshold with `abort` needs them.
     #[serde(default, skip_serializing_if = "PendingRequests::is_empty")]
     pub pending: PendingRequests,
+    /// The long waits that ended in the window.
+    #[serde(default, skip_serializing_if = "LongWaits::is_empty")]
+    pub long_waits: LongWaits,
     /// Set in the last window of the attempt.
     #[serde(default)]
     pub is_last: bool,
@@ -94,6 +97,7 @@ impl WindowStats {
         }
         self.busiest_core = self.busiest_core.max(other.busiest_core);
         self.strain.join(other.strain);
+        self.long_waits.merge(&other.long_waits);
         if let Some(load) = &other.load {
             self.load.get_or_insert_default().join(load, same_window);
         }

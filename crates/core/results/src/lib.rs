@@ -37,6 +37,7 @@
 #[cfg(test)]
 extern crate self as hyperscale_results;
 
+mod stalls;
 mod account;
 mod annotations;
 mod breakdown;
@@ -108,6 +109,8 @@ pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
+pub use crate::stalls::StallEvidence;
+pub use crate::stalls::view::StallView;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};

@@ -174,11 +174,8 @@ impl StepVu {
         refused: Option<Rc<str>>,
         timeout: Duration,
     ) -> Result<Rc<Token>, NoToken> {
-        let since = clock::now();
         let _fetching = slot.fetching.lock().await;
-        // That time is in the latency of the other VU's request for the token.
-        self.iteration.intended =
-            self.iteration.intended.map(|intended| intended + (clock::now() - since));
+        
         if let Some(token) = slot.usable(refused.as_ref()) {
             return Ok(token);
         }

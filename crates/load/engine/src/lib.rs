@@ -78,6 +78,7 @@ pub use crate::run::unique_rows::RowDraws;
 pub use crate::run::vu_counts::VuCounts;
 pub use crate::run::{NewScraper, Run};
 pub use crate::runtime::{ExternalProcess, Program, Runtime, Runtimes};
+pub use crate::vu::activity::DeclaredWait;
 pub use crate::vu::behavior::{Behavior, SavedVu};
 pub use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult, own_limit_of};
 pub use crate::vu::deferred::{Connections, DeferredRequest, SampleCall, Timeouts};

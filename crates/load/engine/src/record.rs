@@ -15,4 +15,5 @@ pub(crate) mod slowest;
 pub(crate) mod strain;
 pub(crate) mod tally;
 pub(crate) mod transcript;
+pub(crate) mod waits;
 pub(crate) mod window;

@@ -4,6 +4,7 @@
 //! signals from its executor, and `exchange` its calls. A worker may have millions of VUs, so state
 //! that few of them need is boxed.
 
+pub(crate) mod activity;
 pub(crate) mod behavior;
 pub(crate) mod caller;
 pub(crate) mod control;
@@ -22,7 +23,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{LoadCause, OwnLimit, SeriesIndex};
+use hyperscale_metrics::{LoadCause, OwnLimit, SeriesIndex, WaitEnd};
 use hyperscale_model::{Abort, SplitMix};
 use hyperscale_net::clock;
 use hyperscale_plan::expr::Value;
@@ -194,6 +195,8 @@ impl Vu {
 
     /// Counts the end of an iteration, at the time at which its first request was due.
     pub(crate) fn count_iteration(&mut self, was_interrupted: bool) {
+        self.end_blocked_time(if was_interrupted { WaitEnd::Interrupted } else { WaitEnd::Answered });
+
         // An iteration that was in its final think time has done all its work.
         let was_resting = std::mem::take(&mut self.iteration.is_resting);
         let was_interrupted = !was_resting && was_interrupted;
@@ -287,7 +290,9 @@ impl Vu {
     /// Sleeps for a think time, which is excluded from the next request's latency.
     pub fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
         self.iteration.intended = self.iteration.intended.map(|intended| intended + time);
-        clock::sleep_until(clock::now() + time)
+let end = clock::now() + time;
+let declared = self.declare_wait();
+async move { clock::sleep_until(end).await; drop(declared); }
     }
 
     /// Ends an iteration with a think time. That is outside its duration, and ends early if the
@@ -295,6 +300,7 @@ impl Vu {
     pub async fn final_think_time(&mut self, time: Duration) {
         self.stop_timer(self.run.series.duration);
         self.iteration.is_resting = true;
+let _declared = self.declare_wait();
         self.idle_until(clock::now() + time).await;
     }
 

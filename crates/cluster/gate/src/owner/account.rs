@@ -16,7 +16,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
-use hyperscale_results::{AccountView, GapView, gap_view};
+use hyperscale_results::{DatacenterLoad, AccountView, GapView, gap_view};
 use hyperscale_wire::{Gap, InheritedProgress, WorkflowState};
 
 use crate::owner::OwnedJob;
@@ -140,7 +140,6 @@ impl OwnedJob {
             Some(EndedPart { index: part, target, end: end.as_ref()? })
         });
         let ended: Vec<EndedPart<'_>> = ended.collect();
-        let (left_out_copies, left_out_cause) = left_out(&self.plan, job);
 
         let mut parts: Vec<_> = ended.iter().map(|part| (part.index, Vec::new())).collect();
         let mut gaps = Vec::new();
@@ -155,8 +154,7 @@ impl OwnedJob {
             // that they have reported may need a correction.
             self.explain_shortage(job, index, by_part.collect());
 
-            let left_out_load = workflow.load.total_due(&Slice::whole()) * left_out_copies;
-            let mut total = Account::unsent(left_out_load, left_out_cause);
+            let mut total = self.left_out_account(job, workflow);
             for ((_, part_accounts), load) in parts.iter_mut().zip(accounts) {
                 total.add(&load.account);
                 part_accounts.push(load);
@@ -165,6 +163,28 @@ impl OwnedJob {
         }
 
         Accounts { views, gaps: self.with_stalls(gaps), parts }
+    }
+
+    /// The account of each workflow, including the causes that only the final analysis finds.
+    pub(super) fn final_account_views(&self, job: &Job, sent: &[DatacenterLoad]) -> Vec<AccountView> {
+        let mut views = Vec::new();
+        for (index, workflow) in self.plan.workflows.iter().enumerate() {
+            let datacenters = sent.iter().filter(|datacenter| !datacenter.is_left_out);
+            let loads = datacenters.filter_map(|datacenter| datacenter.workflows.get(index));
+
+            let mut total = self.left_out_account(job, workflow);
+            loads.clone().for_each(|load| total.add(&load.account));
+            let mut view = AccountView::new(&self.plan, workflow, &total);
+            view.add_stall_times(loads);
+            views.push(view);
+        }
+        views
+    }
+
+    /// The account of the load that is missing because datacenters were left out.
+    fn left_out_account(&self, job: &Job, workflow: &Workflow) -> Account {
+        let (copies, cause) = left_out(&self.plan, job);
+        Account::unsent(workflow.load.total_due(&Slice::whole()) * copies, cause)
     }
 
     /// The accounts of one workflow, in the order of `parts`.

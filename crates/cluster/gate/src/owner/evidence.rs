@@ -19,7 +19,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Slice};
-use hyperscale_results::{DatacenterLoad, SentLoad, VuStalls};
+use hyperscale_results::{DatacenterLoad, SentLoad, StallEvidence, VuStalls};
 use hyperscale_wire::{Gap, InheritedProgress};
 
 use crate::owner::OwnedJob;
@@ -210,7 +210,27 @@ impl OwnedJob {
             stalls: self.vu_stalls(run, clock),
         };
         self.add_untimed_shortfalls(&mut sent, run, clock);
+
+        // Only the whole course of the run shows these two causes, so no worker reports them.
+        self.add_stalls(&mut sent, run, clock);
+        if let Some(load) = self.timed_load(run.workflow) { sent.require_rows_until_peak(load); }
         sent
+    }
+
+    fn add_stalls(&self, sent: &mut SentLoad, run: &WorkflowRun<'_>, clock: &Clock) {
+        let Some(waits) = self.statistics.long_waits.get(&(run.part, run.workflow)) else { return };
+        let Some(stats) = self.statistics.of_part(run.part) else { return };
+
+        let evidence = StallEvidence {
+            plan: &self.plan,
+            workflow: run.workflow,
+            waits,
+            stats: &stats.to_sparse(),
+            job_end: clock.test.job_time(clock.now, self.statistics.series().window()),
+            test_time: &|job_time| clock.test.test_time(job_time),
+            warmup_end: clock.warmup.map_or(Duration::ZERO, |(_, end)| end),
+        };
+        evidence.add_stalls_to(sent);
     }
 
     /// A workflow's load, if it ends after a duration and not after a number of iterations.

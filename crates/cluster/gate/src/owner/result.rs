@@ -125,7 +125,7 @@ impl OwnedJob {
         Closing { job, status, length, is_incomplete }: Closing<'_>,
         name_of: &impl Fn(NodeId) -> String,
     ) -> (JobResult, bool) {
-        let accounts = self.account(state, name_of);
+        let mut accounts = self.account(state, name_of);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !accounts.gaps.is_empty()
@@ -143,6 +143,7 @@ impl OwnedJob {
         let names = state.datacenter_names();
         let skew = self.largest_skew(&names);
         let metrics = self.final_metrics(state, &accounts, &clock);
+accounts.views = self.final_account_views(state, &metrics.sent);
         self.evaluate_thresholds(
             state,
             length,

@@ -9,14 +9,14 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{Account, LoadCause, Shortfall, vu_micros};
-use hyperscale_plan::{Load, LoadKind, Stage};
+use hyperscale_plan::{Load, LoadKind, Slice, Stage};
 
 /// The peak is where the planned load is at least this share of its highest value.
 const PEAK_FROM: f64 = 0.9;
 
 /// A range of test time, in seconds. It is empty unless `from < to`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TimeRange {
+pub(crate) struct TimeRange {
     from: f64,
     to: f64,
 }
@@ -24,11 +24,11 @@ pub(super) struct TimeRange {
 impl TimeRange {
     pub(super) const WHOLE_TEST: Self = Self { from: 0.0, to: f64::INFINITY };
 
-    pub(super) const fn between(from: Duration, to: Duration) -> Self {
+    pub(crate) const fn between(from: Duration, to: Duration) -> Self {
         Self { from: from.as_secs_f64(), to: to.as_secs_f64() }
     }
 
-    fn length(self) -> f64 {
+    pub(crate) fn length(self) -> f64 {
         self.to - self.from
     }
 
@@ -65,6 +65,27 @@ pub struct SentLoad {
     pub unreported: Vec<Shortfall>,
     /// Present if the workflow has a fixed number of iterations.
     pub stalls: Option<VuStalls>,
+}
+
+impl SentLoad {
+    /// A test may be meant to end when its unique rows are used up. But if they ran out before the
+    /// load had reached its peak, the rest is missing against the user's will.
+    pub fn require_rows_until_peak(&mut self, load: &Load) {
+        let lacks_rows =
+            |shortfall: &Shortfall| shortfall.cause == LoadCause::RowsUsedUp && shortfall.amount > 0;
+        let without_rows = self.shortfalls.iter().filter(|shortfall| lacks_rows(shortfall));
+        let Some(ran_out) = without_rows.map(|shortfall| shortfall.to).min() else { return };
+
+        let peaks = peak_ranges(&[&Profile::new(load, self)], TimeRange::WHOLE_TEST);
+        if peaks.first().is_none_or(|peak| peak.from <= ran_out.as_secs_f64()) {
+            return;
+        }
+
+        self.account.reassign(LoadCause::RowsUsedUp, LoadCause::TooFewRows, u64::MAX);
+        for shortfall in self.shortfalls.iter_mut().filter(|shortfall| lacks_rows(shortfall)) {
+            shortfall.cause = LoadCause::TooFewRows;
+        }
+    }
 }
 
 /// Interruptions of VUs with a fixed number of iterations. The VUs catch up afterwards, so no
@@ -141,7 +162,7 @@ fn stage_segments<T: Copy + Into<f64>>(
 
 /// The planned load of a workflow in a datacenter over time, in the unit of its account per second.
 #[derive(Debug, Clone)]
-pub(super) struct Profile<'a> {
+pub(crate) struct Profile<'a> {
     kind: LoadKind,
     segments: Vec<Segment>,
     shortfalls: &'a [Shortfall],
@@ -152,7 +173,7 @@ pub(super) struct Profile<'a> {
 
 impl<'a> Profile<'a> {
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    pub(super) fn new(load: &Load, sent: &'a SentLoad) -> Self {
+    pub(crate) fn new(load: &Load, sent: &'a SentLoad) -> Self {
         let (start, end) = sent.running;
         let steady = |over| stage_segments(start, 1.0, &[Stage { to: 1.0, over }]);
         let segments = match load {
@@ -186,7 +207,7 @@ impl<'a> Profile<'a> {
 
     /// The load from the target's point of view: a fixed number of iterations counts as its VUs.
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    fn at_target(&self) -> Self {
+    pub(crate) fn at_target(&self) -> Self {
         let Some(VuStalls { vus, times }) = &self.sent.stalls else { return self.clone() };
 
         let level = vu_micros(*vus, Duration::from_secs(1)) as f64;
@@ -209,6 +230,21 @@ impl<'a> Profile<'a> {
 
     fn planned(&self, range: TimeRange) -> f64 {
         self.segments.iter().map(|segment| segment.area(range)).sum()
+    }
+
+    /// The planned load of a range, without what is missing for any cause.
+    pub(crate) fn sent_within(&self, range: TimeRange) -> f64 {
+        let overlapping = self.shortfalls.iter().filter(|shortfall| {
+            TimeRange::between(shortfall.from, shortfall.to).overlap(range).length() > 0.0
+        });
+        let missing: f64 = overlapping.map(|shortfall| self.amount_within(shortfall, range)).sum();
+        self.planned(range.earlier_by(self.behind)) - missing
+    }
+
+    /// The datacenter's share of the whole load.
+    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
+    pub(crate) fn share_of(&self, load: &Load) -> f64 {
+        self.sent.account.planned as f64 / load.total_due(&Slice::whole()).max(1) as f64
     }
 
     /// The segment that contains all of a range, if there is one.

@@ -10,6 +10,7 @@ use crate::record::examples::Examples;
 use crate::record::open_requests::OpenRequests;
 use crate::record::screenshots::SavedScreenshots;
 use crate::record::slowest::Slowest;
+use crate::record::waits::EndedWaits;
 use crate::record::window::OpenWindow;
 
 #[derive(Debug, Default)]
@@ -17,6 +18,7 @@ pub(crate) struct WindowExtras {
     /// The window into which the core counts, once it has started.
     pub(crate) window: Cell<Option<OpenWindow>>,
     pub(crate) open_requests: RefCell<OpenRequests>,
+    pub(crate) waits: RefCell<EndedWaits>,
     pub(crate) slowest: RefCell<Slowest>,
     pub(crate) examples: RefCell<Examples>,
     pub(crate) credentials: KnownCredentials,

@@ -19,6 +19,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
+use crate::vu::activity::Activity;
 use crate::vu::pacing::Pacing;
 
 /// The start of an iteration.
@@ -60,6 +61,7 @@ pub(crate) struct Control {
     pub(super) pacing: RefCell<Option<Box<Pacing>>>,
     /// The start of the VU's first iteration, or of the one after its last failed connection.
     pub(super) healthy_since: Cell<Option<Instant>>,
+    pub(super) activity: Activity,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -207,7 +209,10 @@ impl Control {
                 return Poll::Ready(None);
             }
             self.register_waker(cx);
-            work.as_mut().poll(cx).map(Some)
+            
+let poll = work.as_mut().poll(cx);
+if poll.is_pending() { self.activity.on_suspended(); }
+poll.map(Some)
         })
         .await
     }

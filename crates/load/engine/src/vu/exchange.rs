@@ -275,6 +275,7 @@ impl Vu {
     /// Waits until the lease is renewed, and returns the time that this took. That time is excluded
     /// from all of the VU's measurements, because the target did not cause it.
     async fn wait_for_lease(&mut self, since: Instant) -> Duration {
+let _declared = self.declare_wait();
         let waited = self.run.lease.until_valid().await.saturating_duration_since(since);
         self.iteration.intended = self.iteration.intended.map(|intended| intended + waited);
         self.without_lease += waited;
@@ -315,12 +316,14 @@ impl Vu {
         }
 
         let from = self.next_request(start);
-        InFlight::start(&self.run, step, part, from, start)
+let mut call = InFlight::start(&self.run, step, part, from, start);
+call.waiter = Some(self.declare_wait());
+call
     }
 
     /// Notes the start of a request, and returns the time at which it was due.
     fn next_request(&mut self, start: Instant) -> Instant {
-        let from = self.iteration.intended.take().unwrap_or(start);
+        let from = self.iteration.intended.take().unwrap_or_else(|| self.due_time(start));
         self.iteration.has_requested = true;
         self.iteration.first_due.get_or_insert(from);
         from

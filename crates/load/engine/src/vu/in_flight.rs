@@ -16,7 +16,7 @@ mod failure_example;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{RequestProgress, Sample, StepPartIndex};
+use hyperscale_metrics::{RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
@@ -26,7 +26,9 @@ use hyperscale_protocol_http::Ready;
 use crate::record::open_requests::RequestSlot;
 use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
+use crate::record::waits::is_long;
 use crate::run::Run;
+use crate::vu::activity::DeclaredWait;
 
 /// A call in progress. If it is a request and its VU is interrupted, it counts with the outcome of
 /// its previous try, or as cancelled if there was none.
@@ -48,6 +50,8 @@ pub struct InFlight {
     pub(crate) failed: Option<Box<Sample>>,
     /// Set for a stream that the test holds open.
     pub(crate) is_held: bool,
+/// The VU that waits for it, unless that lives in another process.
+pub(crate) waiter: Option<DeclaredWait>,
 }
 
 /// Where the start of an open request was counted.
@@ -77,7 +81,7 @@ impl InFlight {
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
         let run = Rc::clone(run);
         let trace = Trace::of(step);
-        Self { run, step, from, start, trace, open: None, failed: None, is_held: false }
+        Self { run, step, from, start, trace, open: None, failed: None, is_held: false, waiter: None }
     }
 
     pub(crate) const fn is_request(&self) -> bool {
@@ -176,6 +180,7 @@ impl InFlight {
     /// Closes the request, and records it in the window in which it was due.
     fn count(&mut self, sample: &Sample, end: Instant) {
         let Some(Registration { slot, part }) = self.open.take() else { return };
+self.note_wait(part, sample, end);
         let Self { run, step, trace, .. } = &*self;
         run.extras.open_requests.borrow_mut().end(slot);
 
@@ -210,6 +215,31 @@ impl InFlight {
                     recorder.update_phases(*step, part, |spent| spent.record_server(name, time));
                 }
             }
+        });
+    }
+
+    /// Reports the time for which the VU has waited for this request, if that was long.
+    #[inline]
+    fn note_wait(&self, part: Option<StepPartIndex>, sample: &Sample, end: Instant) {
+        let previous_end = self.waiter.as_ref().and_then(|vu| vu.replace_last_call_end(end));
+        let wait_end = match sample.outcome {
+            Outcome::Cancelled => WaitEnd::Interrupted,
+            Outcome::Timeout | Outcome::Dns | Outcome::Connect | Outcome::Tls => WaitEnd::Unanswered,
+            _ => WaitEnd::Answered,
+        };
+        if !is_long(sample.latency, wait_end) || self.is_held {
+            return;
+        }
+        // A stream that still delivers data is not waiting.
+        if wait_end != WaitEnd::Answered && self.trace.is_flowing(end) {
+            return;
+        }
+
+        // A VU with concurrent calls has waited only since the last of them ended.
+        let from = previous_end.map_or(self.from, |previous| previous.max(self.from));
+        self.run.note_wait(from, end, wait_end, || WaitSource {
+            step: Some(self.step),
+            part: part.map(|part| self.run.recorder.borrow().part_name(part)),
         });
     }
 

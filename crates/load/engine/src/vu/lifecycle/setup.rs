@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_metrics::LoadCause;
+use hyperscale_metrics::{LoadCause, WaitEnd};
 use hyperscale_net::clock;
 
 use super::Quota;
@@ -38,6 +38,7 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
         // `None` means that the VU was interrupted.
         let ended = control.until_interrupted(pin!(vu.start())).await;
         tries += 1;
+vu.end_blocked_time(ended.map_or(WaitEnd::Interrupted, |_| WaitEnd::Answered));
         vu.interrupt_timers();
         // This rolls back the transactions that the setup has left open.
         vu.net.sessions.others.end_setup(ended == Some(Flow::Next));
@@ -64,7 +65,7 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
                         tally.failure_cause = vu.iteration.unsent;
                     });
                 }
-                let pause = pin!(clock::sleep_until(clock::now() + SETUP_PAUSE));
+                let pause = pin!(vu.pause(SETUP_PAUSE));
                 control.until_interrupted(pause).await;
             }
             Some(Flow::Next) => break Ok(()),

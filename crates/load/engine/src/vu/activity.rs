@@ -1,0 +1,96 @@
+//! Classifies all of a VU's time, so that no wait can go unnoticed.
+//!
+//! | The VU's task | The VU is |
+//! |---|---|
+//! | is running | computing |
+//! | is suspended during a request | waiting for a call |
+//! | is suspended during a pause that the test asked for | pausing |
+//! | is suspended for any other reason, such as a shared token | blocked |
+//!
+//! Requests and pauses hold a [`DeclaredWait`]. A feature that declares nothing leaves the VU
+//! blocked, and that time counts against the test.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use hyperscale_metrics::{WaitEnd, WaitSource};
+use hyperscale_net::clock;
+use hyperscale_plan::LoadKind;
+
+use crate::vu::Vu;
+use crate::vu::control::Control;
+
+/// A VU that is blocked for less than this may only have yielded to the other tasks of its core.
+const BLOCKED_MIN: Duration = Duration::from_millis(50);
+
+/// What a VU and its helpers are waiting for.
+#[derive(Debug, Default)]
+pub(crate) struct Activity {
+    declared_waits: Cell<u32>,
+    blocked_since: Cell<Option<Instant>>,
+    last_call_end: Cell<Option<Instant>>,
+}
+
+impl Activity {
+    /// Notes that the VU's task is about to be suspended.
+    #[inline]
+    pub(crate) fn on_suspended(&self) {
+        if self.declared_waits.get() == 0 && self.blocked_since.get().is_none() {
+            self.blocked_since.set(Some(clock::now()));
+        }
+    }
+}
+
+/// Keeps a VU from counting as blocked until it is dropped.
+#[must_use]
+pub struct DeclaredWait(Rc<Control>);
+
+impl DeclaredWait {
+    /// Notes the end of a call, and returns the end of the VU's previous one.
+    #[inline]
+    pub(crate) fn replace_last_call_end(&self, end: Instant) -> Option<Instant> {
+        self.0.activity.last_call_end.replace(Some(end))
+    }
+}
+
+impl Drop for DeclaredWait {
+    #[inline]
+    fn drop(&mut self) {
+        self.0.activity.declared_waits.update(|count| count - 1);
+    }
+}
+
+impl Vu {
+    /// Declares that the VU waits as its test asks, or for something that is measured elsewhere.
+    /// Its requests are still watched meanwhile.
+    #[inline]
+    pub fn declare_wait(&self) -> DeclaredWait {
+        self.end_blocked_time(WaitEnd::Answered);
+        self.control.activity.declared_waits.update(|count| count + 1);
+        DeclaredWait(Rc::clone(&self.control))
+    }
+
+    /// Records the time for which the VU has been blocked, if any.
+    #[inline]
+    pub(crate) fn end_blocked_time(&self, end: WaitEnd) {
+        if let Some(since) = self.control.activity.blocked_since.take() {
+            self.run.note_wait(since, clock::now(), end, WaitSource::default);
+        }
+    }
+
+    /// Returns when a request that starts now was due. Under an arrival rate, its latency includes
+    /// the time for which the VU was blocked before it.
+    #[inline]
+    pub(crate) fn due_time(&self, now: Instant) -> Instant {
+        match self.control.activity.blocked_since.get() {
+            Some(since)
+                if now.saturating_duration_since(since) >= BLOCKED_MIN
+                    && self.run.workflow().load.kind() == LoadKind::Arrivals =>
+            {
+                since
+            }
+            Some(_) | None => now,
+        }
+    }
+}
