@@ -145,10 +145,10 @@ pub fn request_values<'a, H: AddToHistogram + 'a>(
         BuiltIn::BytesOut => counter(steps.map(|step| step.bytes_out).sum()),
         BuiltIn::Failed => {
             let mut outcomes = OutcomeCounts::default();
-            for step in steps {
-                outcomes += &step.outcomes;
-            }
-            Values::Rate { hits: outcomes.failed(), total: outcomes.ended() }
+            let mut superseded = 0;
+for step in steps { outcomes += &step.outcomes; superseded += step.superseded; }
+let hits = outcomes.failed();
+Values::Rate { hits, total: outcomes.ended().saturating_sub(superseded).max(hits) }
         }
         BuiltIn::Checks | BuiltIn::Iterations | BuiltIn::Dropped | BuiltIn::Lag | BuiltIn::Vus => {
             Values::new(metric.definition().kind)
@@ -208,7 +208,8 @@ fn distribution<'a, H: AddToHistogram + 'a>(
     Values::Distribution(sum)
 }
 
-/// Counts the requests whose status matches the patterns, or all requests without patterns.
+/// Counts the responses whose status matches the patterns, including those that were retried.
+/// Without patterns, counts each request once.
 fn count_requests<'a, H: 'a>(
     statuses: &[String],
     steps: impl Iterator<Item = &'a StepStats<H>>,
@@ -216,11 +217,13 @@ fn count_requests<'a, H: 'a>(
     if statuses.is_empty() {
         return steps.map(|step| step.outcomes.total()).sum();
     }
-    steps
-        .flat_map(|step| &step.statuses)
-        .filter(|(status, _)| matches_any(statuses, &status.to_string()))
-        .map(|(_, count)| count)
-        .sum()
+    
+let mut responses = 0;
+for step in steps {
+let retried = step.retried.iter().filter_map(|(result, count)| Some((result.status?, *count)));
+for (status, count) in step.statuses.iter().copied().chain(retried) {
+if matches_any(statuses, &status.to_string()) { responses += count; } } }
+responses
 }
 
 fn step_matches(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 
 use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
-use crate::stats::{CheckCounts, PartKey, Sample, Stats, StepStats, entry, part_entry};
+use crate::stats::{AttemptResult, CheckCounts, PartKey, Sample, Stats, StepStats, entry, part_entry};
 use crate::{
     CheckIndex, Histogram, MetricKind, PhaseTotals, RequestProgress, SparseHistogram, StepIndex,
     Unfinished, WindowStats,
@@ -232,6 +232,24 @@ impl Recorder {
     /// Counts a retry.
     pub fn retry(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         count!(self, step, part, |stats| stats.retries += 1);
+    }
+
+    /// Counts the result of an attempt that was retried.
+    pub fn retried(&mut self, step: StepIndex, part: Option<StepPartIndex>, result: AttemptResult) {
+        count!(self, step, part, |stats| *entry(&mut stats.retried, result) += 1);
+    }
+
+    /// Counts the bytes of an attempt that no request includes.
+    pub fn traffic(&mut self, step: StepIndex, bytes_in: u64, bytes_out: u64) {
+        count!(self, step, None, |stats| {
+            stats.bytes_in += bytes_in;
+            stats.bytes_out += bytes_out;
+        });
+    }
+
+    /// Counts a successful request whose group starts over.
+    pub fn superseded(&mut self, step: StepIndex) {
+        count!(self, step, None, |stats| stats.superseded += 1);
     }
 
     /// Counts one evaluation of a check.

@@ -38,6 +38,15 @@ pub struct Sample {
     pub bytes_out: u64,
 }
 
+/// How an attempt of a request ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AttemptResult {
+    /// The outcome of this attempt alone.
+    pub outcome: Outcome,
+    /// Status of the response, if there was one.
+    pub status: Option<u16>,
+}
+
 /// The metrics of one step. `H` is [`Histogram`] for recording and [`SparseHistogram`] for sending.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StepStats<H> {
@@ -50,6 +59,13 @@ pub struct StepStats<H> {
     pub started: u64,
     /// Retries of requests; not among the outcomes.
     pub retries: u64,
+    /// The failed attempts that were retried, sorted; not among the outcomes and statuses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retried: Vec<(AttemptResult, u64)>,
+    /// Successful requests whose group then started over. They are among the outcomes, but must not
+    /// dilute the error rate, in which the failed request of the group counts only once.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub superseded: u64,
     /// Bytes received.
     pub bytes_in: u64,
     /// Bytes sent.
@@ -202,6 +218,9 @@ impl StepStats<SparseHistogram> {
 
         decrease(&mut self.started, subset.started);
         decrease(&mut self.retries, subset.retries);
+subtract_all(&mut self.retried, &subset.retried, |total, subset| decrease(total, *subset));
+self.retried.retain(|(_, count)| *count > 0);
+decrease(&mut self.superseded, subset.superseded);
         decrease(&mut self.bytes_in, subset.bytes_in);
         decrease(&mut self.bytes_out, subset.bytes_out);
         decrease(&mut self.redirected, subset.redirected);
@@ -285,7 +304,7 @@ impl StepStats<Histogram> {
     /// Whether nothing was counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.outcomes.total() == 0 && self.retries == 0 && self.started == 0 && self.unsent == 0
+        self.outcomes.total() == 0 && self.retries == 0 && self.retried.is_empty() && self.superseded == 0 && self.started == 0 && self.unsent == 0
     }
 
     /// A copy with sparse histograms, for sending.
@@ -296,6 +315,8 @@ impl StepStats<Histogram> {
             statuses: self.statuses.clone(),
             started: self.started,
             retries: self.retries,
+retried: self.retried.clone(),
+superseded: self.superseded,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
             redirected: self.redirected,
@@ -319,6 +340,8 @@ impl StepStats<Histogram> {
             statuses: std::mem::take(&mut self.statuses),
             started: std::mem::take(&mut self.started),
             retries: std::mem::take(&mut self.retries),
+retried: std::mem::take(&mut self.retried),
+superseded: std::mem::take(&mut self.superseded),
             bytes_in: std::mem::take(&mut self.bytes_in),
             bytes_out: std::mem::take(&mut self.bytes_out),
             redirected: std::mem::take(&mut self.redirected),
@@ -358,9 +381,11 @@ impl<H: Merge> StepStats<H> {
         for &(status, count) in &other.statuses {
             add_status(&mut self.statuses, status, count);
         }
+for &(result, count) in &other.retried { *entry(&mut self.retried, result) += count; }
 
         self.started += other.started;
         self.retries += other.retries;
+self.superseded += other.superseded;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
         self.redirected += other.redirected;

@@ -12,6 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, FlowMetric, Plan, walk};
 use serde::{Deserialize, Serialize};
 
+use crate::format::{count, pluralize};
 use crate::number::{nine_digits, whole_numbers};
 
 /// A metric with its aggregates, which have the names that thresholds use.
@@ -239,6 +240,16 @@ pub struct Totals {
     pub dropped_late: u64,
     /// Number of retries.
     pub retries: u64,
+    /// The failed attempts that were retried, by outcome. They are not included in `outcomes`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retried_outcomes: BTreeMap<String, u64>,
+    /// The same attempts by status code, if they had one. They are not included in `statuses`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schemas", schemars(with = "BTreeMap<String, u64>"))]
+    pub retried_statuses: BTreeMap<u16, u64>,
+    /// Successful requests whose group was then retried. `failed_share` leaves them out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub superseded: Option<u64>,
     /// Bytes received.
     pub bytes_in: u64,
     /// Bytes sent.
@@ -302,11 +313,12 @@ impl Totals {
         self.failed > 0 && self.failed == self.ended()
     }
 
-    /// Number of requests that were not cancelled.
+    /// Number of requests with a final outcome: those that were neither cancelled nor superseded.
     #[must_use]
     pub fn ended(&self) -> u64 {
         let cancelled = self.outcomes.get(Outcome::Cancelled.as_str());
-        self.requests.saturating_sub(cancelled.copied().unwrap_or(0))
+        let not_final = cancelled.copied().unwrap_or(0) + self.superseded.unwrap_or(0);
+self.requests.saturating_sub(not_final).max(self.failed)
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a share")]
@@ -314,7 +326,7 @@ impl Totals {
         let StepStats { outcomes, statuses, .. } = step;
         self.bytes_in += step.bytes_in;
         self.bytes_out += step.bytes_out;
-        self.retries += step.retries;
+        self.add_attempts(step);
         self.unanswered += step.unanswered();
         self.redirected += step.redirected;
         self.unsent += step.unsent;
@@ -329,6 +341,35 @@ impl Totals {
         for &(status, count) in statuses {
             *self.statuses.entry(status).or_default() += count;
         }
+    }
+
+    fn add_attempts(&mut self, step: &StepStats<Histogram>) {
+        self.retries += step.retries;
+        if step.superseded > 0 { *self.superseded.get_or_insert(0) += step.superseded; }
+
+        for &(result, count) in &step.retried {
+            *self.retried_outcomes.entry(result.outcome.as_str().to_owned()).or_default() += count;
+            if let Some(status) = result.status { *self.retried_statuses.entry(status).or_default() += count; }
+        }
+    }
+
+    /// Compares the attempts with the requests, and gives the reasons for the retries.
+    #[must_use]
+    pub fn attempts_text(&self) -> String {
+        let attempts = pluralize(self.requests + self.retries, "attempt");
+        let mut text = format!("{attempts} for {}", pluralize(self.requests, "request"));
+
+        // A status is more specific than its outcome, but not every attempt has one.
+        let has_statuses = self.retried_statuses.values().sum::<u64>() == self.retried_outcomes.values().sum::<u64>();
+        let reasons: Vec<String> = if has_statuses {
+            let statuses = self.retried_statuses.iter();
+            statuses.map(|(status, times)| format!("status {status} ({})", count(*times))).collect()
+        } else {
+            let outcomes = self.retried_outcomes.iter();
+            outcomes.map(|(outcome, times)| format!("{outcome} ({})", count(*times))).collect()
+        };
+        if !reasons.is_empty() { text += &format!("; retried after {}", reasons.join(", ")); }
+        text
     }
 }
 

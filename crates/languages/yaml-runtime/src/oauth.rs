@@ -69,6 +69,8 @@ impl Caller for TokenRequest {
         CallOptions { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
     }
 
+fn is_replaced(&self) -> bool { self.is_refused.get() }
+
     fn evaluate_try(
         &self,
         vu: &mut StepVu,
@@ -81,10 +83,10 @@ impl Caller for TokenRequest {
                 Ok(token) => Evaluation::new(Outcome::Ok, String::new(), Some(token)),
                 Err(why) => Evaluation::new(Outcome::CheckFailed, why, None),
             },
-            // Refresh tokens expire too, which is not a failure. Auth0 answers with 403.
-            _ if self.has_fallback && matches!(call.trace.status.get(), Some(400 | 401 | 403)) => {
+            // Refresh tokens expire too, so this is only a failed try. Auth0 answers with 403.
+(outcome, message) if self.has_fallback && matches!(call.trace.status.get(), Some(400 | 401 | 403)) => {
                 self.is_refused.set(true);
-                Evaluation::new(Outcome::Ok, String::new(), None)
+                Evaluation::new(outcome, message, None)
             }
             (outcome, message) => {
                 // Throttling applies to the whole client, whatever the credentials of a VU are.
@@ -131,6 +133,10 @@ impl StepVu {
                 );
                 self.count_unsent(request.step.step, &request.step.checks, reason).await;
             }
+Err(NoToken::Failed) if !is_refused && self.iteration.unsent.is_none() => {
+let reason = "the token request failed".to_owned();
+self.count_unsent(request.step.step, &request.step.checks, reason).await;
+}
             // Without a pause, instant failures would swamp the metrics.
             Err(_) => clock::sleep_until(clock::now() + UNSENT_PAUSE).await,
         }

@@ -21,6 +21,7 @@ use std::time::Instant;
 
 use crate::vu::activity::Activity;
 use crate::vu::pacing::Pacing;
+use crate::vu::retry::GroupSuccesses;
 
 /// The start of an iteration.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +63,8 @@ pub(crate) struct Control {
     /// The start of the VU's first iteration, or of the one after its last failed connection.
     pub(super) healthy_since: Cell<Option<Instant>>,
     pub(super) activity: Activity,
+/// Present while the VU is in a group with `retry`.
+pub(super) group_successes: RefCell<Option<Box<GroupSuccesses>>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

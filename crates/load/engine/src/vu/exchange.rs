@@ -140,6 +140,7 @@ fn note_refused_credentials(
     why: &str,
 ) -> Instant {
     let outcome = try_result.result.map_or_else(|failure| failure.outcome, |(outcome, _)| outcome);
+call.count_retried(outcome, call.trace.status.get());
     vu.transcribe(call, 0, outcome, why, try_result.end);
     if let Some(sampler) = &call.run.sampler {
         caller.sample(sampler, call, ready, (outcome, try_result.end), Try::Repeated);
@@ -177,7 +178,7 @@ async fn wait_for_retry<C: Caller>(
     }
 
     // Counted last, because a stop during the wait prevents the retry.
-    vu.run.in_window_of(call.from, || vu.run.recorder.borrow_mut().retry(call.step, None));
+    call.count_retry();
 }
 
 /// Evaluates a try. Returns `Continue` with the start time of the next one, if the call is retried.
@@ -251,8 +252,14 @@ fn conclude_try<C: Caller>(
             return ControlFlow::Break(EndedCall { outcome, end, output });
         }
 
+if caller.is_replaced() {
+sample(outcome, Try::Repeated);
+call.count_as_replaced(outcome);
+return ControlFlow::Break(EndedCall { outcome, end, output });
+}
+
         call.keep_example(ready, outcome, &message, &vu.net.kept);
-    }
+    } else if caller.retries_group() { vu.note_success_in_group(call); }
 
     sample(outcome, Try::Last);
     // Only plain requests are ranked among the slowest, not streams or their messages.
@@ -311,7 +318,7 @@ let _declared = self.declare_wait();
             // starts over from its first step.
             call.trace.is_retry.set(false);
             call.start = start;
-            self.run.in_window_of(call.from, || self.run.recorder.borrow_mut().retry(step, None));
+            call.count_retry();
             return call;
         }
 

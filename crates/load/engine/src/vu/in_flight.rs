@@ -16,7 +16,7 @@ mod failure_example;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource};
+use hyperscale_metrics::{AttemptResult, RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
@@ -123,7 +123,37 @@ impl InFlight {
 
     /// Counts the end of a request.
     pub(crate) fn finish(&mut self, outcome: Outcome, end: Instant) {
+        self.count_previous_try();
         self.count(&self.sample(outcome, end), end);
+    }
+
+    /// Counts the start of another try.
+    pub(crate) fn count_retry(&self) {
+        let part = self.open.and_then(|open| open.part);
+        self.run.in_window_of(self.from, || self.run.recorder.borrow_mut().retry(self.step, part));
+    }
+
+    /// Counts the result of a try that is not the request's last one.
+    pub(crate) fn count_retried(&self, outcome: Outcome, status: Option<u16>) {
+        let part = self.open.and_then(|open| open.part);
+        let result = AttemptResult { outcome, status };
+        self.run.in_window_of(self.from, || self.run.recorder.borrow_mut().retried(self.step, part, result));
+    }
+
+    /// Counts the previous try as retried, now that a later one has an outcome.
+    #[inline]
+    fn count_previous_try(&mut self) {
+        if let Some(previous) = self.failed.take() { self.count_retried(previous.outcome, previous.status); }
+    }
+
+    /// Counts a failed request as a mere try of the different request that replaces it.
+    pub(crate) fn count_as_replaced(&mut self, outcome: Outcome) {
+        self.count_retried(outcome, self.trace.status.get());
+        self.count_retry();
+        self.run.in_window_of(self.from, || {
+            self.run.recorder.borrow_mut().traffic(self.step, self.trace.bytes_in.get(), self.trace.bytes_out.get());
+        });
+        self.rename(None);
     }
 
     /// Records a connect or TLS timeout as a lower bound of that phase's duration. A connection
@@ -145,6 +175,7 @@ impl InFlight {
 
     /// Remembers a failed try that will be retried.
     pub(crate) fn fail_try(&mut self, outcome: Outcome, end: Instant) {
+self.count_previous_try();
         self.failed = Some(Box::new(self.sample(outcome, end)));
     }
 

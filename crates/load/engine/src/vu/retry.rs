@@ -1,6 +1,6 @@
 //! Decides whether a failed call is repeated: by itself, or with the other steps of its group.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
@@ -103,7 +103,14 @@ pub struct GroupRetry {
     /// The requests that ended earlier tries. Each continues when its step runs again, and else
     /// counts as failed when it is dropped.
     failed: Vec<InFlight>,
+    /// The number of [`GroupSuccesses`] before the group began; `None` for the outermost group.
+    outer_successes: Option<usize>,
 }
+
+/// The step and the due time of each request that has succeeded in the current tries of a VU's
+/// groups, including those of its helpers.
+#[derive(Debug, Default)]
+pub(crate) struct GroupSuccesses(Vec<(StepIndex, Instant)>);
 
 impl GroupRetry {
     /// Decides whether the group is repeated after one of its calls has failed.
@@ -153,12 +160,17 @@ impl Vu {
     /// Begins steps that are retried together. Returns the state of the group around them.
     pub fn enter_retried_group(&mut self, retry: &Retry) -> Option<Box<GroupRetry>> {
         let is_in_transaction = self.net.sessions.others.has_transaction();
+let mut successes = self.control.group_successes.borrow_mut();
+let outer_successes = successes.as_ref().map(|successes| successes.0.len());
+successes.get_or_insert_default();
+
         let group = GroupRetry {
             retry: retry.clone(),
             tries: 0,
             is_in_transaction,
             due: None,
             failed: Vec::new(),
+outer_successes,
         };
         self.group.replace(Box::new(group))
     }
@@ -166,6 +178,7 @@ impl Vu {
     /// Ends a retried group, counts its requests that are still open, and returns to `outer`.
     pub fn leave_retried_group(&mut self, outer: Option<Box<GroupRetry>>) {
         if let Some(group) = std::mem::replace(&mut self.group, outer) {
+if group.outer_successes.is_none() { self.control.group_successes.take(); }
             group.failed.into_iter().for_each(InFlight::give_up);
         }
     }
@@ -183,6 +196,21 @@ impl Vu {
         group.tries += 1;
         self.net.sessions.others.abandon_transactions(Ending::Retried);
         clock::sleep_until(clock::now() + delay).await;
+
+        if let Some(successes) = &mut *self.control.group_successes.borrow_mut() {
+            let first = group.outer_successes.unwrap_or(0).min(successes.0.len());
+            for (step, due) in successes.0.drain(first..) {
+                self.run.in_window_of(due, || self.run.recorder.borrow_mut().superseded(step));
+            }
+        }
         true
+    }
+
+    /// Remembers a successful request, in case its group starts over.
+    #[inline]
+    pub(crate) fn note_success_in_group(&self, call: &InFlight) {
+        if let Some(successes) = &mut *self.control.group_successes.borrow_mut() {
+            successes.0.push((call.step, call.from));
+        }
     }
 }
