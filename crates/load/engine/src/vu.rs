@@ -220,9 +220,10 @@ impl Vu {
         // is missing load. One that hit a limit of Hyperscale, such as the maximum body size, did
         // send its load, and is counted separately.
         let limit = self.iteration.limit.take();
+let is_unprepared = self.count_unprepared_iteration(was_interrupted);
         if was_interrupted {
             self.interrupt_timers();
-        } else if let Some(cause) = unsent {
+        } else if let Some(cause) = unsent.filter(|_| !is_unprepared) {
             run.count_as_missing(cause, due);
         } else if let Some(limit) = limit {
             run.tally.borrow_mut().counts.count_limited(limit);
@@ -262,7 +263,9 @@ impl Vu {
         }
 
         let flow = match self.run.workflow().on_error {
-            OnError::Continue if can_continue => return Flow::Next,
+            OnError::Continue if can_continue => {
+if !self.position.is_in_iteration { self.note_failed_setup_request(); }
+return Flow::Next; }
             OnError::Continue | OnError::EndIteration => Flow::EndIteration,
             OnError::EndVu => Flow::EndVu,
             OnError::Abort => {

@@ -63,6 +63,9 @@ pub(crate) struct Control {
     /// The start of the VU's first iteration, or of the one after its last failed connection.
     pub(super) healthy_since: Cell<Option<Instant>>,
     pub(super) activity: Activity,
+/// Set if the VU went on after a failed request in its setup. Its load is counted as missing
+/// up to this instant.
+pub(super) unprepared_until: Cell<Option<Instant>>,
 /// Present while the VU is in a group with `retry`.
 pub(super) group_successes: RefCell<Option<Box<GroupSuccesses>>>,
 }

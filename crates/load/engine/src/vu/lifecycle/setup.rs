@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use hyperscale_metrics::{LoadCause, WaitEnd};
 use hyperscale_net::clock;
+use hyperscale_plan::LoadKind;
 
 use super::Quota;
-use crate::vu::Flow;
+use crate::vu::{Flow, Vu};
 use crate::vu::behavior::Behavior;
 
 /// The delay before a failed setup is retried.
@@ -34,6 +35,7 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
     let mut tries = 0;
     let result = loop {
         vu.leave_iteration();
+control.unprepared_until.set(None);
         // `Next` is a success, `EndIteration` a failure that can be retried, and `EndVu` is final.
         // `None` means that the VU was interrupted.
         let ended = control.until_interrupted(pin!(vu.start())).await;
@@ -80,4 +82,29 @@ vu.end_blocked_time(ended.map_or(WaitEnd::Interrupted, |_| WaitEnd::Answered));
     // A limit that the setup has hit, such as the body size, must not count for an iteration.
     vu.iteration.limit = None;
     result
+}
+
+impl Vu {
+    /// Notes that a request of the setup has failed, and that the VU goes on nevertheless. Without
+    /// its login, it may only ever see a sign-in page, so its load counts as missing.
+    pub fn note_failed_setup_request(&self) {
+        self.control.unprepared_until.set(Some(clock::now()));
+    }
+
+    /// Counts the iteration that has just ended as missing, if a request of the setup had failed.
+    /// Returns whether that is the case.
+    #[inline]
+    pub(in crate::vu) fn count_unprepared_iteration(&self, was_interrupted: bool) -> bool {
+        let Some(counted_until) = self.control.unprepared_until.get() else { return false };
+        let now = clock::now();
+        self.control.unprepared_until.set(Some(now));
+
+        if self.run.workflow().load.kind() == LoadKind::Looping {
+            self.run.count_as_missing(LoadCause::SetupUnfinished, counted_until);
+        } else if !was_interrupted {
+            let due = self.iteration.first_due.unwrap_or(now);
+            self.run.count_as_missing(LoadCause::SetupUnfinished, due);
+        }
+        true
+    }
 }
