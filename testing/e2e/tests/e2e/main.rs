@@ -12,6 +12,7 @@
 )]
 
 mod applications;
+mod attempts;
 mod bad_input;
 mod baselines;
 mod capacity;
@@ -59,6 +60,7 @@ mod sharing;
 mod soak;
 mod stack;
 mod stores;
+mod stalls;
 mod together;
 mod traces;
 mod upgrade;

@@ -4,7 +4,6 @@
 
 use hyperscale_metrics::{Account, StepIndex, StepStats, WaitSource, vu_micros};
 use hyperscale_model::{Outcome, SplitMix};
-use hyperscale_yaml::{CompileOptions, compile};
 
 use super::*;
 
@@ -94,7 +93,7 @@ workflows:
       - get: http://127.0.0.1/
 "
     );
-    compile(&text, &CompileOptions::default()).unwrap().plan
+    crate::sample::plan(&text)
 }
 
 /// The time for which a freeze holds a request that starts `now`.
