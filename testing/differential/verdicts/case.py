@@ -141,6 +141,11 @@ class Case:
     latencies: Latencies
     faults: tuple[Fault, ...]
 
+    def __str__(self) -> str:
+        thresholds = ", ".join(threshold.expression for threshold in self.thresholds)
+        faults = ", ".join(f"{fault.kind} from {fault.since:.1f} s" for fault in self.faults)
+        return f"threshold case, {thresholds}; target: {faults or 'healthy'}"
+
     def written(self, port: int) -> Json:
         return {
             "target": f"http://127.0.0.1:{port}",

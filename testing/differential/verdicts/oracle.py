@@ -7,7 +7,7 @@ or only possible. A threshold fails if it does so in the best case, and holds if
 import math
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import Literal, Optional
+from typing import Literal
 
 from .case import CHECKED_LATENCY, TIMES, Case, CheckKind, Scope, Step, Threshold, Workflow
 from .target import Try
@@ -68,6 +68,8 @@ class Request:
     def __init__(self, workflow: Workflow, step: Step, tries: list[Try], usual: float, stall: float) -> None:
         slack, last = SLACK + stall, tries[-1]
         self.step, self.last = step, last
+        self.tries = tries
+        self.slack = slack
         self.due, self.end = tries[0].arrival, last.arrival + last.taken
         self.is_open = last.outcome == "unanswered"
         is_overdue = self.is_open and last.taken > min(2 * (usual + slack), step.timeout - CLOSE)
@@ -105,18 +107,20 @@ class Request:
             return NO
         return YES if self.is_decided else MAYBE
 
-    def has_status(self, status: Optional[int]) -> Fact:
-        if status is None:
-            return YES
-        may_be_unseen = MAYBE if self.may_time_out.possible else YES
-        if status == 503:
-            return (self.has_outcome("error") & may_be_unseen) | (self.failed & self.incomplete & self.retried())
-        began = self.last.first_byte is not None and self.last.outcome != "error"
-        return (self.has_outcome("ok") & may_be_unseen) | (MAYBE if began else self.retried() & self.incomplete)
+    def tries_with_status(self, status: int) -> list[Fact]:
+        """Tells for each try whether the client has counted it under this status."""
+        facts = []
+        for attempt in self.tries:
+            sent_status = 503 if attempt.outcome == "error" else 200
+            if attempt.first_byte is None or sent_status != status:
+                facts.append(NO)
+                continue
 
-    def retried(self) -> Fact:
-        """An earlier try may have left its status."""
-        return MAYBE if self.last.arrival > self.due else NO
+            is_complete = attempt.outcome in ("ok", "error")
+            is_read = attempt is not self.last or self.is_whole
+            is_in_time = attempt.taken <= self.step.timeout - self.slack
+            facts.append(YES if is_complete and is_read and is_in_time else MAYBE)
+        return facts
 
     def fails_check(self, kind: CheckKind) -> Fact:
         if kind == "latency":
@@ -141,18 +145,7 @@ class Oracle:
                     self.iterations[workflow.name, iteration].append(self.requests[-1])
 
     def evaluate(self, threshold: Threshold) -> Evaluation:
-        samples = [sample for sample in self.samples(threshold) if sample.in_range.possible]
-        if threshold.aggregate == "count":
-            return by_count(samples, threshold)
-        if threshold.aggregate == "avg":
-            return by_average(samples, threshold.limit)
-        if threshold.aggregate == "max":
-            return by_share(samples, 0, spare=0)
-        if threshold.aggregate == "share":
-            return by_share(samples, threshold.limit, SPARE)
-        # A percentile is below a limit if few enough samples are above it.
-        percentile = 50 if threshold.aggregate == "med" else int(threshold.aggregate.removeprefix("p"))
-        return by_share(samples, 1 - percentile / 100, SPARE)
+        return evaluate_samples(self.samples(threshold), threshold)
 
     def in_range(self, scope: Scope, earliest: float, latest: float) -> Fact:
         if scope.during is None:
@@ -177,9 +170,12 @@ class Oracle:
             elif metric == "checks":
                 kinds = [kind for kind in it.step.checks if threshold.check in (None, kind)]
                 samples += [Sample(in_range, it.is_whole, it.fails_check(kind)) for kind in kinds]
+            elif threshold.status:
+                # A retry may belong to the time of its request or to its own.
+                for attempt, hit in zip(it.tries, it.tries_with_status(threshold.status)):
+                    samples.append(Sample(self.in_range(scope, it.due, attempt.arrival), it.is_whole, hit))
             else:
-                hit = it.failed if metric == "failed" else it.has_status(threshold.status)
-                samples.append(Sample(in_range, it.is_whole, hit))
+                samples.append(Sample(in_range, it.is_whole, it.failed if metric == "failed" else YES))
         return samples
 
     def iteration(self, requests: list[Request], threshold: Threshold) -> Sample:
@@ -192,6 +188,21 @@ class Oracle:
         # The documentation leaves open if `during` takes an iteration by its start or by its end.
         in_range = self.in_range(threshold.scope, first.due, math.inf if last.may_wait else end)
         return Sample(in_range, is_whole, time.above(threshold.limit), time)
+
+
+def evaluate_samples(samples: list[Sample], threshold: Threshold) -> Evaluation:
+    samples = [sample for sample in samples if sample.in_range.possible]
+    if threshold.aggregate == "count":
+        return by_count(samples, threshold)
+    if threshold.aggregate == "avg":
+        return by_average(samples, threshold.limit)
+    if threshold.aggregate == "max":
+        return by_share(samples, 0, spare=0)
+    if threshold.aggregate == "share":
+        return by_share(samples, threshold.limit, SPARE)
+    # A percentile is below a limit if few enough samples are above it.
+    percentile = 50 if threshold.aggregate == "med" else int(threshold.aggregate.removeprefix("p"))
+    return by_share(samples, 1 - percentile / 100, SPARE)
 
 
 def hits(samples: list[Sample]) -> tuple[int, int]:
