@@ -106,13 +106,13 @@ class Thresholds(TestCase):
         self.assertEqual(oracle_of(log).evaluate(NO_503).result, "fails")
         self.assertEqual(oracle_of(log, warmup=3).evaluate(NO_503).result, "holds")
 
-    def test_a_retried_group_counts_each_attempt_but_one_outcome_per_step(self):
+    def test_a_retried_group_counts_each_success_but_its_failed_step_once(self):
         attempts = [("list", 200), ("pay", 503), ("list", 200), ("pay", 503), ("list", 200), ("pay", 200)]
         log = [Entry(step, "1", "0", at, at + 0.1, status) for at, (step, status) in enumerate(attempts)]
 
         oracle = oracle_of(log, steps=("list", "pay"))
 
-        for metric, expected in {"requests": 2, "retries": 4, "failed": 0}.items():
+        for metric, expected in {"requests": 4, "retries": 2, "failed": 0}.items():
             self.assertEqual(oracle.count(Threshold(metric, "count", 1, Scope())).low, expected, metric)
         self.assertEqual(oracle.count(NO_503).low, 2)
 

@@ -23,6 +23,17 @@ POSSIBLE_STALL_FRACTION = 0.5
 POSSIBLE_STALL_SECONDS = 1.5
 
 
+def split_after_successes(requests: list[list[Entry]]) -> list[list[Entry]]:
+    split: list[list[Entry]] = []
+    for attempts in requests:
+        split.append([])
+        for attempt in attempts:
+            if split[-1] and split[-1][-1].status == 200:
+                split.append([])
+            split[-1].append(attempt)
+    return split
+
+
 class JourneyOracle:
     def __init__(self, journey: Journey, log: list[Entry], target_lag: float) -> None:
         self.journey = journey
@@ -120,7 +131,9 @@ class JourneyOracle:
             return [self.delivery(entry, threshold.limit) for entry in self.deliveries]
 
         samples = self.blocked_iterations(threshold.limit) if threshold.metric == "latency" else []
-        for attempts in self.requests:
+        # A success that a group repeats is a request of its own, except in the error rate.
+        requests = self.requests if threshold.metric == "failed" else split_after_successes(self.requests)
+        for attempts in requests:
             in_range = self.is_after_warmup(attempts[0].arrival, attempts[-1].arrival)
             is_whole = self.is_seen(attempts[-1]).sure
             samples += [Sample(in_range, is_whole, hit) for hit in self.hits_of_request(attempts, threshold)]
