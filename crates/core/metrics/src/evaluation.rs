@@ -44,12 +44,19 @@ pub fn evaluate<H: AddToHistogram>(
                 datacenters.iter().filter(|metrics| matches_any(patterns, metrics.datacenter));
             evaluate_merged(&matching.copied().collect::<Vec<_>>())
         }
-        // The result is that of the first datacenter that fails, or of the last if all pass.
-        DatacenterFilter::Each => datacenters
-            .iter()
-            .map(|metrics| evaluate_merged(&[*metrics]))
-            .reduce(|result, next| if result.passes { next } else { result })
-            .unwrap_or(ThresholdResult { value: None, passes: !is_final, is_tentative: true }),
+        DatacenterFilter::Each => {
+            let results: Vec<ThresholdResult> =
+                datacenters.iter().map(|metrics| evaluate_merged(&[*metrics])).collect();
+
+            // A definite failure comes before a tentative one, which cannot abort the job. If all
+            // datacenters pass, the last one supplies the value.
+            let definite_failure =
+                results.iter().find(|result| !result.passes && !result.is_tentative);
+            let any_failure = results.iter().find(|result| !result.passes);
+            let without_data =
+                ThresholdResult { value: None, passes: !is_final, is_tentative: true };
+            definite_failure.or(any_failure).or(results.last()).copied().unwrap_or(without_data)
+        }
     }
 }
 
@@ -128,6 +135,34 @@ mod tests {
     use crate::Stats;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_tentative_failure_does_not_hide_a_definite_one_in_another_datacenter() {
+        let names = Names { steps: &[], checks: &[] };
+        let mut threshold =
+            Threshold::of(BuiltIn::Lag, Aggregate::Max, Comparison::Less, 1.0, "lag.max < 1s");
+        threshold.filter.datacenter = DatacenterFilter::Each;
+        let [idle, quiet, busy] = [0, 1, SAMPLES_MIN].map(|samples| {
+            let mut stats = Stats::<Histogram>::default();
+            (0..samples).for_each(|_| stats.lag.record(2 * SECOND));
+            stats
+        });
+
+        for (all_stats, is_tentative) in [
+            ([&quiet, &busy], false),
+            ([&busy, &quiet], false),
+            ([&quiet, &idle], true),
+            ([&idle, &quiet], true),
+        ] {
+            let datacenters =
+                all_stats.map(|stats| DatacenterMetrics { datacenter: "dc", stats, vus: 0 });
+
+            let result = evaluate(&threshold, names, &datacenters, SECOND, false);
+
+            assert!(!result.passes);
+            assert_eq!(result.is_tentative, is_tentative);
+        }
+    }
 
     #[test]
     fn few_samples_are_treated_differently_from_none() {
