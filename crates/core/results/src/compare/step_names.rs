@@ -120,7 +120,8 @@ pub(super) fn rename_steps(run: &mut Summary, renames: &Renames) {
     }
 }
 
-/// Merges the latencies, requests, and failures of some steps. All else comes from the last step.
+/// Merges the latencies and the request counts of some steps. The other fields, which are not
+/// compared, come from the last step.
 fn merge_steps(name: &str, mut steps: Vec<StepSummary>) -> Option<StepSummary> {
     let latency_us = match steps.as_slice() {
         [only] => only.latency_us,
@@ -129,8 +130,16 @@ fn merge_steps(name: &str, mut steps: Vec<StepSummary>) -> Option<StepSummary> {
 
     let mut merged = StepSummary { name: name.to_owned(), latency_us, ..steps.pop()? };
     for step in &steps {
-        merged.totals.requests = merged.totals.requests.saturating_add(step.totals.ended());
-        merged.totals.failed = merged.totals.failed.saturating_add(step.totals.failed);
+        let totals = &mut merged.totals;
+        totals.requests = totals.requests.saturating_add(step.totals.requests);
+        totals.failed = totals.failed.saturating_add(step.totals.failed);
+        totals.unanswered = totals.unanswered.saturating_add(step.totals.unanswered);
+
+        // The error rate needs the outcomes, because it leaves out cancelled requests.
+        for (outcome, count) in &step.totals.outcomes {
+            let total = totals.outcomes.entry(outcome.clone()).or_default();
+            *total = total.saturating_add(*count);
+        }
     }
     Some(merged)
 }

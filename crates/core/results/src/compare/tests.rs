@@ -309,6 +309,33 @@ fn steps_that_are_named_after_ids_are_compared_together() {
 }
 
 #[test]
+fn steps_that_are_compared_together_keep_their_unanswered_requests() {
+    let mut template = steady(1, 100, 40.0).summary.steps.remove(1);
+    template.totals = crate::Totals { requests: 100, failed: 9, ..Default::default() };
+    let item = |id: u32, unanswered: u64| {
+        let mut step = template.clone();
+        step.name = format!("browse/GET /item/{id}");
+        step.totals.unanswered = unanswered;
+        step.totals.outcomes.insert(Outcome::Cancelled.as_str().to_owned(), unanswered);
+        step
+    };
+
+    let comparison = changed(|[before, after]| {
+        before.steps.extend([item(1, 0), item(2, 0)]);
+        after.steps.extend([item(3, 20), item(4, 0)]);
+    });
+
+    let sentences: Vec<String> = comparison.changes.iter().map(Change::in_words).collect();
+    for expected in [
+        "share of unanswered requests of browse/GET /item/* rose from 0.0 % to 10.0 %",
+        "share of failed requests of browse/GET /item/* rose from 9.0 % to 10.0 %",
+    ] {
+        assert!(sentences.iter().any(|sentence| sentence == expected), "{sentences:#?}");
+    }
+    assert!(comparison.is_alarming());
+}
+
+#[test]
 fn a_step_that_fails_is_not_offset_by_one_that_was_repaired() {
     let found = changed(|runs| {
         for (run, failing) in runs.iter_mut().zip([0, 1]) {
