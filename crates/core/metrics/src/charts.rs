@@ -242,12 +242,12 @@ impl ChartPoint {
 }
 
 impl IntervalData for ChartPoint {
-    fn count(&mut self, delta: &Delta, newest: Duration) {
+    fn count(&mut self, delta: &Delta, added_vus: u32, newest: Duration) {
         self.changed_ms = u64::try_from(newest.as_millis()).unwrap_or(u64::MAX);
 
         let window = &delta.stats;
         let datacenter = delta.attempt.shard.part;
-        self.add(datacenter, &window.stats, window.vus, window.busiest_core);
+        self.add(datacenter, &window.stats, added_vus, window.busiest_core);
 
         // Nodes before 0.2.0 report neither their load nor the starts of requests.
         let reports_starts = window.load.is_some();

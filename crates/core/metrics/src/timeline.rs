@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hyperscale_model::AttemptId;
 use serde::{Deserialize, Serialize};
 
 use crate::{Delta, SparseHistogram, Stats, Strain};
@@ -35,6 +36,14 @@ struct Location {
     tier: usize,
     /// The number of the point in that tier that contains the window.
     number: u64,
+}
+
+/// The VUs that an attempt has added to the point of its latest delta.
+#[derive(Debug, Clone, Copy, Default)]
+struct CountedVus {
+    /// The start of that delta's first window.
+    window_start: Duration,
+    vus: u32,
 }
 
 /// The metrics of one interval, merged over all sources.
@@ -84,22 +93,23 @@ impl Point {
 
 /// The data that a [`Timeline`] keeps for one interval.
 pub trait IntervalData: Default {
-    /// Counts a delta. `newest` is the end of the newest window.
-    fn count(&mut self, delta: &Delta, newest: Duration);
+    /// Counts a delta. `added_vus` is the number of its VUs that the interval does not include yet,
+    /// and `newest` is the end of the newest window.
+    fn count(&mut self, delta: &Delta, added_vus: u32, newest: Duration);
 
     /// Merges another interval into this one.
     fn join(&mut self, other: &Self);
 }
 
 impl IntervalData for Point {
-    fn count(&mut self, delta: &Delta, _newest: Duration) {
+    fn count(&mut self, delta: &Delta, added_vus: u32, _newest: Duration) {
         let window = &delta.stats;
         self.stats.merge(&window.stats);
         for (_, subset) in &window.due_elsewhere {
             self.shift.get_or_insert_default().ended_here.merge(subset);
         }
 
-        self.vus += window.vus;
+        self.vus += added_vus;
         self.busiest_core = self.busiest_core.max(window.busiest_core);
         self.strain.join(window.strain);
     }
@@ -129,6 +139,10 @@ pub struct Timeline<P = Point> {
     /// The sums of the periods that were passed to [`Timeline::track_periods`].
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     periods: Vec<(Period, P)>,
+    /// One entry for each attempt. Checkpoints leave it out, so after a restore, a late attempt can
+    /// count twice in the one point at which it resumes.
+    #[serde(skip)]
+    counted_vus: BTreeMap<AttemptId, CountedVus>,
 }
 
 /// Start and end, in job time.
@@ -138,7 +152,13 @@ impl<P: IntervalData> Timeline<P> {
     /// A timeline of windows of this length.
     #[must_use]
     pub fn new(window: Duration) -> Self {
-        Self { window, tiers: Default::default(), newest: Duration::ZERO, periods: Vec::new() }
+        Self {
+            window,
+            tiers: Default::default(),
+            newest: Duration::ZERO,
+            periods: Vec::new(),
+            counted_vus: BTreeMap::new(),
+        }
     }
 
     /// The length of a window.
@@ -162,17 +182,38 @@ impl<P: IntervalData> Timeline<P> {
 
     /// Adds a delta, however late it is.
     pub fn add(&mut self, delta: &Delta) {
-        let Location { window_start, tier, number } = self.locate(delta.window);
+        let location = self.locate(delta.window);
+        let added_vus = self.count_new_vus(delta, &location);
+        let Location { window_start, tier, number } = location;
         self.newest = self.newest.max(window_start + self.window * delta.span);
 
-        self.tiers[tier].entry(number).or_default().count(delta, self.newest);
+        self.tiers[tier].entry(number).or_default().count(delta, added_vus, self.newest);
         for ((from, to), sum) in &mut self.periods {
             if (*from..*to).contains(&window_start) {
-                sum.count(delta, self.newest);
+                sum.count(delta, delta.stats.vus, self.newest);
             }
         }
 
         self.downsample_old_points();
+    }
+
+    /// Records the VUs of a delta, and returns how many of them its point does not include yet.
+    ///
+    /// Beyond the first tier, a point can receive several late windows of one attempt. They report
+    /// the same VUs again, so only an increase counts. An attempt's deltas arrive in order, which
+    /// makes it enough to remember its latest point. The point's total is an upper bound, because
+    /// its attempts may have peaked in different windows.
+    fn count_new_vus(&mut self, delta: &Delta, location: &Location) -> u32 {
+        let point_length = self.point_length(location.tier);
+        let counted = self.counted_vus.entry(delta.attempt).or_default();
+        let is_same_point = interval_number(counted.window_start, point_length) == location.number;
+        let included = if is_same_point { counted.vus } else { 0 };
+
+        let peak = included.max(delta.stats.vus);
+        *counted = CountedVus { window_start: location.window_start, vus: peak };
+
+        // A point of the first tier is a single window, in which all deltas add up.
+        if location.tier == 0 { delta.stats.vus } else { peak - included }
     }
 
     /// Keeps a running sum for each period, which stays exact to a window regardless of its age.
@@ -327,7 +368,7 @@ fn interval_number(at: Duration, length: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, Outcome, ShardId};
+    use hyperscale_model::{AttemptNumber, DeltaSeq, JobId, Outcome, ShardId};
 
     use super::*;
     use crate::{Recorder, Sample, StepIndex, WindowStats};
@@ -394,6 +435,33 @@ mod tests {
 
         let first = timeline.between(Duration::ZERO, Duration::from_secs(1));
         assert_eq!(first.requests(), 4 + 5);
+    }
+
+    #[test]
+    fn late_deltas_add_their_vus_only_once_to_a_longer_point() {
+        let mut series = Timeline::<Point>::new(Duration::from_millis(250));
+        let mut charts = Timeline::<crate::ChartPoint>::new(series.window());
+        let mut report = |attempt: AttemptNumber, windows: std::ops::Range<u64>, vus: u32| {
+            for window in windows {
+                let mut delta = delta(window, 1);
+                delta.attempt.number = attempt;
+                delta.stats.vus = vus;
+                series.add(&delta);
+                charts.add(&delta);
+            }
+        };
+
+        // The second attempt is cut off within its first second, and catches up two minutes later.
+        report(AttemptNumber(2), 0..2, 10);
+        report(AttemptNumber(1), 0..4 * 120, 100);
+        report(AttemptNumber(2), 2..6, 10);
+        report(AttemptNumber(2), 6..7, 30);
+        report(AttemptNumber(2), 7..12, 20);
+
+        let in_series: Vec<u32> = series.iter().map(|(.., point)| point.vus).collect();
+        let in_charts: Vec<u32> = charts.iter().map(|(.., point)| point.sources[0].vus).collect();
+        assert_eq!(in_series[..4], [110, 130, 120, 100]);
+        assert_eq!(in_charts, in_series);
     }
 
     #[test]
