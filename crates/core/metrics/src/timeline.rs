@@ -109,7 +109,8 @@ impl IntervalData for Point {
             self.shift.get_or_insert_default().ended_here.merge(subset);
         }
 
-        self.vus += added_vus;
+        // The sum of a tracked period receives the VUs of every window, which can exceed a `u32`.
+        self.vus = self.vus.saturating_add(added_vus);
         self.busiest_core = self.busiest_core.max(window.busiest_core);
         self.strain.join(window.strain);
     }
@@ -247,7 +248,8 @@ impl<P: IntervalData> Timeline<P> {
         self.periods.iter().map(|(period, _)| *period).collect()
     }
 
-    /// The sum of a period, if the period is tracked.
+    /// The sum of a period, if the period is tracked. Its VUs are added up over all windows, so they
+    /// are meaningful only for a period of one window.
     #[must_use]
     pub fn period_sum(&self, period: Period) -> Option<&P> {
         self.periods.iter().find(|(known, _)| *known == period).map(|(_, sum)| sum)
@@ -462,6 +464,21 @@ mod tests {
         let in_charts: Vec<u32> = charts.iter().map(|(.., point)| point.sources[0].vus).collect();
         assert_eq!(in_series[..4], [110, 130, 120, 100]);
         assert_eq!(in_charts, in_series);
+    }
+
+    #[test]
+    fn the_vus_of_a_long_period_do_not_overflow() {
+        let end = Duration::from_secs(5_000);
+        let mut timeline = Timeline::<Point>::new(Duration::from_secs(1));
+        timeline.track_periods(&[(Duration::ZERO, end)]);
+
+        for window in 0..5_000 {
+            let mut delta = delta(window, 1);
+            delta.stats.vus = 1_000_000;
+            timeline.add(&delta);
+        }
+
+        assert_eq!(timeline.between(Duration::ZERO, end).requests(), 5_000);
     }
 
     #[test]
