@@ -20,6 +20,9 @@ const PERIOD_REQUESTS_MIN: u64 = 50;
 /// Minimum number of periods for a statement about the load.
 const PERIODS_MIN: usize = 3;
 
+/// The result if periods passed, but only before the load had reached the last step.
+const NO_LOAD_CONFIRMED: &str = "Iterations took too long for the ramp to confirm any load";
+
 /// A job's planned load as a function of time.
 #[derive(Debug)]
 pub(crate) struct LoadCurve<'a> {
@@ -73,7 +76,8 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The time that a change of the load takes to reach all steps. The last step of an iteration
-    /// gets the rate at which that iteration began.
+    /// gets the rate at which that iteration began. The 10th percentile of the iterations' durations
+    /// stands for an unloaded target. If nearly all were interrupted, the time is the whole job.
     fn propagation_ms(&self) -> u64 {
         match self.unit {
             RampUnit::IterationsPerSecond => {
@@ -203,13 +207,14 @@ fn describe_ramp(
     below_limit: &[LoadLevel],
     limit: Option<&LoadLevel>,
 ) -> String {
-    let opening = match highest_passed {
-        Some(load) => format!("Thresholds held up to {}", curve.format_load(load)),
-        None => "Thresholds failed from the start of the ramp".to_owned(),
-    };
     let exceptions = describe_exceptions(curve, below_limit);
+    let held =
+        highest_passed.map(|load| format!("Thresholds held up to {}", curve.format_load(load)));
     let Some(LoadLevel { load, problem: Some(problem) }) = limit else {
-        return format!("{opening}, the end of the ramp{exceptions}");
+        return match held {
+            Some(held) => format!("{held}, the end of the ramp{exceptions}"),
+            None => NO_LOAD_CONFIRMED.to_owned(),
+        };
     };
 
     let what = match problem {
@@ -217,15 +222,23 @@ fn describe_ramp(
         Problem::Generator => "the generator was the limit".to_owned(),
         Problem::Missing(cause) => format!("load is missing: {}", cause.description().sentence),
     };
-    if highest_passed.is_some() {
-        return format!("{opening}{exceptions}; above that, {what}");
+    if let Some(held) = held {
+        return format!("{held}{exceptions}; above that, {what}");
     }
 
+    // If a lower level passed, the problem was not there from the start. That level is not in
+    // `highest_passed` because its load had not reached all steps yet.
+    let has_lower_level_passed = below_limit
+        .iter()
+        .any(|level| !level.has_problem() && level.load > 0.0 && level.load < *load);
     let load = curve.format_load(*load);
     match problem {
-        Problem::Target(_) => format!("{opening}{exceptions}: at {load} {what}"),
-        Problem::Generator => format!("The generator was the limit from the start, at {load}"),
         Problem::Missing(_) => format!("The ramp shows no limit; from {load} on, {what}"),
+        _ if has_lower_level_passed => format!("{NO_LOAD_CONFIRMED}; at {load} {what}"),
+        Problem::Target(_) => {
+            format!("Thresholds failed from the start of the ramp{exceptions}: at {load} {what}")
+        }
+        Problem::Generator => format!("The generator was the limit from the start, at {load}"),
     }
 }
 

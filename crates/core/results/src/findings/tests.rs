@@ -311,6 +311,28 @@ fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
 }
 
 #[test]
+fn a_ramp_of_interrupted_iterations_has_not_failed_from_the_start() {
+    let ramps = [0, 490].map(|extra_ms| {
+        let mut result = run(|second| if second < 12 { 0 } else { extra_ms });
+        let account = Account { planned: 2_000, done: 100, cut: 1_900, ..Account::default() };
+        result.summary.account =
+            vec![crate::AccountView::new(&result.plan, &result.plan.workflows[0], &account)];
+        result.summary.duration_ms = 20_000;
+        Ramp::of(&result, &result.series).unwrap()
+    });
+
+    assert!(ramps.iter().all(|ramp| ramp.holds.is_none()));
+    assert_eq!(
+        ramps.map(|ramp| ramp.text),
+        [
+            "Iterations took too long for the ramp to confirm any load",
+            "Iterations took too long for the ramp to confirm any load; at 125 iterations/s \
+             latency.p95 failed",
+        ]
+    );
+}
+
+#[test]
 fn a_slow_step_that_begins_later_is_a_change_of_the_mix() {
     let mut result = run(|_| 490);
     result.series[..10].iter_mut().for_each(|point| point.stats.steps.truncate(1));
