@@ -57,7 +57,10 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
         }
     }
 
-    // Attempts that are still running have timed out.
+    // Attempts that are still running have timed out. An `Unsent` failure outweighs those too.
+    if matches!(failure.kind, FailureKind::Unsent(_)) {
+        return Err(failure);
+    }
     Err(attempts.first().map_or(failure, |(address, _)| {
         Failure::new(Outcome::Connect, format!("{address}: no connection within {limit:?}"))
     }))
@@ -121,6 +124,24 @@ mod tests {
             let failure = first_connection(&addresses, Duration::from_secs(3_600), connect)
                 .await
                 .unwrap_err();
+
+            assert_eq!(failure.kind, FailureKind::Unsent(Unsent::NoPorts));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_address_that_could_not_be_tried_outweighs_a_timeout() {
+        let connect = |address: SocketAddr| async move {
+            if address.port() == SILENT {
+                std::future::pending::<()>().await;
+            }
+            Err::<(), _>(Failure::unconnected(Some(Unsent::NoPorts), "failed"))
+        };
+        for ports in [[OPEN, SILENT], [SILENT, OPEN]] {
+            let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+
+            let failure =
+                first_connection(&addresses, Duration::from_millis(9), connect).await.unwrap_err();
 
             assert_eq!(failure.kind, FailureKind::Unsent(Unsent::NoPorts));
         }
