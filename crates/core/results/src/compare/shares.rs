@@ -45,6 +45,8 @@ pub(super) fn proportion_change(
     let is_real = is_total || (is_large && deviations.abs() > REAL_DEVIATIONS);
     let is_suspect = !is_real && is_large && deviations > SUSPECT_DEVIATIONS;
 
+    // Unlike the noise of other metrics, this noise is an absolute difference: 0.01 is one
+    // percentage point. The baseline is often zero, from which no relative change exists.
     // The noise is only reported, so the normal approximation is good enough for it.
     let mean = f64::midpoint(from, to);
     let variance = mean * (1.0 - mean) * (1.0 / before.total as f64 + 1.0 / after.total as f64);
