@@ -248,8 +248,8 @@ impl<P: IntervalData> Timeline<P> {
         self.periods.iter().map(|(period, _)| *period).collect()
     }
 
-    /// The sum of a period, if the period is tracked. Its VUs are added up over all windows, so they
-    /// are meaningful only for a period of one window.
+    /// The sum of a period, if the period is tracked. Its VUs are added up over all windows, so
+    /// they are meaningful only for a period of one window.
     #[must_use]
     pub fn period_sum(&self, period: Period) -> Option<&P> {
         self.periods.iter().find(|(known, _)| *known == period).map(|(_, sum)| sum)

@@ -39,6 +39,8 @@ pub fn parse_http_date(text: &[u8]) -> Option<i64> {
         |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b':';
 
     // Each token fills the first missing field whose form it has.
+    // A day has 1 or 2 digits, and a year has 2 to 4. The order of the cases is that of the RFC:
+    // the hour of a time would also pass for a day, and a day for a year.
     let mut time = None;
     let mut day = None;
     let mut month = None;

@@ -234,6 +234,7 @@ impl Dialer {
             && !is_forwarded
         {
             let failed = |why: String| {
+                // The message names the proxy by its host and port, without an IP address.
                 let Origin { host, port, .. } = &proxy.origin;
                 Failure::new(
                     Outcome::Connect,

@@ -49,6 +49,7 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
                 // descriptor, and the address that it could not try may be the one that works.
                 Some(Err(_)) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
                 Some(Err(latest)) => failure = latest,
+                // The timer has fired.
                 None => break,
             }
             if !is_last {

@@ -124,6 +124,8 @@ impl OverloadDetector {
             self.smooth(latency);
         }
 
+        // The state worsens at the full limits (a factor of 1), but improves only below the limits
+        // that `easing` has lowered.
         self.trend = if self.indicated_state(&sample, 1.0) > self.state {
             self.trend.after_worse_sample()
         } else if self.indicated_state(&sample, self.config.easing) < self.state {

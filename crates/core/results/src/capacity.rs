@@ -67,6 +67,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
         search.usual = Some(diagnosis::usual_state(result, &measured));
     }
 
+    // The search has no end yet (`None`). If this trial was its last, `end_search` sets the end.
     result.summary.capacity = Some(Capacity::of(&search, None));
     // `next` only computes the next trial. Its error is the reason why the search is over.
     if let Err(end) = search.next() {

@@ -76,7 +76,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The time that a change of the load takes to reach all steps. The last step of an iteration
-    /// gets the rate at which that iteration began. The 10th percentile of the iterations' durations
+    /// gets the rate at which that iteration began. The 10th percentile of iteration durations
     /// stands for an unloaded target. If nearly all were interrupted, the time is the whole job.
     fn propagation_ms(&self) -> u64 {
         match self.unit {
@@ -151,6 +151,7 @@ impl Ramp {
 
         let curve = LoadCurve::of(result)?;
         let periods = curve.rising_periods(series);
+        // These are the loads at which iterations started, so they are not shifted back in time.
         let loads: Vec<f64> = periods.iter().map(|period| curve.mean_load(period, 0)).collect();
         let has_values = |period: &PeriodStats<'_>| {
             applicable_thresholds(result, period)

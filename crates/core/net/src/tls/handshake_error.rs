@@ -27,6 +27,7 @@ pub(crate) fn kind_of(error: &io::Error) -> FailureKind {
 
 /// Explains a handshake error, with advice on how to fix it.
 pub(crate) fn explain(error: &io::Error) -> String {
+    // An unknown CA is also an invalid certificate, but has more specific advice.
     if kind_of(error) == FailureKind::UnknownAuthority {
         return "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
             .to_owned();

@@ -222,6 +222,7 @@ impl FailedTrial<'_> {
         let Some(usual) = &self.search.usual else { return Vec::new() };
         let Some(normal_trial) = self.search.healthiest_trial() else { return Vec::new() };
         let Some(metrics) = &self.result.target_metrics else { return Vec::new() };
+        // `usual` was recorded in `normal_trial`: the trial that passed with the lowest median.
         let rate_factor = (self.rate / normal_trial.order.rate).max(1.0);
 
         // Metrics that grow even on the healthy target, such as an uptime, say nothing.
@@ -230,13 +231,18 @@ impl FailedTrial<'_> {
             let initial = *values.iter().flatten().next()?;
             let at_end = median(values_in(metrics, values, &self.thirds.last))?;
 
-            // A metric that was constant on the healthy target has no recorded range.
+            // A metric has no range if the healthy trial did not report it. That usually means that
+            // it was constant: unless the test names its metrics, workers report a series only once
+            // it changes. Its first value in this trial then stands in for the range, and is not
+            // expected to grow with the rate.
             let range = usual.metrics.get(name);
             let (low, high) = range.copied().unwrap_or((initial, initial));
             let expected_max = if range.is_some() { high.abs() * rate_factor } else { high.abs() };
 
             // An integer that went up by one, such as from 0 to 1, has not changed much.
             let is_large_step = at_end.fract() > 0.0 || at_end > high + 1.0;
+            // Both directions also compare with `initial`, so that a level that an earlier trial
+            // left behind does not count as a change in this one.
             let has_risen = at_end > expected_max.max(initial) * 2.0 && is_large_step;
             let has_fallen = low > 0.0 && at_end <= low / 20.0 && at_end < initial;
             (has_risen || has_fallen).then_some(MetricChange {

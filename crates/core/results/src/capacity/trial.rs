@@ -159,6 +159,7 @@ struct Evaluation<'a> {
 impl Evaluation<'_> {
     /// Sets the outcome of a trial by the first rule that applies.
     fn decide(&self, trial: Trial) -> Trial {
+        // A trial that was stopped this early has too little data for any of the other rules.
         if self.was_stopped() && self.under_load.length() < STOPPED_COUNTS_FROM {
             return with_outcome(trial, TrialOutcome::Disturbed, STOPPED);
         }
@@ -234,6 +235,10 @@ impl Evaluation<'_> {
     /// An idle iteration is one that finished without a request, although its workflow has some.
     /// Only a confirmation run needs data for every threshold: a short trial merely narrows the
     /// range, and measures a third as long.
+    ///
+    /// The first case that applies gives the reason. A stopped trial never passes, but that case
+    /// comes last: after the reason [`STOPPED`], another stop counts as a failure of the target, so
+    /// that reason is given only if nothing else was wrong with the trial.
     fn decide_pass(&self, trial: Trial) -> Trial {
         let order = trial.order;
         let stats = &self.symptoms.measured.stats;
@@ -248,6 +253,8 @@ impl Evaluation<'_> {
                 format!("iterations take {}, longer than the warm-up", us(trial.settles_s * 1e6));
             with_outcome(trial, TrialOutcome::Unsettled, reason)
         } else if !self.was_stopped() && trial.requests == 0 && stats.iterations == 0 {
+            // Slow iterations were ruled out above, because a longer warm-up helps with those. A
+            // stopped trial skips this case: a target that hangs also leaves nothing to measure.
             with_outcome(trial, TrialOutcome::Disturbed, "nothing was measured after the warm-up")
         } else if self.symptoms.is_confirmation
             && let Some(threshold) = self.threshold_without_data

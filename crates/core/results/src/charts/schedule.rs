@@ -83,6 +83,7 @@ impl<'a> Schedule<'a> {
                 let starts = arrivals.area_at(time(to)) - arrivals.area_at(time(from));
                 starts / (to - from).as_secs_f64()
             }
+            // The chart shows a rate, and a workflow of looping VUs has no planned rate.
             (_, None) => 0.0,
         };
         mean * scale

@@ -115,6 +115,7 @@ pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<
         f64::INFINITY
     } else {
         match noise_of_slices(name, percentile, [fast, slow], rise) {
+            // Without enough time slices, as in a summary, only the bounds above are known.
             None => sampling_error(slow_at_least),
             Some(noise) if percentile == Percentile::P50 => noise,
             // At the edge of a slow group of requests, most slices can jump the same way by chance.

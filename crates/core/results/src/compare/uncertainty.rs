@@ -85,6 +85,7 @@ impl<'a> Uncertainty<'a> {
         changes: &'a [Change],
     ) -> Option<Self> {
         let has_regression = changes.iter().any(Change::is_regression);
+        // Flaws come first, because they put even a regression in doubt.
         match originals.map(Flaw::of) {
             [Some(flaw), _] => return Some(Self::Run { which: "the first run", flaw }),
             // Failures in the second run count as a regression, not as a flaw.

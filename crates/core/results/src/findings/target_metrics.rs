@@ -101,6 +101,7 @@ pub(super) fn changed_metrics<'m>(
         // The early values are the last few before the time by which the change must show.
         let early_count = after.partition_point(|reading| reading.slot < early_end);
         let early = &after[early_count.saturating_sub(VALUES_MIN)..early_count];
+        // A metric that stays constant follows a trend too, so it is left out here.
         if !leaves_all_trends(&before, &after, early) {
             return None;
         }

@@ -43,6 +43,8 @@ impl Wording<'_> {
     pub(super) fn lasting_rise(&self, group: &[&Rise], is_largest: bool) -> Vec<String> {
         let rise = group[0];
         let headline = self.headline(rise);
+        // The overall latency also rises if slow steps merely make up more of the requests. The
+        // target has not changed then, so clues to a cause would mislead.
         if rise.subject == Subject::All && !rise.is_of_failures() && self.is_caused_by_mix(rise) {
             let mix = "The mix of requests changed then; the steps themselves got little slower.";
             return vec![headline + ".", mix.to_owned()];

@@ -11,7 +11,8 @@ use crate::vu::Vu;
 use crate::vu::in_flight::InFlight;
 
 impl Vu {
-    /// Writes a try to the transcript, if that shows requests. `tries` counts the earlier ones.
+    /// Writes a try, which is the first attempt at a request or a retry, to the transcript, if that
+    /// shows requests. `tries` counts the earlier ones.
     pub(super) fn transcribe(
         &mut self,
         call: &InFlight,
@@ -23,6 +24,10 @@ impl Vu {
         let Self { run, locals, net, .. } = self;
         let (Some(transcript), Some(notes)) = (run.transcript(), &mut net.notes) else { return };
         let trace = &call.trace;
+
+        // `net.kept` is the VU's last response, with its raw head and body. `finish` adds it to the
+        // notes that were taken during the try, and empties them for the next try.
+        //
         // `exchanges` has each request of the try with its response, such as those of redirects.
         // `first` is the first request as it was sent, and `page` is the last response with its
         // visible text, if it is HTML.
@@ -45,6 +50,8 @@ impl Vu {
             .iter()
             .map(|(request, response)| (redactor.mask(request), redactor.mask(response)));
 
+        // The whole exchange is not masked, because it is never printed. Only the importer asks for
+        // it, and needs the real tokens to find the response that each one came from.
         let whole_request = if transcript.has_whole_exchanges { first } else { None };
         transcript.request(RequestEntry {
             workflow: run.work.workflow(),
