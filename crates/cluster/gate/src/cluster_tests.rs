@@ -83,6 +83,8 @@ struct Cluster {
     spares: BTreeSet<NodeId>,
     /// The release of all workers, and the revision of all managers.
     release: (&'static str, Revision),
+    /// Managers that report the oldest revision instead.
+    outdated: BTreeSet<NodeId>,
 }
 
 impl Cluster {
@@ -113,6 +115,7 @@ impl Cluster {
             reap: None,
             spares: BTreeSet::new(),
             release: ("", Revision::default()),
+            outdated: BTreeSet::new(),
         };
         [A, B, C].into_iter().for_each(|gate| cluster.start(gate));
         cluster.wait(1);
@@ -230,7 +233,11 @@ impl Cluster {
             demand: Default::default(),
             pressure: Default::default(),
             chooses_workers: false,
-            revision: self.release.1,
+            revision: if self.outdated.contains(&manager) {
+                Revision::default()
+            } else {
+                self.release.1
+            },
             stranded: None,
         }
     }

@@ -20,7 +20,10 @@ fn report_of(part: PartId, seq: u64, state: WorkflowState, wait: Option<u64>) ->
 
 impl QueuedJob {
     fn for_seconds(wait: u64, plan: &Plan) -> Self {
-        let mut cluster = Cluster::new();
+        Self::in_cluster(Cluster::new(), wait, plan)
+    }
+
+    fn in_cluster(mut cluster: Cluster, wait: u64, plan: &Plan) -> Self {
         cluster.wait(4); // Both datacenters' distances are known.
         let id = cluster.submit(A, "k", plan);
         let job = cluster.accepted(id);
@@ -270,4 +273,20 @@ fn dsp_07_a_returned_part_goes_back_if_the_next_datacenter_does_not_accept_it() 
     waiting.run(here, 2);
 
     assert_eq!(waiting.state().ended.as_ref().unwrap().status, EndStatus::Completed);
+}
+
+#[test]
+fn a_returned_part_avoids_a_datacenter_that_is_too_old_for_its_test() {
+    let mut plan = one();
+    plan.needs.insert("step.teleport");
+    let mut cluster = Cluster::new();
+    cluster.release = ("0.2.0", Revision::CAPABILITIES);
+    let mut waiting = QueuedJob::in_cluster(cluster, 90, &plan);
+    assert_ne!(waiting.asked_back(), [].into());
+    waiting.cluster.outdated.insert(waiting.there);
+    waiting.cluster.wait(4);
+
+    waiting.give_back();
+
+    assert_eq!(waiting.offered_to(1), [waiting.here].into());
 }

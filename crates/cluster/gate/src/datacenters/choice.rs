@@ -13,8 +13,7 @@ use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, WorkPool};
 use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
-    Candidate, Exclusion, QueuedPart, RankedDatacenter, Ranking, Requirements, is_too_long, rank,
-    spill,
+    Candidate, Exclusion, QueuedPart, Ranking, Requirements, is_too_long, rank, spill,
 };
 use crate::state::{Entry, LeftOut, Target};
 use crate::{Gate, JobChange, ProposalSubject};
@@ -232,9 +231,13 @@ impl Gate {
 
         let ranking =
             rank(now, &self.datacenters.candidates(now), &requirements_of(&owned.plan().run));
-        let is_other = |ranked: &&RankedDatacenter| ranked.datacenter != from.datacenter;
-        let best = ranking.order.iter().find(is_other).or(ranking.order.first());
-        let Some(to) = best.map(|ranked| ranked.datacenter.clone()) else { return };
+        let eligible = || ranking.order.iter().map(|ranked| &ranked.datacenter);
+        let other = eligible().find(|name| {
+            **name != from.datacenter && self.why_too_old(owned.plan(), name).is_none()
+        });
+        // The release of the previous datacenter was checked when the part went there.
+        let previous = eligible().find(|name| **name == from.datacenter);
+        let Some(to) = other.or(previous).cloned() else { return };
 
         let fence = state.fence;
         let returned = Some(self.wall_time(now));
