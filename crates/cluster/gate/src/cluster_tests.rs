@@ -1347,3 +1347,32 @@ fn a_pause_ends_with_the_first_datacenter_that_goes_on() {
         assert!(summary.apart.as_ref().unwrap().starts_with("35.0 % of a "), "{:?}", summary.apart);
     }
 }
+
+#[test]
+fn a_gate_that_lacks_the_result_does_not_end_a_watch_without_the_last_events() {
+    let mut cluster = Cluster::new();
+    let id = cluster.submit(A, "k", &both());
+    let job = cluster.accepted(id);
+    cluster.accept_all(job);
+    let lagging = if cluster.owner(job) == B { C } else { B };
+    // The gate receives the entry that ends the job, but not the result.
+    cluster.cut.insert(lagging);
+    cluster.end(part(job, 0), 1, Vec::new());
+    cluster.end(part(job, 1), 1, Vec::new());
+    cluster.catch_up(lagging);
+    assert!(cluster.gates[&lagging].state().is_over(job));
+
+    let early = cluster.ask(lagging, Request::Watch { job, after: 0, charts: None });
+    cluster.cut.remove(&lagging);
+    cluster.wait(10);
+    let retry = cluster.ask(lagging, Request::Watch { job, after: 0, charts: None });
+
+    let early = &cluster.replies[&early];
+    assert!(
+        matches!(early, Reply::Error(error) if error.kind == RequestErrorKind::NotReady),
+        "{early:?}"
+    );
+    let retry = &cluster.replies[&retry];
+    let Reply::JobUpdate { events, is_over: true, .. } = retry else { panic!("{retry:?}") };
+    assert_eq!(events.last().unwrap().kind, "ended");
+}

@@ -74,6 +74,13 @@ impl Gate {
             return self.reply_error(id, RequestErrorKind::NotFound, message);
         };
         if state.ended.is_some() {
+            // The last events are in the result, which can arrive after the entry that ends the
+            // job. `stored` includes unreadable results, for which a retry would not help.
+            if !self.stored.contains(&job) {
+                let message = "this gate has not received the results yet; try again";
+                return self.reply_error(id, RequestErrorKind::NotReady, message);
+            }
+
             let result = self.results.get(&job);
             let events = result.iter().flat_map(|result| &result.events);
             let events = events.filter(|event| event.id > after).cloned().collect();
