@@ -71,12 +71,13 @@ impl Gate {
         }
     }
 
-    /// Whether a majority of the gates, counting this one, has been in contact since then.
+    /// Whether a majority of the voters has been in contact since then. This gate counts only if
+    /// it votes.
     fn hears_majority_since(&self, since: Time) -> bool {
         let heard = self.sessions.heard().filter(|(gate, at)| {
             *gate != self.config.node && *at >= since && self.peers.votes(*gate)
         });
-        heard.count() + 1 >= self.peers.majority()
+        heard.count() >= self.peers.others_needed()
     }
 
     fn serve(&mut self, now: Time, id: RequestId, client: ClientId, request: Request) {

@@ -79,3 +79,29 @@ fn a_gate_without_a_quorum_does_not_answer_from_its_history() {
         "{refusal:?}"
     );
 }
+
+#[test]
+fn a_spare_that_hears_only_a_minority_does_not_deny_that_a_job_exists() {
+    const SPARE: NodeId = NodeId(4);
+    let mut cluster = of_three();
+    cluster.start(SPARE);
+    cluster.electorate(&[A, B, C], &[SPARE]);
+    cluster.wait(2);
+    // The links to the majority stay up, but deliver neither messages nor entries.
+    for gate in [C, SPARE] {
+        cluster.severed.extend([(A, gate), (B, gate)]);
+        cluster.applied.insert(gate, usize::MAX);
+    }
+    let id = cluster.submit(A, "k", &both());
+    cluster.wait(1);
+    let job = cluster.accepted(id);
+
+    let asked = cluster.ask(SPARE, Request::Get { job });
+    cluster.wait(4);
+
+    let reply = &cluster.replies[&asked];
+    assert!(
+        matches!(reply, Reply::Error(error) if error.kind == RequestErrorKind::NotReady),
+        "{reply:?}"
+    );
+}
