@@ -140,9 +140,18 @@ impl<'a> FairQueue<'a> {
         }
 
         for held in pool.allocations.values() {
+            // A holder without a portion may use all cores of the allocation. However many
+            // workflows of a client share these cores, they cannot use more than that together.
+            let capacity = held.allocation.cores.saturating_mul(WHOLE_CORE);
+            let mut usage_by_client: BTreeMap<&Option<ClientId>, u32> = BTreeMap::new();
             for holder in held.holders.iter().filter(|holder| !holder.is_idle) {
-                if let Some(queue) = clients.get_mut(&holder.client) {
-                    queue.add_usage(held.allocation.cores, holder.portion);
+                let usage = usage_by_client.entry(&holder.client).or_default();
+                *usage = usage.saturating_add(holder.portion.unwrap_or(capacity)).min(capacity);
+            }
+
+            for (client, usage) in usage_by_client {
+                if let Some(queue) = clients.get_mut(client) {
+                    queue.usage += u64::from(usage);
                 }
             }
         }

@@ -307,3 +307,28 @@ fn waits_and_pauses_take_whole_windows_if_a_threshold_has_a_period() {
     assert_eq!(bench.part().workflows[0].started, Some(2 * SECOND));
     assert_eq!(bench.part().pauses.between(Duration::ZERO, 9 * SECOND), 2 * SECOND);
 }
+
+/// A job whose workflows share one core, and run for these numbers of seconds.
+fn sharing_one_core(durations: &[u32]) -> Plan {
+    let workflows = durations.iter().map(|&seconds| Workflow {
+        load: Load::ConstantVus { vus: 1, duration: seconds * SECOND },
+        ..workflow(&format!("for_{seconds}"), After::default())
+    });
+    Plan { run: asking(Some(1), None).run, ..plan(workflows.collect()) }
+}
+
+#[test]
+fn a_core_that_workflows_share_counts_once_against_their_client() {
+    let mut bench = Bench::with_workers(2);
+    bench.submit(1, ("cy", None), &asking(Some(1), None));
+    let (ending, worker) = bench.open()[0];
+    bench.submit(2, ANN, &sharing_one_core(&[100, 200, 300]));
+    bench.submit(3, ("bob", None), &asking(Some(2), None));
+    bench.submit(4, ("bob", None), &asking(Some(1), None));
+    bench.submit(5, ANN, &asking(Some(1), None));
+    assert_eq!(bench.status().demand.waiting.len(), 2);
+
+    bench.attempt_ended(worker, ending, AttemptEnd::Finished);
+
+    assert_eq!(bench.cores_of(5), [1], "ann holds one core, and bob holds two");
+}
