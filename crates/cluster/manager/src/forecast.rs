@@ -46,8 +46,8 @@ pub(crate) enum Stage {
     /// Holds cores on these workers.
     Running {
         cores: Vec<(NodeId, u32)>,
-        /// Job time at which it releases them, if known. Shared cores are counted for their first
-        /// holder, and may become free later than that.
+        /// Job time at which it releases them, if known. Shared cores may become entirely free
+        /// later than that.
         until: Option<Duration>,
     },
     /// Ended at this job time.

@@ -3,9 +3,11 @@
 //! `Leading::unserved` lists the requests for cores that the last review could not satisfy.
 //! `elapsed` and all times in a `Stage` count from the start of the job.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use hyperscale_model::{AttemptId, NodeId, PartId, Time};
+use hyperscale_model::{AttemptId, PartId, Time};
 use hyperscale_plan::Load;
 use hyperscale_wire::Lack;
 
@@ -77,11 +79,38 @@ impl Manager {
             cores: cores.collect(),
             turn,
             needs_estimate,
-            stages: workflows.iter().map(|view| self.stage(view)).collect(),
+            stages: self.stages(&workflows),
         })
     }
 
-    /// The state of a workflow as input for the forecast.
+    /// The states of a part's workflows as input for the forecast.
+    ///
+    /// Cores that several of these workflows share count for the one that ends last. A core that
+    /// small jobs share counts for each job, because the end of each makes room for another small
+    /// job. The estimate for a job that needs that whole core can therefore be too low.
+    fn stages(&self, workflows: &[WorkflowView<'_>]) -> Vec<Stage> {
+        let mut stages: Vec<Stage> = workflows.iter().map(|view| self.stage(view)).collect();
+
+        let mut running = Vec::new();
+        for (view, stage) in workflows.iter().zip(&mut stages) {
+            if let Stage::Running { cores, until } = stage {
+                running.push((until.unwrap_or(Duration::MAX), view.workflow, cores));
+            }
+        }
+        running.sort_by_key(|(until, ..)| Reverse(*until));
+
+        let mut counted_allocations: BTreeSet<AttemptId> = BTreeSet::new();
+        for (_, workflow, cores) in running {
+            for (_, attempt) in workflow.shards.iter().filter_map(Shard::open) {
+                if counted_allocations.insert(attempt.allocation) {
+                    cores.push((attempt.worker, attempt.cores));
+                }
+            }
+        }
+        stages
+    }
+
+    /// The state of a workflow, without the cores that [`Self::stages`] assigns to it.
     fn stage(&self, view: &WorkflowView<'_>) -> Stage {
         let WorkflowView { part_id, part, index, workflow, planned, elapsed, .. } = *view;
         // Prefer the end in all datacenters, which dependent workflows wait for, to the local one.
@@ -92,12 +121,6 @@ impl Manager {
         if !workflow.is_placed() {
             return if is_stopping { Stage::Ended(elapsed) } else { Stage::Waiting };
         }
-
-        // Shards that share an allocation must count its cores only once.
-        let open = workflow.shards.iter().filter_map(Shard::open);
-        let allocations: BTreeMap<AttemptId, (NodeId, u32)> = open
-            .map(|(_, attempt)| (attempt.allocation, (attempt.worker, attempt.cores)))
-            .collect();
 
         // Paused load gives its cores to waiting jobs if all gates and managers support that. A
         // workflow that runs once keeps them, because no later attempt could continue it.
@@ -112,6 +135,6 @@ impl Manager {
             Some(started) => part.pauses.job_time(started, duration),
             None => Some(elapsed + self.config.start_margin + duration),
         };
-        Stage::Running { cores: allocations.into_values().collect(), until }
+        Stage::Running { cores: Vec::new(), until }
     }
 }

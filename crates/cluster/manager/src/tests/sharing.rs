@@ -332,3 +332,16 @@ fn a_core_that_workflows_share_counts_once_against_their_client() {
 
     assert_eq!(bench.cores_of(5), [1], "ann holds one core, and bob holds two");
 }
+
+#[test]
+fn the_estimated_wait_for_a_core_lasts_until_its_last_workflow_ends() {
+    let mut bench = Bench::with_workers(1);
+    bench.submit(1, ANN, &sharing_one_core(&[10, 300, 20]));
+    bench.submit(2, ANN, &sharing_one_core(&[600]));
+
+    bench.submit(3, ANN, &asking(Some(1), None));
+    bench.wait(SECOND);
+
+    let wait_ms = bench.status().demand.waiting[0].wait_ms.unwrap();
+    assert!((299_000..=302_000).contains(&wait_ms), "{wait_ms} ms");
+}
