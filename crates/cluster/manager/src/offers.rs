@@ -62,6 +62,14 @@ impl Manager {
             Some(_) | None => {}
         }
 
+        // An overloaded manager sheds new parts only. This refusal is temporary, and `sheds` emits
+        // its own event for it.
+        let is_new = !self.state.parts.contains_key(&part) && !self.offers.contains_key(&part);
+        if is_new && self.sheds(PriorityClass::Dispatch) {
+            let why = RefusePart::NotReady { retry_after: OFFER_AGAIN_AFTER };
+            return self.send(from, ManagerToGate::PartRefused { part, fence, why });
+        }
+
         // A repeated offer shows that the part has not moved, and gives a new leader its secrets.
         // It needs another entry only if the job's owner has changed.
         if let Leadership::Leading(leading) = &mut self.leadership {
@@ -73,14 +81,6 @@ impl Manager {
                 self.send(from, ManagerToGate::PartAccepted { part, fence });
                 return;
             }
-        }
-
-        // An overloaded manager sheds new parts only. This refusal is temporary, and `sheds` emits
-        // its own event for it.
-        let is_new = !self.state.parts.contains_key(&part) && !self.offers.contains_key(&part);
-        if is_new && self.sheds(PriorityClass::Dispatch) {
-            let why = RefusePart::NotReady { retry_after: OFFER_AGAIN_AFTER };
-            return self.send(from, ManagerToGate::PartRefused { part, fence, why });
         }
 
         self.remember_offer(now, from, offer);

@@ -345,3 +345,15 @@ fn the_estimated_wait_for_a_core_lasts_until_its_last_workflow_ends() {
     let wait_ms = bench.status().demand.waiting[0].wait_ms.unwrap();
     assert!((299_000..=302_000).contains(&wait_ms), "{wait_ms} ms");
 }
+
+#[test]
+fn an_overloaded_leader_keeps_no_record_of_the_offers_that_it_sheds() {
+    let mut bench = Bench::with_workers(1);
+    bench.input(overload(OverloadState::Overloaded));
+
+    bench.offer(&rate(5.0));
+
+    assert!(bench.manager.state().parts.is_empty(), "the offer was shed");
+    let Leadership::Leading(leading) = &bench.manager.leadership else { panic!("not leading") };
+    assert_eq!(leading.offered, BTreeSet::new());
+}
