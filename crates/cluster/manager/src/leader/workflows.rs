@@ -126,7 +126,7 @@ impl Manager {
             }
         }
 
-        if requested_stop.is_none() && view.workflow.started.is_none() && self.can_start(view) {
+        if stop_mode.is_none() && view.workflow.started.is_none() && self.can_start(view) {
             review.entries.push(self.start_entry(review.now, view));
         }
     }

@@ -518,3 +518,28 @@ fn dsp_07_a_queued_part_reports_its_estimated_wait() {
     let wait = waits[&next].unwrap();
     assert!((85..=91).contains(&wait.as_secs()), "10 s of 100 are over: {wait:?}");
 }
+
+#[test]
+fn a_workflow_that_fails_before_its_start_is_not_recorded_as_started() {
+    let mut bench = Bench::new();
+    bench.manager.config.part_refusals_max = 1;
+    bench.connect_gate();
+    bench.connect_worker(WORKER);
+    bench.offer(&plan(vec![workflow("a", After::default()), workflow("b", After::default())]));
+    bench.start();
+    let refusal = |attempt: AttemptId| {
+        let why = RefuseAttempt::BadPlan { message: "unreadable".to_owned() };
+        Message::WorkerToManager(WorkerToManager::AttemptRefused { attempt, fence: Fence(1), why })
+    };
+    bench.message(WORKER, refusal(bench.open()[0].0));
+    let [(retry, _), (other, _)] = bench.open()[..] else { panic!("{:?}", bench.open()) };
+    bench.accept(WORKER, retry);
+
+    // The second refusal exceeds the part's limit, which fails both workflows.
+    bench.message(WORKER, refusal(other));
+    bench.attempt_ended(WORKER, retry, AttemptEnd::Stopped);
+
+    let workflow = &bench.part().workflows[0];
+    assert!(matches!(workflow.ended, Some((EndStatus::Failed { .. }, _))), "{workflow:?}");
+    assert_eq!(workflow.started, None);
+}
