@@ -127,6 +127,8 @@ impl Outbox {
         for entry in self.waiting.iter_mut().take(IN_FLIGHT_MAX) {
             if entry.is_sealed && entry.sent_at.is_none_or(|sent_at| now >= sent_at + resend) {
                 entry.sent_at = Some(now);
+                // No backpressure may reopen the delta, even after `resend_all`.
+                entry.span_max = u32::MAX;
                 deltas.push(entry.delta.clone());
             }
         }
@@ -293,5 +295,18 @@ mod tests {
         let sent_steps: usize = sent.iter().map(|delta| delta.stats.stats.steps.len()).sum();
         assert!(outbox.last() > DeltaSeq(1), "the window was split");
         assert_eq!(sent_steps, usize::from(step_count));
+    }
+
+    #[test]
+    fn a_delta_that_waits_to_be_resent_does_not_change() {
+        let attempt = crate::tests::attempt(1);
+        let mut outbox = Outbox::default();
+        outbox.push(attempt, 0, WindowStats::default(), 1);
+        let first = outbox.due(Time::ZERO, Duration::from_secs(2));
+
+        outbox.resend_all();
+        outbox.push(attempt, 1, WindowStats::default(), 2);
+
+        assert_eq!(outbox.due(Time::ZERO, Duration::from_secs(2)), first);
     }
 }
