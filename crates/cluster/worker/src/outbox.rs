@@ -91,7 +91,10 @@ impl Outbox {
             newest.delta.span = span_to(newest.delta.window, window);
             newest.delta.stats.join(stats, false);
             newest.span_max = span_max;
-            newest.is_sealed = newest.delta.span >= span_max;
+            newest.is_sealed = false;
+            if newest.delta.span >= span_max {
+                self.seal();
+            }
             return;
         }
 
@@ -115,9 +118,23 @@ impl Outbox {
     }
 
     /// Closes the newest delta for merging, so that it can be sent.
+    ///
+    /// If merging has made the delta too large, it is split, which adds sequence numbers. Splitting
+    /// it earlier would defeat the merging that limits the memory of a full outbox.
     pub(crate) fn seal(&mut self) {
-        if let Some(newest) = self.waiting.back_mut() {
-            newest.is_sealed = true;
+        let Some(newest) = self.waiting.back_mut().filter(|newest| !newest.is_sealed) else {
+            return;
+        };
+        newest.is_sealed = true;
+
+        let Delta { attempt, window, span, .. } = newest.delta;
+        let span_max = newest.span_max;
+        let mut pieces = split(std::mem::take(&mut newest.delta.stats));
+        newest.delta.stats = pieces.remove(0);
+
+        for piece in pieces {
+            let delta = Delta { span, ..self.next_delta(attempt, window, piece) };
+            self.waiting.push_back(Entry { delta, span_max, is_sealed: true, sent_at: None });
         }
     }
 
@@ -308,5 +325,40 @@ mod tests {
         outbox.push(attempt, 1, WindowStats::default(), 2);
 
         assert_eq!(outbox.due(Time::ZERO, Duration::from_secs(2)), first);
+    }
+
+    #[test]
+    fn merged_windows_are_sent_in_deltas_that_fit_into_a_frame() {
+        const STEPS_PER_WINDOW: u16 = 1_000;
+        const WINDOWS: u16 = 20;
+
+        // The delta is sealed by reaching its span, or else by the end of the attempt.
+        for span_max in [u32::from(WINDOWS), u32::MAX] {
+            let mut outbox = Outbox::default();
+            for number in 0..WINDOWS {
+                let mut window = WindowStats::default();
+                window.stats.steps = (number * STEPS_PER_WINDOW..(number + 1) * STEPS_PER_WINDOW)
+                    .map(|index| (hyperscale_metrics::StepIndex(index), Default::default()))
+                    .collect();
+                outbox.push(crate::tests::attempt(1), number.into(), window, span_max);
+            }
+            if span_max == u32::MAX {
+                outbox.seal();
+            }
+
+            let sent = outbox.due(Time::ZERO, Duration::from_secs(2));
+
+            let sent_steps: usize = sent.iter().map(|delta| delta.stats.stats.steps.len()).sum();
+            assert_eq!(sent_steps, usize::from(WINDOWS * STEPS_PER_WINDOW));
+            assert_eq!(sent.last().unwrap().seq, outbox.last());
+            for (delta, seq) in sent.into_iter().zip(1..) {
+                assert_eq!(
+                    (delta.seq, delta.window, delta.span),
+                    (DeltaSeq(seq), 0, WINDOWS.into())
+                );
+                let message = hyperscale_wire::Message::Delta(Box::new(delta));
+                hyperscale_wire::encode_message(&message).unwrap();
+            }
+        }
     }
 }
