@@ -56,6 +56,9 @@ pub(crate) enum LinkError {
     Encode(#[from] EncodeError),
     #[error("the peer stopped responding")]
     Silent,
+    /// The connection failed, closed, or fell silent before the link was up.
+    #[error(transparent)]
+    HandshakeInterrupted(Box<Self>),
     #[error("the peer expects a {0}, which does not run here")]
     NoRole(Role),
     #[error("this node rejected the peer: {0}")]
@@ -109,7 +112,7 @@ impl LinkError {
         matches!(self, Self::Refused(HelloError::Itself) | Self::RefusedByPeer(HelloError::Itself))
     }
 
-    /// Whether the handshake had succeeded.
+    /// Whether a working link has ended, so that the dialer may reset its backoff.
     pub(crate) const fn was_up(&self) -> bool {
         matches!(
             self,
@@ -204,8 +207,11 @@ where
     let Established { our_role, theirs, selected_events, process } =
         match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(established)) => established,
+            Ok(Err(error @ (LinkError::Io(_) | LinkError::Closed))) => {
+                return LinkError::HandshakeInterrupted(Box::new(error));
+            }
             Ok(Err(error)) => return error,
-            Err(_) => return LinkError::Silent,
+            Err(_) => return LinkError::HandshakeInterrupted(Box::new(LinkError::Silent)),
         };
     let Some(events) = selected_events.or(events) else { return LinkError::Closed };
     let Hello { node: peer, role: peer_role, .. } = theirs;
@@ -586,5 +592,25 @@ pub(super) mod tests {
             other => panic!("the next message is not heard: {other:?}"),
         }
         assert!(matches!(error, LinkError::Decode(DecodeError::Malformed(_))), "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn a_closed_link_was_up_only_if_its_handshake_had_succeeded() {
+        for completes_handshake in [true, false] {
+            let (dialer, mut acceptor) = tokio::io::duplex(1 << 16);
+            let (to_role, _events) = mpsc::channel(8);
+            let ours = hello(2, Role::Gate, Role::Manager);
+            if completes_handshake {
+                send(&mut acceptor, &hello(1, Role::Manager, Role::Gate)).await.unwrap();
+                send(&mut acceptor, &Ok::<(), HelloError>(())).await.unwrap();
+            }
+            acceptor.shutdown().await.unwrap();
+
+            let end = End::Dialer(&ours, ExpectedPeer::Any);
+            let error = run(dialer, end, None, &CloneGuard::new(1), Some(to_role)).await;
+
+            assert_eq!(error.to_string(), "the peer closed the connection");
+            assert_eq!(error.was_up(), completes_handshake);
+        }
     }
 }
