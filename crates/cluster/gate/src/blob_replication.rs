@@ -102,6 +102,7 @@ impl Gate {
         self.plan_blobs.retain(|plan, _| needed.contains(plan));
         needed.extend(self.peers.kept_blobs(now));
         self.blobs.retain(|hash| needed.contains(&hash));
+        self.peers.retain_missing(|hash| needed.contains(&hash));
         self.outputs.push(Output::DropBlobs { needed });
     }
 

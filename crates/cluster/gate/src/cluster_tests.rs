@@ -1376,3 +1376,18 @@ fn a_gate_that_lacks_the_result_does_not_end_a_watch_without_the_last_events() {
     let Reply::JobUpdate { events, is_over: true, .. } = retry else { panic!("{retry:?}") };
     assert_eq!(events.last().unwrap().kind, "ended");
 }
+
+#[test]
+fn a_gate_forgets_who_lacks_a_blob_that_no_job_needs() {
+    let mut cluster = Cluster::new();
+    let hash = hyperscale_model::BlobHash::of(b"the plan of a forgotten job");
+    let is_remembered = |gate: &Gate| format!("{:?}", gate.peers).contains(&format!("{hash:?}"));
+    let message = Message::BlobTransfer(BlobTransfer::BlobMissing { hash });
+    cluster.input(A, Input::Message { from: B, message });
+    let gate = cluster.gates.get_mut(&A).unwrap();
+    assert!(is_remembered(gate));
+
+    gate.drop_blobs(cluster.now);
+
+    assert!(!is_remembered(gate));
+}

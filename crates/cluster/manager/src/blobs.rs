@@ -149,6 +149,7 @@ impl Manager {
             leading.blob_holders.retain(|hash, _| needed.contains(hash));
         }
         self.blobs.retain(|hash| needed.contains(&hash));
+        self.peers.retain_missing(|hash| needed.contains(&hash));
         self.outputs.push(Output::DropBlobs { needed });
     }
 }

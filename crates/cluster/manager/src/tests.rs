@@ -1167,3 +1167,17 @@ fn a_part_whose_plan_is_lost_ends_once_its_gate_says_so() {
 
     assert_eq!(bench.part().ended, Some(EndStatus::TimedOut));
 }
+
+#[test]
+fn a_manager_forgets_who_lacks_a_blob_that_no_part_needs() {
+    let mut bench = Bench::new();
+    let hash = BlobHash::of(b"the plan of a forgotten part");
+    let is_remembered =
+        |manager: &Manager| format!("{:?}", manager.peers).contains(&format!("{hash:?}"));
+    bench.manager.on_blob_missing(bench.now, GATE, hash);
+    assert!(is_remembered(&bench.manager));
+
+    bench.manager.drop_blobs(bench.now);
+
+    assert!(!is_remembered(&bench.manager));
+}

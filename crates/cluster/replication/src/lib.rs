@@ -97,7 +97,7 @@ pub struct Peers {
 
     /// Blobs that an entry may refer to soon, with the time until which they are kept.
     kept: BTreeMap<BlobHash, Time>,
-    /// The nodes that have reported each blob as missing.
+    /// The nodes that have reported each blob as missing, until it arrives or is no longer needed.
     absent: BTreeMap<BlobHash, BTreeSet<NodeId>>,
 }
 

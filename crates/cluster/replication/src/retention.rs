@@ -61,6 +61,11 @@ impl Peers {
         self.absent.entry(hash).or_default().insert(from);
     }
 
+    /// Forgets which nodes lack a blob, except for the blobs that are still needed.
+    pub fn retain_missing(&mut self, is_needed: impl Fn(BlobHash) -> bool) {
+        self.absent.retain(|hash, _| is_needed(*hash));
+    }
+
     /// Fetches a blob from the first of `sources` that may have it, unless such a fetch is running.
     pub fn fetch(&mut self, now: Time, hash: BlobHash, sources: &[NodeId], blobs: &mut Blobs) {
         if blobs.get(hash).is_some() {
