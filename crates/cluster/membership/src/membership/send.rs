@@ -149,17 +149,21 @@ impl Membership {
     fn attach_sample(&mut self, writer: &mut Writer) {
         let after = self.members.range((Excluded(self.last_sampled), Unbounded));
         let before = self.members.range(..=self.last_sampled);
-        // Unconfirmed members have no record, so the search looks further, but within a limit.
-        let records = after
-            .chain(before)
-            .take(4 * SAMPLE_RECORDS)
-            .filter_map(|(&node, member)| record_of(node, member));
 
-        for record in records.take(SAMPLE_RECORDS) {
-            if !writer.record(&record) {
+        // Unconfirmed members have no record, so the search looks further, but within a limit. The
+        // rotation moves past them too, or a long run of them would stop it.
+        let mut attached: usize = 0;
+        for (&node, member) in after.chain(before).take(4 * SAMPLE_RECORDS) {
+            if let Some(record) = record_of(node, member) {
+                if !writer.record(&record) {
+                    break;
+                }
+                attached += 1;
+            }
+            self.last_sampled = node;
+            if attached == SAMPLE_RECORDS {
                 break;
             }
-            self.last_sampled = record.subject.node;
         }
     }
 

@@ -339,6 +339,33 @@ fn sec_04_sixth_change_of_addresses_in_300_s_is_refused() {
     assert!(!peers(701, 56));
 }
 
+#[test]
+fn samples_continue_past_many_unconfirmed_members() {
+    let mut membership = membership();
+    let last = NodeId(100);
+    for node in (10..50).map(NodeId) {
+        membership.handle(Time::ZERO, gossip(last, &[(identity(node, 1), Belief::Alive)]));
+    }
+    let ping = datagram_from(identity(OTHER, 1), Kind::Ping { number: 1 }, &[]);
+    // These responses use up the queued updates, so that later ones carry only samples.
+    for _ in 0..200 {
+        membership.handle(Time::ZERO, ping.clone());
+    }
+    forget(&mut membership);
+
+    for _ in 0..10 {
+        membership.handle(Time::ZERO, ping.clone());
+    }
+
+    let mut sampled: BTreeSet<NodeId> = BTreeSet::new();
+    for output in membership.drain() {
+        let Output::Datagram { bytes, .. } = output else { continue };
+        let records = Datagram::decode(&bytes).unwrap().records;
+        sampled.extend(records.iter().map(|record| record.subject.node));
+    }
+    assert_eq!(sampled, [OTHER, last].into());
+}
+
 proptest! {
     #[test]
     fn sec_04_no_authenticated_bytes_make_it_panic(
