@@ -89,7 +89,7 @@ impl Membership {
     ///
     /// A member is unconfirmed while it is known only from gossip. If the rate limit leaves no
     /// permit, an unconfirmed member is retried in the next gossip period, while a dead one skips
-    /// this turn.
+    /// this turn, so that many dead members cannot delay the contact to new ones.
     pub(super) fn contact_member(&mut self, now: Time, node: NodeId) {
         let has_permit = self.take_contact_permit(now);
         let Some(member) = self.members.get(&node) else { return };
@@ -106,7 +106,10 @@ impl Membership {
             }
             // The member may only have been cut off. The ping tells it that it is considered dead.
             Phase::Gone(gone) if gone.departure == Departure::Died && gone.contact_at <= now => {
-                let contact_at = now + RARE_CONTACT_INTERVAL;
+                // Members that died together are due together. Without jitter, the same ones would
+                // miss the permits in every turn.
+                let jitter = if has_permit { 1.0 } else { self.contact_jitter() };
+                let contact_at = now + RARE_CONTACT_INTERVAL.mul_f64(jitter);
                 (Phase::Gone(Gone { contact_at, ..gone }), contact_at)
             }
             // No contact is needed now, so the permit is returned. Alarms are never cancelled, so
@@ -168,8 +171,13 @@ impl Membership {
             (CONTACT_BACKOFF_MIN * (1 << contact.tries.min(8))).min(CONTACT_BACKOFF_MAX)
         };
 
-        let jitter = 0.75 + self.random.unit() / 2.0;
+        let jitter = self.contact_jitter();
         Contact { next_at: now + wait.mul_f64(jitter), tries: contact.tries + 1, ..contact }
+    }
+
+    /// A random factor that changes a wait by up to 25% in either direction.
+    fn contact_jitter(&mut self) -> f64 {
+        0.75 + self.random.unit() / 2.0
     }
 
     pub(super) fn warn_of_peer(&mut self, now: Time, address: SocketAddr) {

@@ -366,6 +366,30 @@ fn samples_continue_past_many_unconfirmed_members() {
     assert_eq!(sampled, [OTHER, last].into());
 }
 
+#[test]
+fn all_members_that_died_at_the_same_time_are_pinged_eventually() {
+    let mut membership = membership();
+    let mut not_pinged: BTreeSet<SocketAddr> = BTreeSet::new();
+    for node in (10..30).map(NodeId) {
+        membership.handle(Time::ZERO, gossip(node, &[]));
+        membership.handle(Time::ZERO, gossip(OTHER, &[(identity(node, 1), Belief::Dead)]));
+        assert_eq!(state(&membership, node), Some(MemberState::Dead));
+        not_pinged.insert(address(node));
+    }
+    forget(&mut membership);
+
+    for now in (0..120_000).step_by(50).map(Time::from_millis) {
+        membership.handle(now, Input::Tick);
+        for output in membership.drain() {
+            if let Output::Datagram { to, .. } = output {
+                not_pinged.remove(&to);
+            }
+        }
+    }
+
+    assert_eq!(not_pinged, BTreeSet::new());
+}
+
 proptest! {
     #[test]
     fn sec_04_no_authenticated_bytes_make_it_panic(
