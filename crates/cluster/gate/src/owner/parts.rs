@@ -98,6 +98,8 @@ impl Gate {
             stopped_for: state.stopped_at.map(|at| self.since(now, at)),
             stop_wait: self.config.stop_wait,
             waited,
+            // Extensions of the deadline add up to less than a minute, which the five minutes of
+            // `part_wait` cover.
             wait_max: run.deadline + self.config.part_wait + scheduled_delay,
             loss,
             is_dispensable: owned.is_best_effort_met(state, elapsed),

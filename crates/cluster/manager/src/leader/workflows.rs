@@ -109,7 +109,7 @@ impl Manager {
         }
 
         // A failure stops the remaining attempts gracefully. If a stricter stop was requested too,
-        // the workers receive it with their lease grants.
+        // the workers receive it within a second, because every lease grant repeats it.
         let requested_stop = view.stop().map(|stop| stop.mode);
         let stop_mode = if has_failed { Some(StopMode::Graceful) } else { requested_stop };
         let stays_paused = self.stays_paused(view.part_id, view.part);
