@@ -148,7 +148,8 @@ impl Gate {
         match entry {
             Entry::JobAccepted { key, .. } => self.on_accepted(key),
             Entry::CancelAsked { job, .. } => {
-                self.on_cancel_committed(*job, None);
+                let all_workflows = None;
+                self.on_cancel_committed(*job, all_workflows);
                 self.fail_steers(*job);
             }
             Entry::WorkflowCancelAsked { job, workflow, .. } => {

@@ -50,7 +50,7 @@ pub struct GateConfig {
     /// Maximum time for which a datacenter waits for the others to start a workflow.
     pub start_wait: Duration,
     /// Set if the only worker is in this process, so that there is no one to share iterations with.
-    pub is_local: bool,
+    pub has_only_local_worker: bool,
     /// Maximum time from a cancel or a threshold's abort to the end of the job. Datacenters that
     /// are silent until then are reported as missing.
     pub stop_wait: Duration,
@@ -121,7 +121,7 @@ impl GateConfig {
             part_wait: Duration::from_secs(300),
             majority_wait: Duration::from_secs(60),
             start_wait: Duration::from_secs(120),
-            is_local: false,
+            has_only_local_worker: false,
             stop_wait: Duration::from_secs(60),
             limit_grace: Duration::from_secs(10),
             dispatch_wait: Duration::from_secs(6),

@@ -227,6 +227,7 @@ impl Gate {
         };
 
         for WaitingClient { id, awaited, .. } in self.waiting.take(is_over) {
+            // The response names another gate to read from, or `None` for this gate.
             if can_read_here(&awaited) {
                 self.reply(id, Reply::HistoryAt(None));
             } else if alternative.is_some() {

@@ -11,6 +11,8 @@ use crate::state::Job;
 impl Gate {
     /// This gate, the other gates, then the nodes that each datacenter's leader reports.
     pub(crate) fn node_views(&self, now: Time) -> Vec<NodeView> {
+        // Only this gate and those with a link to it are listed, so all of them are alive.
+        let is_alive = true;
         let own = NodeView {
             node: self.config.node,
             role: Role::Gate,
@@ -21,8 +23,7 @@ impl Gate {
             free_cores: 0,
             software: SOFTWARE.to_owned(),
             name: self.config.name.clone(),
-            // `true` says that the gate is alive; its health supplies the other signals.
-            load: NodeLoad::of(self.peers.health().signals(true)),
+            load: NodeLoad::of(self.peers.health().signals(is_alive)),
         };
 
         let gates = self.peers.statuses().map(|(node, status)| NodeView {
@@ -42,7 +43,7 @@ impl Gate {
             free_cores: 0,
             software: status.software.clone(),
             name: status.name.clone(),
-            load: NodeLoad::of(status.health.signals(true)),
+            load: NodeLoad::of(status.health.signals(is_alive)),
         });
 
         let others = self.datacenters.statuses(now).flat_map(|(datacenter, is_fresh, status)| {

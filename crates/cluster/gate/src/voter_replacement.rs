@@ -18,6 +18,7 @@ pub(crate) type MissingVoters = BTreeMap<Option<DatacenterId>, BTreeMap<NodeId, 
 /// The voters of a ledger, its reachable nodes, and whether a spare is available.
 #[derive(Debug)]
 struct VoterStatus {
+    /// The datacenter whose managers vote, or `None` for the gates.
     cluster: Option<DatacenterId>,
     voters: BTreeSet<NodeId>,
     reachable: BTreeSet<NodeId>,

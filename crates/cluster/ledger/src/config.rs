@@ -57,6 +57,8 @@ pub(super) fn raft_settings(config: &LedgerConfig) -> Result<Config, OpenError> 
         // times `config.election`.
         election_timeout_min: millis(config.election / 2),
         election_timeout_max: millis(config.election),
+        // A node first asks whether it could win an election, so that one that returns from a
+        // partition does not depose a working leader.
         enable_pre_vote: Some(true),
 
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_after),

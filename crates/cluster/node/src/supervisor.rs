@@ -180,14 +180,16 @@ fn start_links(net: &Rc<Net>, hosts: &mut Hosts, listener: Option<TcpListener>) 
         link_to_managers(net, hello, to_worker, &mut host.links, local_manager);
     }
 
-    // Gates and managers also dial the peers with which they share a ledger.
+    // Gates and managers also dial the peers with which they share a ledger. No peer is linked
+    // through memory, so these dialers have no manager of this process to skip.
+    let manager_to_skip = None;
     if let Some(OpenGate { host, identity }) = &mut hosts.gate {
         let hello = net.config.hello(*identity, Role::Gate, Role::Gate);
-        Dialer::new(net, hello, to_gate, None).dial_peers(&mut host.links.peers);
+        Dialer::new(net, hello, to_gate, manager_to_skip).dial_peers(&mut host.links.peers);
     }
     if let Some(OpenManager { host, identity }) = &mut hosts.manager {
         let hello = net.config.hello(*identity, Role::Manager, Role::Manager);
-        Dialer::new(net, hello, to_manager, None).dial_peers(&mut host.links.peers);
+        Dialer::new(net, hello, to_manager, manager_to_skip).dial_peers(&mut host.links.peers);
     }
 
     if let Some(listener) = listener {

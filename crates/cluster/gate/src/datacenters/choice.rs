@@ -111,7 +111,8 @@ impl Gate {
         let pools = WorkPool::of(plan);
         let revisions = datacenters.iter().map(|name| self.datacenters.revision(name));
         let is_supported = revisions.fold(self.peers.revision(), Ord::min) >= Revision::RECOVERY;
-        let is_contended = !self.config.is_local || pools.iter().any(|pool| pool.readers.len() > 1);
+        let is_contended =
+            !self.config.has_only_local_worker || pools.iter().any(|pool| pool.readers.len() > 1);
         if is_supported && is_contended { pools } else { Vec::new() }
     }
 

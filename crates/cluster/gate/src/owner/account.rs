@@ -200,6 +200,7 @@ impl OwnedJob {
                 gaps: gaps.collect(),
                 rest: evidence.remainder_cause,
                 dropped,
+                // The cause of missing load is corrected later if unique rows have run out.
                 correction: None,
             });
         }

@@ -106,9 +106,18 @@ impl Gate {
             .map(|(_, point)| point.busiest_core)
             .max()
             .unwrap_or(0);
-        let limited = GeneratorSaturation::of(
+        let saturation = GeneratorSaturation::of(
             last_windows(SATURATION_PERIOD).map(|(_, point)| (self.config.window, point)),
         );
+        // A bottleneck must last for a fixed minimum time, and for a tenth of the test. The live
+        // view sees only the last seconds, so it turns the second condition off.
+        let ignored_test_duration = Duration::ZERO;
+        let generator_limited = saturation.is_bottleneck(ignored_test_duration);
+
+        // A gap is planned load that was not sent, for example because a worker was lost.
+        let gaps = owned.live_gaps(state, &|worker| self.datacenters.name_of(worker));
+        // For data files whose rows may be used only once, the view shows how many were sent.
+        let unique_row_usage = hyperscale_results::rows_views(plan, &owned.rows(state));
 
         // The steering is the combined effect of all requests to pause, resume, or scale the job.
         let steering = state.steering();
@@ -145,13 +154,12 @@ impl Gate {
             steps: Statistics::live_steps(plan, &merged, &current),
             metrics: MetricSummary::recorded(plan, &merged, clock.now),
             thresholds: owned.thresholds.clone(),
-            gaps: owned.live_gaps(state, &|worker| self.datacenters.name_of(worker)),
-            rows: hyperscale_results::rows_views(plan, &owned.rows(state)),
+            gaps,
+            rows: unique_row_usage,
             datacenters: self.live_datacenters(now, state, owned),
             lag_p99_us: Latency::of(&merged.lag).p99,
             busy_share: f64::from(busiest_permille) / 1e3,
-            // With a test duration of zero, only the fixed minimum time at the limit applies.
-            generator_limited: limited.is_bottleneck(Duration::ZERO),
+            generator_limited,
             examples: statistics.live_examples(plan),
             idle: IdleView::all(&clock.test),
             warmup_ms: clock

@@ -80,6 +80,7 @@ impl Gate {
             format!("the gate was lost, and the figures end at {}", job_time(millis(length)));
         let mut copy = owned.interim(reason.clone());
         copy.add_job_event(length, "ended", reason);
+        // The result is incomplete, because it lacks the metrics that have not arrived yet.
         let closing = Closing { job, status: &status, length, is_incomplete: true };
         let (result, _) = copy.result(&state, closing, &|worker| self.datacenters.name_of(worker));
         self.reply(id, Reply::Results(Arc::new(result)));
@@ -103,7 +104,7 @@ impl OwnedJob {
             statistics: self.statistics.clone(),
             rates: Default::default(),
             changes: Vec::new(),
-            // The copy is never replicated, so it gets an empty tracker.
+            // The copy is never replicated, so its tracker starts empty (`true`).
             replication: Replication::new(true),
             parts: self.parts.iter().map(copy_part).collect(),
             failing_since: self.failing_since.clone(),

@@ -125,6 +125,7 @@ impl OwnedJob {
                 reported: LoadCause::RowsUsedUp,
                 cause,
                 amount,
+                // The correction applies from the start of the job.
                 since: Duration::ZERO,
             });
         }

@@ -110,8 +110,10 @@ impl OwnedJob {
                     .is_some_and(|label| *label == threshold_label(threshold));
             if has_aborted && !evaluation.has_failed {
                 let last = self.thresholds.get(index).cloned();
-                let last =
-                    last.unwrap_or_else(|| threshold_view(threshold, &evaluation.result, None));
+                let failing_since: Option<Duration> = None;
+                let last = last.unwrap_or_else(|| {
+                    threshold_view(threshold, &evaluation.result, failing_since)
+                });
                 views.push(ThresholdView { passed: false, ..last });
                 continue;
             }

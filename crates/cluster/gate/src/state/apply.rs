@@ -64,6 +64,7 @@ impl State {
                         is_starting: false,
                         waits_from: *at,
                         started: None,
+                        // Each part is paired with its end, which is `None` while it is open.
                         parts: parts.iter().map(|target| (target.clone(), None)).collect(),
                         left_out: left_out.clone(),
                         cancel: None,
@@ -97,7 +98,8 @@ impl State {
                 let job = self.fenced_job(*job, *fence)?;
                 let lost = job.end_part(*part, end.clone())?.clone();
                 let continues = Some((*part, workflows.clone()));
-                job.parts.push((Target { datacenter: to.clone(), continues, ..lost }, None));
+                let not_ended = None;
+                job.parts.push((Target { datacenter: to.clone(), continues, ..lost }, not_ended));
             }
             Entry::JobStarted { job, fence, part, at } => {
                 let job = self.fenced_job(*job, *fence)?;

@@ -88,8 +88,9 @@ impl Statistics {
         }
 
         let stats = by_datacenter.iter().map(|(name, stats)| (*name, stats));
-        let scopes = self.scopes(threshold, stats, times, false);
-        let mut result = evaluate(threshold, plan.names(), &scopes, times.run, false);
+        let is_final = false; // The job is running, so more metrics will arrive.
+        let scopes = self.scopes(threshold, stats, times, is_final);
+        let mut result = evaluate(threshold, plan.names(), &scopes, times.run, is_final);
         // A few VUs that hang never collect many samples, and a maximum cannot recover anyway. A
         // tentative result has too few samples to abort the job.
         result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;

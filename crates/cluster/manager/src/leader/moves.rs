@@ -127,17 +127,22 @@ impl Manager {
             let wanted = (growth.wanted - growth.kept).min(allowed);
             let added = unpromised_cores(pool, claimant, wanted, &promised);
 
+            // Unserved demand makes paused jobs release cores, and tells autoscalers to add
+            // workers. A test that sets `run.workers` may use only that many workers, so cores
+            // elsewhere would not help it.
+            let may_use_more_workers = plan.run.workers.is_none();
             if added > 0 {
                 *promised.entry(part_id).or_default() += added;
                 let spread = Move::Spread { cores: growth.kept + added, added };
                 planned.moves.push((growth.attempt, spread));
-            } else if wanted > 0 && plan.run.workers.is_none() {
-                // A job with a fixed number of workers could not use the cores of further ones.
+            } else if wanted > 0 && may_use_more_workers {
                 planned.unserved.push(CoreDemand {
                     part: part_id,
                     cores: wanted,
+                    // Saturated load needs whole cores, not a portion of a shared core.
                     portion: None,
                     lack: Lack::Cores,
+                    // The job has cores already, so it is not listed as waiting.
                     is_running: true,
                 });
             }

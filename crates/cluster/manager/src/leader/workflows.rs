@@ -122,7 +122,9 @@ impl Manager {
             // A paused shard that gave its cores to another job needs none until the job resumes.
             let waits_for_resumption = stays_paused && shard.has_released_cores();
             if !waits_for_resumption && !is_done(shard) {
-                self.continue_shard(view, index, None, review);
+                // The last attempt has closed, so there is no running one to take over from.
+                let takes_over_at: Option<Duration> = None;
+                self.continue_shard(view, index, takes_over_at, review);
             }
         }
 

@@ -226,6 +226,7 @@ impl Membership {
             incarnation: Incarnation::NONE,
             address,
             phase: Phase::Alive,
+            // The member has not said yet which version of this node's metadata it has.
             held_version: None,
             ended: Incarnation::NONE,
             moves: RateLimiter::default(),

@@ -253,8 +253,10 @@ async fn accept_link(
         Some((net.with_address(hello), events.clone()))
     };
 
-    let link =
-        link::run(stream, End::Acceptor(&select_role), Some(peer_identity), &net.clones, None);
+    // Only a dialer knows its event queue in advance. Here, `select_role` supplies it.
+    let dialer_events: Option<Events> = None;
+    let end = End::Acceptor(&select_role);
+    let link = link::run(stream, end, Some(peer_identity), &net.clones, dialer_events);
     let error = net.until_moved(link).await;
 
     // These two refusals are a normal part of finding peers. Either the caller has the lower ID, so
