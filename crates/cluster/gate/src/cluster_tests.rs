@@ -83,6 +83,8 @@ struct Cluster {
     spares: BTreeSet<NodeId>,
     /// The release of all workers, and the revision of all managers.
     release: (&'static str, Revision),
+    /// Managers that report the oldest revision instead.
+    outdated: BTreeSet<NodeId>,
 }
 
 impl Cluster {
@@ -113,6 +115,7 @@ impl Cluster {
             reap: None,
             spares: BTreeSet::new(),
             release: ("", Revision::default()),
+            outdated: BTreeSet::new(),
         };
         [A, B, C].into_iter().for_each(|gate| cluster.start(gate));
         cluster.wait(1);
@@ -230,7 +233,11 @@ impl Cluster {
             demand: Default::default(),
             pressure: Default::default(),
             chooses_workers: false,
-            revision: self.release.1,
+            revision: if self.outdated.contains(&manager) {
+                Revision::default()
+            } else {
+                self.release.1
+            },
             stranded: None,
         }
     }
@@ -1339,4 +1346,48 @@ fn a_pause_ends_with_the_first_datacenter_that_goes_on() {
         assert_eq!((summary.paused_ms, summary.duration_ms), (3_000, 27_000));
         assert!(summary.apart.as_ref().unwrap().starts_with("35.0 % of a "), "{:?}", summary.apart);
     }
+}
+
+#[test]
+fn a_gate_that_lacks_the_result_does_not_end_a_watch_without_the_last_events() {
+    let mut cluster = Cluster::new();
+    let id = cluster.submit(A, "k", &both());
+    let job = cluster.accepted(id);
+    cluster.accept_all(job);
+    let lagging = if cluster.owner(job) == B { C } else { B };
+    // The gate receives the entry that ends the job, but not the result.
+    cluster.cut.insert(lagging);
+    cluster.end(part(job, 0), 1, Vec::new());
+    cluster.end(part(job, 1), 1, Vec::new());
+    cluster.catch_up(lagging);
+    assert!(cluster.gates[&lagging].state().is_over(job));
+
+    let early = cluster.ask(lagging, Request::Watch { job, after: 0, charts: None });
+    cluster.cut.remove(&lagging);
+    cluster.wait(10);
+    let retry = cluster.ask(lagging, Request::Watch { job, after: 0, charts: None });
+
+    let early = &cluster.replies[&early];
+    assert!(
+        matches!(early, Reply::Error(error) if error.kind == RequestErrorKind::NotReady),
+        "{early:?}"
+    );
+    let retry = &cluster.replies[&retry];
+    let Reply::JobUpdate { events, is_over: true, .. } = retry else { panic!("{retry:?}") };
+    assert_eq!(events.last().unwrap().kind, "ended");
+}
+
+#[test]
+fn a_gate_forgets_who_lacks_a_blob_that_no_job_needs() {
+    let mut cluster = Cluster::new();
+    let hash = hyperscale_model::BlobHash::of(b"the plan of a forgotten job");
+    let is_remembered = |gate: &Gate| format!("{:?}", gate.peers).contains(&format!("{hash:?}"));
+    let message = Message::BlobTransfer(BlobTransfer::BlobMissing { hash });
+    cluster.input(A, Input::Message { from: B, message });
+    let gate = cluster.gates.get_mut(&A).unwrap();
+    assert!(is_remembered(gate));
+
+    gate.drop_blobs(cluster.now);
+
+    assert!(!is_remembered(gate));
 }

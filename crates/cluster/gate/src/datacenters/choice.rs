@@ -13,8 +13,7 @@ use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, WorkPool};
 use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
-    Candidate, Exclusion, QueuedPart, RankedDatacenter, Ranking, Requirements, is_too_long, rank,
-    spill,
+    Candidate, Exclusion, QueuedPart, Ranking, Requirements, is_too_long, rank, spill,
 };
 use crate::state::{Entry, LeftOut, Target};
 use crate::{Gate, JobChange, ProposalSubject};
@@ -112,7 +111,8 @@ impl Gate {
         let pools = WorkPool::of(plan);
         let revisions = datacenters.iter().map(|name| self.datacenters.revision(name));
         let is_supported = revisions.fold(self.peers.revision(), Ord::min) >= Revision::RECOVERY;
-        let is_contended = !self.config.is_local || pools.iter().any(|pool| pool.readers.len() > 1);
+        let is_contended =
+            !self.config.has_only_local_worker || pools.iter().any(|pool| pool.readers.len() > 1);
         if is_supported && is_contended { pools } else { Vec::new() }
     }
 
@@ -232,9 +232,13 @@ impl Gate {
 
         let ranking =
             rank(now, &self.datacenters.candidates(now), &requirements_of(&owned.plan().run));
-        let is_other = |ranked: &&RankedDatacenter| ranked.datacenter != from.datacenter;
-        let best = ranking.order.iter().find(is_other).or(ranking.order.first());
-        let Some(to) = best.map(|ranked| ranked.datacenter.clone()) else { return };
+        let eligible = || ranking.order.iter().map(|ranked| &ranked.datacenter);
+        let other = eligible().find(|name| {
+            **name != from.datacenter && self.why_too_old(owned.plan(), name).is_none()
+        });
+        // The release of the previous datacenter was checked when the part went there.
+        let previous = eligible().find(|name| **name == from.datacenter);
+        let Some(to) = other.or(previous).cloned() else { return };
 
         let fence = state.fence;
         let returned = Some(self.wall_time(now));

@@ -109,7 +109,7 @@ impl Manager {
         }
 
         // A failure stops the remaining attempts gracefully. If a stricter stop was requested too,
-        // the workers receive it with their lease grants.
+        // the workers receive it within a second, because every lease grant repeats it.
         let requested_stop = view.stop().map(|stop| stop.mode);
         let stop_mode = if has_failed { Some(StopMode::Graceful) } else { requested_stop };
         let stays_paused = self.stays_paused(view.part_id, view.part);
@@ -122,11 +122,13 @@ impl Manager {
             // A paused shard that gave its cores to another job needs none until the job resumes.
             let waits_for_resumption = stays_paused && shard.has_released_cores();
             if !waits_for_resumption && !is_done(shard) {
-                self.continue_shard(view, index, None, review);
+                // The last attempt has closed, so there is no running one to take over from.
+                let takes_over_at: Option<Duration> = None;
+                self.continue_shard(view, index, takes_over_at, review);
             }
         }
 
-        if requested_stop.is_none() && view.workflow.started.is_none() && self.can_start(view) {
+        if stop_mode.is_none() && view.workflow.started.is_none() && self.can_start(view) {
             review.entries.push(self.start_entry(review.now, view));
         }
     }

@@ -307,3 +307,53 @@ fn waits_and_pauses_take_whole_windows_if_a_threshold_has_a_period() {
     assert_eq!(bench.part().workflows[0].started, Some(2 * SECOND));
     assert_eq!(bench.part().pauses.between(Duration::ZERO, 9 * SECOND), 2 * SECOND);
 }
+
+/// A job whose workflows share one core, and run for these numbers of seconds.
+fn sharing_one_core(durations: &[u32]) -> Plan {
+    let workflows = durations.iter().map(|&seconds| Workflow {
+        load: Load::ConstantVus { vus: 1, duration: seconds * SECOND },
+        ..workflow(&format!("for_{seconds}"), After::default())
+    });
+    Plan { run: asking(Some(1), None).run, ..plan(workflows.collect()) }
+}
+
+#[test]
+fn a_core_that_workflows_share_counts_once_against_their_client() {
+    let mut bench = Bench::with_workers(2);
+    bench.submit(1, ("cy", None), &asking(Some(1), None));
+    let (ending, worker) = bench.open()[0];
+    bench.submit(2, ANN, &sharing_one_core(&[100, 200, 300]));
+    bench.submit(3, ("bob", None), &asking(Some(2), None));
+    bench.submit(4, ("bob", None), &asking(Some(1), None));
+    bench.submit(5, ANN, &asking(Some(1), None));
+    assert_eq!(bench.status().demand.waiting.len(), 2);
+
+    bench.attempt_ended(worker, ending, AttemptEnd::Finished);
+
+    assert_eq!(bench.cores_of(5), [1], "ann holds one core, and bob holds two");
+}
+
+#[test]
+fn the_estimated_wait_for_a_core_lasts_until_its_last_workflow_ends() {
+    let mut bench = Bench::with_workers(1);
+    bench.submit(1, ANN, &sharing_one_core(&[10, 300, 20]));
+    bench.submit(2, ANN, &sharing_one_core(&[600]));
+
+    bench.submit(3, ANN, &asking(Some(1), None));
+    bench.wait(SECOND);
+
+    let wait_ms = bench.status().demand.waiting[0].wait_ms.unwrap();
+    assert!((299_000..=302_000).contains(&wait_ms), "{wait_ms} ms");
+}
+
+#[test]
+fn an_overloaded_leader_keeps_no_record_of_the_offers_that_it_sheds() {
+    let mut bench = Bench::with_workers(1);
+    bench.input(overload(OverloadState::Overloaded));
+
+    bench.offer(&rate(5.0));
+
+    assert!(bench.manager.state().parts.is_empty(), "the offer was shed");
+    let Leadership::Leading(leading) = &bench.manager.leadership else { panic!("not leading") };
+    assert_eq!(leading.offered, BTreeSet::new());
+}

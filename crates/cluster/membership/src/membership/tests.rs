@@ -339,6 +339,57 @@ fn sec_04_sixth_change_of_addresses_in_300_s_is_refused() {
     assert!(!peers(701, 56));
 }
 
+#[test]
+fn samples_continue_past_many_unconfirmed_members() {
+    let mut membership = membership();
+    let last = NodeId(100);
+    for node in (10..50).map(NodeId) {
+        membership.handle(Time::ZERO, gossip(last, &[(identity(node, 1), Belief::Alive)]));
+    }
+    let ping = datagram_from(identity(OTHER, 1), Kind::Ping { number: 1 }, &[]);
+    // These responses use up the queued updates, so that later ones carry only samples.
+    for _ in 0..200 {
+        membership.handle(Time::ZERO, ping.clone());
+    }
+    forget(&mut membership);
+
+    for _ in 0..10 {
+        membership.handle(Time::ZERO, ping.clone());
+    }
+
+    let mut sampled: BTreeSet<NodeId> = BTreeSet::new();
+    for output in membership.drain() {
+        let Output::Datagram { bytes, .. } = output else { continue };
+        let records = Datagram::decode(&bytes).unwrap().records;
+        sampled.extend(records.iter().map(|record| record.subject.node));
+    }
+    assert_eq!(sampled, [OTHER, last].into());
+}
+
+#[test]
+fn all_members_that_died_at_the_same_time_are_pinged_eventually() {
+    let mut membership = membership();
+    let mut not_pinged: BTreeSet<SocketAddr> = BTreeSet::new();
+    for node in (10..30).map(NodeId) {
+        membership.handle(Time::ZERO, gossip(node, &[]));
+        membership.handle(Time::ZERO, gossip(OTHER, &[(identity(node, 1), Belief::Dead)]));
+        assert_eq!(state(&membership, node), Some(MemberState::Dead));
+        not_pinged.insert(address(node));
+    }
+    forget(&mut membership);
+
+    for now in (0..120_000).step_by(50).map(Time::from_millis) {
+        membership.handle(now, Input::Tick);
+        for output in membership.drain() {
+            if let Output::Datagram { to, .. } = output {
+                not_pinged.remove(&to);
+            }
+        }
+    }
+
+    assert_eq!(not_pinged, BTreeSet::new());
+}
+
 proptest! {
     #[test]
     fn sec_04_no_authenticated_bytes_make_it_panic(
