@@ -12,10 +12,10 @@ mod thresholds;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::{LongWaits, 
+use hyperscale_metrics::{
     Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, LoadCause, LoadCounts,
-    PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest, Stats,
-    Timeline, Watermark, WindowStats,
+    LongWaits, PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest,
+    Stats, Timeline, Watermark, WindowStats,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
@@ -198,7 +198,7 @@ impl Statistics {
             busiest_core: 0,
             shortfalls: BTreeMap::new(),
             standstills: BTreeMap::new(),
-long_waits: BTreeMap::new(),
+            long_waits: BTreeMap::new(),
             is_dirty: false,
         }
     }
@@ -320,7 +320,9 @@ long_waits: BTreeMap::new(),
             }
         }
 
-if !delta.stats.long_waits.is_empty() { self.long_waits.entry(key).or_default().merge(&delta.stats.long_waits); }
+        if !delta.stats.long_waits.is_empty() {
+            self.long_waits.entry(key).or_default().merge(&delta.stats.long_waits);
+        }
     }
 
     /// End of the last window in which an iteration of a workflow ended.

@@ -80,12 +80,12 @@ impl LoadCause {
         Self::MaxDuration,
         Self::VuFailed,
         Self::SetupUnfinished,
-Self::Stalled,
+        Self::Stalled,
         Self::TaskStuck,
         Self::TaskSkipped,
         Self::VuStopped,
         Self::RowsUsedUp,
-Self::TooFewRows,
+        Self::TooFewRows,
         Self::Aborted,
         Self::Deadline,
         Self::WorkflowSkipped,
@@ -132,11 +132,13 @@ Self::TooFewRows,
             Self::VuFailed => {
                 (Target, "VUs failed in their setup, or ended after an error", "see the failures")
             }
-            Self::SetupUnfinished => {
-                (Target, "the setup of VUs failed or did not finish", "see the steps of `each_vu.setup`")
-            }
+            Self::SetupUnfinished => (
+                Target,
+                "the setup of VUs failed or did not finish",
+                "see the steps of `each_vu.setup`",
+            ),
             Self::Stalled => (Target, "the target stopped answering", "see the slowest requests"),
-Self::TaskStuck => {
+            Self::TaskStuck => {
                 (Target, "tasks of a locustfile were stuck", "see what they wait for")
             }
 
@@ -147,8 +149,10 @@ Self::TaskStuck => {
             ),
             Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
             Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
-            Self::TooFewRows => (Test, "the unique rows ran out before the peak", "add rows, or shorten the ramp"),
-Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
+            Self::TooFewRows => {
+                (Test, "the unique rows ran out before the peak", "add rows, or shorten the ramp")
+            }
+            Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
             Self::Deadline => (Test, "the job exceeded its deadline", "raise `run.deadline`"),
             Self::WorkflowSkipped => (Test, "a workflow that it depends on did not complete", ""),
             Self::TooFewVus => (

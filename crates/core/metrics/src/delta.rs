@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
 use crate::{
-    Exchange, LoadCounts, LongWaits, PendingRequests, Reading, ScreenshotPiece, SlowRequest, SparseHistogram,
-    Stats, Strain,
+    Exchange, LoadCounts, LongWaits, PendingRequests, Reading, ScreenshotPiece, SlowRequest,
+    SparseHistogram, Stats, Strain,
 };
 
 /// The metrics of one attempt in one interval of job time.

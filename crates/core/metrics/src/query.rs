@@ -146,9 +146,12 @@ pub fn request_values<'a, H: AddToHistogram + 'a>(
         BuiltIn::Failed => {
             let mut outcomes = OutcomeCounts::default();
             let mut superseded = 0;
-for step in steps { outcomes += &step.outcomes; superseded += step.superseded; }
-let hits = outcomes.failed();
-Values::Rate { hits, total: outcomes.ended().saturating_sub(superseded).max(hits) }
+            for step in steps {
+                outcomes += &step.outcomes;
+                superseded += step.superseded;
+            }
+            let hits = outcomes.failed();
+            Values::Rate { hits, total: outcomes.ended().saturating_sub(superseded).max(hits) }
         }
         BuiltIn::Checks | BuiltIn::Iterations | BuiltIn::Dropped | BuiltIn::Lag | BuiltIn::Vus => {
             Values::new(metric.definition().kind)
@@ -217,13 +220,18 @@ fn count_requests<'a, H: 'a>(
     if statuses.is_empty() {
         return steps.map(|step| step.outcomes.total()).sum();
     }
-    
-let mut responses = 0;
-for step in steps {
-let retried = step.retried.iter().filter_map(|(result, count)| Some((result.status?, *count)));
-for (status, count) in step.statuses.iter().copied().chain(retried) {
-if matches_any(statuses, &status.to_string()) { responses += count; } } }
-responses
+
+    let mut responses = 0;
+    for step in steps {
+        let retried =
+            step.retried.iter().filter_map(|(result, count)| Some((result.status?, *count)));
+        for (status, count) in step.statuses.iter().copied().chain(retried) {
+            if matches_any(statuses, &status.to_string()) {
+                responses += count;
+            }
+        }
+    }
+    responses
 }
 
 fn step_matches(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {

@@ -13,7 +13,9 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 
 use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
-use crate::stats::{AttemptResult, CheckCounts, PartKey, Sample, Stats, StepStats, entry, part_entry};
+use crate::stats::{
+    AttemptResult, CheckCounts, PartKey, Sample, Stats, StepStats, entry, part_entry,
+};
 use crate::{
     CheckIndex, Histogram, MetricKind, PhaseTotals, RequestProgress, SparseHistogram, StepIndex,
     Unfinished, WindowStats,

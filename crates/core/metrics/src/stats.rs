@@ -218,9 +218,9 @@ impl StepStats<SparseHistogram> {
 
         decrease(&mut self.started, subset.started);
         decrease(&mut self.retries, subset.retries);
-subtract_all(&mut self.retried, &subset.retried, |total, subset| decrease(total, *subset));
-self.retried.retain(|(_, count)| *count > 0);
-decrease(&mut self.superseded, subset.superseded);
+        subtract_all(&mut self.retried, &subset.retried, |total, subset| decrease(total, *subset));
+        self.retried.retain(|(_, count)| *count > 0);
+        decrease(&mut self.superseded, subset.superseded);
         decrease(&mut self.bytes_in, subset.bytes_in);
         decrease(&mut self.bytes_out, subset.bytes_out);
         decrease(&mut self.redirected, subset.redirected);
@@ -304,7 +304,12 @@ impl StepStats<Histogram> {
     /// Whether nothing was counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.outcomes.total() == 0 && self.retries == 0 && self.retried.is_empty() && self.superseded == 0 && self.started == 0 && self.unsent == 0
+        self.outcomes.total() == 0
+            && self.retries == 0
+            && self.retried.is_empty()
+            && self.superseded == 0
+            && self.started == 0
+            && self.unsent == 0
     }
 
     /// A copy with sparse histograms, for sending.
@@ -315,8 +320,8 @@ impl StepStats<Histogram> {
             statuses: self.statuses.clone(),
             started: self.started,
             retries: self.retries,
-retried: self.retried.clone(),
-superseded: self.superseded,
+            retried: self.retried.clone(),
+            superseded: self.superseded,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
             redirected: self.redirected,
@@ -340,8 +345,8 @@ superseded: self.superseded,
             statuses: std::mem::take(&mut self.statuses),
             started: std::mem::take(&mut self.started),
             retries: std::mem::take(&mut self.retries),
-retried: std::mem::take(&mut self.retried),
-superseded: std::mem::take(&mut self.superseded),
+            retried: std::mem::take(&mut self.retried),
+            superseded: std::mem::take(&mut self.superseded),
             bytes_in: std::mem::take(&mut self.bytes_in),
             bytes_out: std::mem::take(&mut self.bytes_out),
             redirected: std::mem::take(&mut self.redirected),
@@ -381,11 +386,13 @@ impl<H: Merge> StepStats<H> {
         for &(status, count) in &other.statuses {
             add_status(&mut self.statuses, status, count);
         }
-for &(result, count) in &other.retried { *entry(&mut self.retried, result) += count; }
+        for &(result, count) in &other.retried {
+            *entry(&mut self.retried, result) += count;
+        }
 
         self.started += other.started;
         self.retries += other.retries;
-self.superseded += other.superseded;
+        self.superseded += other.superseded;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
         self.redirected += other.redirected;

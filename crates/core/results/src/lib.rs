@@ -37,7 +37,6 @@
 #[cfg(test)]
 extern crate self as hyperscale_results;
 
-mod stalls;
 mod account;
 mod annotations;
 mod breakdown;
@@ -62,6 +61,7 @@ mod result;
 #[cfg(test)]
 mod sample;
 mod saturation;
+mod stalls;
 mod statistics;
 mod step_summary;
 mod summary;
@@ -101,6 +101,8 @@ pub use crate::number::{millis, nine_digits};
 pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
+pub use crate::stalls::StallEvidence;
+pub use crate::stalls::view::StallView;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
@@ -109,8 +111,6 @@ pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
-pub use crate::stalls::StallEvidence;
-pub use crate::stalls::view::StallView;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};

@@ -318,7 +318,7 @@ impl Totals {
     pub fn ended(&self) -> u64 {
         let cancelled = self.outcomes.get(Outcome::Cancelled.as_str());
         let not_final = cancelled.copied().unwrap_or(0) + self.superseded.unwrap_or(0);
-self.requests.saturating_sub(not_final).max(self.failed)
+        self.requests.saturating_sub(not_final).max(self.failed)
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a share")]
@@ -345,11 +345,15 @@ self.requests.saturating_sub(not_final).max(self.failed)
 
     fn add_attempts(&mut self, step: &StepStats<Histogram>) {
         self.retries += step.retries;
-        if step.superseded > 0 { *self.superseded.get_or_insert(0) += step.superseded; }
+        if step.superseded > 0 {
+            *self.superseded.get_or_insert(0) += step.superseded;
+        }
 
         for &(result, count) in &step.retried {
             *self.retried_outcomes.entry(result.outcome.as_str().to_owned()).or_default() += count;
-            if let Some(status) = result.status { *self.retried_statuses.entry(status).or_default() += count; }
+            if let Some(status) = result.status {
+                *self.retried_statuses.entry(status).or_default() += count;
+            }
         }
     }
 
@@ -360,7 +364,8 @@ self.requests.saturating_sub(not_final).max(self.failed)
         let mut text = format!("{attempts} for {}", pluralize(self.requests, "request"));
 
         // A status is more specific than its outcome, but not every attempt has one.
-        let has_statuses = self.retried_statuses.values().sum::<u64>() == self.retried_outcomes.values().sum::<u64>();
+        let has_statuses = self.retried_statuses.values().sum::<u64>()
+            == self.retried_outcomes.values().sum::<u64>();
         let reasons: Vec<String> = if has_statuses {
             let statuses = self.retried_statuses.iter();
             statuses.map(|(status, times)| format!("status {status} ({})", count(*times))).collect()
@@ -368,7 +373,9 @@ self.requests.saturating_sub(not_final).max(self.failed)
             let outcomes = self.retried_outcomes.iter();
             outcomes.map(|(outcome, times)| format!("{outcome} ({})", count(*times))).collect()
         };
-        if !reasons.is_empty() { text += &format!("; retried after {}", reasons.join(", ")); }
+        if !reasons.is_empty() {
+            text += &format!("; retried after {}", reasons.join(", "));
+        }
         text
     }
 }

@@ -69,7 +69,9 @@ impl Caller for TokenRequest {
         CallOptions { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
     }
 
-fn is_replaced(&self) -> bool { self.is_refused.get() }
+    fn is_replaced(&self) -> bool {
+        self.is_refused.get()
+    }
 
     fn evaluate_try(
         &self,
@@ -84,7 +86,10 @@ fn is_replaced(&self) -> bool { self.is_refused.get() }
                 Err(why) => Evaluation::new(Outcome::CheckFailed, why, None),
             },
             // Refresh tokens expire too, so this is only a failed try. Auth0 answers with 403.
-(outcome, message) if self.has_fallback && matches!(call.trace.status.get(), Some(400 | 401 | 403)) => {
+            (outcome, message)
+                if self.has_fallback
+                    && matches!(call.trace.status.get(), Some(400 | 401 | 403)) =>
+            {
                 self.is_refused.set(true);
                 Evaluation::new(outcome, message, None)
             }
@@ -133,10 +138,10 @@ impl StepVu {
                 );
                 self.count_unsent(request.step.step, &request.step.checks, reason).await;
             }
-Err(NoToken::Failed) if !is_refused && self.iteration.unsent.is_none() => {
-let reason = "the token request failed".to_owned();
-self.count_unsent(request.step.step, &request.step.checks, reason).await;
-}
+            Err(NoToken::Failed) if !is_refused && self.iteration.unsent.is_none() => {
+                let reason = "the token request failed".to_owned();
+                self.count_unsent(request.step.step, &request.step.checks, reason).await;
+            }
             // Without a pause, instant failures would swamp the metrics.
             Err(_) => clock::sleep_until(clock::now() + UNSENT_PAUSE).await,
         }
@@ -181,7 +186,7 @@ self.count_unsent(request.step.step, &request.step.checks, reason).await;
         timeout: Duration,
     ) -> Result<Rc<Token>, NoToken> {
         let _fetching = slot.fetching.lock().await;
-        
+
         if let Some(token) = slot.usable(refused.as_ref()) {
             return Ok(token);
         }

@@ -195,7 +195,11 @@ impl Vu {
 
     /// Counts the end of an iteration, at the time at which its first request was due.
     pub(crate) fn count_iteration(&mut self, was_interrupted: bool) {
-        self.end_blocked_time(if was_interrupted { WaitEnd::Interrupted } else { WaitEnd::Answered });
+        self.end_blocked_time(if was_interrupted {
+            WaitEnd::Interrupted
+        } else {
+            WaitEnd::Answered
+        });
 
         // An iteration that was in its final think time has done all its work.
         let was_resting = std::mem::take(&mut self.iteration.is_resting);
@@ -220,7 +224,7 @@ impl Vu {
         // is missing load. One that hit a limit of Hyperscale, such as the maximum body size, did
         // send its load, and is counted separately.
         let limit = self.iteration.limit.take();
-let is_unprepared = self.count_unprepared_iteration(was_interrupted);
+        let is_unprepared = self.count_unprepared_iteration(was_interrupted);
         if was_interrupted {
             self.interrupt_timers();
         } else if let Some(cause) = unsent.filter(|_| !is_unprepared) {
@@ -264,8 +268,11 @@ let is_unprepared = self.count_unprepared_iteration(was_interrupted);
 
         let flow = match self.run.workflow().on_error {
             OnError::Continue if can_continue => {
-if !self.position.is_in_iteration { self.note_failed_setup_request(); }
-return Flow::Next; }
+                if !self.position.is_in_iteration {
+                    self.note_failed_setup_request();
+                }
+                return Flow::Next;
+            }
             OnError::Continue | OnError::EndIteration => Flow::EndIteration,
             OnError::EndVu => Flow::EndVu,
             OnError::Abort => {
@@ -293,9 +300,12 @@ return Flow::Next; }
     /// Sleeps for a think time, which is excluded from the next request's latency.
     pub fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
         self.iteration.intended = self.iteration.intended.map(|intended| intended + time);
-let end = clock::now() + time;
-let declared = self.declare_wait();
-async move { clock::sleep_until(end).await; drop(declared); }
+        let end = clock::now() + time;
+        let declared = self.declare_wait();
+        async move {
+            clock::sleep_until(end).await;
+            drop(declared);
+        }
     }
 
     /// Ends an iteration with a think time. That is outside its duration, and ends early if the
@@ -303,7 +313,7 @@ async move { clock::sleep_until(end).await; drop(declared); }
     pub async fn final_think_time(&mut self, time: Duration) {
         self.stop_timer(self.run.series.duration);
         self.iteration.is_resting = true;
-let _declared = self.declare_wait();
+        let _declared = self.declare_wait();
         self.idle_until(clock::now() + time).await;
     }
 

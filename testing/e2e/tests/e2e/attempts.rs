@@ -5,7 +5,8 @@ use hyperscale_testkit::{Ended, World};
 use serde_json::{Value, json};
 
 const FAILED: i32 = 99;
-const OAUTH: &str = "auth: { oauth2: { token_url: /token, client_id: shop, client_secret: example } }";
+const OAUTH: &str =
+    "auth: { oauth2: { token_url: /token, client_id: shop, client_secret: example } }";
 
 /// Runs four iterations of one step.
 fn run_step(server: &MockServer, step: &str, threshold: &str) -> (Ended, Value) {

@@ -16,7 +16,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
-use hyperscale_results::{DatacenterLoad, AccountView, GapView, gap_view};
+use hyperscale_results::{AccountView, DatacenterLoad, GapView, gap_view};
 use hyperscale_wire::{Gap, InheritedProgress, WorkflowState};
 
 use crate::owner::OwnedJob;
@@ -166,7 +166,11 @@ impl OwnedJob {
     }
 
     /// The account of each workflow, including the causes that only the final analysis finds.
-    pub(super) fn final_account_views(&self, job: &Job, sent: &[DatacenterLoad]) -> Vec<AccountView> {
+    pub(super) fn final_account_views(
+        &self,
+        job: &Job,
+        sent: &[DatacenterLoad],
+    ) -> Vec<AccountView> {
         let mut views = Vec::new();
         for (index, workflow) in self.plan.workflows.iter().enumerate() {
             let datacenters = sent.iter().filter(|datacenter| !datacenter.is_left_out);

@@ -213,7 +213,9 @@ impl OwnedJob {
 
         // Only the whole course of the run shows these two causes, so no worker reports them.
         self.add_stalls(&mut sent, run, clock);
-        if let Some(load) = self.timed_load(run.workflow) { sent.require_rows_until_peak(load); }
+        if let Some(load) = self.timed_load(run.workflow) {
+            sent.require_rows_until_peak(load);
+        }
         sent
     }
 

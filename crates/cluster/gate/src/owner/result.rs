@@ -144,7 +144,7 @@ impl OwnedJob {
         let names = state.datacenter_names();
         let skew = self.largest_skew(&names);
         let metrics = self.final_metrics(state, &accounts, &clock);
-accounts.views = self.final_account_views(state, &metrics.sent);
+        accounts.views = self.final_account_views(state, &metrics.sent);
         self.evaluate_thresholds(
             state,
             length,

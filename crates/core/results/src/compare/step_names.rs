@@ -134,6 +134,9 @@ fn merge_steps(name: &str, mut steps: Vec<StepSummary>) -> Option<StepSummary> {
         totals.requests = totals.requests.saturating_add(step.totals.requests);
         totals.failed = totals.failed.saturating_add(step.totals.failed);
         totals.unanswered = totals.unanswered.saturating_add(step.totals.unanswered);
+        if let Some(superseded) = step.totals.superseded {
+            totals.superseded = Some(totals.superseded.unwrap_or(0).saturating_add(superseded));
+        }
 
         // The error rate needs the outcomes, because it leaves out cancelled requests.
         for (outcome, count) in &step.totals.outcomes {

@@ -163,7 +163,8 @@ impl Curve<'_> {
         let inside = self.sums(collapse.clone());
 
         // The last wait of each VU lasts until the end of the collapse.
-        let ended_inside = (inside.waits_begun - peak_vus(&self.timeline.slices[collapse])).max(0.0);
+        let ended_inside =
+            (inside.waits_begun - peak_vus(&self.timeline.slices[collapse])).max(0.0);
         let ended_outside = (self.timeline.requests as f64 - ended_inside).max(0.0);
         let seconds_outside = all.seconds - inside.seconds;
         ended_inside * seconds_outside <= FRACTION_LEFT * ended_outside * inside.seconds

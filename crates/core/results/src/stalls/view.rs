@@ -47,7 +47,10 @@ fn joined_stalls<'a>(datacenters: impl Iterator<Item = &'a SentLoad>) -> Vec<Sta
         let of_fixed_iterations = sent.stalls.iter().flat_map(|stalls| &stalls.times);
         for shortfall in sent.shortfalls.iter().chain(of_fixed_iterations) {
             if shortfall.cause == LoadCause::Stalled {
-                stalls.push(StallView { from_ms: millis(shortfall.from), to_ms: millis(shortfall.to) });
+                stalls.push(StallView {
+                    from_ms: millis(shortfall.from),
+                    to_ms: millis(shortfall.to),
+                });
             }
         }
     }

@@ -71,8 +71,9 @@ impl SentLoad {
     /// A test may be meant to end when its unique rows are used up. But if they ran out before the
     /// load had reached its peak, the rest is missing against the user's will.
     pub fn require_rows_until_peak(&mut self, load: &Load) {
-        let lacks_rows =
-            |shortfall: &Shortfall| shortfall.cause == LoadCause::RowsUsedUp && shortfall.amount > 0;
+        let lacks_rows = |shortfall: &Shortfall| {
+            shortfall.cause == LoadCause::RowsUsedUp && shortfall.amount > 0
+        };
         let without_rows = self.shortfalls.iter().filter(|shortfall| lacks_rows(shortfall));
         let Some(ran_out) = without_rows.map(|shortfall| shortfall.to).min() else { return };
 

@@ -52,7 +52,8 @@ impl Run {
     /// Keeps the waits that were long even without a standstill of the core. The caller has just
     /// woken up, and `due` is the time at which it should have.
     pub(crate) fn confirm_waits(&self, due: Instant) {
-        let EndedWaits { unconfirmed, confirmed, standstill } = &mut *self.extras.waits.borrow_mut();
+        let EndedWaits { unconfirmed, confirmed, standstill } =
+            &mut *self.extras.waits.borrow_mut();
         let now = clock::now();
         if now.saturating_duration_since(due) > LATE_WAKE_UP {
             *standstill = Some(due.checked_sub(self.work.window).unwrap_or(due)..now);

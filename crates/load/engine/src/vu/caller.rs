@@ -44,7 +44,9 @@ pub trait Caller {
 
     /// Whether the caller replaces the try that has just failed with another call of the same step.
     /// That call then counts as its retry.
-    fn is_replaced(&self) -> bool { false }
+    fn is_replaced(&self) -> bool {
+        false
+    }
 
     /// Returns a message for the transcript if the response demands new credentials. The call is
     /// then repeated once, after [`Self::renew_credentials`]. `is_renewed` is set for that repetition.

@@ -63,11 +63,11 @@ pub(crate) struct Control {
     /// The start of the VU's first iteration, or of the one after its last failed connection.
     pub(super) healthy_since: Cell<Option<Instant>>,
     pub(super) activity: Activity,
-/// Set if the VU went on after a failed request in its setup. Its load is counted as missing
-/// up to this instant.
-pub(super) unprepared_until: Cell<Option<Instant>>,
-/// Present while the VU is in a group with `retry`.
-pub(super) group_successes: RefCell<Option<Box<GroupSuccesses>>>,
+    /// Set if the VU went on after a failed request in its setup. Its load is counted as missing
+    /// up to this instant.
+    pub(super) unprepared_until: Cell<Option<Instant>>,
+    /// Present while the VU is in a group with `retry`.
+    pub(super) group_successes: RefCell<Option<Box<GroupSuccesses>>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -215,10 +215,12 @@ impl Control {
                 return Poll::Ready(None);
             }
             self.register_waker(cx);
-            
-let poll = work.as_mut().poll(cx);
-if poll.is_pending() { self.activity.on_suspended(); }
-poll.map(Some)
+
+            let poll = work.as_mut().poll(cx);
+            if poll.is_pending() {
+                self.activity.on_suspended();
+            }
+            poll.map(Some)
         })
         .await
     }

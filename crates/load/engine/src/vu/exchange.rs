@@ -140,7 +140,7 @@ fn note_refused_credentials(
     why: &str,
 ) -> Instant {
     let outcome = try_result.result.map_or_else(|failure| failure.outcome, |(outcome, _)| outcome);
-call.count_retried(outcome, call.trace.status.get());
+    call.count_retried(outcome, call.trace.status.get());
     vu.transcribe(call, 0, outcome, why, try_result.end);
     if let Some(sampler) = &call.run.sampler {
         caller.sample(sampler, call, ready, (outcome, try_result.end), Try::Repeated);
@@ -252,14 +252,16 @@ fn conclude_try<C: Caller>(
             return ControlFlow::Break(EndedCall { outcome, end, output });
         }
 
-if caller.is_replaced() {
-sample(outcome, Try::Repeated);
-call.count_as_replaced(outcome);
-return ControlFlow::Break(EndedCall { outcome, end, output });
-}
+        if caller.is_replaced() {
+            sample(outcome, Try::Repeated);
+            call.count_as_replaced(outcome);
+            return ControlFlow::Break(EndedCall { outcome, end, output });
+        }
 
         call.keep_example(ready, outcome, &message, &vu.net.kept);
-    } else if caller.retries_group() { vu.note_success_in_group(call); }
+    } else if caller.retries_group() {
+        vu.note_success_in_group(call);
+    }
 
     sample(outcome, Try::Last);
     // Only plain requests are ranked among the slowest, not streams or their messages.
@@ -282,7 +284,7 @@ impl Vu {
     /// Waits until the lease is renewed, and returns the time that this took. That time is excluded
     /// from all of the VU's measurements, because the target did not cause it.
     async fn wait_for_lease(&mut self, since: Instant) -> Duration {
-let _declared = self.declare_wait();
+        let _declared = self.declare_wait();
         let waited = self.run.lease.until_valid().await.saturating_duration_since(since);
         self.iteration.intended = self.iteration.intended.map(|intended| intended + waited);
         self.without_lease += waited;
@@ -323,9 +325,9 @@ let _declared = self.declare_wait();
         }
 
         let from = self.next_request(start);
-let mut call = InFlight::start(&self.run, step, part, from, start);
-call.waiter = Some(self.declare_wait());
-call
+        let mut call = InFlight::start(&self.run, step, part, from, start);
+        call.waiter = Some(self.declare_wait());
+        call
     }
 
     /// Notes the start of a request, and returns the time at which it was due.

@@ -16,7 +16,9 @@ mod failure_example;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{AttemptResult, RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource};
+use hyperscale_metrics::{
+    AttemptResult, RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource,
+};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
@@ -50,8 +52,8 @@ pub struct InFlight {
     pub(crate) failed: Option<Box<Sample>>,
     /// Set for a stream that the test holds open.
     pub(crate) is_held: bool,
-/// The VU that waits for it, unless that lives in another process.
-pub(crate) waiter: Option<DeclaredWait>,
+    /// The VU that waits for it, unless that lives in another process.
+    pub(crate) waiter: Option<DeclaredWait>,
 }
 
 /// Where the start of an open request was counted.
@@ -81,7 +83,17 @@ impl InFlight {
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
         let run = Rc::clone(run);
         let trace = Trace::of(step);
-        Self { run, step, from, start, trace, open: None, failed: None, is_held: false, waiter: None }
+        Self {
+            run,
+            step,
+            from,
+            start,
+            trace,
+            open: None,
+            failed: None,
+            is_held: false,
+            waiter: None,
+        }
     }
 
     pub(crate) const fn is_request(&self) -> bool {
@@ -137,13 +149,17 @@ impl InFlight {
     pub(crate) fn count_retried(&self, outcome: Outcome, status: Option<u16>) {
         let part = self.open.and_then(|open| open.part);
         let result = AttemptResult { outcome, status };
-        self.run.in_window_of(self.from, || self.run.recorder.borrow_mut().retried(self.step, part, result));
+        self.run.in_window_of(self.from, || {
+            self.run.recorder.borrow_mut().retried(self.step, part, result)
+        });
     }
 
     /// Counts the previous try as retried, now that a later one has an outcome.
     #[inline]
     fn count_previous_try(&mut self) {
-        if let Some(previous) = self.failed.take() { self.count_retried(previous.outcome, previous.status); }
+        if let Some(previous) = self.failed.take() {
+            self.count_retried(previous.outcome, previous.status);
+        }
     }
 
     /// Counts a failed request as a mere try of the different request that replaces it.
@@ -151,7 +167,11 @@ impl InFlight {
         self.count_retried(outcome, self.trace.status.get());
         self.count_retry();
         self.run.in_window_of(self.from, || {
-            self.run.recorder.borrow_mut().traffic(self.step, self.trace.bytes_in.get(), self.trace.bytes_out.get());
+            self.run.recorder.borrow_mut().traffic(
+                self.step,
+                self.trace.bytes_in.get(),
+                self.trace.bytes_out.get(),
+            );
         });
         self.rename(None);
     }
@@ -175,7 +195,7 @@ impl InFlight {
 
     /// Remembers a failed try that will be retried.
     pub(crate) fn fail_try(&mut self, outcome: Outcome, end: Instant) {
-self.count_previous_try();
+        self.count_previous_try();
         self.failed = Some(Box::new(self.sample(outcome, end)));
     }
 
@@ -211,7 +231,7 @@ self.count_previous_try();
     /// Closes the request, and records it in the window in which it was due.
     fn count(&mut self, sample: &Sample, end: Instant) {
         let Some(Registration { slot, part }) = self.open.take() else { return };
-self.note_wait(part, sample, end);
+        self.note_wait(part, sample, end);
         let Self { run, step, trace, .. } = &*self;
         run.extras.open_requests.borrow_mut().end(slot);
 
@@ -255,7 +275,9 @@ self.note_wait(part, sample, end);
         let previous_end = self.waiter.as_ref().and_then(|vu| vu.replace_last_call_end(end));
         let wait_end = match sample.outcome {
             Outcome::Cancelled => WaitEnd::Interrupted,
-            Outcome::Timeout | Outcome::Dns | Outcome::Connect | Outcome::Tls => WaitEnd::Unanswered,
+            Outcome::Timeout | Outcome::Dns | Outcome::Connect | Outcome::Tls => {
+                WaitEnd::Unanswered
+            }
             _ => WaitEnd::Answered,
         };
         if !is_long(sample.latency, wait_end) || self.is_held {

@@ -160,9 +160,9 @@ impl Vu {
     /// Begins steps that are retried together. Returns the state of the group around them.
     pub fn enter_retried_group(&mut self, retry: &Retry) -> Option<Box<GroupRetry>> {
         let is_in_transaction = self.net.sessions.others.has_transaction();
-let mut successes = self.control.group_successes.borrow_mut();
-let outer_successes = successes.as_ref().map(|successes| successes.0.len());
-successes.get_or_insert_default();
+        let mut successes = self.control.group_successes.borrow_mut();
+        let outer_successes = successes.as_ref().map(|successes| successes.0.len());
+        successes.get_or_insert_default();
 
         let group = GroupRetry {
             retry: retry.clone(),
@@ -170,7 +170,7 @@ successes.get_or_insert_default();
             is_in_transaction,
             due: None,
             failed: Vec::new(),
-outer_successes,
+            outer_successes,
         };
         self.group.replace(Box::new(group))
     }
@@ -178,7 +178,9 @@ outer_successes,
     /// Ends a retried group, counts its requests that are still open, and returns to `outer`.
     pub fn leave_retried_group(&mut self, outer: Option<Box<GroupRetry>>) {
         if let Some(group) = std::mem::replace(&mut self.group, outer) {
-if group.outer_successes.is_none() { self.control.group_successes.take(); }
+            if group.outer_successes.is_none() {
+                self.control.group_successes.take();
+            }
             group.failed.into_iter().for_each(InFlight::give_up);
         }
     }

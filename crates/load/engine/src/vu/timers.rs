@@ -40,7 +40,7 @@ impl Vu {
     /// further try.
     pub(crate) fn interrupt_timers(&mut self) {
         self.group = None;
-self.control.group_successes.take();
+        self.control.group_successes.take();
         let now = self.own_time();
         let run = &self.run;
         let Some(timers) = &mut self.timers else { return };

@@ -11,8 +11,8 @@ use hyperscale_net::clock;
 use hyperscale_plan::LoadKind;
 
 use super::Quota;
-use crate::vu::{Flow, Vu};
 use crate::vu::behavior::Behavior;
+use crate::vu::{Flow, Vu};
 
 /// The delay before a failed setup is retried.
 const SETUP_PAUSE: Duration = Duration::from_secs(1);
@@ -35,12 +35,12 @@ pub(super) async fn set_up(vu: &mut impl Behavior, quota: Quota) -> Result<(), O
     let mut tries = 0;
     let result = loop {
         vu.leave_iteration();
-control.unprepared_until.set(None);
+        control.unprepared_until.set(None);
         // `Next` is a success, `EndIteration` a failure that can be retried, and `EndVu` is final.
         // `None` means that the VU was interrupted.
         let ended = control.until_interrupted(pin!(vu.start())).await;
         tries += 1;
-vu.end_blocked_time(ended.map_or(WaitEnd::Interrupted, |_| WaitEnd::Answered));
+        vu.end_blocked_time(ended.map_or(WaitEnd::Interrupted, |_| WaitEnd::Answered));
         vu.interrupt_timers();
         // This rolls back the transactions that the setup has left open.
         vu.net.sessions.others.end_setup(ended == Some(Flow::Next));
