@@ -262,7 +262,10 @@ impl Statistics {
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
         source.account_for(delta, end, self.series.window().saturating_mul(delta.span));
-        if end >= source.until {
+
+        // A large window comes as several deltas, of which only the first has the VUs. An attempt's
+        // last window can have the same end as the window before it.
+        if end > source.until || (end == source.until && delta.stats.is_last) {
             source.until = end;
             source.vus = delta.stats.vus;
         }
@@ -681,6 +684,24 @@ mod tests {
         restored.add(&delta(2));
 
         assert_eq!(restored.merged().iterations, 4);
+    }
+
+    #[test]
+    fn later_pieces_of_a_split_window_keep_its_vus() {
+        let second = Duration::from_secs(1);
+        let mut statistics = Statistics::new(second);
+        let mut first_piece = delta(1);
+        first_piece.stats.vus = 40;
+        let second_piece = Delta { window: 0, ..delta(2) };
+        let mut last_window = Delta { window: 0, ..delta(3) };
+        last_window.stats.is_last = true;
+
+        assert!(statistics.add(&first_piece));
+        assert!(statistics.add(&second_piece));
+        assert_eq!(statistics.vus(second), 40);
+
+        assert!(statistics.add(&last_window));
+        assert_eq!(statistics.vus(second), 0, "the last window has its own count");
     }
 
     #[test]
