@@ -1137,6 +1137,29 @@ fn reaping() -> Cluster {
 }
 
 #[test]
+fn a_removed_gate_does_not_count_as_a_spare() {
+    const D: NodeId = NodeId(4);
+    let mut cluster = reaping();
+    let leader = cluster.leader;
+    let missing = [A, B, C].into_iter().find(|gate| *gate != leader).unwrap();
+    cluster.start(D);
+    cluster.electorate(&[A, B, C], &[D]);
+    cluster.kill(D);
+    cluster.wait(5);
+    let removal = cluster.ask(leader, Request::Remove { node: D });
+    assert_eq!(cluster.replies[&removal], Reply::Removed { node: D });
+    cluster.kill(missing);
+    cluster.wait(60);
+
+    // The removed gate connects while the ledger still lists it as a learner.
+    cluster.input(leader, Input::GateConnected { gate: D });
+    cluster.wait(2);
+
+    assert!(cluster.gates[&leader].peers.is_linked(D));
+    assert!(!cluster.gates[&leader].state().is_removed(missing));
+}
+
+#[test]
 fn an_unreachable_gate_is_reaped_only_if_there_is_a_spare() {
     const D: NodeId = NodeId(4);
     let mut cluster = reaping();

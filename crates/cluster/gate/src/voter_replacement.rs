@@ -65,10 +65,9 @@ impl Gate {
             cluster: None,
             voters: electorate.voters.clone(),
             reachable: own.chain(self.peers.linked()).collect(),
-            has_spare: electorate
-                .learners
-                .iter()
-                .any(|(node, has_caught_up)| *has_caught_up && self.peers.is_linked(*node)),
+            has_spare: electorate.learners.iter().any(|(node, has_caught_up)| {
+                *has_caught_up && self.peers.is_linked(*node) && !self.state.is_removed(*node)
+            }),
         };
 
         let datacenters = self.datacenters.statuses(now).filter(|(_, is_fresh, status)| {
