@@ -42,7 +42,9 @@ struct Window {
     length: Duration,
     iterations: u64,
     requests: Vec<(StepKey, u64)>,
+    /// Requests in flight at the end of the window.
     in_flight: u32,
+    /// Age of the oldest request in flight.
     oldest: Duration,
 }
 
@@ -56,6 +58,7 @@ pub(crate) struct CurrentRates {
     /// Started per second.
     pub(crate) requests: BTreeMap<StepKey, f64>,
     pub(crate) in_flight: u64,
+    /// Age of the oldest request in flight.
     pub(crate) oldest: Duration,
 }
 
@@ -80,6 +83,7 @@ impl RateTracker {
         let Some(last) = recent.windows.back_mut() else { return };
         let reported = &delta.stats;
         last.iterations += reported.stats.iterations;
+        // Only the first piece of a split window has the requests in flight. The others add zero.
         last.in_flight += reported.in_flight;
         last.oldest = last.oldest.max(reported.oldest);
         last.requests.extend(reported.stats.steps_and_parts().map(|(index, part, step)| {

@@ -106,7 +106,8 @@ impl Gate {
             return Err(refusal(format!("{node} runs Hyperscale {release}; upgrade it first")));
         }
 
-        // A gate that has just joined reports its version shortly, so clients should retry.
+        // This check adds the voting gates that are offline, and gates of unknown version. Clients
+        // should retry, because a gate reports its version shortly after it joins or restarts.
         let kind = RequestErrorKind::NotReady;
         self.why_not_upgraded().map_or(Ok(()), |message| Err(RequestError { kind, message }))
     }

@@ -77,6 +77,8 @@ impl Gate {
         let datacenters = datacenters.map(|(datacenter, _, status)| {
             let managers = status.nodes.iter().filter(|node| node.role == Role::Manager);
             let reachable: BTreeSet<NodeId> = managers.map(|node| node.node).collect();
+            // A status does not say whether a manager has caught up. The datacenter's leader checks
+            // that before it lets the spare vote.
             let has_spare = reachable
                 .iter()
                 .any(|node| !status.voters.contains(node) && !self.state.is_removed(*node));

@@ -156,7 +156,8 @@ impl Manager {
         let mut load = NodeLoad {
             lost: is_lost,
             silent_ms: millis(silent_for),
-            // A draining worker's remaining time dates from its last report.
+            // A draining worker's remaining time dates from its last report. If that report is
+            // older than this leadership, the result is too high until the next one arrives.
             leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent_for))),
             moved_within_ms: if is_lost { longest_gap.map(millis) } else { None },
             ..NodeLoad::of(view.health.signals(is_alive))
@@ -207,6 +208,7 @@ impl Manager {
                 load.lag_us = load.lag_us.max(usage.lag_us);
             }
 
+            // Workers report `busy` in thousandths, whereas a status has it in percent.
             for (job, thousandths) in utilization {
                 let percent = u8::try_from(thousandths / 10).unwrap_or(u8::MAX);
                 load.seats.push(SeatLoad { seat: number, job, cores, busy: percent });

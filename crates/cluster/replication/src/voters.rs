@@ -45,7 +45,8 @@ pub(crate) fn next_voters(facts: &VoterFacts<'_>) -> Option<BTreeSet<NodeId>> {
         survivors.extend(facts.successors(vacancies));
         survivors
     } else if electorate.is_changing {
-        // A leader was lost during a change, and this one completes it.
+        // Raft changes voters in two steps. Asking for the same voters again completes a change
+        // that is still pending, for example because its leader was lost between the steps.
         voters
     } else {
         let next = facts.planned_step(&voters, wanted_count)?;

@@ -25,7 +25,7 @@ impl Gate {
 
         let before = self.datacenters.known_leader(&datacenter);
         if !self.datacenters.federation.on_leader(&datacenter, leader) {
-            return self.refuse_leader(from, &datacenter, leader);
+            return self.log_stale_leader(from, &datacenter, leader);
         }
 
         self.record_status(now, before, status);
@@ -61,11 +61,11 @@ impl Gate {
             // A response is stale if it matches no open probe, or comes from a deposed leader. Only
             // the second case is logged.
             AckValidity::Stale if self.datacenters.known_leader(&datacenter) == Some(leader) => {}
-            AckValidity::Stale => self.refuse_leader(from, &datacenter, leader),
+            AckValidity::Stale => self.log_stale_leader(from, &datacenter, leader),
         }
     }
 
-    fn refuse_leader(&mut self, from: NodeId, datacenter: &DatacenterId, leader: Leader) {
+    fn log_stale_leader(&mut self, from: NodeId, datacenter: &DatacenterId, leader: Leader) {
         if let Some(held) = self.datacenters.known_leader(datacenter) {
             self.event(Event::StaleFence { from, fence: leader.fence, held: held.fence });
         }

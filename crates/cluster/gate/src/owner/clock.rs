@@ -232,6 +232,7 @@ pub(super) fn pauses(reports: &[&PartReport]) -> Pauses {
 
     let mut pauses = Pauses::default();
     for at in boundaries {
+        // An outdated report without a `job_time` never counts, as `None` is less than any time.
         let mut valid =
             reports.iter().filter(|report| is_up_to_date(report) || report.job_time > Some(at));
         let is_any_paused = valid.clone().any(|report| report.pauses.is_paused(at));

@@ -69,7 +69,8 @@ fn workflow_event(
         WorkflowState::Ready => ("workflow_queued", describe_wait(plan, report, name)),
         WorkflowState::Running => ("workflow_started", format!("{name} started")),
 
-        // The move of a returned part has its own event.
+        // A part is returned if it has never had cores and another datacenter can run it sooner.
+        // That move has its own event.
         WorkflowState::Ended(status) if *status == StopReason::Returned.end_status() => {
             return None;
         }

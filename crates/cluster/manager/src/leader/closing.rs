@@ -46,6 +46,7 @@ impl Manager {
 
         let mut entries = Vec::new();
         for (id, attempt) in self.state.open_attempts_of(part) {
+            // Every open attempt gets live state when it is placed or when this leadership begins.
             let Some(live) = leading.live_attempts.get(&id) else { continue };
             let Some(why) = self.close_reason(now, leading, attempt, live) else { continue };
 

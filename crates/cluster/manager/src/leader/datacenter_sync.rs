@@ -81,6 +81,8 @@ impl Manager {
 
             let pending = leading.pending_starts.entry((id, index));
             let Some(position) = entries.iter().position(|entry| is_start_of(entry, index)) else {
+                // The owner's permission stays valid, so a workflow that is prepared again starts
+                // after the same delay, without waiting for the other datacenters.
                 pending.and_modify(|pending| pending.is_prepared = false);
                 continue;
             };

@@ -37,8 +37,8 @@ pub(crate) fn migrate(
 
     // The ledger is up to date if an earlier migration was interrupted after the rename.
     if old.format() < LEDGER_FORMAT.version {
-        // A ledger whose format differs from that in `ROLE.json` is from another backup or
-        // directory.
+        // Earlier releases gave the ledger and the directory the same format number. If they
+        // differ, the ledger is from another backup or directory, which `Outdated` reports.
         if old.format() != from {
             return Err(ledger_error(&path, node)(StoreError::Outdated));
         }

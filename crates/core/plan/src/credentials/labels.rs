@@ -120,12 +120,13 @@ impl<'t> Word<'t> {
             return Some(("secret", value));
         }
 
+        // A backslash or `&` can begin an escaped quote, as in `\"` and `&quot;`.
         let precedes_delimiter = self.name.len() <= NAME_BYTES_MAX
             && self
                 .after
                 .trim_start_matches(' ')
                 .starts_with(['=', ':', '"', '\'', '\\', '&', ']', '>']);
-        // The name of an XML element follows `<` or a namespace prefix.
+        // The name of an XML element follows `<` or a namespace prefix, and may have any length.
         let is_label = precedes_delimiter || self.before.ends_with(['<', ':']);
         // Forms write `user[password]` as `user%5Bpassword%5D`.
         let label = self.name.trim_end_matches("%5D").trim_end_matches("%5d");

@@ -255,6 +255,7 @@ impl<'a> Curve<'a> {
             length_ms >= LASTING_MS && high.len() > 1
         };
 
+        // These include the neighbors of high intervals, which `normal_stats` may leave out.
         let normal_intervals = self.normal_intervals(first..onset, level);
         Some(Rise {
             subject: self.subject.clone(),
