@@ -84,7 +84,8 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
     let filter = &threshold.filter;
 
     // Do not repeat filters that the expression already has, as in `latency.p95{step=pay}`.
-    let written = threshold.expression.split_once('{').map_or("", |(_, rest)| rest);
+    let after_brace = threshold.expression.split_once('{').map_or("", |(_, rest)| rest);
+    let written = after_brace.rsplit_once('}').map_or("", |(filters, _limit)| filters);
     let describe_filter = |prefix: &str, names: &[String]| {
         let is_new = names.iter().any(|name| !written.contains(name.as_str()));
         is_new.then(|| format!("{prefix}{}", names.join(", ")))
@@ -157,4 +158,20 @@ pub(crate) fn is_about_failures(threshold: &Threshold) -> bool {
 /// so only a limit of zero applies to each part as it does to the whole.
 pub(crate) fn needs_whole_run(threshold: &Threshold) -> bool {
     matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate) && threshold.value > 0.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_does_not_hide_a_filter_with_the_same_digits() {
+        let expression = "failed.count{step=shop/pay} < 500";
+        let mut threshold =
+            Threshold::of(BuiltIn::Failed, Aggregate::Count, Comparison::Less, 500.0, expression);
+        threshold.filter.step = vec!["shop/pay".to_owned()];
+        threshold.filter.status = vec!["500".to_owned()];
+
+        assert_eq!(threshold_scope(&threshold), "status 500");
+    }
 }
