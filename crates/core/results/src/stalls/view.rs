@@ -44,6 +44,8 @@ impl AccountView {
 fn joined_stalls<'a>(datacenters: impl Iterator<Item = &'a SentLoad>) -> Vec<StallView> {
     let mut stalls = Vec::new();
     for sent in datacenters {
+        // A stall only postpones a fixed number of iterations. No load is missing then, so those
+        // stalls are not among the shortfalls.
         let of_fixed_iterations = sent.stalls.iter().flat_map(|stalls| &stalls.times);
         for shortfall in sent.shortfalls.iter().chain(of_fixed_iterations) {
             if shortfall.cause == LoadCause::Stalled {
