@@ -1,6 +1,7 @@
 //! JSON as values of expressions, and paths into it.
 
 mod path;
+mod ranks;
 #[cfg(test)]
 mod tests;
 

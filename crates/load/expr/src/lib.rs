@@ -10,6 +10,7 @@ mod graphql;
 mod json;
 mod lex;
 mod lists;
+mod long_numbers;
 mod markup;
 mod mixed;
 mod parse;

@@ -152,13 +152,17 @@ impl StreamSelector {
             extract,
             lexer: Lexer::new(page),
             open: Vec::new(),
+            open_tables: 0,
+            is_between_cells: false,
             text: None,
             found: Vec::new(),
         };
         let mut at = 0;
-        while at < page.len() && scan.found.len() < limit {
+        // A table is read to its end, because a misplaced element in it can become the first match.
+        while at < page.len() && (scan.found.len() < limit || scan.open_tables > 0) {
             at = scan.token(at)?;
         }
+        scan.found.truncate(limit);
         scan.text.is_none().then_some(scan.found)
     }
 }
@@ -180,6 +184,9 @@ struct Scan<'a> {
     extract: Extract<'a>,
     lexer: Lexer<'a>,
     open: Vec<Open<'a>>,
+    open_tables: usize,
+    /// Whether the position is in a table, but in none of its cells.
+    is_between_cells: bool,
     /// The text so far of the element that matched, while it is open.
     text: Option<String>,
     found: Vec<String>,
@@ -211,6 +218,10 @@ impl<'a> Scan<'a> {
         if alters_text || name == "template" || self.open.len() == DEPTH_MAX {
             return None;
         }
+        if self.open_tables > 0 || name == "table" {
+            self.start_in_table(&name)?;
+        }
+
         let parent = self.open.last();
         let mut matched = parent.map_or(0, |parent| parent.matched);
         let is_foreign = parent.is_some_and(|it| it.is_foreign) || matches!(&*name, "svg" | "math");
@@ -244,6 +255,34 @@ impl<'a> Scan<'a> {
         self.end(&name).map(|()| end)
     }
 
+    /// Gives up at an element between cells, which a browser may move in front of its table.
+    fn start_in_table(&mut self, name: &str) -> Option<()> {
+        match name {
+            "td" | "th" | "caption" => self.is_between_cells = false,
+            "tr" | "tbody" | "thead" | "tfoot" | "colgroup" | "col" => self.is_between_cells = true,
+            _ if self.is_between_cells => return None,
+            "table" => {
+                self.open_tables += 1;
+                self.is_between_cells = true;
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn end_in_table(&mut self, name: &str) {
+        match name {
+            "td" | "th" | "caption" | "tr" | "tbody" | "thead" | "tfoot" => {
+                self.is_between_cells = true;
+            }
+            "table" => {
+                self.open_tables -= 1;
+                self.is_between_cells = false;
+            }
+            _ => {}
+        }
+    }
+
     /// Takes the value of an element that matches, or starts to collect its text and returns true.
     fn take(&mut self, name: &str, is_empty: bool) -> Option<bool> {
         if self.text.is_some() {
@@ -265,6 +304,10 @@ impl<'a> Scan<'a> {
     }
 
     fn end(&mut self, name: &str) -> Option<()> {
+        if self.open_tables > 0 {
+            self.end_in_table(name);
+        }
+
         let Some(at) = self.open.iter().rposition(|open| open.name == name) else {
             return Some(());
         };

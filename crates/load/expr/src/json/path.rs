@@ -1,12 +1,17 @@
 //! JSONPaths (RFC 9535). `serde_json_path` checks their syntax and evaluates filters, each on a
 //! tree of only the value that it tests. All other selectors work on the text.
 
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
 use hyperscale_document::json::{Json, unescape};
 use hyperscale_plan::expr::{NODES_MAX, Value};
 use serde_json::json;
 
+use super::ranks::Ranks;
 use super::value_within;
 use crate::EvalError;
+use crate::long_numbers::{self, Syntax};
 use crate::pattern_length::check_length;
 
 /// Deepest nesting in a path: the library's parser tries alternatives at each level.
@@ -48,12 +53,16 @@ enum Selector {
     Filter(Filter),
 }
 
-/// A filter, as a path over `[root, [value]]`.
+/// A filter, as a path over `[root, [value], long literals]`.
 #[derive(Debug)]
 struct Filter {
     path: serde_json_path::JsonPath,
     reads_root: bool,
     descents: usize,
+    /// The numbers in the filter that are too long for floating point.
+    long_literals: Vec<String>,
+    /// Whether both sides of a comparison can be long numbers.
+    needs_ranks: bool,
 }
 
 /// The characters of a path that are outside quotes, each with the number of brackets around it.
@@ -133,11 +142,22 @@ impl Selector {
                 let roots: Vec<usize> = roots.map(|(at, ..)| at).collect();
                 let mut filter = text.to_owned();
                 roots.iter().rev().for_each(|at| filter.insert_str(at + 1, "[0]"));
+
+                let mut long_literals = Vec::new();
+                let filter = long_numbers::replace(&filter, Syntax::Json, |number| {
+                    long_literals.push(number.to_owned());
+                    format!("$[2][{}]", long_literals.len() - 1)
+                });
+
                 let bare: String = unquoted(text).map(|(_, c, _)| c).collect();
+                let compares_fields =
+                    bare.split(['&', '|']).any(|term| term.matches('@').count() > 1);
                 Self::Filter(Filter {
                     path: serde_json_path::JsonPath::parse(&format!("$[1][{filter}]")).ok()?,
                     reads_root: !roots.is_empty(),
                     descents: bare.matches("..").count(),
+                    needs_ranks: compares_fields || !roots.is_empty() || !long_literals.is_empty(),
+                    long_literals,
                 })
             }
             _ if text.contains(':') => {
@@ -241,7 +261,13 @@ impl JsonPath {
     /// If the search would take too long or too much memory.
     pub fn all<'j>(&self, root: Json<'j>) -> Result<Vec<Json<'j>>, EvalError> {
         let visits = VISITS_MAX + 2 * root.text().len();
-        let mut search = Search { root, found: vec![root], visits, trees: serde_json::Value::Null };
+        let mut search = Search {
+            root,
+            found: vec![root],
+            visits,
+            trees: serde_json::Value::Null,
+            ranks: OnceCell::new(),
+        };
         for segment in &self.segments {
             for json in std::mem::take(&mut search.found) {
                 search.apply(segment, json)?;
@@ -298,8 +324,9 @@ struct Search<'j> {
     found: Vec<Json<'j>>,
     /// How many more values may be visited.
     visits: usize,
-    /// The input of filters: `[root, [value]]`.
+    /// The input of filters: `[root, [value], long literals]`.
     trees: serde_json::Value,
+    ranks: OnceCell<Ranks>,
 }
 
 impl<'j> Search<'j> {
@@ -350,20 +377,25 @@ impl<'j> Search<'j> {
 
     fn passes(&mut self, filter: &Filter, json: Json<'_>) -> Result<bool, EvalError> {
         if self.trees.is_null() {
-            self.trees = json!([null, [null]]);
+            self.trees = json!([null, [null], null]);
         }
         if filter.reads_root && self.trees[0].is_null() {
-            self.trees[0] = self.tree(self.root)?;
+            self.trees[0] = self.tree(filter, self.root)?;
         }
-        let tree = self.tree(json)?;
+        let tree = self.tree(filter, json)?;
         if filter.descents > 1 {
             self.spend(visits(&tree, 1))?;
         }
         self.trees[1][0] = tree;
+        self.trees[2] = filter.long_literals.iter().map(|number| self.substitute(number)).collect();
         Ok(!filter.path.query(&self.trees).is_empty())
     }
 
-    fn tree(&mut self, json: Json<'_>) -> Result<serde_json::Value, EvalError> {
+    fn substitute(&self, long_number: &str) -> f64 {
+        self.ranks.get_or_init(|| Ranks::of(self.root.text())).substitute(long_number)
+    }
+
+    fn tree(&mut self, filter: &Filter, json: Json<'_>) -> Result<serde_json::Value, EvalError> {
         let text = json.text();
         if text.len() > TREE_BYTES_MAX {
             let why =
@@ -371,7 +403,14 @@ impl<'j> Search<'j> {
             return Err(EvalError(why));
         }
         self.spend(1 + text.len() / TREE_BYTES_PER_VISIT)?;
-        serde_json::from_str(text).map_err(|error| {
+
+        let text: Cow<'_, str> = if filter.needs_ranks {
+            let substitute = |number: &str| format!("{:.0}", self.substitute(number));
+            long_numbers::replace(text, Syntax::Json, substitute).into()
+        } else {
+            text.into()
+        };
+        serde_json::from_str(&text).map_err(|error| {
             EvalError(format!("a filter of a JSONPath cannot read a value: {error}"))
         })
     }

@@ -168,3 +168,32 @@ proptest! {
         prop_assert_eq!(ours.is_ok(), is_valid && path.matches("..").count() <= 2, "{:?}", ours);
     }
 }
+
+#[test]
+fn filters_compare_long_ids_with_all_their_digits() {
+    let text = r#"{ "wanted": 1234567890123456789, "items": [
+        { "n": 1, "id": 1234567890123456788, "parent": 1234567890123456789 },
+        { "n": 2, "id": 1234567890123456789, "parent": 1234567890123456789 },
+        { "n": 3, "id": "1234567890123456789" },
+        { "n": 4, "id": -1234567890123456789 },
+        { "n": 5, "id": 7 },
+        { "n": 6, "id": 1e+30 }
+    ] }"#;
+    let index = JsonIndex::of(text).unwrap();
+    let rows = [
+        ("@.id == 1234567890123456789", "[2]"),
+        ("@.id == 1234567890123456790", "[]"),
+        ("@.id == '1234567890123456789'", "[3]"),
+        ("@.id == $.wanted", "[2]"),
+        ("@.id == @.parent", "[2]"),
+        ("@.id > 1234567890123456788", "[2,6]"),
+        ("@.id < 1234567890123456789 && @.id > 0", "[1,5]"),
+        ("@.id < -1234567890123456788", "[4]"),
+    ];
+
+    for (filter, expected) in rows {
+        let path = JsonPath::new(&format!("$.items[?{filter}].n")).unwrap();
+
+        assert_eq!(path.find(index.root(text)).unwrap().json_text(), expected, "{filter}");
+    }
+}

@@ -65,7 +65,10 @@ impl Css {
             let why = "the body is XML, which `css` would misread as HTML; use `xpath`".to_owned();
             return Err(refuse(response, &(Unreadable::Broken, why)));
         }
-        let stream = self.stream.as_ref().filter(|_| response.trees().html.get().is_none());
+
+        // The stream is tried even if the tree exists. They can differ on misnested tags, and the
+        // result must not depend on which other captures the step has.
+        let stream = self.stream.as_ref();
         let extract = self.attribute.as_deref().map_or(Extract::Value, Extract::Attribute);
         let limit = if is_first { 1 } else { usize::MAX };
         if let Some(found) = stream.and_then(|stream| stream.find(text, extract, limit)) {

@@ -13,6 +13,7 @@ use xpath_eval::{
 };
 
 use super::nodes::{NodeRef, Nodes};
+use crate::long_numbers::LONG_FROM;
 
 /// An expression whose variables are numbers, and stand for these paths.
 pub(super) struct Compiled {
@@ -69,6 +70,10 @@ impl Compiled {
     }
 
     fn take_paths(&mut self, expr: &mut Expr, is_test: bool) {
+        if let Some(exact) = exact_id_comparison(expr) {
+            *expr = exact;
+        }
+
         let (start, location) = match expr {
             Expr::Or(a, b) | Expr::And(a, b) => {
                 return [a, b].into_iter().for_each(|it| self.take_paths(it, true));
@@ -131,6 +136,38 @@ const fn primary(primary: PrimaryExpr) -> Expr {
 fn as_primary(expr: &Expr) -> Option<&PrimaryExpr> {
     let Expr::Path(PathExpr::Filter(filter)) = expr else { return None };
     filter.predicates.is_empty().then_some(&filter.primary)
+}
+
+/// Rewrites `path = number('ID')` and its negation, so that they also compare the digits of a long
+/// ID. As floating-point numbers, neighboring IDs are equal.
+fn exact_id_comparison(expr: &Expr) -> Option<Expr> {
+    let Expr::Equality(left, operator, right) = expr else { return None };
+    let (path, id) = match (&**left, &**right) {
+        (Expr::Path(PathExpr::Location(path)), other)
+        | (other, Expr::Path(PathExpr::Location(path))) => (path, long_id(other)?),
+        _ => return None,
+    };
+
+    let function = if *operator == EqualityOp::Eq { "boolean" } else { "not" };
+    let filter = format!("self::node()[{function}(. = {id} and contains(., '{id}'))]");
+    let Ok(Expr::Path(PathExpr::Location(filter))) = xpath_eval::parse(&filter) else {
+        return None;
+    };
+    let mut path = path.clone();
+    path.steps.extend(filter.steps);
+
+    // `and 1` converts the nodes to a boolean, which is the type of a comparison.
+    let nodes = Expr::Path(PathExpr::Location(path));
+    Some(Expr::And(Box::new(nodes), Box::new(primary(PrimaryExpr::Number(1.0)))))
+}
+
+/// Returns the integer in `number('…')`, if it is too long for floating point.
+#[expect(clippy::cast_precision_loss, reason = "only the magnitude matters")]
+fn long_id(expr: &Expr) -> Option<u128> {
+    let PrimaryExpr::Function(call) = as_primary(expr)? else { return None };
+    let PrimaryExpr::Literal(digits) = as_primary(call.args.first()?)? else { return None };
+    let id: u128 = digits.parse().ok()?;
+    (call.name.local == "number" && id as f64 >= LONG_FROM).then_some(id)
 }
 
 fn steps_of(path: &LocationPath) -> Vec<Step> {

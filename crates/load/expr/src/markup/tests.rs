@@ -67,6 +67,41 @@ fn usual_selectors_build_no_tree() {
 }
 
 #[test]
+fn a_selector_finds_the_same_before_and_after_an_xpath() {
+    let misplaced = "<table><tr><td><b class=x>1</b></td></tr><b class=x>2</b></table>";
+    let misnested = "<b class=x>1<p>2</b>3</p>";
+    let css = Css::new("b.x").unwrap();
+
+    for text in [misplaced, misnested] {
+        let page = Page::of("text/html", text);
+        let alone = list(css.find(&page, true));
+
+        XPath::new("//td").unwrap().find(&page, true).unwrap();
+
+        assert_eq!(list(css.find(&page, true)), alone, "{text}");
+    }
+    assert_eq!(list(css.find(&Page::of("text/html", misplaced), true)), r#"["2"]"#);
+}
+
+#[test]
+fn xpaths_tell_long_ids_apart() {
+    let text = "<all><a id='9007199254740992'>x</a><a id=' 9007199254740993 '>y</a></all>";
+    let rows = [
+        ("//a[@id = 9007199254740993]", r#"["y"]"#),
+        ("//a[9007199254740992=@id]", r#"["x"]"#),
+        ("//a[@id != 9007199254740993]", r#"["x"]"#),
+        ("//a[@id = '9007199254740992']", r#"["x"]"#),
+        ("//a[@id > -9007199254740993]", r#"["x","y"]"#),
+    ];
+
+    for (path, expected) in rows {
+        let found = XPath::new(path).unwrap().find(&Page::of("text/xml", text), false);
+
+        assert_eq!(list(found), expected, "{path}");
+    }
+}
+
+#[test]
 fn xpaths_read_xml_and_html() {
     let rows = [
         (SOAP, "//Item", r#"["A & <B>","C"]"#),

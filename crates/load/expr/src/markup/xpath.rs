@@ -6,6 +6,7 @@ use xpath_eval::{EvaluationContext, Expr, Node as _, NodeKind, PathExpr, Primary
 use super::nodes::{NodeRef, Nodes};
 use super::paths::Compiled;
 use super::{media_type, refuse};
+use crate::long_numbers::{self, Syntax};
 use crate::pattern_length::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
@@ -58,6 +59,11 @@ impl XPath {
         }
         let expr = xpath_eval::parse(text).map_err(|error| error.to_string())?;
         try_parts(&expr, Nodes::new().root())?;
+
+        // This form means the same, but keeps all digits for a comparison with an ID.
+        let text =
+            long_numbers::replace(text, Syntax::XPath, |digits| format!("number('{digits}')"));
+        let expr = xpath_eval::parse(&text).map_err(|error| error.to_string())?;
         Ok(Self(Compiled::new(&expr, false)))
     }
 
