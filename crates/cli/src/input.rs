@@ -4,4 +4,5 @@ pub(crate) mod drafts;
 pub(crate) mod importing;
 pub(crate) mod result_file;
 pub(crate) mod source;
+pub(crate) mod suite_files;
 pub(crate) mod uploads;

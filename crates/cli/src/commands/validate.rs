@@ -9,6 +9,7 @@ use crate::exit;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::input::source;
+use crate::input::suite_files::SuiteFiles;
 use crate::outputs::files;
 
 /// Flags of `validate`.
@@ -29,16 +30,17 @@ pub(crate) struct ValidateArgs {
 }
 
 pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
+    let mut load =
+        LoadArgs { sets: args.sets.clone(), purpose: Purpose::Check, ..LoadArgs::default() };
+    load.environment.clone_from(&args.environment);
+    load.script.behavior.is_local = true;
+
     let mut invalid = None;
     let files = args.files.iter().map(|file| match std::path::Path::new(file).is_dir() {
-        true => source::files_of_suite(std::slice::from_ref(file)),
+        true => SuiteFiles::find(std::slice::from_ref(file), &load).map(|found| found.tests),
         false => Ok(vec![file.clone()]),
     });
     for file in &files.collect::<Result<Vec<_>, _>>()?.concat() {
-        let mut load =
-            LoadArgs { sets: args.sets.clone(), purpose: Purpose::Check, ..LoadArgs::default() };
-        load.environment.clone_from(&args.environment);
-        load.script.behavior.is_local = true;
         let test = source::of_path(file, &load).and_then(|test| {
             files::check_requests(file, &test.compiled.outputs)?;
             Ok(test)

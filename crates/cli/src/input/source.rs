@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_loader::{LoadError, Purpose, Test};
 use hyperscale_locust::is_locustfile;
-use hyperscale_plan::{Load, Plan};
-use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, is_k6_script, url_without_scheme};
+use hyperscale_plan::{Load, Plan, Workflow};
+use hyperscale_yaml::{
+    Compiled, Diagnostic, Diagnostics, FileRole, Severity, is_k6_script, url_without_scheme,
+};
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::{LoadArgs, ScriptArgs, ScriptOptionArgs};
 use crate::flags::locust::LocustfileArgs;
@@ -24,7 +25,7 @@ const LOCUSTFILE: &str = "a locustfile";
 
 /// The URL that an argument names, if it is not a file: one with its scheme, or a host that cannot
 /// be taken for a path, such as `localhost:8080/shop`.
-fn as_url(source: &str) -> Option<String> {
+pub(super) fn as_url(source: &str) -> Option<String> {
     if source.starts_with("http://") || source.starts_with("https://") {
         return Some(source.to_owned());
     }
@@ -363,53 +364,6 @@ pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     Ok(test)
 }
 
-/// The tests that the arguments of a suite name: files as they are, and the test files directly in
-/// a folder by their names.
-pub(crate) fn files_of_suite(sources: &[String]) -> Result<Vec<String>, Failure> {
-    let mut files = Vec::new();
-    for source in sources {
-        if source == "-" || as_url(source).is_some() {
-            let message = format!("a suite consists of files and folders; run `{source}` alone");
-            return Err(Failure::new(Exit::Invalid, hyperscale_plan::redact_credentials(&message)));
-        }
-        match Path::new(source).is_dir() {
-            true => files.extend(tests_in(source)?),
-            false => files.push(source.clone()),
-        }
-    }
-    Ok(files)
-}
-
-fn tests_in(folder: &str) -> Result<Vec<String>, Failure> {
-    let paths = std::fs::read_dir(folder).and_then(|all| all.map(|it| Ok(it?.path())).collect());
-    let mut paths: Vec<PathBuf> = paths
-        .map_err(|error| Failure::caused(Exit::Io, &format!("cannot read {folder}"), &error))?;
-    paths
-        .retain(|path| path.file_name().is_some_and(|it| !it.as_encoded_bytes().starts_with(b".")));
-    paths.sort();
-    let mut tests = Vec::new();
-    for path in paths.iter().filter(|path| !path.is_dir()) {
-        let name = path.display().to_string();
-        let ending = path.extension().unwrap_or_default().to_ascii_lowercase();
-        if ending == "yaml" || ending == "yml" {
-            let file = TestFile::read(&name)?;
-            match hyperscale_loader::is_library(&file.text, &name, &file.directory) {
-                true => say(&format!("left out: {name}, which has no workflows")),
-                false => tests.push(name),
-            }
-        } else if hyperscale_loader::is_script(&name) || is_locustfile(&name) {
-            say(&format!("left out: {name}; a script runs only if it is named"));
-        }
-    }
-    if tests.is_empty() {
-        return Err(Failure::new(
-            Exit::Invalid,
-            format!("there is no test file directly in {folder}"),
-        ));
-    }
-    Ok(tests)
-}
-
 /// Runs the check that a gate applies to plans submitted over HTTP.
 pub(crate) fn check_protocols(plan: &Plan) -> Result<(), Failure> {
     hyperscale_protocol_http::check(plan)
@@ -474,11 +428,55 @@ fn of_file(source: &str, file: &TestFile, args: &LoadArgs) -> Result<Compiled, F
         || args.rate().is_some()
         || args.iterations.is_some()
         || !args.script.stages.is_empty();
-    if has_load {
-        // The file's load supplies the values that the flags leave open.
-        sets.extend(load_sets(&file.compile(&sets)?, args)?);
+    let written = file.compile(&sets)?;
+    if !has_load {
+        return Ok(written);
     }
-    file.compile(&sets)
+
+    // The file's load supplies the values that the flags leave open.
+    sets.extend(load_sets(&written, args)?);
+    // Data files can be large, and are about to be read again.
+    drop(written.blobs);
+
+    let mut compiled = file.compile(&sets)?;
+    let workflows = written.plan.workflows.iter().zip(&compiled.plan.workflows);
+    compiled
+        .warnings
+        .extend(workflows.filter_map(|(old, new)| replaced_load_warning(old, &new.load)));
+    Ok(compiled)
+}
+
+/// Names the keys of a workflow's load that have no counterpart in the load of the flags.
+fn replaced_load_warning(workflow: &Workflow, of_flags: &Load) -> Option<Diagnostic> {
+    let kept = shaping_keys(of_flags);
+    let mut lost = shaping_keys(&workflow.load);
+    lost.retain(|key| !kept.contains(key));
+
+    (!lost.is_empty()).then(|| Diagnostic {
+        severity: Severity::Warning,
+        message: format!(
+            "the flags replace the load of `{}`, which leaves out its `{}`",
+            workflow.name,
+            lost.join("` and `")
+        ),
+        location: None,
+        notes: Vec::new(),
+        link: Some("load"),
+    })
+}
+
+/// Returns the keys that spread a load over time.
+fn shaping_keys(load: &Load) -> Vec<&'static str> {
+    let mut keys = match load {
+        _ if load.recording().is_some() => vec!["replay"],
+        Load::RampingVus { .. } | Load::RampingArrivalRate { .. } => vec!["stages"],
+        Load::ConstantArrivalRate { .. } => vec!["rate"],
+        _ => Vec::new(),
+    };
+    if load.is_poisson() {
+        keys.push("distribution");
+    }
+    keys
 }
 
 /// Converts the load flags into overrides for the only workflow that does not run just once.
@@ -528,6 +526,9 @@ fn load_sets(file: &Compiled, args: &LoadArgs) -> Result<Vec<String>, Failure> {
                 "rate": rate,
                 "duration": duration,
             });
+            if load_of_file.is_poisson() {
+                load["distribution"] = json!("poisson");
+            }
             // The VUs of a closed model, or the default for another rate, do not fit this rate.
             if args.vus.is_some() || file.sets_max_vus {
                 load["max_vus"] = json!(vus);
@@ -606,6 +607,10 @@ impl TestFile {
             directory: directory.to_owned(),
             purpose: Purpose::Run,
         })
+    }
+
+    pub(super) fn role(&self, environment: Option<&str>) -> FileRole {
+        hyperscale_loader::file_role(&self.text, &self.name, &self.directory, environment)
     }
 
     pub(crate) fn compile(&self, sets: &[String]) -> Result<Compiled, Failure> {
@@ -693,6 +698,21 @@ mod tests {
         let slow = TWO.replace("vus: 50, duration", "rate: 1/s, duration");
         assert_eq!(users(&load(&slow, &["--rate", "20", "-d", "10s"])), default);
         assert!(default > 50, "the VUs of a closed model do not limit a rate: {default}");
+    }
+
+    #[test]
+    fn flags_keep_the_distribution_or_say_that_it_is_left_out() {
+        let test = TWO.replace("vus: 50", "rate: 10/s, distribution: poisson");
+
+        let faster = compiled(&test, &["--rate", "20/s"]).unwrap();
+        let looping = compiled(&test, &["--vus", "5"]).unwrap();
+
+        assert!(faster.plan.workflows[1].load.is_poisson());
+        assert_eq!(faster.warnings, []);
+        assert_eq!(
+            looping.warnings[0].message,
+            "the flags replace the load of `browse`, which leaves out its `rate` and `distribution`"
+        );
     }
 
     #[test]

@@ -154,6 +154,16 @@ pub enum LoadKind {
 }
 
 impl Load {
+    /// Returns whether this is an arrival rate whose iterations start at random.
+    #[must_use]
+    pub const fn is_poisson(&self) -> bool {
+        matches!(
+            self,
+            Self::ConstantArrivalRate { distribution: Distribution::Poisson, .. }
+                | Self::RampingArrivalRate { distribution: Distribution::Poisson, .. }
+        )
+    }
+
     /// The class of its executor.
     #[must_use]
     pub const fn kind(&self) -> LoadKind {

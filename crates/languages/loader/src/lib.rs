@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use hyperscale_k6::{Files, Script};
-use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, check, compile};
+use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, FileRole, check, compile};
 
 pub use upload::Upload;
 
@@ -91,9 +91,10 @@ pub fn test_file(
     }
 }
 
-/// Whether a file in `directory` is only meant to be included by tests.
-pub fn is_library(text: &[u8], name: &str, directory: &Path) -> bool {
-    hyperscale_yaml::is_library(text, name, &|path, bytes_max| read(directory, path, bytes_max))
+/// Returns whether a file in `directory` is a test in the chosen `environment`.
+pub fn file_role(text: &[u8], name: &str, directory: &Path, environment: Option<&str>) -> FileRole {
+    let read_file = |path: &str, bytes_max| read(directory, path, bytes_max);
+    hyperscale_yaml::file_role(text, name, environment, &read_file)
 }
 
 fn read(directory: &Path, path: &str, bytes_max: usize) -> Result<Vec<u8>, String> {

@@ -12,6 +12,7 @@ mod checks;
 mod chosen_file;
 mod data;
 mod environments;
+mod file_role;
 mod filters;
 mod include;
 mod load;
@@ -24,6 +25,7 @@ mod request;
 mod script;
 mod settings;
 mod steps;
+mod think_time;
 mod threshold;
 mod unused;
 mod values;
@@ -54,7 +56,7 @@ use crate::diagnostics::{Collector, Diagnostic, Diagnostics, Draft, SourceText, 
 use crate::shape::{Consts, Shape, expected};
 use crate::yaml::{FILE_BYTES_MAX, Kind, Node};
 use crate::{keys, suggestions, yaml};
-pub use include::is_library;
+pub use file_role::{FileRole, file_role};
 
 /// Names that no custom metric has had in any release. Built-in metrics that are added later must
 /// not make a test invalid, so this list never grows.
@@ -203,7 +205,7 @@ fn compile_with(
         include::resolve(&mut root, (options.name, free), options.read_file, &mut collector);
     sources.extend(includes.values().map(|file| SourceText::new(&file.name, &file.text)));
     let declared = vars::names(&root);
-    let chosen = environments::apply(&mut root, options.sets, &mut collector);
+    let chosen = environments::apply(&mut root, options.sets, &includes, &mut collector);
     // Without these values, most other errors would only mislead.
     if collector.has_errors() {
         return Err(failed(collector, &sources));
@@ -580,6 +582,7 @@ impl<'n> Compiler<'n> {
         };
         plan.run = self.run(file, &plan);
         self.data_use(file, &plan);
+        self.allow_for_think_time(file, &mut plan);
         self.ceilings(file, &plan);
         plan.thresholds = self.thresholds(file, &plan);
         self.add_iteration_thresholds(file, &mut plan);

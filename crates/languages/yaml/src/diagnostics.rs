@@ -387,6 +387,11 @@ impl Collector {
         self.errors.len() >= COLLECTED_MAX
     }
 
+    /// Drops the warnings about one position, to make room for a more specific one.
+    pub(crate) fn forget_warnings_at(&mut self, span: Span) {
+        self.warnings.retain(|draft| draft.span != Some(span));
+    }
+
     /// Drops the errors on lines that `is_known` matches.
     pub(crate) fn forget_lines(
         &mut self,

@@ -351,7 +351,12 @@ pub(crate) static PUBLISH: Section = Section {
     required: &["collect"],
     keys: &[
         key("collect", Text, "", "Variable whose values are collected"),
-        key("limit", Count, "1000", "Maximum number of values"),
+        key(
+            "limit",
+            Count,
+            "1000",
+            "Maximum number of values. The summary warns if more were collected",
+        ),
     ],
 };
 
@@ -393,7 +398,7 @@ pub(crate) static LOAD: Section = Section {
         key(
             "max_vus",
             Count,
-            "peak rate × longest timeout, from 10 to 10000",
+            "peak rate × longest timeout, from 10 to 10000, plus peak rate × pauses",
             "Maximum number of VUs that run at the same time",
         ),
         key(

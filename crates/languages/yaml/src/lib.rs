@@ -32,8 +32,8 @@ mod yaml;
 
 pub use capabilities::supported_capabilities;
 pub use compile::{
-    CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, check, compile, is_library,
-    no_scripts,
+    CompileOptions, Compiled, FileRole, ReadFile, ReadScript, ScriptCode, check, compile,
+    file_role, no_scripts,
 };
 pub use diagnostics::{DIAGNOSTICS_MAX, Diagnostic, Diagnostics, Location, Paint, Severity};
 pub use hyperscale_expr::nearest;

@@ -59,6 +59,18 @@ pub(crate) fn of_error(file: &str, error: &str) -> TestSuite {
     TestSuite { text, tests: 1, errors: 1, ..TestSuite::default() }
 }
 
+/// The element of a file or a subfolder that a suite has left out.
+pub(crate) fn of_skipped(path: &str, reason: &str) -> TestSuite {
+    let name = escape(path);
+    let message = escape(reason);
+    let text = format!(
+        "  <testsuite name=\"{name}\" tests=\"1\" failures=\"0\" errors=\"0\" skipped=\"1\" time=\"0\">\n    \
+         <testcase classname=\"{name}\" name=\"job\"><skipped message=\"{message}\"/>\
+         </testcase>\n  </testsuite>\n"
+    );
+    TestSuite { text, tests: 1, ..TestSuite::default() }
+}
+
 /// Outcome of a threshold's test case.
 struct Case {
     /// Name of the child element; `None` if the threshold passed.

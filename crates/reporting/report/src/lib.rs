@@ -20,7 +20,7 @@ pub use junit::junit;
 pub use markdown::markdown;
 pub use messages::{messages, messages_with};
 pub use outline::{Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline};
-pub use suite::{Suite, SuiteTest};
+pub use suite::{SkippedTest, Suite, SuiteTest};
 pub use terminal::{
     headline, metric_text, summary_text, summary_warnings, threshold_sign, threshold_value,
 };

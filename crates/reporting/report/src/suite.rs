@@ -36,8 +36,14 @@ impl SuiteTest {
         )
     }
 
-    const fn sign(&self) -> &'static str {
+    /// Whether many of its requests failed without a threshold that covers them.
+    fn has_uncovered_failures(&self) -> bool {
+        self.result.as_ref().is_some_and(|result| result.summary.unjudged_failures.is_some())
+    }
+
+    fn sign(&self) -> &'static str {
         match self.exit_code {
+            0 if self.has_uncovered_failures() => "!",
             0 => "✓",
             INCONCLUSIVE => "?",
             _ => "✗",
@@ -45,21 +51,36 @@ impl SuiteTest {
     }
 }
 
-/// The tests of a suite, in the order in which they ran.
-#[derive(Debug, Default)]
-pub struct Suite(pub Vec<SuiteTest>);
+/// A file or a subfolder that may have tests, and that a suite has not run.
+#[derive(Debug)]
+pub struct SkippedTest {
+    /// Its path.
+    pub path: String,
+    /// Why it was left out.
+    pub reason: String,
+}
+
+/// The outcome of a suite.
+#[derive(Debug)]
+pub struct Suite {
+    /// The tests, in the order in which they ran.
+    pub tests: Vec<SuiteTest>,
+    /// What the suite has left out of its folders.
+    pub skipped: Vec<SkippedTest>,
+}
 
 impl Suite {
     /// The position of the test whose exit code the suite has: the first that failed, or else the
     /// first that is inconclusive. `None` if all succeeded.
     #[must_use]
     pub fn decisive(&self) -> Option<usize> {
-        let first = |is_it: fn(u8) -> bool| self.0.iter().position(|test| is_it(test.exit_code));
+        let first =
+            |is_it: fn(u8) -> bool| self.tests.iter().position(|test| is_it(test.exit_code));
         first(|code| code != 0 && code != INCONCLUSIVE).or_else(|| first(|code| code != 0))
     }
 
     fn exit_code(&self) -> u8 {
-        self.decisive().map_or(0, |at| self.0[at].exit_code)
+        self.decisive().map_or(0, |at| self.tests[at].exit_code)
     }
 
     fn headline(&self) -> String {
@@ -68,18 +89,31 @@ impl Suite {
             INCONCLUSIVE => "INCONCLUSIVE",
             _ => "FAILED",
         };
-        let good = self.0.iter().filter(|test| test.exit_code == 0).count();
-        format!("SUITE {word}: {good} of {} succeeded", pluralize(self.0.len() as u64, "test"))
+        let good = self.tests.iter().filter(|test| test.exit_code == 0).count();
+        let all = pluralize(self.tests.len() as u64, "test");
+        let mut headline = format!("SUITE {word}: {good} of {all} succeeded");
+
+        let uncovered = self.tests.iter().filter(|test| test.has_uncovered_failures()).count();
+        if uncovered > 0 && self.exit_code() == 0 {
+            headline += &format!(", but {uncovered} had failed requests that no threshold covers");
+        }
+        if !self.skipped.is_empty() {
+            headline += &format!("; {} left out", pluralize(self.skipped.len() as u64, "path"));
+        }
+        headline
     }
 
     /// The verdict, and a line for each test.
     #[must_use]
     pub fn text(&self) -> String {
-        let width = self.0.iter().map(|test| test.file.chars().count()).max().unwrap_or(0);
+        let width = self.tests.iter().map(|test| test.file.chars().count()).max().unwrap_or(0);
         let line = |test: &SuiteTest| {
             format!("\n {} {:width$}  {}", test.sign(), plain(&test.file), test.verdict())
         };
-        self.headline() + &self.0.iter().map(line).collect::<String>()
+        let skipped = self.skipped.iter().map(|SkippedTest { path, reason }| {
+            format!("\n - {:width$}  left out: {}", plain(path), plain(reason))
+        });
+        self.headline() + &self.tests.iter().map(line).chain(skipped).collect::<String>()
     }
 
     /// A table of the tests, then the summary of each that did not succeed.
@@ -96,10 +130,15 @@ impl Suite {
                 cell(&test.verdict())
             )
         };
-        let (headline, rows) = (self.headline(), self.0.iter().map(row).collect::<String>());
+        let skipped = self.skipped.iter().map(|SkippedTest { path, reason }| {
+            format!("| - | {} | left out: {} | | | | | |\n", cell(path), cell(reason))
+        });
+        let rows: String = self.tests.iter().map(row).chain(skipped).collect();
+
+        let headline = self.headline();
         let head =
             format!("| | test | verdict | {FIGURES_HEAD}\n|---|---|---|--:|--:|--:|--:|--:|");
-        let others = self.0.iter().filter(|test| test.exit_code != 0);
+        let others = self.tests.iter().filter(|test| test.exit_code != 0);
         let details = others.filter_map(|test| test.result.as_ref()).map(markdown);
         [format!("## {headline}\n\n{head}\n{rows}")]
             .into_iter()
@@ -108,14 +147,15 @@ impl Suite {
             .join("\n")
     }
 
-    /// One `testsuite` for each result, and one for each error.
+    /// One `testsuite` for each result, each error, and each path that was left out.
     #[must_use]
     pub fn junit(&self) -> String {
-        let suites = self.0.iter().flat_map(|test| {
+        let suites = self.tests.iter().flat_map(|test| {
             let error = test.error.iter().map(|error| junit::of_error(&test.file, error));
             test.result.iter().map(junit::of_result).chain(error)
         });
-        junit::document(&suites.collect::<Vec<_>>())
+        let skipped = self.skipped.iter().map(|test| junit::of_skipped(&test.path, &test.reason));
+        junit::document(&suites.chain(skipped).collect::<Vec<_>>())
     }
 
     /// The summary of each test, with its file and exit code.
@@ -125,6 +165,37 @@ impl Suite {
             let summary = result.as_ref().map(|result| &result.summary);
             json!({ "file": file, "exit_code": exit_code, "error": error, "summary": summary })
         };
-        json!({ "schema": 1, "exit_code": self.exit_code(), "tests": self.0.iter().map(test).collect::<Value>() })
+        let skipped = |SkippedTest { path, reason }: &_| json!({ "path": path, "reason": reason });
+        json!({
+            "schema": 1,
+            "exit_code": self.exit_code(),
+            "tests": self.tests.iter().map(test).collect::<Value>(),
+            "left_out": self.skipped.iter().map(skipped).collect::<Value>(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suite_that_passes_mentions_uncovered_failures_and_what_it_left_out() {
+        let mut result = crate::sample::result();
+        result.summary.unjudged_failures = Some(18);
+        let test =
+            SuiteTest { file: "a.yaml".into(), exit_code: 0, result: Some(result), error: None };
+        let skipped = SkippedTest { path: "checkout".into(), reason: "not named".into() };
+
+        let suite = Suite { tests: vec![test], skipped: vec![skipped] };
+
+        assert!(suite.text().starts_with(
+            "SUITE PASSED: 1 of 1 test succeeded, but 1 had failed requests that no threshold \
+             covers; 1 path left out\n ! a.yaml"
+        ));
+        assert!(suite.text().ends_with("\n - checkout  left out: not named"));
+        assert!(suite.markdown().contains("| - | checkout | left out: not named |"));
+        assert!(suite.junit().contains("<skipped message=\"not named\"/>"));
+        assert_eq!(suite.json()["left_out"][0]["path"], "checkout");
     }
 }

@@ -11,6 +11,7 @@ use super::{RunArgs, locate};
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
 use crate::input::source;
+use crate::input::suite_files::SuiteFiles;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::files::{self, Out, SUITE_KINDS};
@@ -36,7 +37,8 @@ pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
     let is_of_suite = |out: &&String| SUITE_KINDS.contains(&kind_of(out));
     let (of_suite, of_tests): (Vec<&String>, _) = args.outputs.outs.iter().partition(is_of_suite);
     let outs = files::parse(&of_suite.iter().map(|out| (*out).clone()).collect::<Vec<_>>())?;
-    let members = compile(args, &of_suite, &of_tests)?;
+    let SuiteFiles { tests, skipped } = SuiteFiles::find(&args.sources, &args.load)?;
+    let members = compile(args, tests, &of_suite, &of_tests)?;
     refuse_shared_files(&outs, &members)?;
     members
         .iter()
@@ -44,7 +46,8 @@ pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
         .chain([&outs])
         .try_for_each(|outs| files::clear(outs))?;
 
-    let (mut suite, mut exits) = (Suite::default(), Vec::new());
+    let mut suite = Suite { tests: Vec::new(), skipped };
+    let mut exits = Vec::new();
     let (mut signals, count) = (Signals::new()?, members.len());
     let mut is_stopped = false;
     for (Member { file, test, outs: own }, number) in members.into_iter().zip(1..) {
@@ -68,7 +71,7 @@ pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
         };
         is_stopped |= exit == Exit::Interrupted;
         exits.push(exit);
-        suite.0.push(SuiteTest { file, exit_code: exit as u8, result, error });
+        suite.tests.push(SuiteTest { file, exit_code: exit as u8, result, error });
     }
 
     let (written, text) = (files::write_suite(&outs, &suite), format!("\n{}", suite.text()));
@@ -123,11 +126,12 @@ fn kind_of(out: &str) -> &str {
 /// Compiles all tests, so that a mistake in the last one does not wait for the load of the others.
 fn compile(
     args: &RunArgs,
+    tests: Vec<String>,
     of_suite: &[&String],
     of_tests: &[&String],
 ) -> Result<Vec<Member>, Failure> {
     let (mut members, mut failures) = (Vec::new(), Vec::new());
-    for file in source::files_of_suite(&args.sources)? {
+    for file in tests {
         let member = source::of(&file, &args.load).and_then(|mut test| {
             // As for one test, the command line takes precedence.
             test.compiled

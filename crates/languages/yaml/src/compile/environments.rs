@@ -2,8 +2,9 @@
 
 use hyperscale_plan::units::shorten;
 
-use super::merge::{merge, single, take};
-use super::{Compiler, Fields};
+use super::include::Includes;
+use super::merge::{are_equal, merge, single, take};
+use super::{Compiler, Fields, items_or_one};
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::TEST;
 use crate::shape::expected;
@@ -24,6 +25,7 @@ pub(super) struct Chosen {
 pub(super) fn apply(
     root: &mut Node,
     sets: &[(String, String)],
+    includes: &Includes,
     collector: &mut Collector,
 ) -> Option<Chosen> {
     let all = take(root, "environments").map(|(_, all)| all);
@@ -43,12 +45,47 @@ pub(super) fn apply(
         collector.push(if span.is_ok() { draft } else { draft.nowhere() }.link("environments"));
         return None;
     };
+
+    warn_of_replaced_thresholds(root, &name, values, includes, collector);
+
     let text = |text| Node::text(text, key.span);
     let label = single(text("labels"), single(text("environment"), text(&name)));
     for over in [label, values.clone()] {
         merge(root, over, &mut Vec::new(), &mut |_, _, _| {});
     }
     Some(Chosen { names_test: Fields::of(values).get("name").is_some(), name })
+}
+
+/// Names the thresholds that no longer apply, because the environment `name` has its own. The
+/// environment may be in an included file, where the author of the test does not see it.
+fn warn_of_replaced_thresholds(
+    root: &Node,
+    name: &str,
+    environment: &Node,
+    includes: &Includes,
+    collector: &mut Collector,
+) {
+    let Some((key, kept)) = Fields::of(environment).entry("thresholds") else { return };
+
+    let of_includes = includes.values().filter_map(|file| file.environment_thresholds.get(name));
+    let lists = Fields::of(root).get("thresholds").into_iter().chain(of_includes);
+    let replaced: Vec<String> = lists
+        .flat_map(items_or_one)
+        .filter(|old| !old.is_null() && !items_or_one(kept).iter().any(|new| are_equal(old, new)))
+        .filter_map(|old| Fields::of(old).get("expect").unwrap_or(old).as_text())
+        .map(|expression| format!("`{expression}`"))
+        .collect();
+    if replaced.is_empty() {
+        return;
+    }
+
+    let message = format!(
+        "the environment `{}` replaces the thresholds, which leaves out {}",
+        shorten(name),
+        replaced.join(", ")
+    );
+    let advice = "repeat a threshold here to keep it; to change only a limit, put it in `vars`";
+    collector.push(Draft::warning(key.span, message).note(advice).link("environments"));
 }
 
 /// Checks only the keys: the values of an environment may need its own variables and files.

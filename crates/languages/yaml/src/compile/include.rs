@@ -11,7 +11,7 @@ use hyperscale_plan::units::shorten;
 use super::merge::{are_equal, find, merge, single, take};
 use super::{Compiler, Fields, ReadFile, cannot_read, decode, items_or_one};
 use crate::diagnostics::{Collector, Draft};
-use crate::keys::{INCLUDE, TEST};
+use crate::keys::INCLUDE;
 use crate::shape::expected;
 use crate::yaml::{self, FILE_BYTES_MAX, Kind, Node};
 
@@ -28,6 +28,8 @@ pub(super) struct Included {
     pub(super) text: String,
     /// The constants that it declares.
     vars: BTreeSet<String>,
+    /// The `thresholds` of each of its environments, which another file may replace.
+    pub(super) environment_thresholds: BTreeMap<String, Node>,
 }
 
 /// The included files by their sources.
@@ -78,17 +80,10 @@ pub(super) fn resolve(
     loader.files
 }
 
-/// Whether a file is only meant to be included: it is well-formed, and has no workflows.
-#[must_use]
-pub fn is_library(text: &[u8], name: &str, read_file: ReadFile<'_>) -> bool {
-    let mut collector = Collector::default();
-    let Ok(mut root) = yaml::parse(0, &decode(text, (name, 0), &mut collector)) else {
-        return false;
-    };
-    resolve(&mut root, (name, 1), read_file, &mut collector);
-    matches!(root.kind, Kind::Map(_))
-        && Fields::of(&root).iter().all(|(name, ..)| name != "workflows" && TEST.has(name))
-        && !collector.has_errors()
+fn thresholds_of_environments(root: &Node) -> impl Iterator<Item = (String, Node)> {
+    Fields::of(root).below("environments").iter().filter_map(|(name, _, values)| {
+        Some((name.to_owned(), Fields::of(values).get("thresholds")?.clone()))
+    })
 }
 
 /// A path without `.`, and without `..` where a folder precedes it.
@@ -177,7 +172,14 @@ impl Loader<'_> {
         let vars = parsed.iter().flat_map(|root| Fields::of(root).below("vars").iter());
         let vars = vars.map(|(name, ..)| name.to_owned()).collect();
         let folder = path.parent().unwrap_or(folder);
-        let file = Included { name: name.clone(), folder: folder.to_owned(), text, vars };
+        let environment_thresholds = parsed.iter().flat_map(thresholds_of_environments).collect();
+        let file = Included {
+            name: name.clone(),
+            folder: folder.to_owned(),
+            text,
+            vars,
+            environment_thresholds,
+        };
         self.files.insert(source, file);
         match parsed {
             Ok(mut root @ Node { kind: Kind::Map(_), .. }) => {

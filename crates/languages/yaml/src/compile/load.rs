@@ -11,9 +11,9 @@ use hyperscale_plan::limits::{STAGES_MAX, VUS_MAX};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Distribution, Load, Rounding, Stage};
 
-/// Bounds of the default `max_vus` of an arrival rate.
+/// Bounds of the default `max_vus` of an arrival rate, before think time is added.
 const DEFAULT_VUS_MIN: u32 = 10;
-const DEFAULT_VUS_MAX: u32 = 10_000;
+pub(super) const DEFAULT_VUS_MAX: u32 = 10_000;
 /// Default `max_duration` of loads with a fixed number of iterations.
 const MAX_DURATION_DEFAULT: Duration = Duration::from_secs(600);
 const RAMP_DOWN_DEFAULT: Duration = Duration::from_secs(30);
@@ -307,7 +307,7 @@ impl<'n> Compiler<'n> {
     clippy::cast_sign_loss,
     reason = "the value is clamped to the range"
 )]
-fn ceil_u32(number: f64) -> u32 {
+pub(super) fn ceil_u32(number: f64) -> u32 {
     number.ceil().clamp(0.0, f64::from(u32::MAX)) as u32
 }
 

@@ -182,17 +182,7 @@ fn converted(text: &str, unit: &Unit) -> Option<f64> {
 /// Implicit thresholds on failed iterations, for a test that has none.
 fn implied(thresholds: &[Threshold]) -> Vec<Threshold> {
     let (failed, metric) = (BuiltIn::Failed.definition().name, FlowMetric::FailedIterations.name());
-    let is_limit = |threshold: &&Threshold| {
-        let is_upper = match threshold.op {
-            Comparison::Less | Comparison::LessEqual => true,
-            Comparison::Equal => threshold.value <= 0.0,
-            Comparison::Greater | Comparison::GreaterEqual | Comparison::NotEqual => false,
-        };
-        is_upper
-            && threshold.metric == failed
-            && threshold.filter.is_everything()
-            && threshold.during.is_none()
-    };
+    let is_limit = |threshold: &&Threshold| hyperscale_plan::limits_all_failures(threshold);
     let mut limits: Vec<Threshold> = thresholds.iter().filter(is_limit).cloned().collect();
     if limits.is_empty() {
         let (count, equal) = (Aggregate::Count, Comparison::Equal);

@@ -22,7 +22,7 @@ pub(crate) static ENVIRONMENTS: Section = Section {
     name: "environments",
     heading: "Environments",
     anchor: "environments",
-    doc: "With `environments: { staging: { target: \"https://staging.example.com\" } }`, `--environment staging` lays these keys over those of the file, as a file does over one that it [includes](#include). `thresholds` are replaced, and `--set` applies afterwards.\n\nAn environment can have any key of the file, except for `include` and those of environments. Only the chosen one is checked in full, and needs its secrets and files.\n\nThe job gets the label `environment`, and a name such as `shop (staging)`, so that its history and baselines stay apart from those of other environments. To use another name, set `name` in the environment.",
+    doc: "With `environments: { staging: { target: \"https://staging.example.com\" } }`, `--environment staging` lays these keys over those of the file, as a file does over one that it [includes](#include). `thresholds` are replaced, and a warning names those that no longer apply. `--set` applies afterwards.\n\nAn environment can have any key of the file, except for `include` and those of environments. Only the chosen one is checked in full, and needs its secrets and files.\n\nThe job gets the label `environment`, and a name such as `shop (staging)`, so that its history and baselines stay apart from those of other environments. To use another name, set `name` in the environment.",
     required: &[],
     keys: &[],
 };

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod sharing;
+mod think_time;
 
 use std::path::{Path, PathBuf};
 

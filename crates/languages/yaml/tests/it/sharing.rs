@@ -7,7 +7,7 @@ use proptest::prelude::*;
 const WORKFLOWS: &str = "\nworkflows: { w: { load: once, steps: [ { get: \"http://h/\" } ] } }";
 
 /// Compiles the first file. Paths are not normalized, except for one `..`.
-fn compiled(files: &[(&str, &str)], sets: &[(&str, &str)]) -> Result<Compiled, String> {
+pub(crate) fn compiled(files: &[(&str, &str)], sets: &[(&str, &str)]) -> Result<Compiled, String> {
     let sets: Vec<_> =
         sets.iter().map(|&(path, value)| (path.to_owned(), value.to_owned())).collect();
     let options = CompileOptions {
@@ -171,6 +171,36 @@ fn an_environment_lies_between_the_file_and_the_overrides() {
         &[("t.yaml", &format!("environments: {{ a: {{ host: x }} }}{WORKFLOWS}"))],
         &["write `vars: { host: … }`"],
     );
+}
+
+#[test]
+fn thresholds_that_an_environment_replaces_are_named() {
+    let test = format!(
+        "
+include: shared.yaml
+thresholds: [ latency.p95 < 100ms, {{ expect: failed.count == 0 }} ]
+environments:
+  prod: {{ thresholds: [ latency.p95 < 100ms, failed < 1% ] }}{WORKFLOWS}"
+    );
+    let shared = "
+thresholds: [ failed < 1% ]
+environments:
+  local: { target: 'http://h' }
+  staging: { thresholds: [ latency.p95 < 2s ] }
+  prod: { thresholds: [ latency.max < 9s ] }";
+    let files = [("t.yaml", &*test), ("shared.yaml", shared)];
+
+    let [local, staging, prod] = ["local", "staging", "prod"]
+        .map(|name| compiled(&files, &[("environment", name)]).unwrap());
+
+    assert_eq!(local.warnings, []);
+    assert_eq!(staging.plan.thresholds.len(), 1);
+    assert_eq!(
+        staging.warnings[0].message,
+        "the environment `staging` replaces the thresholds, which leaves out \
+         `latency.p95 < 100ms`, `failed.count == 0`, `failed < 1%`"
+    );
+    assert!(prod.warnings[0].message.ends_with("out `failed.count == 0`, `latency.max < 9s`"));
 }
 
 #[test]

@@ -1,0 +1,62 @@
+//! Tells the tests in a folder from the files that they include.
+
+use super::{Fields, ReadFile, decode, include};
+use crate::diagnostics::Collector;
+use crate::keys::TEST;
+use crate::yaml::{self, Kind, Node};
+
+/// What a YAML file is to a suite.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FileRole {
+    /// It has workflows. A file with a mistake also counts as a test, so that it is reported.
+    Test,
+    /// It has workflows only in these environments, none of which is chosen.
+    TestOfOtherEnvironments(Vec<String>),
+    /// It has no workflows, and is only meant to be included.
+    Library,
+}
+
+/// Returns the role of a file. `environment` is the one that the command line chooses.
+#[must_use]
+pub fn file_role(
+    text: &[u8],
+    name: &str,
+    environment: Option<&str>,
+    read_file: ReadFile<'_>,
+) -> FileRole {
+    let mut collector = Collector::default();
+    let Ok(mut root) = yaml::parse(0, &decode(text, (name, 0), &mut collector)) else {
+        return FileRole::Test;
+    };
+    include::resolve(&mut root, (name, 1), read_file, &mut collector);
+
+    let file = Fields::of(&root);
+    let is_broken =
+        !matches!(root.kind, Kind::Map(_)) || has_unknown_key(file) || collector.has_errors();
+    if is_broken || file.get("workflows").is_some() {
+        return FileRole::Test;
+    }
+
+    let chosen = environment.or_else(|| file.get("environment").and_then(Node::as_text));
+    let mut others = Vec::new();
+    for (name, _, values) in file.below("environments").iter() {
+        let values = Fields::of(values);
+        if has_unknown_key(values) || (defines_workflow(values) && chosen == Some(name)) {
+            return FileRole::Test;
+        }
+        if defines_workflow(values) {
+            others.push(name.to_owned());
+        }
+    }
+    if others.is_empty() { FileRole::Library } else { FileRole::TestOfOtherEnvironments(others) }
+}
+
+fn has_unknown_key(fields: Fields<'_>) -> bool {
+    fields.iter().any(|(name, ..)| !TEST.has(name))
+}
+
+/// A workflow without steps only adjusts its namesake in the including file, for example its load.
+fn defines_workflow(environment: Fields<'_>) -> bool {
+    let mut workflows = environment.below("workflows").iter();
+    workflows.any(|(_, _, workflow)| Fields::of(workflow).get("steps").is_some())
+}
