@@ -234,7 +234,7 @@ pub fn compile(
 
     let (mut plan, mut secrets) = base_plan(&name, &options, sets, &settings.files)?;
     plan.scripts = vec![script];
-    plan.stated_policies = Some(script_policies());
+    plan.stated_policies = Some(script_policies(made.dialect));
     plan.needs.merge(&needs_of(&made, settings.files.protocols));
     let all = Value::Object(options.clone());
     let no_thresholds = settings.is_on("noThresholds");

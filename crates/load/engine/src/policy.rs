@@ -1,8 +1,19 @@
 //! The choices that a runtime makes for the engine.
 
-use hyperscale_plan::{Load, LoadKind, Slice, Workflow};
+use std::time::Duration;
+
+use hyperscale_plan::{Load, LoadKind, Plan, Slice, Workflow};
 
 use crate::work::Work;
+
+/// A busy host can suspend a process for this long. Catching up on a longer pause would replace
+/// much of the planned load with one burst.
+const SHORT_PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// Returns the longest pause of the generator that a test does not count as missing load.
+pub(crate) fn tolerated_pause(plan: &Plan) -> Duration {
+    if plan.policies().tolerates_generator_pauses { SHORT_PAUSE_MAX } else { Duration::ZERO }
+}
 
 /// Engine options that depend on the language of a workflow. The default suits test files.
 #[derive(Debug, Clone, Copy, Default)]

@@ -9,8 +9,8 @@ use hyperscale_metrics::{LoadCause, LoadCounts, WindowStats};
 use hyperscale_model::{AttemptNumber, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
 use hyperscale_net::clock;
 use hyperscale_plan::{
-    Action, Distribution, Load, LoadSteering, Pause, RowLease, RuntimeName, Slice, Stage, Step,
-    Workflow,
+    Action, Distribution, Load, LoadSteering, Pause, Plan, Policies, RowLease, RuntimeName, Slice,
+    Stage, Step, Workflow,
 };
 use tokio::runtime::LocalOptions;
 
@@ -49,6 +49,8 @@ enum Event {
     /// With a limit of 2 s.
     Stop(Stop),
     Lease,
+    /// The whole process is suspended for this long.
+    Suspend(Duration),
 }
 
 struct Case {
@@ -58,6 +60,7 @@ struct Case {
     late: Duration,
     lease: Duration,
     event: Option<(Duration, Event)>,
+    policies: Policies,
 }
 
 struct Observed {
@@ -73,7 +76,14 @@ impl Case {
         let steps = pause(millis(iteration));
         let workflow = Workflow { load, steps, ..hyperscale_testkit::workflow("a") };
         let steering = LoadSteering::default();
-        Self { workflow, steering, late: Duration::ZERO, lease: 24 * HOUR, event: None }
+        Self {
+            workflow,
+            steering,
+            late: Duration::ZERO,
+            lease: 24 * HOUR,
+            event: None,
+            policies: Policies::default(),
+        }
     }
 
     /// Pauses the load from 2 s to 5 s.
@@ -88,7 +98,10 @@ impl Case {
         let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
         Work {
             attempt: AttemptId { shard, number: AttemptNumber(1) },
-            plan: Arc::new(hyperscale_testkit::plan(vec![self.workflow.clone()])),
+            plan: Arc::new(Plan {
+                stated_policies: Some(self.policies),
+                ..hyperscale_testkit::plan(vec![self.workflow.clone()])
+            }),
             blobs: BTreeMap::new(),
             slice: Slice::whole(),
             cores: vec![0, 1],
@@ -129,6 +142,7 @@ impl Case {
                 match self.event.take().expect("the load goes on after an hour").1 {
                     Event::Stop(stop) => assert!(engine.stop(attempt, stop, 2 * SECOND)),
                     Event::Lease => engine.lease(next + HOUR),
+                    Event::Suspend(time) => tokio::time::advance(time).await,
                 }
                 continue;
             };
@@ -353,6 +367,20 @@ fn dsp_13_iterations_that_were_due_before_a_late_start_are_dropped_and_counted()
     assert_eq!((observed.totals(), observed.missing_for(LoadCause::LateStart)), ([30, 0, 30], 30));
     assert!(observed.windows.iter().all(|it| it.stats.dropped_late == 0), "not this core's fault");
     assert_eq!(late(millis(100)).totals(), [60, 0, 0], "a short delay shifts the load");
+}
+
+#[test]
+fn a_plan_can_catch_up_after_a_short_pause_of_the_generator() {
+    let dropped = |tolerates_generator_pauses, pause| {
+        let policies = Policies { tolerates_generator_pauses, ..Policies::default() };
+        let event = Some((millis(2_200), Event::Suspend(pause)));
+        let observed = Case { policies, event, ..Case::new(rate(60.0, 8, 400), 1) }.run();
+        observed.missing_for(LoadCause::GeneratorLate)
+    };
+
+    assert!(dropped(false, millis(600)) >= 20);
+    assert_eq!(dropped(true, millis(600)), 0);
+    assert!(dropped(true, 4 * SECOND) >= 50, "a long pause is still missing load");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The arrival-rate executor: assigns each iteration to a VU, or counts why it is dropped.
 //!
 //! Iterations start on a schedule, however long earlier ones take. A start that cannot happen near
-//! its time is dropped instead of postponed, so that the target gets no catch-up burst.
+//! its time is dropped instead of postponed, so that the target gets no catch-up burst. A plan
+//! can ask for that burst after a short pause, to behave as k6 does.
 //!
 //! The *load time* is the position in the load, and stops during pauses. In a *handover*, another
 //! attempt starts all iterations from an agreed load time on. A *session* is a sequence of starts
@@ -14,6 +15,7 @@ use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 
 use crate::error::ExecutionError;
+use crate::policy::tolerated_pause;
 use crate::schedule::alarm::Alarm;
 use crate::schedule::draws::NoRows;
 use crate::schedule::pool::{StartPoint, VuPool};
@@ -132,14 +134,27 @@ impl VuPool {
             self.run.tally.borrow_mut().counts.count_missing(LoadCause::ScaledDown, 1);
         } else if !self.run.lease.is_valid_at(now) {
             self.drop_start(LoadCause::NoLeader, lag);
-        } else if !schedule.tolerates_lag(due, lag) {
-            let was_due_before_start = begin.received_at.is_some_and(|received| due_at < received);
-            let cause =
-                if was_due_before_start { LoadCause::LateStart } else { LoadCause::GeneratorLate };
+        } else if !schedule.tolerates_lag(due, lag)
+            && let Some(cause) = self.cause_of_late_drop(due_at, lag, begin)
+        {
             self.drop_start(cause, lag);
         } else if let Err(cause) = self.start_iteration(due, due_at, now) {
             self.drop_start(cause, lag);
         }
+    }
+
+    /// Returns why a late start is dropped, or `None` if the test catches up on it.
+    #[cold]
+    fn cause_of_late_drop(
+        &self,
+        due_at: Instant,
+        lag: Duration,
+        begin: &StartPoint,
+    ) -> Option<LoadCause> {
+        if begin.received_at.is_some_and(|received| due_at < received) {
+            return Some(LoadCause::LateStart);
+        }
+        (lag > tolerated_pause(self.run.plan())).then_some(LoadCause::GeneratorLate)
     }
 
     /// Assigns an iteration to the VU of its session, to an idle VU, or to a new one.

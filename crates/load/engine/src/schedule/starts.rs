@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::LoadCounts;
 use hyperscale_model::SplitMix;
-use hyperscale_plan::{Arrivals, Distribution, Load, ScaleLevel, Slice};
+use hyperscale_plan::{Arrivals, ScaleLevel, Slice};
 
 use crate::error::ExecutionError;
 use crate::run::Run;
@@ -30,6 +30,10 @@ const BACKLOG_MAX: f64 = 10.0;
 const LATE_MAX: Duration = Duration::from_secs(1);
 
 /// The kinds of seeds, which give a Poisson schedule two independent random sequences.
+///
+/// `SEED_OF_GAPS` equals the kind that seeds iterations, so a core's gaps come from the same random
+/// numbers as the values of its first iteration. That is harmless: both keep their distributions,
+/// and no other iteration is affected. Another value would change the schedule of every seeded test.
 const SEED_OF_GAPS: u64 = 1;
 const SEED_OF_THINNING: u64 = 2;
 
@@ -62,12 +66,7 @@ struct Poisson {
 impl Poisson {
     /// Returns `None` if the load has another distribution.
     fn for_run(run: &Run, arrivals: &Arrivals, begin: Duration) -> Option<Self> {
-        let is_poisson = matches!(
-            run.workflow().load,
-            Load::ConstantArrivalRate { distribution: Distribution::Poisson, .. }
-                | Load::RampingArrivalRate { distribution: Distribution::Poisson, .. }
-        );
-        if !is_poisson {
+        if !run.workflow().load.is_poisson() {
             return None;
         }
 
