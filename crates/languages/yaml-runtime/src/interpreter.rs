@@ -59,7 +59,10 @@ impl StepVu {
                     _ => Box::pin(self.run_cold_step(op)).await,
                 };
                 if flow != Flow::Next {
-                    if self.iteration.failed_by == Some(FailedBy::Request) {
+                    if matches!(
+                        self.iteration.failed_by,
+                        Some(FailedBy::Request | FailedBy::Evaluation)
+                    ) {
                         self.count_unrecorded(rest.as_slice());
                     }
                     self.keep_think_time(flow, rest.as_slice(), 1);
@@ -94,22 +97,21 @@ impl StepVu {
         }
     }
 
-    /// Handles an evaluation error in a condition, or in a step other than a request. The request
-    /// that is skipped as a result counts as failed, unless the step can fail the iteration itself.
+    /// Fails the iteration after an evaluation error in a condition, or in a step other than a
+    /// request. The first error of a step on a core is logged.
     async fn on_missing_value(&mut self, op: &Op, error: String) -> Flow {
         if let Some(failing) = op.failing() {
             return self.fail(failing, |_| format!("{}: {error}", failing.reason)).await;
         }
-        match op.request {
-            Some(step) => {
-                self.count_unsent(step, &[], error).await;
-                self.on_failed(step, false)
-            }
-            None => {
-                self.run.log(&format!("iteration ended: {error}"));
-                Flow::EndIteration
-            }
+
+        if !op.is_error_logged.replace(true) {
+            self.run.log(&format!("iteration failed: {}: {error}", op.error_reason));
         }
+        let flow = self.on_evaluation_error(&op.error_reason);
+
+        // Without a pause, a VU that sends nothing would occupy the whole core.
+        clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
+        flow
     }
 
     async fn try_cold_step(&mut self, op: &OpKind) -> Result<Flow, EvalError> {

@@ -61,9 +61,10 @@ pub(crate) struct Steps {
 pub(crate) struct Op {
     pub(crate) when: Option<Expr>,
     pub(crate) kind: OpKind,
-    /// The request that is not sent if this step cannot be evaluated: itself, its first inner one
-    /// or the next one. `None` if the workflow has no requests.
-    pub(crate) request: Option<StepIndex>,
+    /// The reason with which an iteration fails if this step cannot be evaluated.
+    pub(crate) error_reason: Box<str>,
+    /// Whether this core has logged such an error.
+    pub(crate) is_error_logged: Cell<bool>,
 }
 
 #[derive(Debug)]
@@ -203,18 +204,7 @@ impl Steps {
                 throttled: RefCell::default(),
                 warnings: RefCell::default(),
             };
-            program.has_requests = assign_requests(&mut program.steps, None).is_some();
-            let mut parts = [
-                &mut program.setup,
-                &mut program.steps,
-                &mut program.teardown,
-                &mut program.finally,
-            ];
-            // Steps after the last request refer to the first one.
-            let first = parts.iter_mut().find_map(|ops| assign_requests(ops, None));
-            for ops in parts {
-                assign_requests(ops, first);
-            }
+            program.has_requests = has_requests(&program.steps);
             Ok(program)
         };
         program().map_err(|error| error.to_string())
@@ -232,32 +222,6 @@ impl Op {
                 _ => None,
             },
             _ => None,
-        }
-    }
-
-    fn inner(&mut self) -> Vec<&mut [Self]> {
-        match &mut self.kind {
-            OpKind::Group(_, ops)
-            | OpKind::Retried(_, ops)
-            | OpKind::Parallel(ops)
-            | OpKind::Repeat { ops, .. }
-            | OpKind::ForEach { ops, .. }
-            | OpKind::While(_, ops) => vec![ops],
-            OpKind::If { then, otherwise, .. } => vec![then, otherwise],
-            OpKind::Choose { choices, .. } => {
-                choices.iter_mut().map(|(_, ops)| &mut ops[..]).collect()
-            }
-            OpKind::Request(_)
-            | OpKind::Script(_)
-            | OpKind::Pause(_)
-            | OpKind::PauseFor(_)
-            | OpKind::Log(_)
-            | OpKind::Set(_)
-            | OpKind::Stop(_)
-            | OpKind::Clear(_)
-            | OpKind::Assert(..)
-            | OpKind::Fail(..)
-            | OpKind::Record { .. } => Vec::new(),
         }
     }
 }
@@ -278,9 +242,49 @@ struct Compiler<'a> {
 
 impl Compiler<'_> {
     fn ops(&mut self, steps: &[Step]) -> Result<Vec<Op>, EvalError> {
-        let op =
-            |step: &Step| Ok(Op { when: step.when.clone(), kind: self.kind(step)?, request: None });
-        steps.iter().map(op).collect()
+        steps.iter().map(|step| self.op(step)).collect()
+    }
+
+    fn op(&mut self, step: &Step) -> Result<Op, EvalError> {
+        let kind = self.kind(step)?;
+        let name = step.name.clone().unwrap_or_else(|| self.default_name(&kind));
+        Ok(Op {
+            when: step.when.clone(),
+            kind,
+            error_reason: format!("step `{name}` could not be evaluated").into(),
+            is_error_logged: Cell::new(false),
+        })
+    }
+
+    /// Returns the words by which a user finds a step that has no `name`.
+    fn default_name(&self, kind: &OpKind) -> String {
+        let name_of = |step: StepIndex| self.plan.steps.get(step.get()).map(|step| &*step.name);
+        let name = match kind {
+            OpKind::Request(request) => name_of(request.step.step).unwrap_or("request"),
+            OpKind::Script(function) => name_of(function.step_index()).unwrap_or("script"),
+            OpKind::Set(assignments) => {
+                let variables: Vec<&str> = assignments
+                    .iter()
+                    .filter_map(|(local, _)| Some(self.workflow.locals.get(local.get())?.as_str()))
+                    .collect();
+                return format!("set {}", variables.join(", "));
+            }
+            OpKind::Pause(_) | OpKind::PauseFor(_) => "pause",
+            OpKind::Log(_) => "log",
+            OpKind::Group(..) | OpKind::Retried(..) => "group",
+            OpKind::Repeat { .. } => "repeat",
+            OpKind::ForEach { .. } => "for_each",
+            OpKind::While(..) => "while",
+            OpKind::Assert(..) => "assert",
+            OpKind::Fail(..) => "fail",
+            OpKind::If { .. } => "if",
+            OpKind::Choose { .. } => "choose",
+            OpKind::Parallel(_) => "parallel",
+            OpKind::Stop(_) => "stop",
+            OpKind::Clear(_) => "clear",
+            OpKind::Record { .. } => "record",
+        };
+        name.to_owned()
     }
 
     /// The series of a metric in this workflow, if the test records it; `name` is the value of its
@@ -440,19 +444,26 @@ fn assignment(step: &Step) -> Option<(LocalIndex, Expr)> {
     Some((*local, value.clone()))
 }
 
-/// Sets the request of each step, from the last to the first; returns the first one, or `next` if
-/// there is none.
-fn assign_requests(ops: &mut [Op], mut next: Option<StepIndex>) -> Option<StepIndex> {
-    for op in ops.iter_mut().rev() {
-        next = match &mut op.kind {
-            OpKind::Request(request) => Some(request.step.step),
-            _ => op.inner().into_iter().rev().fold(next, |next, ops| assign_requests(ops, next)),
-        };
-        op.request = match &op.kind {
-            // A script may or may not send requests, so its own step stands for them.
-            OpKind::Script(function) => Some(function.step_index()),
-            _ => next,
-        };
-    }
-    next
+fn has_requests(ops: &[Op]) -> bool {
+    ops.iter().any(|op| match &op.kind {
+        OpKind::Request(_) => true,
+        OpKind::Group(_, ops)
+        | OpKind::Retried(_, ops)
+        | OpKind::Parallel(ops)
+        | OpKind::Repeat { ops, .. }
+        | OpKind::ForEach { ops, .. }
+        | OpKind::While(_, ops) => has_requests(ops),
+        OpKind::If { then, otherwise, .. } => has_requests(then) || has_requests(otherwise),
+        OpKind::Choose { choices, .. } => choices.iter().any(|(_, ops)| has_requests(ops)),
+        OpKind::Script(_)
+        | OpKind::Pause(_)
+        | OpKind::PauseFor(_)
+        | OpKind::Log(_)
+        | OpKind::Set(_)
+        | OpKind::Stop(_)
+        | OpKind::Clear(_)
+        | OpKind::Assert(..)
+        | OpKind::Fail(..)
+        | OpKind::Record { .. } => false,
+    })
 }

@@ -69,6 +69,7 @@ impl StepVu {
         })
     }
 
+    /// Calls the function of a `script` step. Returns an error if its argument cannot be evaluated.
     pub(crate) async fn script(
         &mut self,
         function: &dyn ScriptFunction,
@@ -77,7 +78,15 @@ impl StepVu {
             let mut json = String::new();
             self.evaluate(|scope| template.render(scope, &mut json)).map(|()| json)
         })?;
-        function.call(&mut self.vu, &mut self.state.script, argument).await
+
+        match function.call(&mut self.vu, &mut self.state.script, argument).await {
+            Ok(flow) => Ok(flow),
+            Err(error) => {
+                // A script may or may not send requests, so its own step stands for them.
+                self.count_unsent(function.step_index(), &[], error.0).await;
+                Ok(self.on_failed(function.step_index(), false))
+            }
+        }
     }
 
     /// See [`Vu::lend_helpers`]. They also get this VU's page, cache, and tokens.

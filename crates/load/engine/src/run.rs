@@ -330,11 +330,13 @@ impl Run {
         }
 
         let mut published = self.published.borrow_mut();
-        for publish in wanted {
+        for (publish, collected) in wanted.iter().zip(&self.series.collected) {
             let Some(Some(value)) = locals.get(publish.local.get()) else { continue };
             match publish.collect {
                 None => drop(published.insert(publish.name.clone(), value.clone())),
                 Some(limit) => {
+                    // Only the gate can tell whether all cores together exceed the limit.
+                    self.record(*collected, 1.0);
                     let list = published
                         .entry(publish.name.clone())
                         .or_insert_with(|| Value::List(Arc::default()));

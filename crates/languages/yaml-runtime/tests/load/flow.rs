@@ -12,7 +12,7 @@ fn run(world: &World, load: &str, steps: &str) -> Observed {
     world.run_with(compile_work(world, &text), |_| {})
 }
 
-fn value(observed: &Observed, metric: &str, aggregate: Aggregate) -> Option<f64> {
+pub(super) fn value(observed: &Observed, metric: &str, aggregate: Aggregate) -> Option<f64> {
     let scopes = [DatacenterMetrics { datacenter: "", stats: &observed.figures, vus: 0 }];
     read_metric(metric, &Filter::default(), Names { steps: &[], checks: &[] }, &scopes)?
         .aggregate(aggregate, SECOND)

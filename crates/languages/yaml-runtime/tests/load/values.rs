@@ -1,5 +1,7 @@
 //! Variables: their lifetime, the meaning of `null`, and requests that lack a value.
 
+use hyperscale_plan::{Aggregate, COLLECTED_VALUES, EVALUATION_ERRORS};
+
 use super::*;
 
 #[test]
@@ -58,7 +60,7 @@ workflows:
 }
 
 #[test]
-fn a_step_that_cannot_be_evaluated_fails_the_request_after_it() {
+fn a_step_that_cannot_be_evaluated_fails_its_iteration_and_not_a_request() {
     let world = World::new();
     let text = r#"
 target: TARGET
@@ -72,17 +74,33 @@ workflows:
       - { name: second, when: vu.iteration != 2 || id == 7, get: / }
 "#;
 
-    let work = compile_work(&world, text);
-    let plan = Arc::clone(&work.plan);
-    let observed = world.run_with(work, |_| {});
+    let observed = world.run_with(compile_work(&world, text), |_| {});
 
-    assert_eq!(errors(&observed).len(), 3, "{:?}", errors(&observed));
-    assert!(errors(&observed).iter().all(|error| error.contains("`id` has no value")));
-    let [(step, figures)] = observed.figures.steps.as_slice() else {
-        panic!("one step has figures")
-    };
-    assert_eq!(plan.steps[step.get()].name, "main/second");
-    assert_eq!((figures.outcomes[Outcome::Ok], figures.outcomes[Outcome::CheckFailed]), (1, 3));
+    assert_eq!(world.assert_counts_match(&observed).requests, 1);
+    for metric in ["iteration_failures", EVALUATION_ERRORS] {
+        assert_eq!(flow::value(&observed, metric, Aggregate::Count), Some(3.0), "{metric}");
+    }
+    let mut reasons = observed.figures.series.iter().filter_map(|(key, _)| key.tags.get("reason"));
+    assert!(reasons.any(|reason| reason == "step `set twice` could not be evaluated"));
+}
+
+#[test]
+fn values_beyond_the_limit_of_collect_are_counted() {
+    let world = World::new();
+    let text = r#"
+target: TARGET
+workflows:
+  main:
+    load: { vus: 1, iterations: 20 }
+    steps:
+      - { get: /json, capture: { id: { json: $.id } } }
+    publish: { ids: { collect: id, limit: 5 } }
+"#;
+
+    let observed = world.run_with(compile_work(&world, text), |_| {});
+
+    assert!(matches!(&observed.published["ids"], Value::List(ids) if ids.len() == 5));
+    assert_eq!(flow::value(&observed, COLLECTED_VALUES, Aggregate::Count), Some(20.0));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{FlowMetric, Recorder, SeriesIndex, SeriesKey, Tags};
-use hyperscale_plan::{StepIndex, Workflow, failed_step_reason};
+use hyperscale_metrics::{FlowMetric, MetricKind, Recorder, SeriesIndex, SeriesKey, Tags, Unit};
+use hyperscale_plan::{COLLECTED_VALUES, StepIndex, Workflow, failed_step_reason};
 
 use crate::work::Work;
 
@@ -16,6 +16,8 @@ pub(crate) struct IterationSeries {
     ended_by_requests: Option<SeriesIndex>,
     /// The series of `iteration_failures` for each request.
     pub(crate) failed_steps: BTreeMap<StepIndex, SeriesIndex>,
+    /// For each value that the workflow publishes, its series of `collected_values`.
+    pub(crate) collected: Vec<Option<SeriesIndex>>,
 }
 
 /// The kind of step that has failed an iteration.
@@ -23,6 +25,8 @@ pub(crate) struct IterationSeries {
 pub enum FailedBy {
     /// `assert`, `fail`, or `on_max: fail`.
     Rule,
+    /// A condition, or a step other than a request, that could not be evaluated.
+    Evaluation,
     /// A request.
     Request,
 }
@@ -49,7 +53,12 @@ impl IterationSeries {
             key.tags.set(name, value);
             recorder.series(key, FlowMetric::FailedIterations.kind())
         });
-        Self { duration, failed, ended_by_requests, failed_steps }
+
+        let collected = workflow.publish.iter().map(|publish| {
+            let tag = ("list", publish.name.as_str());
+            publish.collect.map(|_| counter_series(workflow, recorder, COLLECTED_VALUES, tag))
+        });
+        Self { duration, failed, ended_by_requests, failed_steps, collected: collected.collect() }
     }
 
     /// The series of `failed_iterations` for an iteration with this cause of failure, or with none.
@@ -70,4 +79,18 @@ pub fn flow_series(
     let tags: Tags = own.into_iter().chain([("workflow", workflow.name.clone())]).collect();
     let key = SeriesKey { metric: metric.name().to_owned(), tags, unit: metric.unit() };
     recorder.series(key, metric.kind())
+}
+
+/// The series of a counter with the tag `workflow`, and with one more tag as a name and a value.
+pub(crate) fn counter_series(
+    workflow: &Workflow,
+    recorder: &mut Recorder,
+    metric: &str,
+    (name, value): (&str, &str),
+) -> SeriesIndex {
+    let mut tags = Tags::default();
+    tags.set("workflow", &workflow.name);
+    tags.set(name, value);
+    let key = SeriesKey { metric: metric.to_owned(), tags, unit: Unit::NONE };
+    recorder.series(key, MetricKind::Counter)
 }
