@@ -22,6 +22,8 @@ mod decide;
 mod ending;
 mod evidence;
 mod export;
+mod final_pause;
+mod iteration_counters;
 mod live_view;
 mod loading;
 mod loss;

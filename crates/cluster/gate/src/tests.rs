@@ -19,6 +19,8 @@ use hyperscale_wire::{
 
 use super::*;
 
+mod iterations;
+
 const GATE: NodeId = NodeId(1);
 const MANAGER: NodeId = NodeId(2);
 

@@ -32,6 +32,8 @@ pub(super) struct Clock {
     pub(super) test: TestClock,
     /// Start and end of each workflow over all datacenters, in test time.
     pub(super) running: Vec<Option<Span>>,
+    /// The same without the final pause of each workflow. Rates are computed over these times.
+    pub(super) sending: Vec<Option<Span>>,
     pub(super) now: Duration,
     /// Start and end of the warm-up, once it has begun.
     pub(super) warmup: Option<Span>,
@@ -53,6 +55,15 @@ impl Clock {
     /// The test time after the warm-up. Until that has begun, it lies in the far future.
     pub(super) fn after_warmup(&self) -> Span {
         (self.warmup.map_or(FOREVER / 2, |(_, end)| end), FOREVER)
+    }
+
+    /// The test time until which a rate is computed that begins at `from`.
+    pub(super) fn end_of_rates(&self, from: Duration) -> Duration {
+        let last_end = |spans: &[Option<Span>]| spans.iter().flatten().map(|(_, end)| *end).max();
+        match last_end(&self.sending) {
+            Some(end) if end > from && Some(end) < last_end(&self.running) => end,
+            Some(_) | None => self.now,
+        }
     }
 
     /// Total idle time for one cause.
@@ -110,8 +121,15 @@ impl OwnedJob {
                 ))
             })
             .collect();
+        let sending = running.iter().enumerate().map(|(index, span)| {
+            span.map(|(start, end)| {
+                (start, self.final_pause_start(index, end, &test).unwrap_or(end))
+            })
+        });
+
         let series = self.statistics.series();
         Clock {
+            sending: sending.collect(),
             has_begun: times.iter().any(|workflow| workflow.started.is_some())
                 || !series.newest().is_zero(),
             warmup: self.plan.warmup(|index| running.get(index)?.map(|(start, _)| start)),

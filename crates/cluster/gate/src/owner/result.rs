@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
-use hyperscale_plan::{IdleCause, Secrets, TimeBase};
+use hyperscale_plan::{IdleCause, Secrets, Split, TimeBase};
 use hyperscale_results::{
     DatacenterFigures, DatacenterSkew, GeneratorSaturation, IdleView, JobResult, RESULT_FORMAT,
     SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, verdict,
@@ -22,6 +22,7 @@ use crate::Gate;
 use crate::owner::account::Accounts;
 use crate::owner::clock::{Clock, length_of};
 use crate::owner::evidence::FinalMetrics;
+use crate::owner::iteration_counters::{collect_warnings, evaluation_failure};
 use crate::owner::thresholds::{FinalEvaluation, is_interrupted};
 use crate::owner::{OwnedJob, PartProgress, millis};
 use crate::replicas::Replication;
@@ -158,6 +159,7 @@ impl OwnedJob {
             // Even without thresholds, a job fails if it cannot have tested its target, for example
             // because it sent no request.
             self.add_load_failures(&metrics.totals, &unjudged);
+            self.thresholds.extend(evaluation_failure(&self.plan, &metrics.totals));
         }
 
         let run = FinishedRun {
@@ -194,7 +196,7 @@ impl OwnedJob {
         if self.plan.policies().time_base == TimeBase::WholeTest {
             return clock.now;
         }
-        length_of(clock.running.iter().flatten().copied()).unwrap_or(clock.now)
+        length_of(clock.sending.iter().flatten().copied()).unwrap_or(clock.now)
     }
 
     fn summary(&self, run: &FinishedRun<'_>) -> Summary {
@@ -217,7 +219,7 @@ impl OwnedJob {
             late_requests: state.part_ends().map(|end| end.late_requests).sum(),
             is_incomplete: run.is_partial,
             duration: self.summary_duration(clock),
-            running: &clock.running,
+            running: &clock.sending,
             stats: &to_dense(&metrics.totals),
             datacenters: &datacenters,
             busiest_core: self.statistics.busiest_core(),
@@ -241,6 +243,14 @@ impl OwnedJob {
             && !summary.script_warnings.iter().any(|known| known == warning)
         {
             summary.script_warnings.push(warning.to_owned());
+        }
+
+        // Datacenters that each run the whole test also collect their own lists.
+        let is_each = self.plan.run.split == Split::Each;
+        let scopes =
+            if is_each { &metrics.parts[..] } else { std::slice::from_ref(&metrics.totals) };
+        for stats in scopes {
+            summary.script_warnings.extend(collect_warnings(&self.plan, &stats.series));
         }
 
         // A part that was given up also ends as timed out, although the job has met its deadline.

@@ -318,7 +318,7 @@ impl OwnedJob {
 
     fn times(&self, threshold: &Threshold, clock: &Clock, elapsed: Duration) -> Times {
         if let Some((from, to)) = threshold.during {
-            let run = clock.now.min(to).saturating_sub(from);
+            let run = clock.end_of_rates(from).min(to).saturating_sub(from);
             return Times { elapsed, load_end: None, run, during: Some(clock.in_job((from, to))) };
         }
         let run = self.time_after(threshold, clock, Duration::ZERO);
@@ -331,7 +331,7 @@ impl OwnedJob {
         let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.uses_k6_rules;
         let steps =
             self.plan.steps.iter().filter(|step| is_rate && threshold.filter.matches_step(step));
-        let running = steps.filter_map(|step| *clock.running.get(usize::from(step.workflow.0))?);
+        let running = steps.filter_map(|step| *clock.sending.get(usize::from(step.workflow.0))?);
         let run = length_of(running.map(|(start, end)| (start.max(from), end.max(from))));
         run.unwrap_or(clock.now.saturating_sub(from))
     }
