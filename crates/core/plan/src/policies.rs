@@ -20,6 +20,10 @@ pub struct Policies {
     /// Load that is missing for lack of VUs, time, ports, or file descriptors does not count toward
     /// `max_missing`, because the test is expected to have thresholds for it.
     pub excuses_generator_limits: bool,
+    /// A short pause of the generator is not missing load. An arrival rate then starts all overdue
+    /// iterations at once.
+    #[serde(skip_serializing_if = "crate::omit::is_default")]
+    pub tolerates_generator_pauses: bool,
 
     /// The period by which counts are divided to give rates.
     pub time_base: TimeBase,

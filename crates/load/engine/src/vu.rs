@@ -9,6 +9,7 @@ pub(crate) mod behavior;
 pub(crate) mod caller;
 pub(crate) mod control;
 pub(crate) mod deferred;
+mod evaluation_error;
 pub(crate) mod exchange;
 pub(crate) mod helpers;
 pub(crate) mod in_flight;

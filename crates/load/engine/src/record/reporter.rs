@@ -56,7 +56,7 @@ impl Reporter {
             let delay = clock::now().saturating_duration_since(due);
             let cpu_time = clock::thread_busy().saturating_sub(cpu_time_before);
             let frozen = delay.saturating_sub(cpu_time);
-            if frozen > FROZEN_MIN {
+            if frozen > FROZEN_MIN && frozen > crate::policy::tolerated_pause(self.run.plan()) {
                 self.run.tally.borrow_mut().frozen += frozen;
                 self.run.miss_since(due);
             }
