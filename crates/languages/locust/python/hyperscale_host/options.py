@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
+import locust.main
 from locust import argument_parser
 
 from .errors import Refusal
@@ -35,6 +36,10 @@ def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Name
         return parsed[0]
 
     argument_parser.LocustArgumentParser.parse_args = parse_args
+
+    # Older versions of Locust parse durations after the options, when our defaults are already numbers.
+    if parse_timespan := getattr(locust.main, "parse_timespan", None):
+        locust.main.parse_timespan = lambda time: parse_timespan(time) if isinstance(time, str) else time
 
 
 @cache
