@@ -164,7 +164,7 @@ impl Host {
             Up::Sample(sample) => {
                 user(number).iter().for_each(|it| it.has_requested.set(true));
                 if let Some(class) = class() {
-                    count_sample(&class, sample);
+                    count_sample(&class, user(number).as_deref(), sample);
                 }
             }
             Up::Done(wait) => user(number).iter().for_each(|it| it.on_end(TaskEnd::Done(wait))),

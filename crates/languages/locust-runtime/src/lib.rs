@@ -6,6 +6,7 @@
 
 mod class;
 mod frames;
+mod hangs;
 mod host;
 mod link;
 mod pulse;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_engine::{DeferredRequest, Timeouts};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, FailureKind};
+use hyperscale_net::{Failure, FailureKind, clock};
 use hyperscale_protocol_http::{Address, Protocols, Ready};
 use hyperscale_runtime_support::sample_call;
 use tokio::sync::oneshot;
@@ -16,6 +16,7 @@ use tokio::task::spawn_local;
 
 use crate::class::{Class, Path};
 use crate::frames::{self, Down, Request, Sample, Verdict};
+use crate::hangs::Wait;
 use crate::link::Link;
 use crate::user::User;
 
@@ -37,7 +38,7 @@ enum Ending {
 }
 
 struct Open {
-    class: Rc<Class>,
+    user: Rc<User>,
     path: Path,
     state: State,
 }
@@ -77,6 +78,10 @@ impl Requests {
         let timeouts = Timeouts { connect: request.connect, silence: request.silence };
         let (requests, pool) = (Rc::clone(self), (request.pool, request.trust));
         let (interrupt, interrupted) = oneshot::channel();
+        let path = if request.is_direct { Path::Direct } else { Path::Prepared };
+        let open = Open { user: Rc::clone(&user), path, state: State::Sending(interrupt) };
+        self.open.borrow_mut().insert(number, open);
+
         spawn_local(async move {
             let protocols = trusted.as_deref().unwrap_or(&user.class.run.protocols);
             let mut connections = user.take_connections(pool);
@@ -88,10 +93,6 @@ impl Requests {
             user.keep_connections(pool, connections);
             requests.on_exchanged(number, &user, call, took, failure);
         });
-        let path = if request.is_direct { Path::Direct } else { Path::Prepared };
-        self.open
-            .borrow_mut()
-            .insert(number, Open { class, path, state: State::Sending(interrupt) });
     }
 
     fn on_exchanged(
@@ -102,6 +103,7 @@ impl Requests {
         took: Duration,
         failure: Option<Failure>,
     ) {
+        user.active_at.set(clock::now());
         let (kept, mut troubles) = (&call.response, user.troubles.borrow_mut());
         troubles.unsent = troubles.unsent.or(call.unsent());
         let (ending, message) = match &failure {
@@ -136,9 +138,15 @@ impl Requests {
     }
 
     pub(crate) fn settle(&self, number: u32, verdict: Verdict<'_>) {
-        let Some(Open { class, path, state }) = self.open.borrow_mut().remove(&number) else {
+        let Some(Open { user, path, state }) = self.open.borrow_mut().remove(&number) else {
             return;
         };
+        let class = &user.class;
+        user.troubles.borrow_mut().has_failed_request |= is_failure(&state, &verdict);
+        if matches!(state, State::Sending(_)) {
+            user.active_at.set(clock::now());
+        }
+
         match (state, verdict) {
             // Its task lives as long as this state.
             (State::Sending(interrupt), Verdict::TimedOut) => _ = interrupt.send(()),
@@ -157,18 +165,43 @@ impl Requests {
 
     /// Counts the requests of a class that Python will not judge anymore.
     pub(crate) async fn abandon(&self, class: &Rc<Class>) {
-        let is_own = |_: &u32, open: &mut Open| Rc::ptr_eq(&open.class, class);
+        let is_own = |_: &u32, open: &mut Open| Rc::ptr_eq(&open.user.class, class);
         let left: Vec<_> = self.open.borrow_mut().extract_if(.., is_own).collect();
         left.into_iter().for_each(|(_, open)| class.count_path(open.path));
         tokio::task::yield_now().await; // Cancelled tasks count their requests when they end.
     }
 }
 
+fn is_failure(state: &State, verdict: &Verdict<'_>) -> bool {
+    match (state, verdict) {
+        (_, Verdict::Judged { failure, .. }) => failure.is_some(),
+        (_, Verdict::TimedOut) => true,
+        // No event fires if `StopUser` leaves a block with `catch_response`.
+        (State::Answered(call), Verdict::Unjudged) => {
+            call.trace().status.get().is_none_or(|status| status >= 400)
+        }
+        (State::Sending(_), Verdict::Unjudged) | (_, Verdict::Replaced) => false,
+    }
+}
+
 /// Counts a request that Python has sent and timed.
-pub(crate) fn count_sample(class: &Class, sample: Sample<'_>) {
+pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_>) {
     let named = Outcome::ALL.into_iter().find(|it| it.as_str().as_bytes() == sample.outcome);
     let (outcome, (step, part)) = (named.unwrap_or(Outcome::Rejected), class.part(sample.label));
     class.count_timed_in_python(part);
+
+    if let Some(user) = user {
+        user.troubles.borrow_mut().has_failed_request |= outcome.is_failure();
+
+        let end = clock::now();
+        let inactive_for = end.saturating_duration_since(user.active_at.replace(end));
+        let start = end - sample.took.unwrap_or_default().min(inactive_for);
+        // The engine itself counts the time of an unfinished `on_start`.
+        if user.has_started.get() || outcome == Outcome::Ok {
+            class.note_wait(part, Wait { start, end, outcome, users: class.users.get() });
+        }
+    }
+
     let Some(took) = sample.took else {
         return class.run.recorder.borrow_mut().untimed(step, Some(part), outcome);
     };

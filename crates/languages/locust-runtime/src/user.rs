@@ -2,10 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyperscale_engine::Connections;
 use hyperscale_metrics::{LoadCause, OwnLimit};
+use hyperscale_net::clock;
 use tokio::sync::Notify;
 
 use crate::class::Class;
@@ -24,6 +25,7 @@ pub(crate) enum TaskEnd {
 #[derive(Debug, Default)]
 pub(crate) struct Troubles {
     pub(crate) has_raised: bool,
+    pub(crate) has_failed_request: bool,
     pub(crate) unsent: Option<LoadCause>,
     pub(crate) limit: Option<OwnLimit>,
 }
@@ -37,6 +39,11 @@ pub(crate) struct User {
     pub(crate) troubles: RefCell<Troubles>,
     /// Whether the current task has sent a request.
     pub(crate) has_requested: Cell<bool>,
+    /// Whether `on_start` has returned.
+    pub(crate) has_started: Cell<bool>,
+    /// The start of its task, or the end of its latest request. A call that Python reports may span
+    /// other requests, whose time must not count as missing a second time.
+    pub(crate) active_at: Cell<Instant>,
     end: Cell<Option<TaskEnd>>,
     has_end: Notify,
     idle: RefCell<Vec<(PoolKey, Connections)>>,
@@ -44,8 +51,17 @@ pub(crate) struct User {
 
 impl User {
     pub(crate) fn new(number: u32, class: Rc<Class>) -> Self {
-        let (troubles, has_requested, end, has_end, idle) = Default::default();
-        Self { number, class, troubles, has_requested, end, has_end, idle }
+        Self {
+            number,
+            class,
+            troubles: RefCell::default(),
+            has_requested: Cell::new(false),
+            has_started: Cell::new(false),
+            active_at: Cell::new(clock::now()),
+            end: Cell::new(None),
+            has_end: Notify::new(),
+            idle: RefCell::default(),
+        }
     }
 
     pub(crate) fn on_end(&self, end: TaskEnd) {

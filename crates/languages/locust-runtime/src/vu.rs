@@ -21,12 +21,14 @@ pub(crate) struct UserVu {
     user: Option<Rc<User>>,
     /// Set once the user has been asked to stop after its task.
     is_dismissed: bool,
+    /// Whether a request of the previous task has failed. Tasks without requests are skipped.
+    had_failed_request: bool,
 }
 
 impl UserVu {
     pub(crate) fn new(vu: Vu, host: Rc<Host>, class: Rc<Class>) -> Self {
         let kind = vu.run.workflow().load.kind();
-        Self { vu, host, class, kind, user: None, is_dismissed: false }
+        Self { vu, host, class, kind, user: None, is_dismissed: false, had_failed_request: false }
     }
 
     fn stop_user(&self, user: &User, is_forced: bool) {
@@ -49,17 +51,25 @@ impl UserVu {
                 user.next_end().await
             }
         };
-        let Troubles { has_raised, unsent, limit } = user.troubles.take();
+        let Troubles { has_raised, has_failed_request, unsent, limit } = user.troubles.take();
         (self.vu.iteration.unsent, self.vu.iteration.limit) = (unsent, limit);
         self.vu.iteration.has_requested = user.has_requested.take();
         if has_raised && unsent.is_none() {
             self.vu.note_failed(FailedBy::Rule);
         }
+
+        // A user whose login was refused may notice that only in its next task.
+        if matches!(end, TaskEnd::Done(_)) && self.vu.iteration.has_requested {
+            self.had_failed_request = false;
+        }
+        self.had_failed_request |= has_failed_request;
         end
     }
 
     fn on_gone(&mut self, Leaving { has_failed, has_sent }: Leaving) -> Flow {
         self.user = None;
+        // A user that stops after a failed request has given up, so the rest of its load is missing.
+        let has_failed = std::mem::take(&mut self.had_failed_request) || has_failed;
         // A ramp may want the VU back, and a rate needs a new user for each one that leaves.
         let is_replaced = self.kind == LoadKind::Arrivals && self.vu.position.is_in_iteration;
         if is_replaced && !has_sent {
@@ -89,6 +99,8 @@ impl Behavior for UserVu {
         if self.kind == LoadKind::Arrivals {
             self.host.ping(&self.class); // Its reply measures how late the task starts.
         }
+        user.has_started.set(true);
+        user.active_at.set(clock::now());
         self.host.send(Down::Grant, user.number, &[]);
         match self.await_end(&user).await {
             TaskEnd::Done(wait) if wait.is_zero() || self.kind == LoadKind::Arrivals => {}
