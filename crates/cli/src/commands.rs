@@ -201,7 +201,7 @@ pub(crate) fn run_as_k6(line: &[OsString]) -> Option<Result<Exit, Failure>> {
 pub(crate) fn run_as_locust(line: &[OsString]) -> Option<std::process::ExitCode> {
     let [_, first, words @ ..] = line else { return None };
     let ended = (first == "locust").then(|| block_on(Box::pin(locust::locust(words))))?;
-    Some(ended.unwrap_or_else(|failure| locust::code_of(failure.report())).into())
+    Some(ended.unwrap_or_else(|failure| failure.report().code_in_locust()).into())
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {

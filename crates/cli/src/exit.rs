@@ -73,6 +73,17 @@ pub(crate) enum Exit {
     Usage = 255,
 }
 
+impl Exit {
+    /// Locust's exit code for a failure that it has too.
+    pub(crate) const fn code_in_locust(self) -> u8 {
+        match self {
+            Self::Invalid => 2,
+            Self::ScriptFailed => 1,
+            other => other as u8,
+        }
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)

@@ -6,7 +6,9 @@ use std::io::Write as _;
 
 pub(crate) use attendant::{Attendant, Relay};
 use hyperscale_loader::Test;
-use hyperscale_locust::{Invocation, LoadError, Locustfile, Order, Pace, PlanOptions};
+use hyperscale_locust::{
+    EXIT_CODE_OF_FAILURES, Invocation, LoadError, Locustfile, Order, Pace, PlanOptions,
+};
 use hyperscale_plan::units;
 
 use crate::console::print::say;
@@ -74,8 +76,14 @@ pub(crate) fn of_args(source: &str, args: &LoadArgs, sets: &[String]) -> Result<
         return Err(invalid("--processes is for `hyperscale locust`; use --cores"));
     }
     let duration = args.duration.as_deref().map(units::duration).transpose().map_err(invalid)?;
+    // Without thresholds, failed requests fail the test, as they do in Locust.
+    let has_thresholds =
+        !args.locust.thresholds.is_empty() || sets.iter().any(|set| set.starts_with("thresholds"));
+    let allows_failures = has_thresholds || matches!(args.usage, Usage::Debug | Usage::Search);
     let order = Order {
         processes: args.script.behavior.is_local.then(|| args.cores.unwrap_or_else(all_cores)),
+        may_use_one_process: args.cores.is_none() && args.usage != Usage::Search,
+        exit_code_of_failures: if allows_failures { 0 } else { EXIT_CODE_OF_FAILURES },
         has_coordinator: args.usage != Usage::Detached,
         lists_files: args.usage == Usage::Plan,
         seconds: duration.map(|it| it.as_secs_f64()),
@@ -101,6 +109,9 @@ pub(crate) fn compile(
     sets: &[String],
 ) -> Result<Test, Failure> {
     description.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    if let Some(ramp) = description.short_ramp {
+        say(&format!("warning: {ramp}"));
+    }
     let (sets, is_secret) = (&pairs(sets, "--set")?, hyperscale_k6::is_secret);
     let compiled =
         hyperscale_locust::compile(description, PlanOptions { pace, thresholds, sets, is_secret });

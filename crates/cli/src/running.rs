@@ -2,6 +2,7 @@
 
 pub(crate) mod cores;
 pub(crate) mod debug;
+pub(crate) mod exit_rules;
 pub(crate) mod follow;
 pub(crate) mod local;
 pub(crate) mod reach;

@@ -78,10 +78,13 @@ export function distance(threshold) {
   return part > 1 ? `${Math.round(part * 100 - 100)} % over ` : `${Math.round(100 - part * 100)} % left`;
 }
 
+/** The thresholds that the user has written. Only these can make a test pass. */
+const written = view => view.thresholds.filter(threshold => !threshold.isImplicit);
+
 /** "all 4 thresholds pass", "the threshold passed". */
 const allPass = view => {
-  const n = view.thresholds.length,
-    silent = view.thresholds.filter(isSilent).length;
+  const n = written(view).length,
+    silent = written(view).filter(isSilent).length;
   if (silent) return `no data for ${silent} of ${many(n, "threshold")}`;
   return n > 1 ? `all ${n} thresholds ${pass(view)}` : `the threshold ${isOver(view) ? "passed" : "passes"}`;
 };
@@ -96,7 +99,12 @@ export function thresholdsSay(view) {
   return view.thresholds.some(isSilent) ? "not all have data" : all > 1 && `all ${all} ${pass(view)}`;
 }
 
-const unjudged = view => (view.unjudged ? `, but ${many(view.unjudged, "request")} failed, which no threshold judges` : "");
+/** What makes a success worth less than it seems, as the end of its sentence. */
+function caveats(view) {
+  const failures = view.unjudged ? [`${many(view.unjudged, "request")} failed, which no threshold judges`] : [],
+    clauses = [...failures, ...(view.caveats ?? [])];
+  return clauses.length ? ", but " + clauses.join(", and ") : "";
+}
 
 function worst(view) {
   const broken = view.thresholds.filter(isBroken),
@@ -108,17 +116,19 @@ function worst(view) {
 
 /** The sentence at the top: { tone, word, text }. */
 export function verdict(view) {
+  const problem = worst(view) ?? view.inconclusive;
   const [word, tone, text] =
     view.state === "waiting" ? [view.starts]
     : ["found", "max_rate"].includes(view.capacity?.ended) && !worst(view) ? ["✓ " + view.capacity.text]
     : view.capacity?.ended === "never_holds" ? ["✗ Failed", "bad", view.capacity.text]
     : view.state === "stopped" ? ["■ " + capital(view.cause)]
+    : view.acceptedBy && problem ? ["! Finished", "ours", `the exit code is 0, as in ${view.acceptedBy}, but ${problem}`]
     : view.inconclusive && view.state === "finished" ? ["! Inconclusive", "ours", view.inconclusive]
     : view.late && !isOver(view) ? ["! Not reliable", "ours", "the load generator is the bottleneck"]
     : worst(view) ? [isOver(view) ? "✗ Failed" : "✗ Failing", "bad", worst(view)]
     : view.state === "failed" ? ["✗ Failed", "bad", view.cause]
-    : !view.thresholds.length ? [isOver(view) ? "Finished" : "Running", "", "the test has no thresholds" + unjudged(view)]
-    : [isOver(view) ? "✓ Passed" : "✓ On track", "", allPass(view) + unjudged(view)];
+    : !written(view).length ? [isOver(view) ? "Finished" : "Running", "", "the test has no thresholds" + caveats(view)]
+    : [isOver(view) ? "✓ Passed" : "✓ On track", "", allPass(view) + caveats(view)];
   return { word, tone, text };
 }
 

@@ -57,7 +57,7 @@ export function drawThresholds(run) {
   };
   const rule = t => rowHead(h("span", { class: "sign " + tone(t, "") }, isBroken(t) ? "✗" : t.notJudged ? "?" : isSilent(t) ? "…" : "✓"),
     isSentence(t) ? t.expect : t.line ? h("a", { href: "#line-" + t.line }, h("code", t.expect)) : h("code", t.expect),
-    h("span.quiet", " " + t.where, t.during && inCharts(t)));
+    h("span.quiet", " " + t.where, t.isImplicit && " (implicit)", t.during && inCharts(t)));
   const says = [thresholdsSay(view), view.warmup && view.thresholds.length && "without the warm-up"];
   show("thresholds-say", says.filter(Boolean).join(", "));
   show("thresholds", view.thresholds.length > 0 && table([

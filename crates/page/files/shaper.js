@@ -59,6 +59,7 @@ export class Shaper {
         value: value != null && limit.unit === "ms" ? value * 1000 : value,
         since: passed || notJudged ? null : seconds(since ?? 0),
         notJudged,
+        isImplicit: view.is_implicit,
       };
     });
   }
@@ -182,11 +183,12 @@ export class Shaper {
       isIncomplete = d.partial && !d.gaps.length;
     const place = ({ name }) => exact(d.datacenters.find(place => place.name === name)?.latency_us);
     this.last = {
-      state: { completed: "finished", cancelled: "stopped" }[d.status] ?? "failed",
+      state: d.tool_exit ? "finished" : { completed: "finished", cancelled: "stopped" }[d.status] ?? "failed",
       starts: null,
       waits: null,
       cause: d.cause,
       inconclusive: d.inconclusive,
+      acceptedBy: d.tool_exit?.code === 0 && d.tool_exit.tool,
       account: d.account,
       thresholds: this.#thresholds(d.thresholds),
       late: d.generator.limited ? { why: d.generator.reason } : null,

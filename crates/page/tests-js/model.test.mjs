@@ -131,3 +131,20 @@ test("a threshold with a filter keeps its name, and is no limit of all requests"
   const [{ name, figure }] = shaper.limits.values();
   assert.deepEqual([name, figure], ["p95{step=shop/home}", ""]);
 });
+
+test("an implicit threshold does not make a pass", () => {
+  const { says } = ended({ thresholds: [{ ...view("failed_iterations.count == 0", true, 0), is_implicit: true }] });
+  assert.deepEqual([says.word, says.text], ["Finished", "the test has no thresholds"]);
+});
+
+test("a pass is followed by its caveats", () => {
+  const { shaper } = ended({});
+  shaper.texts({ caveats: ["no iteration finished"] });
+  const [, data] = shaper.summary(SUMMARY).at(-1);
+  assert.equal(verdict(data).text, "all 2 thresholds passed, but no iteration finished");
+});
+
+test("a run that Locust accepts is not shown as failed", () => {
+  const { says } = ended({ status: "failed", inconclusive: "load is missing", tool_exit: { tool: "Locust", code: 0 } });
+  assert.deepEqual([says.word, says.text], ["! Finished", "the exit code is 0, as in Locust, but load is missing"]);
+});

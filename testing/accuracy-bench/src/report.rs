@@ -176,6 +176,7 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         let judged = evaluate(threshold, plan.names(), &scopes, duration, true);
         ThresholdView {
             is_about_load: false,
+            is_implicit: false,
             passed: judged.passes,
             value: judged.value,
             unit: threshold.unit.clone(),

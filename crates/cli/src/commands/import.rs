@@ -54,8 +54,8 @@ pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
         directory: Some(crate::input::importing::directory_of(&args.file)),
     };
     match args.keep {
-        true => verify_kept(input, &args.flags).await,
-        false => import_to_file(input, &args.flags).await,
+        true => Box::pin(verify_kept(input, &args.flags)).await,
+        false => Box::pin(import_to_file(input, &args.flags)).await,
     }
 }
 

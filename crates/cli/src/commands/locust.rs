@@ -5,9 +5,6 @@ use std::ffi::OsString;
 use clap::{CommandFactory as _, Parser as _};
 use hyperscale_loader::Test;
 use hyperscale_locust::{Invocation, LoadError, Locustfile, Order};
-use hyperscale_metrics::Side;
-use hyperscale_model::Verdict;
-use hyperscale_results::JobResult;
 
 use crate::console::print::{Display, print, say};
 use crate::exit::{Exit, Failure};
@@ -16,6 +13,7 @@ use crate::flags::platform::PlatformArgs;
 use crate::flags::values;
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::{files, samples};
+use crate::running::exit_rules::{LocustCommand, locust_exit_code};
 use crate::running::runner::{self, Ended, RunLocation};
 use crate::running::watching;
 use crate::system::process;
@@ -54,15 +52,6 @@ pub(crate) struct LocustArgs {
     engine: PlatformArgs,
 }
 
-/// Locust's exit code for a failure that it has too.
-pub(crate) const fn code_of(exit: Exit) -> u8 {
-    match exit {
-        Exit::Invalid => 2,
-        Exit::ScriptFailed => 1,
-        other => other as u8,
-    }
-}
-
 pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     let mut command = LocustArgs::command();
     let own_flags = command.get_arguments().filter_map(|flag| {
@@ -97,54 +86,25 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     let description = match file.describe(&Order {
         processes,
         has_coordinator: true,
+        may_use_one_process: false,
         lists_files: false,
         seconds: None,
+        exit_code_of_failures: 0,
         pace,
     }) {
         Err(LoadError::Ended(code)) => return Ok(code),
         described => described?,
     };
-    let has_end = description.has_end;
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
-    let mut ended = Ended::default();
+    let mut ended = Ended { command: LocustCommand::Locust, ..Ended::default() };
     let exit = run(&args, test, processes.or(cores.flatten()), &mut ended).await?;
-    let Some(result) = &ended.result else { return Ok(code_of(exit)) };
-    let is_judged = !args.thresholds.is_empty();
-    // `runner.quit()` and Ctrl-C are normal ends in Locust, but they excuse no threshold or rate.
-    let exit = match (exit, result.summary.verdict) {
-        _ if !is_judged && args.rate.is_none() => exit,
-        (Exit::Aborted, Verdict::Failed) => Exit::ThresholdFailed,
-        (Exit::Aborted | Exit::Interrupted, Verdict::Inconclusive) => Exit::Inconclusive,
-        _ => exit,
-    };
-    Ok(match (ended.locust_code, exit) {
-        (None, _) => Exit::Inconclusive as u8,
-        (Some(code @ 1..), _) => code,
-        (_, Exit::ThresholdFailed | Exit::Inconclusive) if is_judged => exit as u8,
-        (_, Exit::Interrupted) if is_judged && has_end => exit as u8,
-        (_, Exit::Inconclusive) if lacks_load(result) => exit as u8,
-        _ if result.summary.cause_kind.as_ref().is_some_and(|it| it != "test") => {
-            Exit::Failed as u8
+    Ok(match &ended.result {
+        // An output can fail after the job has a result.
+        Some(result) if exit == files::exit_of(&result.summary) => {
+            locust_exit_code(result, ended.locust_code)
         }
-        // None of these is a failure in Locust.
-        (_, Exit::Interrupted) => 0,
-        (_, Exit::Aborted) => {
-            say("the exit code is 0, because that is a normal end in Locust");
-            0
-        }
-        (_, Exit::ThresholdFailed | Exit::Inconclusive) => {
-            say("the exit code is 0, as in Locust; with --threshold, it follows this verdict");
-            0
-        }
-        _ => code_of(exit),
+        _ => exit.code_in_locust(),
     })
-}
-
-/// Whether Hyperscale has left out load, which Locust's exit code cannot tell.
-fn lacks_load(result: &JobResult) -> bool {
-    let mut causes = result.summary.account.iter().flat_map(|account| &account.causes);
-    result.plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some())
-        || causes.any(|it| matches!(it.side, Side::Generator | Side::Cluster))
 }
 
 async fn run(

@@ -77,7 +77,7 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
     args.save.iter().try_for_each(|path| write_file(path, &bytes, true))?;
     let input =
         Input { name: "the recording", bytes, environment: None, replay: None, directory: None };
-    import_to_file(input, &args.flags).await
+    Box::pin(import_to_file(input, &args.flags)).await
 }
 
 /// The browser uses descriptors 3 and 4, so it opens no port. The shell only sets those up.

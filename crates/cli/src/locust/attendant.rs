@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyperscale_api::Letters;
 use hyperscale_client::Api;
-use hyperscale_locust::Locustfile;
+use hyperscale_locust::{EXIT_CODE_OF_FAILURES, Locustfile};
 use hyperscale_model::JobId;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -84,7 +84,9 @@ impl Attendant {
     pub(crate) fn exit(of_job: Exit, of_locust: Option<u8>) -> Exit {
         match (of_job, of_locust) {
             (Exit::Passed | Exit::Interrupted, None) => Exit::Inconclusive,
-            (Exit::Passed | Exit::Inconclusive, Some(code @ 1..)) => {
+            (Exit::Passed | Exit::Inconclusive, Some(code @ 1..))
+                if code != EXIT_CODE_OF_FAILURES =>
+            {
                 say(&format!("failed: the locustfile ended with exit code {code}"));
                 Exit::MarkedFailed
             }

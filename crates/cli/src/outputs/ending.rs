@@ -41,7 +41,10 @@ pub(crate) fn show(
     let (dialect, summary) = (script.settings.dialect, &result.summary);
     let exit = match dialect {
         Dialect::Own => finish(viewing.is_stdout_taken || script.has_summary())?,
-        Dialect::K6 => files::write(outs, result).map(|()| files::exit_of(summary))?,
+        Dialect::K6 => {
+            files::write(outs, result)?;
+            if summary.accepted_by().is_some() { Exit::Passed } else { files::exit_of(summary) }
+        }
     };
     let is_marked = !k6::report_errors(result).fails.is_empty();
     k6::show_summary(script, result, viewing.is_colorless)?;
@@ -49,7 +52,6 @@ pub(crate) fn show(
         log_caveats(result, exit, script.settings.is_local);
     }
     Ok(match (exit, dialect, summary.status.as_str()) {
-        (Exit::Passed | Exit::Inconclusive, ..) if is_marked => Exit::MarkedFailed,
         // k6 evaluates thresholds last, so any other cause takes precedence.
         (Exit::ThresholdFailed, Dialect::K6, "cancelled") => Exit::Interrupted,
         (Exit::ThresholdFailed, Dialect::K6, "completed") if is_marked => Exit::MarkedFailed,
@@ -75,7 +77,11 @@ fn log_caveats(result: &JobResult, exit: Exit, is_local: bool) {
     metrics.sort_unstable();
     metrics.dedup();
     match exit {
-        Exit::Passed => {}
+        Exit::Passed if result.summary.accepted_by().is_some() => {
+            say(&format!("warning: {}", headline(&result.summary)));
+        }
+        // A script that marks its test as failed has already logged the reason.
+        Exit::Passed | Exit::MarkedFailed => {}
         // Pipelines search logs for these words.
         Exit::ThresholdFailed if !metrics.is_empty() => {
             say(&format!(

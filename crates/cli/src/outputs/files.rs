@@ -387,7 +387,7 @@ fn show(
         text.push_str(&format!(" charts:\n   {again} {} --out html=report.html\n", summary.job));
     }
     if !no_color && is_terminal {
-        text = colored(&text, summary.verdict, summary.status == "completed");
+        text = colored(&text, summary);
     }
     let written = if is_taken {
         std::io::stderr().write_all(text.as_bytes())
@@ -435,8 +435,9 @@ fn is_gone(error: &std::io::Error) -> bool {
 }
 
 /// Makes the verdict bold, and colors the lines that start with a status symbol.
-fn colored(text: &str, verdict: Verdict, is_completed: bool) -> String {
-    let color = match (is_completed, verdict) {
+fn colored(text: &str, summary: &Summary) -> String {
+    let color = match (summary.is_decided_by_verdict(), summary.verdict) {
+        _ if summary.accepted_by().is_some() => "33",
         (true, Verdict::Passed) => "32",
         (true, Verdict::NotEvaluated) => "1",
         (true, Verdict::Inconclusive) => "33",

@@ -12,7 +12,7 @@ use hyperscale_plan::{Plan, Transcript, TranscriptEntry};
 use hyperscale_provision::kubernetes::{Kubernetes, Settings};
 use hyperscale_provision::transcript::Reader;
 use hyperscale_provision::{ClusterSpec, Keys};
-use hyperscale_results::{ClientVerdict, JobResult};
+use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
 use serde_json::Value;
 
@@ -22,11 +22,12 @@ use crate::flags::platform::PlatformArgs;
 use crate::input::source;
 use crate::k6::Console;
 use crate::locust::Attendant;
-use crate::outputs::baseline::{Baseline, BaselineOutcome, HistoryLocation};
+use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::files::Out;
 use crate::outputs::{baseline, ending, history, screenshots};
 use crate::running::cores;
+use crate::running::exit_rules::{LocustCommand, conclude_locustfile, conclude_script};
 use crate::running::local::Local;
 use crate::running::remote::Remote;
 use crate::system::signals;
@@ -96,33 +97,18 @@ pub(crate) struct Ended {
     pub(crate) result: Option<JobResult>,
     /// See [`Attendant::finish`]. It is 0 for other tests.
     pub(crate) locust_code: Option<u8>,
+    pub(crate) command: LocustCommand,
 }
 
 impl Default for Ended {
     fn default() -> Self {
-        Self { result: None, locust_code: Some(0) }
+        Self { result: None, locust_code: Some(0), command: LocustCommand::Own }
     }
 }
 
 impl Ended {
     pub(crate) fn exit(&self, of_job: Exit) -> Exit {
         Attendant::exit(of_job, self.locust_code)
-    }
-}
-
-/// Makes reports and the history agree with the exit code of a locustfile.
-pub(crate) async fn add_exit_code(
-    result: &mut JobResult,
-    code: Option<u8>,
-    location: HistoryLocation<'_>,
-) {
-    let lost = || Some(ClientVerdict::MasterLost("the locustfile's master was lost".to_owned()));
-    let verdict = code.map_or_else(lost, ClientVerdict::of_exit_code);
-    // A job that has not completed keeps its own cause.
-    if let Some(verdict) = verdict.filter(|_| result.summary.status == "completed")
-        && verdict.apply(&mut result.summary)
-    {
-        baseline::amend(result, Some(&verdict), location).await;
     }
 }
 
@@ -134,7 +120,7 @@ pub(crate) async fn run_with(
     viewing: ViewOptions,
     outs: &[Out],
     opens: bool,
-    Ended { result: ended, locust_code }: &mut Ended,
+    Ended { result: ended, locust_code, command }: &mut Ended,
 ) -> Result<Exit, Failure> {
     let Test { compiled, mut script, locustfile } = test;
     let one_core = locustfile.as_ref().filter(|it| it.runs_users()).map(|_| 1);
@@ -157,18 +143,18 @@ pub(crate) async fn run_with(
             (Some(log), Some(logging))
         }
     };
-    let conclude =
-        async |mut result: JobResult, attendant: Option<Attendant>| -> Result<_, Failure> {
-            if let Some(attendant) = attendant {
-                *locust_code = attendant.finish().await?;
-                add_exit_code(&mut result, *locust_code, HistoryLocation::Local).await;
-            }
-            let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
-            Ok((result, compared))
-        };
     // The result comes first: it must not depend on how the page is closed.
     let keep_page = async || if opens { signals::until_stopped().await } else { Ok(()) };
-    let show = |(result, compared): (JobResult, BaselineOutcome)| {
+    let show = async |mut result: JobResult, attendant: Option<Attendant>| {
+        if let Some(attendant) = attendant {
+            *locust_code = attendant.finish().await?;
+            conclude_locustfile(&mut result, *locust_code, *command, HistoryLocation::Local).await;
+        }
+        if let Some(script) = &script {
+            conclude_script(&mut result, script, HistoryLocation::Local).await;
+        }
+        let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
+
         let result = &*ended.insert(result);
         // The reader skips those that it has shown, and a full queue may have dropped others.
         let is_k6 = script
@@ -202,7 +188,7 @@ pub(crate) async fn run_with(
             let local = Local::start(cores::of(one_core.or(cores)), history, log.clone()).await?;
             let relay = attendant.as_ref().map(Attendant::relay);
             let result = local.run(compiled, relay, display, outs, opens).await?;
-            let exit = show(conclude(result, attendant).await?)?;
+            let exit = show(result, attendant).await?;
             keep_page().await?;
             local.stop().map(|()| exit)
         }
@@ -217,7 +203,7 @@ pub(crate) async fn run_with(
                 let relay = attendant.as_ref().map(Attendant::relay);
                 let result = Box::pin(remote.run(compiled, relay, display, outs, opens)).await?;
                 history.iter().for_each(|history| history::keep(history, &result));
-                let exit = show(conclude(result, attendant).await?)?;
+                let exit = show(result, attendant).await?;
                 keep_page().await.map(|()| exit)
             };
             let exit = Box::pin(ran).await.unwrap_or_else(|failure| failure.report());

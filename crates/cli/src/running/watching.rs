@@ -17,9 +17,10 @@ use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::stream::Streaming;
 use crate::outputs::{baseline, ending, files};
+use crate::running::exit_rules::{conclude_locustfile, conclude_script};
 use crate::running::follow;
 use crate::running::follow::FollowOutcome;
-use crate::running::runner::{Ended, add_exit_code};
+use crate::running::runner::Ended;
 
 pub(crate) async fn finish(
     api: &Api,
@@ -58,7 +59,8 @@ pub(crate) async fn attend(
     let Some(result) = &mut ended.result else { return Ok(Exit::Interrupted) };
     if let Some(attendant) = attendant {
         ended.locust_code = attendant.finish().await?;
-        add_exit_code(result, ended.locust_code, HistoryLocation::Gate(api)).await;
+        conclude_locustfile(result, ended.locust_code, ended.command, HistoryLocation::Gate(api))
+            .await;
     }
     show(api, result, viewing, &outs, baseline, None).await
 }
@@ -105,6 +107,9 @@ async fn show(
     baseline: Option<Baseline>,
     script: Option<&Script>,
 ) -> Result<Exit, Failure> {
+    if let Some(script) = script {
+        conclude_script(result, script, HistoryLocation::Gate(api)).await;
+    }
     let compared = baseline::judge(baseline, result, HistoryLocation::Gate(api)).await?;
     let exit = ending::show(script, result, outs, viewing, Some(&results_of(api)))?;
     compared.show().map(|()| exit)

@@ -20,6 +20,14 @@ pub struct Policies {
     /// Load that is missing for lack of VUs, time, ports, or file descriptors does not count toward
     /// `max_missing`, because the test is expected to have thresholds for it.
     pub excuses_generator_limits: bool,
+    /// The test runs until it is stopped. The duration of its load is only an upper limit, so the
+    /// load after the stop is not missing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub runs_until_stopped: bool,
+    /// Set if the test asks for more users than its ramp can start. The stages of the plan have
+    /// only those that do start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub short_ramp: Option<ShortRamp>,
 
     /// The period by which counts are divided to give rates.
     pub time_base: TimeBase,
@@ -39,6 +47,30 @@ pub struct Policies {
     pub has_external_requests: bool,
     /// An iteration is one task of a user, and the plan says nothing about its requests or pauses.
     pub iterations_are_tasks: bool,
+}
+
+/// A ramp that ends before it has started all users.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShortRamp {
+    /// The most users that the test asks for.
+    pub requested: u32,
+    /// The most users that run at the same time.
+    pub reached: u32,
+}
+
+impl ShortRamp {
+    /// The fraction of the requested users that never start.
+    #[must_use]
+    pub fn missing_fraction(self) -> f64 {
+        f64::from(self.requested.saturating_sub(self.reached)) / f64::from(self.requested.max(1))
+    }
+}
+
+impl std::fmt::Display for ShortRamp {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the ramp reaches only {} of {} users", self.reached, self.requested)?;
+        f.write_str("; raise the spawn rate or the duration")
+    }
 }
 
 /// The period by which counts are divided to give rates.

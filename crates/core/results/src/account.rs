@@ -169,6 +169,11 @@ impl AccountView {
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
     pub fn new(plan: &Plan, workflow: &Workflow, account: &Account) -> Self {
+        let mut account = account.clone();
+        for cause in LoadCause::ALL.into_iter().filter(|cause| is_planned_end(plan, *cause)) {
+            account.remove_from_plan(cause, u64::MAX);
+        }
+
         let unit = match workflow.load.kind() {
             LoadKind::Looping => AccountUnit::VuSeconds,
             LoadKind::Iterations | LoadKind::Arrivals => AccountUnit::Iterations,
@@ -220,6 +225,12 @@ impl AccountView {
             has_setup: !workflow.vu_setup.is_empty(),
             shape: Some(LoadShape::of(&workflow.load)),
         }
+    }
+
+    /// The missing load as a percentage of the planned load.
+    #[must_use]
+    pub fn missing_percentage(&self) -> String {
+        percent(self.missing, self.planned)
     }
 
     /// An amount with the account's unit.
@@ -300,7 +311,7 @@ fn describe_cause(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
 
     match cause {
         LoadCause::VuFailed => CauseDescription {
-            sentence: "users failed, or stopped without doing their task",
+            sentence: "users failed, or stopped after a failed request or without their data",
             advice: "see the failures, and whether they ran out of data",
             ..words
         },
@@ -323,7 +334,19 @@ pub(crate) fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
     use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
     let is_excused = plan.policies().excuses_generator_limits
         && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
-    !cause.is_intended() && !is_excused
+    !cause.is_intended() && !is_excused && !is_planned_end(plan, cause)
+}
+
+/// Whether a cause is the stop for which a test without a duration has been waiting.
+fn is_planned_end(plan: &Plan, cause: LoadCause) -> bool {
+    plan.policies().runs_until_stopped && matches!(cause, LoadCause::Cancelled | LoadCause::Aborted)
+}
+
+/// The reason why a test cannot pass, if its ramp falls short by more than `max_missing`.
+#[must_use]
+pub fn unreached_peak(plan: &Plan, max_missing: f64) -> Option<String> {
+    let ramp = plan.policies().short_ramp?;
+    (ramp.missing_fraction() > max_missing).then(|| ramp.to_string())
 }
 
 /// Formats an amount with one decimal, or with three if it is below 0.1.

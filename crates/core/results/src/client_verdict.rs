@@ -1,4 +1,4 @@
-//! The effect of a baseline, or of a locustfile's master, on the verdict of a run.
+//! The effect of a baseline, of a locustfile's master, or of a script on the verdict of a run.
 //!
 //! A client learns these after its gate has stored the run. It tells the gate in a note, which all
 //! gates and backups get.
@@ -6,19 +6,25 @@
 use hyperscale_model::Verdict;
 
 use crate::annotations::{Annotation, AnnotationContent};
+use crate::format::{count, pluralize};
 use crate::result::JobResult;
 use crate::summary::Summary;
 use crate::threshold::ThresholdView;
+use crate::totals::Totals;
 
 // The prefixes of reasons, by which a summary recognizes the pseudo-thresholds that were added
 // here.
 const WORSE_THAN: &str = "worse than ";
 const EXIT_CODE: &str = "the locustfile ended with exit code ";
+const MARKED_FAILED: &str = "the script marked the test as failed";
+
+pub(crate) const MASTER_LOST: &str = "the locustfile's master was lost";
 
 // The prefixes of notes. Stored notes are parsed by them, so they must not change.
 const WORSE: &str = "failed by its baseline: ";
 const INCONCLUSIVE: &str = "inconclusive by its baseline: ";
 const REJECTED: &str = "failed by its locustfile: ";
+const MARKED: &str = "failed by its script: ";
 const UNATTENDED: &str = "inconclusive by its locustfile: ";
 
 /// A verdict that a client gives, with its reason.
@@ -30,6 +36,8 @@ pub enum ClientVerdict {
     Inconclusive(String),
     /// A locustfile has ended with an exit code other than 0.
     Rejected(String),
+    /// A script has called `exec.test.fail()`.
+    Marked(String),
     /// The master of a locustfile was lost.
     MasterLost(String),
 }
@@ -47,6 +55,30 @@ impl ClientVerdict {
         (code > 0).then(|| Self::Rejected(format!("{EXIT_CODE}{code}")))
     }
 
+    /// The verdict of a locustfile without thresholds, for which Locust has counted failures.
+    #[must_use]
+    pub fn of_failures(totals: &Totals) -> Self {
+        let what = match totals.failed {
+            0 => "Locust's statistics have failures".to_owned(),
+            failed => {
+                format!("{} of {} failed", count(failed), pluralize(totals.ended(), "request"))
+            }
+        };
+        Self::Rejected(format!("{what}; to allow failures, add --threshold 'failed < 1%'"))
+    }
+
+    /// The verdict of a script that has marked its test as failed.
+    #[must_use]
+    pub fn marked_failed() -> Self {
+        Self::Marked(MARKED_FAILED.to_owned())
+    }
+
+    /// The verdict of a locustfile whose master was lost.
+    #[must_use]
+    pub fn master_lost() -> Self {
+        Self::MasterLost(MASTER_LOST.to_owned())
+    }
+
     /// Lowers the verdict of a summary. Returns whether that has changed it.
     pub fn apply(&self, summary: &mut Summary) -> bool {
         if self.is_redundant_for(summary) {
@@ -54,7 +86,7 @@ impl ClientVerdict {
         }
 
         match self {
-            Self::Worse(reason) | Self::Rejected(reason) => {
+            Self::Worse(reason) | Self::Rejected(reason) | Self::Marked(reason) => {
                 summary.thresholds.push(ThresholdView::of_load(reason.clone()));
                 summary.verdict = Verdict::Failed;
             }
@@ -64,6 +96,10 @@ impl ClientVerdict {
                 summary.not_compared = Some(reason.clone());
             }
             Self::MasterLost(reason) => {
+                // The client cancels a job that has lost its master, so no user has stopped it.
+                if summary.status == "cancelled" {
+                    summary.cause = Some(reason.clone());
+                }
                 summary.verdict = Verdict::Inconclusive;
                 summary.inconclusive = Some(reason.clone());
             }
@@ -77,7 +113,10 @@ impl ClientVerdict {
             Self::Worse(reason) => {
                 summary.thresholds.iter().any(|threshold| threshold.expression == *reason)
             }
-            Self::Rejected(_) => summary.verdict == Verdict::Failed,
+            Self::MasterLost(_) if summary.status == "cancelled" => {
+                summary.verdict == Verdict::Failed
+            }
+            Self::Rejected(_) | Self::Marked(_) => summary.verdict == Verdict::Failed,
             Self::Inconclusive(_) | Self::MasterLost(_) => {
                 matches!(summary.verdict, Verdict::Failed | Verdict::Inconclusive)
             }
@@ -91,6 +130,7 @@ impl ClientVerdict {
             Self::Worse(reason) => format!("{WORSE}{reason}"),
             Self::Inconclusive(reason) => format!("{INCONCLUSIVE}{reason}"),
             Self::Rejected(reason) => format!("{REJECTED}{reason}"),
+            Self::Marked(reason) => format!("{MARKED}{reason}"),
             Self::MasterLost(reason) => format!("{UNATTENDED}{reason}"),
         }
     }
@@ -102,6 +142,7 @@ impl ClientVerdict {
         (after(WORSE).map(Self::Worse))
             .or_else(|| after(INCONCLUSIVE).map(Self::Inconclusive))
             .or_else(|| after(REJECTED).map(Self::Rejected))
+            .or_else(|| after(MARKED).map(Self::Marked))
             .or_else(|| after(UNATTENDED).map(Self::MasterLost))
     }
 
@@ -119,11 +160,13 @@ impl ClientVerdict {
 }
 
 impl Summary {
-    /// Whether the run has failed, and only by the exit code of its locustfile.
+    /// Whether the run has failed, and only because its locustfile or its script has said so.
     #[must_use]
     pub fn has_failed_only_by_exit_code(&self) -> bool {
         let failed: Vec<_> = self.thresholds.iter().filter(|view| view.has_failed()).collect();
-        matches!(failed[..], [view] if view.is_about_load && view.expression.starts_with(EXIT_CODE))
+        let [view] = failed[..] else { return false };
+        view.is_about_load
+            && (view.expression.starts_with(EXIT_CODE) || view.expression == MARKED_FAILED)
     }
 
     /// Takes back the verdict of an earlier comparison, so that another one can give its own.
@@ -144,7 +187,9 @@ impl Summary {
         if was_inconclusive || (was_worse && !has_failed) {
             self.verdict = match self.inconclusive {
                 Some(_) => Verdict::Inconclusive,
-                None if self.thresholds.is_empty() => Verdict::NotEvaluated,
+                None if self.thresholds.iter().all(|view| view.is_implicit) => {
+                    Verdict::NotEvaluated
+                }
                 None => Verdict::Passed,
             };
         }

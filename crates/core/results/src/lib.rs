@@ -65,6 +65,7 @@ mod statistics;
 mod step_summary;
 mod summary;
 mod threshold;
+mod tool_exit;
 mod totals;
 mod verdict;
 mod views;
@@ -74,6 +75,7 @@ pub use hyperscale_metrics::{LoadCause, OwnLimit};
 
 pub use crate::account::{
     AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, account_sentences,
+    unreached_peak,
 };
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
@@ -102,8 +104,12 @@ pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
-pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
-pub use crate::threshold::{ThresholdView, threshold_label, threshold_scope};
+pub use crate::summary::{
+    AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, stopped_by,
+};
+pub use crate::threshold::{
+    ThresholdView, is_implicit_threshold, threshold_label, threshold_scope,
+};
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};

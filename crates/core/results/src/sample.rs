@@ -91,6 +91,7 @@ pub(crate) fn result() -> JobResult {
         ThresholdView {
             expression: "latency.p95 < 300ms".to_owned(),
             is_about_load: false,
+            is_implicit: false,
             scope: "browse/list".to_owned(),
             passed: true,
             not_judged: None,
@@ -102,6 +103,7 @@ pub(crate) fn result() -> JobResult {
         ThresholdView {
             expression: "failed < 1%".to_owned(),
             is_about_load: false,
+            is_implicit: false,
             scope: String::new(),
             passed: false,
             not_judged: None,

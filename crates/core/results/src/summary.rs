@@ -61,6 +61,10 @@ pub struct Summary {
     /// The reason, if a requested comparison with a baseline was not possible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_compared: Option<String>,
+    /// Set by `hyperscale k6` and `hyperscale locust` if they follow the original tool, and so exit
+    /// with a code that `status` and `verdict` do not explain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tool_exit: Option<ToolExit>,
     /// Number of failed requests that no threshold selects, if it is significant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unjudged_failures: Option<u64>,
@@ -136,6 +140,16 @@ pub struct Summary {
     /// The comparison with a baseline, if one was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Comparison>,
+}
+
+/// The exit code of a command that replaces another tool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct ToolExit {
+    /// Name of the tool: `k6` or `Locust`.
+    pub tool: String,
+    /// The exit code of the command.
+    pub code: u8,
 }
 
 /// The values of a metric that its thresholds prefer.
@@ -259,6 +273,7 @@ impl Summary {
             scrape_problems: Vec::new(),
             after_warmup: None,
             not_compared: None,
+            tool_exit: None,
             comparison: None,
         }
     }

@@ -17,6 +17,9 @@ pub struct ThresholdView {
     /// describes a problem with the load itself.
     #[serde(default)]
     pub is_about_load: bool,
+    /// True if Hyperscale has added the threshold. It can fail a test, but cannot make it pass.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_implicit: bool,
     /// Scope, such as the step `shop/pay`; empty if it applies to the whole job.
     #[serde(default)]
     pub scope: String,
@@ -45,6 +48,7 @@ impl ThresholdView {
         Self {
             expression: sentence,
             is_about_load: true,
+            is_implicit: false,
             scope: String::new(),
             passed: false,
             not_judged: None,
@@ -66,6 +70,15 @@ impl ThresholdView {
     pub fn label(&self) -> String {
         label(&self.expression, &self.scope)
     }
+}
+
+/// Whether a threshold is the limit on failed iterations that the compiler adds to a test.
+#[must_use]
+pub fn is_implicit_threshold(threshold: &Threshold) -> bool {
+    let (tag, _) = FlowMetric::ENDED_BY_REQUEST;
+    threshold.metric == FlowMetric::FailedIterations.name()
+        && threshold.uses_k6_rules
+        && threshold.filter.tags.contains_key(tag)
 }
 
 /// A threshold's condition with its scope, for messages.

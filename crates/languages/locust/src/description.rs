@@ -2,15 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use hyperscale_plan::ShortRamp;
 use serde::{Deserialize, Serialize};
 
 use crate::launch::Launch;
+
+/// The exit code by which Locust tells `hyperscale run` that requests have failed. It is unusual, so
+/// that it differs from the codes that locustfiles set.
+pub const EXIT_CODE_OF_FAILURES: u8 = 199;
 
 /// The settings that Locust has no flags for.
 #[derive(Debug, Clone, Serialize)]
 pub struct Order {
     /// The number of processes on this machine; `None` on a cluster.
     pub processes: Option<u32>,
+    /// Whether `processes` is only a default, so that a file that needs a single process gets one.
+    pub may_use_one_process: bool,
+    /// Replaces `--exit-code-on-error`, unless that is 0 or the command line is Locust's own.
+    pub exit_code_of_failures: u8,
     /// Whether the first process stays until the end of the test.
     pub has_coordinator: bool,
     /// Whether to list the files that a cluster would get, although the test stays on this machine.
@@ -39,7 +48,9 @@ pub enum Pace {
 #[derive(Debug, Deserialize)]
 pub struct Description {
     /// Whether it ends by itself, and not only with Ctrl-C.
-    pub has_end: bool,
+    pub(crate) has_end: bool,
+    /// Set if its ramp cannot start all users in time.
+    pub short_ramp: Option<ShortRamp>,
     pub(crate) name: String,
     pub(crate) classes: Vec<UserClass>,
     /// The value of `--users`, if it is given.

@@ -11,7 +11,7 @@ mod load;
 mod plan;
 mod process;
 
-pub use crate::description::{Description, Order, Pace};
+pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Order, Pace};
 pub use crate::first::{Invocation, LoadError, Locustfile, Options};
 pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, take_offered};
 pub use crate::plan::{NAME_TAG, PlanOptions, compile};

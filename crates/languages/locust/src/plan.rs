@@ -87,7 +87,11 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
             *graceful_ramp_down = workflow.graceful_stop;
         }
     }
-    plan.stated_policies = Some(locustfile_policies());
+    plan.stated_policies = Some(Policies {
+        runs_until_stopped: !test.has_end,
+        short_ramp: test.short_ramp,
+        ..locustfile_policies()
+    });
     plan.needs.insert(Capabilities::PYTHON);
     plan.run.warmup = plan.run.warmup.max(Duration::from_secs_f64(test.warmup_seconds));
     // Each request has its own timeouts. Without any, Python waits about as long as the kernel.

@@ -26,7 +26,8 @@ const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "boot" "client" "coordinator" "description" "direct" "errors" "failures" "fast_path"
     "first" "frames" "guard" "install" "link" "options" "package" "patches" "post" "python_clients"
-    "recording" "responses" "runners" "schedule" "stream" "uploads" "users" "worker"
+    "recording" "responses" "runners" "schedule" "shared_state" "statistics" "stream" "uploads"
+    "users" "worker"
 );
 /// Python writes its stack here when it crashes, or is asked to.
 const STACK_FILE: &str = "stack.txt";

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::terminal::{step_texts, unfinished_texts, unjudged_text};
+use crate::headline::{headline, unjudged_text};
+use crate::terminal::{step_texts, unfinished_texts};
 use crate::threshold_value;
 use hyperscale_charset::markup::Escaping;
 use hyperscale_model::Verdict;
@@ -97,10 +98,11 @@ fn failure(threshold: &ThresholdView) -> String {
 fn write_suite(suite: &mut TestSuite, result: &JobResult) -> std::fmt::Result {
     let summary = &result.summary;
     let seconds = summary.duration_ms as f64 / 1e3;
-    let is_completed = summary.status == "completed";
-    let has_failed = summary.verdict == Verdict::Failed;
-    let cases: Vec<Case> =
-        summary.thresholds.iter().map(|it| Case::of(it, summary.verdict)).collect();
+    // A build must not fail by its report if the command succeeds.
+    let is_accepted = summary.accepted_by().is_some();
+    let verdict = if is_accepted { Verdict::NotEvaluated } else { summary.verdict };
+    let has_failed = verdict == Verdict::Failed;
+    let cases: Vec<Case> = summary.thresholds.iter().map(|view| Case::of(view, verdict)).collect();
     let number_of = |tag| cases.iter().filter(|case| case.tag == Some(tag)).count();
     let (broken, skipped) = (number_of("failure"), number_of("skipped"));
     let failed_checks = summary.checks.iter().filter(|it| has_failed && it.failed > 0).count();
@@ -112,7 +114,8 @@ fn write_suite(suite: &mut TestSuite, result: &JobResult) -> std::fmt::Result {
     let tests = 1 + summary.thresholds.len() + summary.checks.len() + usize::from(has_baseline);
     let failures = broken + failed_checks;
     let error = match &summary.inconclusive {
-        _ if !is_completed => {
+        _ if is_accepted => None,
+        _ if !summary.is_decided_by_verdict() => {
             Some((summary.status.as_str(), summary.cause.as_deref().unwrap_or_default()))
         }
         Some(reason) => Some(("inconclusive", reason.as_str())),
@@ -188,6 +191,7 @@ fn write_suite(suite: &mut TestSuite, result: &JobResult) -> std::fmt::Result {
         .chain(unfinished_texts(result))
         .chain(step_texts(summary))
         .chain(unjudged_text(summary))
+        .chain(is_accepted.then(|| headline(summary)))
         .map(|line| escape(&line))
         .collect();
     if !account.is_empty() {

@@ -3,6 +3,7 @@
 
 mod csv;
 mod failures;
+mod headline;
 mod junit;
 mod markdown;
 mod messages;
@@ -16,11 +17,10 @@ mod terminal;
 
 pub use csv::{csv, csv_field};
 pub use failures::flow_lines;
+pub use headline::headline;
 pub use junit::junit;
 pub use markdown::markdown;
 pub use messages::{messages, messages_with};
 pub use outline::{Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline};
 pub use suite::{Suite, SuiteTest};
-pub use terminal::{
-    headline, metric_text, summary_text, summary_warnings, threshold_sign, threshold_value,
-};
+pub use terminal::{metric_text, summary_text, summary_warnings, threshold_sign, threshold_value};

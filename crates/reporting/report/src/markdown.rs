@@ -57,9 +57,10 @@ pub fn markdown(result: &JobResult) -> String {
 }
 
 fn sign(summary: &Summary) -> &'static str {
-    match (summary.status.as_str(), summary.verdict) {
-        ("completed", Verdict::Passed | Verdict::NotEvaluated) => "✅",
-        ("completed", Verdict::Inconclusive) => "⚠️",
+    match (summary.is_decided_by_verdict(), summary.verdict) {
+        (true, Verdict::Passed | Verdict::NotEvaluated) => "✅",
+        (true, Verdict::Inconclusive) => "⚠️",
+        _ if summary.accepted_by().is_some() => "⚠️",
         _ => "❌",
     }
 }

@@ -5,10 +5,9 @@ use std::borrow::Borrow;
 use serde_json::{Value, json};
 
 use crate::failures::flow_lines;
+use crate::headline::{load_caveats, unjudged_text};
 use crate::own_charts::own_charts;
-use crate::terminal::{
-    idle_text, metric_text, rows_text, step_texts, unfinished_texts, unjudged_text,
-};
+use crate::terminal::{idle_text, metric_text, rows_text, step_texts, unfinished_texts};
 use hyperscale_results::account_sentences;
 use hyperscale_results::{ChartPlan, ChartWindow, JobResult, pluralize};
 
@@ -34,7 +33,7 @@ pub fn messages_with<'r>(
             ("exchanges", json!(exchanges)),
             (
                 "texts",
-                json!({ "metrics": own, "notes": notes(result), "target": result.target_metrics, "own": own_charts(result), "idle": result.idle }),
+                json!({ "metrics": own, "notes": notes(result), "caveats": load_caveats(summary), "target": result.target_metrics, "own": own_charts(result), "idle": result.idle }),
             ),
             ("summary", json!(summary)),
         ])

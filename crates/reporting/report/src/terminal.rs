@@ -4,12 +4,12 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use hyperscale_metrics::{MetricKind, Unit};
-use hyperscale_model::Verdict;
 use hyperscale_plan::{Load, Workflow};
 use hyperscale_results::IDLE_SHOWN_MS;
-use hyperscale_results::{StepSummary, Totals, millis, nine_digits};
+use hyperscale_results::{StepSummary, millis, nine_digits};
 
 use crate::failures::write_failures;
+use crate::headline::headline;
 use hyperscale_results::{
     AccountRemark, aligned_duration, amount, bytes, count, duration, job_time, length, plain,
     pluralize, rate, share, shortened, us,
@@ -23,8 +23,6 @@ use hyperscale_results::{
 const STEP_WIDTH: usize = 25;
 /// Maximum number of lines about custom metrics.
 const METRICS_SHOWN: usize = 20;
-/// The headline mentions unanswered requests if they are at least 1 in `MANY_FROM`.
-const MANY_FROM: u64 = 20;
 /// Maximum number of steps that one remark names.
 const STEPS_NAMED: usize = 10;
 /// A threshold's value in the unit of its metric; empty if it is about the load.
@@ -60,71 +58,6 @@ pub const fn threshold_sign(threshold: &ThresholdView) -> &'static str {
 
 fn aligned(us: f64) -> String {
     aligned_duration(Duration::from_secs_f64(us.max(0.0) / 1e6))
-}
-
-/// The verdict in a line.
-#[must_use]
-pub fn headline(summary: &Summary) -> String {
-    let not_compared =
-        summary.not_compared.as_ref().filter(|it| summary.inconclusive.as_ref() != Some(it));
-    let is_success = summary.status == "completed"
-        && matches!(summary.verdict, Verdict::Passed | Verdict::NotEvaluated)
-        && summary.capacity.is_none();
-    let unjudged = unjudged_text(summary).filter(|_| is_success);
-    let Totals { unanswered, requests, .. } = summary.totals;
-    let unanswered = (is_success && unanswered > 0 && unanswered * MANY_FROM >= requests)
-        .then(|| format!("{} of the requests were unanswered", share(unanswered, requests)));
-    let clauses: Vec<String> =
-        unjudged.into_iter().chain(unanswered).chain(not_compared.map(|it| plain(it))).collect();
-    match &clauses[..] {
-        [] => verdict_text(summary),
-        _ => format!("{}, but {}", verdict_text(summary), clauses.join(", and ")),
-    }
-}
-
-/// A remark if many requests failed that no threshold covers.
-pub(crate) fn unjudged_text(summary: &Summary) -> Option<String> {
-    let part = share(summary.unjudged_failures?, summary.totals.ended());
-    Some(format!("{part} of the requests failed, which no threshold judges"))
-}
-
-fn verdict_text(summary: &Summary) -> String {
-    let broken = summary.thresholds.iter().filter(|threshold| threshold.has_failed()).count();
-    let of_load = summary.thresholds.iter().find(|threshold| threshold.is_about_load);
-    let all = summary.thresholds.len();
-    let thresholds = if all == 1 { "threshold" } else { "thresholds" };
-    let answer = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
-    match (summary.status.as_str(), summary.verdict) {
-        ("completed", Verdict::Passed) if let Some(answer) = answer => plain(&answer.text),
-        ("completed", Verdict::Failed)
-            if let Some(answer) = answer.filter(|it| it.holds.is_none()) =>
-        {
-            format!("FAILED: {}", plain(&answer.text))
-        }
-        ("completed", Verdict::Passed) if all == 1 => "PASSED: the threshold passed".to_owned(),
-        ("completed", Verdict::Passed) => format!("PASSED: all {all} thresholds passed"),
-        ("completed", Verdict::NotEvaluated) => "DONE: the test has no thresholds".to_owned(),
-        ("completed", Verdict::Inconclusive) => {
-            format!("INCONCLUSIVE: {}", plain(summary.inconclusive.as_deref().unwrap_or_default()))
-        }
-        ("completed", Verdict::Failed) if summary.totals.has_only_failures() => {
-            match summary.totals.failed {
-                1 => "FAILED: the only request failed".to_owned(),
-                requests => format!("FAILED: all {} requests failed", count(requests)),
-            }
-        }
-        ("completed", Verdict::Failed) => match of_load {
-            Some(failure) => format!("FAILED: {}", plain(&failure.expression)),
-            None => format!("FAILED: {broken} of {all} {thresholds} failed"),
-        },
-        (status, _) => {
-            let status = status.to_uppercase().replace('_', " ");
-            match &summary.cause {
-                Some(cause) => format!("{status}: {cause}"),
-                None => status,
-            }
-        }
-    }
 }
 
 /// Describes a gap, without its time.
@@ -303,7 +236,9 @@ fn write_summary(text: &mut Screen, result: &JobResult) -> std::fmt::Result {
             Some(at) if threshold.has_failed() => format!("  since {}", job_time(at)),
             _ => String::new(),
         };
-        writeln!(text, "{}", format!(" {sign} {label:width$}   {value}{since}").trim_end())?;
+        let origin = if threshold.is_implicit { "  (implicit)" } else { "" };
+        let row = format!(" {sign} {label:width$}   {value}{since}{origin}");
+        writeln!(text, "{}", row.trim_end())?;
         if let Some(reason) = &threshold.not_judged {
             write_wrapped(text, "   ", &format!("not judged: {reason}"))?;
         }
@@ -315,6 +250,15 @@ fn write_summary(text: &mut Screen, result: &JobResult) -> std::fmt::Result {
         write_wrapped(text, " ", &ramp.text)?;
     }
     write_totals(text, summary, iterations_of_load(result))?;
+    if result.plan.policies().runs_until_stopped {
+        let users = result.series.iter().map(|point| point.vus).max().unwrap_or(0);
+        let users = pluralize(users.into(), "user");
+        writeln!(
+            text,
+            " {users} ran for {}, until the test was stopped",
+            length(summary.duration_ms)
+        )?;
+    }
     write_account(text, summary)?;
     for unfinished in unfinished_texts(result) {
         text.warn(unfinished)?;
@@ -596,13 +540,15 @@ fn write_generator(text: &mut Screen, summary: &Summary) -> std::fmt::Result {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_model::Verdict;
+
     use super::*;
     use crate::sample;
 
     #[test]
     fn the_headline_of_a_search_states_its_capacity() {
         let mut summary = sample::result().summary;
-        summary.verdict = hyperscale_model::Verdict::Passed;
+        summary.verdict = Verdict::Passed;
         summary.capacity = Some(hyperscale_results::Capacity {
             holds: Some(86.0),
             fails: Some(91.0),

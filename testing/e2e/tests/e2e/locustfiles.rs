@@ -5,6 +5,7 @@ mod bad_input;
 mod bad_targets;
 mod clusters;
 mod connections;
+mod headlines;
 mod verdicts;
 
 use hyperscale_test_requires::needs;

@@ -12,7 +12,7 @@ from typing import Any
 import gevent
 from locust import runners
 
-from . import options, post
+from . import options, post, statistics
 from .runners import Role
 from .schedule import Timeline
 
@@ -43,7 +43,7 @@ class Server(post.Post):
             self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
 
     def send_to_client(self, message: Any) -> None:
-        is_own = message.type not in ("ack", "heartbeat", post.BEGIN, post.END, post.LEAVE)
+        is_own = message.type not in ("ack", "heartbeat", post.BEGIN, post.END, post.LEAVE, post.STATISTICS)
         self.has_sent_own |= is_own
         if message.node_id not in self.left:
             self.send(message)
@@ -65,6 +65,7 @@ class Coordinator(Role):
         # Before this time of the load, another process may continue for one that stops.
         self.last_stop_from = last_stop_from
         self.stopped: set[str] = set()
+        self.awaiting_statistics: set[str] = set()
         self.stopper = gevent.Greenlet(self.fire_stop)
         # For each process: the name of each class, its VUs there, and its VUs in all.
         self.shares: dict[str, list[tuple[str, int, int]]] = {}
@@ -79,6 +80,7 @@ class Coordinator(Role):
         self.runner.register_message(post.CLOCK, self.on_clock)
         self.runner.register_message(post.STOPPED, self.on_stopped)
         self.runner.register_message(post.EXIT_CODE, self.on_exit_code)
+        self.runner.register_message(post.STATISTICS, self.on_statistics_request)
         self.runner.check_stopped = lambda: None
         self.runner.greenlet.spawn(self.watch)
 
@@ -146,6 +148,18 @@ class Coordinator(Role):
             self.runner.send_message(post.LEAVE, None, msg.node_id)
         elif all(map(self.is_missing, others)):
             self.stopper.start()
+
+    def on_statistics_request(self, msg: Any, **_: Any) -> None:
+        """Each process asks after its last report, so the statistics are complete when all have asked."""
+        if not (self.ending or msg.data >= self.last_stop_from):
+            self.runner.send_message(post.STATISTICS, None, msg.node_id)
+            return
+
+        self.awaiting_statistics.add(msg.node_id)
+        if all(map(self.is_missing, self.shares.keys() - self.awaiting_statistics - self.server.left)):
+            serialized = statistics.serialize(self.environment.stats)
+            for worker in self.awaiting_statistics:
+                self.runner.send_message(post.STATISTICS, serialized, worker)
 
     def on_exit_code(self, msg: Any, **_: Any) -> None:
         self.exit_code = msg.data

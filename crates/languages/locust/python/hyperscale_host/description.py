@@ -11,7 +11,7 @@ from typing import Any
 
 from locust import TaskSet, User
 
-from . import options, package, schedule
+from . import options, package, schedule, shared_state
 from .errors import Refusal
 from .uploads import Uploads, shown
 
@@ -28,11 +28,29 @@ def add_defaults(parsed: Namespace, settings: dict[str, Any], has_shape: bool) -
         parsed.stop_timeout = parsed.stop_timeout or GRACEFUL_STOP_S
     if settings["is_like_locust"]:
         return
-    parsed.only_summary, parsed.exit_code_on_error = True, 0
+    parsed.only_summary = True
+    if parsed.exit_code_on_error:
+        parsed.exit_code_on_error = settings["exit_code_of_failures"]
     if not has_shape or pace != "users":
         parsed.num_users = USERS if parsed.num_users is None else parsed.num_users
         parsed.spawn_rate = parsed.spawn_rate or max(parsed.num_users, 1)
         parsed.run_time = parsed.run_time or (ITERATIONS_MAX_S if "iterations" in pace else SECONDS)
+
+
+def limit_processes(settings: dict[str, Any]) -> None:
+    """Runs a file in one process if its exit code depends on data that several processes would each have a part of."""
+    if not settings["may_use_one_process"] or settings["processes"] in (None, 1):
+        return
+
+    code = package.Code([])
+    if not code.sets_exit_code():
+        return
+    variable = shared_state.variable_behind_exit_code(code.modules.values())
+    # A file that uses a master is written for several processes.
+    if variable and not code.use_of_master():
+        settings["processes"] = 1
+        reason = f"its exit code depends on `{variable}`, of which each process would have its own copy"
+        settings["warnings"].append(f"the locustfile runs in one process, because {reason}; --cores overrides that")
 
 
 def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any], schedule.Timeline]:
@@ -66,6 +84,7 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
         "users": settings["users"],
         "seconds": planned["seconds"],
         "has_end": planned["seconds"] < schedule.ENDLESS_S,
+        "short_ramp": planned["short_ramp"],
         "stop_seconds": environment.stop_timeout,
         "warmup_seconds": planned["marks"][0][0] if parsed.reset_stats and planned["marks"] else 0,
         "launch": {
@@ -131,6 +150,8 @@ def launch_of(
     launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust", "pace")}
     launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
     launch.update(reads_statistics=any(".stats" in text for text in code.modules.values()))
+    passes_exit_code = code.sets_exit_code() and settings["has_coordinator"] and not settings["is_like_locust"]
+    launch.update(needs_all_statistics=passes_exit_code and launch["reads_statistics"])
     if settings["processes"] or not uploads:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}
     archive = code.archive(uploads, settings["directory"])

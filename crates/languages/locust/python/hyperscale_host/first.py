@@ -52,6 +52,7 @@ class FirstProcess:
         settings["command_line"] = settings["arguments"] if settings["processes"] else words
         has_shape = bool(LoadTestShape.__subclasses__())
         description.add_defaults(parsed, settings, has_shape)
+        description.limit_processes(settings)
         has_one_user = settings["pace"] == "once" or (parsed.num_users == 1 and not has_shape)
         is_alone = settings["processes"] == 1 or (settings["processes"] and has_one_user and not parsed.processes)
         parsed.master, parsed.processes, parsed.headless, parsed.autostart = not is_alone, None, True, False
@@ -139,7 +140,9 @@ def main(settings: dict[str, Any]) -> None:
         locust.main.main()
     except BaseException as error:
         first.on_exit(error)
-        if isinstance(first.role, Coordinator) and isinstance(error, SystemExit) and not error.code:
-            sys.exit(first.role.exit_code)
+        if isinstance(first.role, Coordinator) and isinstance(error, SystemExit):
+            # A code that the file has set takes precedence over the one for failed requests.
+            if not error.code or error.code == settings["exit_code_of_failures"]:
+                sys.exit(first.role.exit_code or error.code)
         if first.role:
             raise

@@ -35,6 +35,9 @@ class Code:
         """Those that it names, except for those that describe this machine."""
         return {name: it for name, it in os.environ.items() if name in self.words and not OF_MACHINE.fullmatch(name)}
 
+    def sets_exit_code(self) -> bool:
+        return any("process_exit_code" in text for text in self.modules.values())
+
     def use_of_master(self) -> str | None:
         for path, text in sorted(self.modules.items()):
             if found := OF_MASTER.search(text):

@@ -18,6 +18,8 @@ JOIN, BEGIN, CLOCK, END = (f"hyperscale:{name}" for name in ("join", "begin", "c
 # A process has stopped its users; the master has nothing more to say to it.
 STOPPED, LEAVE = "hyperscale:stopped", "hyperscale:leave"
 EXIT_CODE = "hyperscale:exit_code"
+# A process asks for the statistics of all processes, and the master replies.
+STATISTICS = "hyperscale:statistics"
 # The other end is lost after this time without a letter.
 LOST_S = 30
 

@@ -97,6 +97,7 @@ def simulate(environment: Any, tick: Callable[[float, int], tuple[Any, float]], 
     marks: list[tuple[float, int, int]] = []
     ticks: list[tuple[float, int, Any]] = []
     order: Any = None
+    requested = reached = 0
     next_tick, next_step = 0.0, float("inf")
     while (now := min(next_tick, next_step)) < end:
         users = sum(counts.values())
@@ -109,17 +110,28 @@ def simulate(environment: Any, tick: Callable[[float, int], tuple[Any, float]], 
             elif order != before:
                 dispatcher.new_dispatch(order[0], order[1], order[2] and [classes[name] for name in order[2]])
                 next_step = now
+                requested = max(requested, possible_users(order[0], [classes[name] for name in order[2] or classes]))
             continue
         step = next(dispatcher, None)
         for name, count in step["local"].items() if step else ():
             if count != counts[name]:
                 created, counts[name] = created + max(0, count - counts[name]), count
                 changes[name].append((now, count))
+        reached = max(reached, sum(counts.values()))
         next_step = now + max(1, int(order[1])) / order[1]
         if not step or sum(counts.values()) == order[0]:
             marks.append((now, created, sum(counts.values())))
             next_step = float("inf")
-    return {"changes": changes, "marks": marks, "ticks": ticks, "seconds": end}
+
+    short_ramp = {"requested": requested, "reached": reached} if reached < requested else None
+    return {"changes": changes, "marks": marks, "ticks": ticks, "seconds": end, "short_ramp": short_ramp}
+
+
+def possible_users(users: float, classes: list[Any]) -> int:
+    """Returns how many of these users Locust would start, given enough time."""
+    if all(kind.fixed_count or not kind.weight for kind in classes):
+        users = min(users, sum(kind.fixed_count for kind in classes))
+    return int(min(users, 0xFFFFFFFF))
 
 
 def of_shape(shape: Shape, directory: str) -> Any:

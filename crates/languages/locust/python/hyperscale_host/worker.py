@@ -12,11 +12,11 @@ from typing import Any
 
 import gevent
 import locust.main
-from gevent.event import Event
+from gevent.event import AsyncResult, Event
 from locust import events, runners
 from locust.rpc import Message, rpc
 
-from . import client, frames, options, post
+from . import client, frames, options, post, statistics
 from .errors import Refusal, describe
 from .link import Link
 from .runners import UserHost, quieten
@@ -42,6 +42,7 @@ class Worker:
         self.shares: list[Any] = []
         # `process_exit_code` before the listeners of the stop.
         self.early_code: Any = None
+        self.has_partial_statistics = bool(settings.get("reads_statistics"))
         link.handlers.update({frames.JOIN: self.on_join, frames.LETTER_IN: self.on_letter, frames.END: self.on_end})
 
     def connect(self, _host: str, _port: int, own_id: str) -> Worker:
@@ -117,6 +118,9 @@ class Worker:
     def shut_down(self, host: UserHost) -> None:
         self.early_code = host.environment.process_exit_code
         try:
+            # Clients of earlier releases do not send this setting.
+            if self.settings.get("needs_all_statistics") and not self.is_alone():
+                self.fetch_statistics(host)
             host.stop()
             host.runner._send_stats()
             if self.settings["needs_coordinator"] and not self.is_alone():
@@ -127,12 +131,23 @@ class Worker:
         finally:
             host.shut_down()
 
+    def fetch_statistics(self, host: UserHost) -> None:
+        """Lets the listeners of the stop decide on the exit code with the statistics of the whole test."""
+        reply = AsyncResult()
+        host.runner.register_message(post.STATISTICS, lambda msg, **_: reply.set(msg.data))
+        host.runner._send_stats()
+        self.send(Message(post.STATISTICS, host.timeline.now, self.id))
+
+        if serialized := reply.wait(LINGER_S):
+            statistics.show_to_listeners(host.environment, serialized)
+            self.has_partial_statistics = False
+
     def pass_exit_code(self, code: Any) -> None:
         """Locust ignores that of a worker, but `run` starts workers without being asked to."""
         if not code or self.settings["is_like_locust"]:
             return
-        # A worker's statistics only hold what it has not reported, so a listener would misjudge them.
-        if self.settings["has_coordinator"] and (self.early_code or not self.settings["reads_statistics"]):
+        # A listener that has seen only a part of the statistics may have misjudged them.
+        if self.settings["has_coordinator"] and (self.early_code or not self.has_partial_statistics):
             self.send(Message(post.EXIT_CODE, code if isinstance(code, int) else 1, self.id))
         else:
             what = f"a worker process set `process_exit_code` to {code}, but only that of the master counts"

@@ -48,6 +48,7 @@ fn view() -> LiveView {
     let threshold = |expression: &str, passed, (value, unit), since| ThresholdView {
         expression: expression.to_owned(),
         is_about_load: false,
+        is_implicit: false,
         scope: String::new(),
         passed,
         not_judged: None,

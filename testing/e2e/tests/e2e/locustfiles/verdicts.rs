@@ -9,10 +9,15 @@ use super::*;
 fn thresholds_still_decide_after_the_file_has_quit() {
     let (world, target) = (World::new(), Recorder::start());
     write(&world, &task("self.client.get('/'); self.environment.runner.quit()"));
-    for (flags, code) in [("-u 1", 0), ("--threshold latency.p50<1us", 99), ("--rate 5/s", 115)] {
-        run(&world, &format!("locust --headless -f FILE -t 60 {flags}"), &target.url)
-            .0
-            .expect(code);
+    for (flags, code, headline) in [
+        ("-u 1", 0, "DONE: "),
+        ("--threshold latency.p50<1us", 99, "FAILED: 1 of 1"),
+        ("--rate 5/s", 115, "INCONCLUSIVE: "),
+    ] {
+        let (ended, _) =
+            run(&world, &format!("locust --headless -f FILE -t 60 {flags}"), &target.url);
+        ended.expect(code);
+        assert!(ended.stderr.contains(headline), "{ended}");
     }
 }
 

@@ -1,0 +1,123 @@
+//! Applies what a locustfile or a script says about its test, and the exit codes of Locust and k6.
+//!
+//! This happens before a result is shown, so that the headline and all files agree with the exit
+//! code. The history keeps Hyperscale's own verdict, without the exit code of the other tool.
+
+use hyperscale_k6::{Dialect, Script, ScriptFailures};
+use hyperscale_locust::EXIT_CODE_OF_FAILURES;
+use hyperscale_model::{Abort, Verdict};
+use hyperscale_results::{
+    ClientVerdict, JobResult, Summary, ToolExit, is_implicit_threshold, max_missing,
+};
+
+use crate::exit::Exit;
+use crate::outputs::baseline::{HistoryLocation, amend};
+use crate::outputs::files::exit_of;
+
+/// The command that runs a locustfile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LocustCommand {
+    /// `hyperscale run` or `hyperscale submit`.
+    Own,
+    /// `hyperscale locust`.
+    Locust,
+}
+
+/// Applies the exit code of a locustfile's master, which is `None` if the master was lost.
+pub(crate) async fn conclude_locustfile(
+    result: &mut JobResult,
+    master_code: Option<u8>,
+    command: LocustCommand,
+    location: HistoryLocation<'_>,
+) {
+    let is_completed = result.summary.status == "completed";
+    let is_cancelled = result.summary.status == "cancelled";
+    // Ctrl-C and `runner.quit()` are normal ends in Locust.
+    let is_stopped = is_cancelled || result.summary.abort == Some(Abort::Script);
+    let is_normal_end = is_completed || (is_stopped && command == LocustCommand::Locust);
+
+    // A job that has ended in any other way keeps its own cause.
+    if (is_normal_end || (is_cancelled && master_code.is_none()))
+        && let Some(verdict) = verdict_of_master(&result.summary, master_code)
+        && verdict.apply(&mut result.summary)
+    {
+        amend(result, Some(&verdict), location).await;
+    }
+
+    if command == LocustCommand::Locust && is_normal_end && master_code.is_some() {
+        let code = locust_exit_code(result, master_code);
+        let needs_explanation = if is_completed {
+            code == 0 && exit_of(&result.summary) != Exit::Passed
+        } else {
+            code != Exit::Interrupted as u8
+        };
+        result.summary.tool_exit =
+            needs_explanation.then(|| ToolExit { tool: "Locust".to_owned(), code });
+    }
+}
+
+fn verdict_of_master(summary: &Summary, code: Option<u8>) -> Option<ClientVerdict> {
+    match code {
+        None => Some(ClientVerdict::master_lost()),
+        Some(EXIT_CODE_OF_FAILURES) => {
+            // To Locust, a request that the generator could not send has failed, too.
+            let are_only_unsent = summary.totals.failed == 0 && summary.totals.unsent > 0;
+            (!are_only_unsent).then(|| ClientVerdict::of_failures(&summary.totals))
+        }
+        Some(code) => ClientVerdict::of_exit_code(code),
+    }
+}
+
+/// The exit code of `hyperscale locust`. It is Locust's, unless the user has asked for something
+/// that Locust lacks, or Hyperscale itself has lost load.
+pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u8 {
+    match master_code {
+        None => return Exit::Inconclusive as u8,
+        Some(0) => {}
+        Some(code) => return code,
+    }
+
+    let JobResult { plan, summary, .. } = result;
+    let has_thresholds = !plan.thresholds.iter().all(is_implicit_threshold);
+    let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
+
+    // A normal end excuses no threshold or rate.
+    let exit = match (exit_of(summary), summary.verdict) {
+        (Exit::Aborted, Verdict::Failed) => Exit::ThresholdFailed,
+        (Exit::Aborted | Exit::Interrupted, Verdict::Inconclusive) => Exit::Inconclusive,
+        (exit, _) => exit,
+    };
+    let exit = match exit {
+        Exit::ThresholdFailed | Exit::Inconclusive if has_thresholds => exit,
+        Exit::Interrupted if has_thresholds && !plan.policies().runs_until_stopped => exit,
+        Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,
+        _ if summary.cause_kind.as_ref().is_some_and(|kind| kind != "test") => Exit::Failed,
+        _ if summary.status == "timed_out" => Exit::TimedOut,
+        Exit::Interrupted | Exit::Aborted | Exit::ThresholdFailed | Exit::Inconclusive => {
+            Exit::Passed
+        }
+        _ => exit,
+    };
+    exit.code_in_locust()
+}
+
+/// Applies a script's call of `exec.test.fail()`, and k6's exit code if the command has that.
+pub(crate) async fn conclude_script(
+    result: &mut JobResult,
+    script: &Script,
+    location: HistoryLocation<'_>,
+) {
+    let marked = ClientVerdict::marked_failed();
+    if result.summary.status == "completed"
+        && !ScriptFailures::of(result).fails.is_empty()
+        && marked.apply(&mut result.summary)
+    {
+        amend(result, Some(&marked), location).await;
+    }
+
+    if script.settings.dialect == Dialect::K6
+        && result.summary.is_inconclusive_only_by_target(max_missing(&result.plan))
+    {
+        result.summary.tool_exit = Some(ToolExit { tool: "k6".to_owned(), code: 0 });
+    }
+}

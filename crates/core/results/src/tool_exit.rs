@@ -1,0 +1,68 @@
+//! What `hyperscale k6` and `hyperscale locust` need to know to exit as the original tool would.
+//!
+//! Those tools overlook load that is missing because of the target. They have no counterpart of
+//! load that Hyperscale itself has lost, so that stays inconclusive.
+
+use hyperscale_metrics::Side;
+use hyperscale_model::Verdict;
+
+use crate::account::MissingView;
+use crate::client_verdict::MASTER_LOST;
+use crate::summary::Summary;
+use crate::verdict::verdict;
+
+impl Summary {
+    /// Whether the verdict gives the outcome of the run. Otherwise, the cause of its early end does.
+    #[must_use]
+    pub fn is_decided_by_verdict(&self) -> bool {
+        self.status == "completed"
+            || self.tool_exit.is_some()
+            || self.cause.as_deref() == Some(MASTER_LOST)
+    }
+
+    /// The tool by whose rules the command succeeds, although the verdict is failed or inconclusive.
+    #[must_use]
+    pub fn accepted_by(&self) -> Option<&str> {
+        let exit = self.tool_exit.as_ref()?;
+        let is_bad = matches!(self.verdict, Verdict::Failed | Verdict::Inconclusive);
+        (exit.code == 0 && is_bad).then_some(&exit.tool)
+    }
+
+    /// Whether the generator or the cluster has lost metrics, or more load than the test allows.
+    #[must_use]
+    pub fn has_lost_own_load(&self, max_missing: f64) -> bool {
+        let mut accounts = self.account.clone();
+        for missing in accounts.iter_mut().flat_map(|account| &mut account.causes) {
+            missing.counts &= matches!(missing.side, Side::Generator | Side::Cluster);
+        }
+        let (own_verdict, _) = verdict(&[], &accounts, None, max_missing);
+
+        own_verdict == Verdict::Inconclusive
+            || self.losses().any(|missing| missing.cause.hides_requests())
+    }
+
+    /// Whether a completed run is inconclusive only because of the target's behavior.
+    #[must_use]
+    pub fn is_inconclusive_only_by_target(&self, max_missing: f64) -> bool {
+        // A small loss can still spoil a peak, so the target must also be the main cause.
+        let mut by_target = 0.0;
+        let mut by_others = 0.0;
+        for account in &self.account {
+            for missing in account.causes.iter().filter(|missing| missing.counts) {
+                let sum =
+                    if missing.side == Side::Target { &mut by_target } else { &mut by_others };
+                *sum += missing.amount / account.planned;
+            }
+        }
+
+        self.status == "completed"
+            && self.verdict == Verdict::Inconclusive
+            && by_target > by_others
+            && self.apart.is_none()
+            && !self.has_lost_own_load(max_missing)
+    }
+
+    fn losses(&self) -> impl Iterator<Item = &MissingView> {
+        self.account.iter().flat_map(|account| &account.causes).filter(|missing| missing.counts)
+    }
+}

@@ -1,0 +1,167 @@
+//! The first line of a summary. Its first word agrees with the exit code, and a success is followed
+//! by whatever makes it worth less than it seems.
+
+#[cfg(test)]
+mod tests;
+
+use hyperscale_metrics::FlowMetric;
+use hyperscale_model::Verdict;
+use hyperscale_results::{AccountView, Summary, Totals, count, plain, pluralize, share};
+
+/// The headline mentions unanswered requests and exceptions if they are at least 1 in `MANY_FROM`.
+const MANY_FROM: u64 = 20;
+/// The counter of a script's uncaught exceptions.
+const SCRIPT_ERRORS: &str = "script_errors";
+
+/// The verdict in a line.
+#[must_use]
+pub fn headline(summary: &Summary) -> String {
+    let is_decided = summary.is_decided_by_verdict();
+    let mut line = if is_decided { verdict_text(summary) } else { status_text(summary) };
+
+    let mut caveats = Vec::new();
+    let is_success = matches!(summary.verdict, Verdict::Passed | Verdict::NotEvaluated);
+    if is_decided && is_success && summary.capacity.is_none() {
+        caveats.extend(unjudged_text(summary));
+        caveats.extend(load_caveats(summary));
+    }
+    if summary.not_compared != summary.inconclusive {
+        caveats.extend(summary.not_compared.as_deref().map(plain));
+    }
+    if !caveats.is_empty() {
+        line += &format!(", but {}", caveats.join(", and "));
+    }
+
+    if let (Some(cause), Some(_)) = (&summary.cause, &summary.tool_exit) {
+        line += &format!(" ({})", plain(cause));
+    }
+    line
+}
+
+/// A remark if many requests failed that no threshold covers.
+pub(crate) fn unjudged_text(summary: &Summary) -> Option<String> {
+    let part = share(summary.unjudged_failures?, summary.totals.ended());
+    Some(format!("{part} of the requests failed, which no threshold judges"))
+}
+
+/// The ways in which much of the load did not do what the test describes, one clause each.
+pub(crate) fn load_caveats(summary: &Summary) -> Vec<String> {
+    let Totals { unanswered, requests, iterations, iterations_idle, .. } = summary.totals;
+    let mut caveats = Vec::new();
+
+    if unanswered > 0 && unanswered * MANY_FROM >= requests {
+        caveats.push(format!("{} of the requests were unanswered", share(unanswered, requests)));
+    }
+    caveats.extend(missing_load(&summary.account));
+    caveats.extend(interrupted_iterations(summary));
+
+    let thrown = count_of(summary, SCRIPT_ERRORS).min(iterations);
+    let failed = count_of(summary, FlowMetric::IterationFailures.name()).min(iterations);
+    for (affected, is_many, what) in [
+        (thrown, thrown * MANY_FROM >= iterations, "threw an exception"),
+        (failed, failed * 2 > iterations, "failed"),
+        (iterations_idle, iterations_idle * 2 > iterations, "sent no request"),
+    ] {
+        if affected > 0 && is_many {
+            caveats.push(format!("{} of the iterations {what}", share(affected, iterations)));
+        }
+    }
+    caveats
+}
+
+/// Describes the workflow that lacks the most load, if that is at least half, whatever the cause.
+fn missing_load(accounts: &[AccountView]) -> Option<String> {
+    let fraction = |account: &AccountView| account.missing / account.planned;
+    let worst = accounts
+        .iter()
+        .filter(|account| fraction(account) >= 0.5)
+        .max_by(|a, b| fraction(a).total_cmp(&fraction(b)))?;
+
+    let of_workflow =
+        if accounts.len() > 1 { format!(" of {}", worst.workflow) } else { String::new() };
+    let percentage = worst.missing_percentage();
+    let main_cause = &worst.causes.first()?.text;
+    Some(plain(&format!("{percentage} of the load{of_workflow} is missing: {main_cause}")))
+}
+
+fn interrupted_iterations(summary: &Summary) -> Option<String> {
+    let Totals { iterations: finished, iterations_cut: interrupted, .. } = summary.totals;
+    if interrupted == 0 {
+        None
+    } else if finished == 0 {
+        Some("no iteration finished".to_owned())
+    } else if interrupted > finished {
+        let part = share(interrupted, interrupted + finished);
+        Some(format!("{part} of the iterations were interrupted"))
+    } else {
+        // The iterations of a fast workflow can outnumber those of a workflow that never finished.
+        summary.never_ran.first().map(|step| format!("{} never ran", plain(step)))
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+fn count_of(summary: &Summary, counter: &str) -> u64 {
+    let total =
+        summary.metrics.iter().find(|metric| metric.name == counter && metric.tags.is_empty());
+    total.and_then(|metric| metric.values.get("count")).map_or(0, |count| *count as u64)
+}
+
+fn verdict_text(summary: &Summary) -> String {
+    let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
+    let written = summary.thresholds.iter().filter(|view| !view.is_implicit).count();
+
+    let (word, reason) = match summary.verdict {
+        Verdict::Passed if let Some(search) = search => return plain(&search.text),
+        Verdict::Passed | Verdict::NotEvaluated if written == 0 => {
+            ("DONE", "the test has no thresholds".to_owned())
+        }
+        Verdict::NotEvaluated => ("DONE", "no threshold was evaluated".to_owned()),
+        Verdict::Passed if written == 1 => ("PASSED", "the threshold passed".to_owned()),
+        Verdict::Passed => ("PASSED", format!("all {written} thresholds passed")),
+        Verdict::Inconclusive => ("INCONCLUSIVE", summary.inconclusive.clone().unwrap_or_default()),
+        Verdict::Failed => match search.filter(|search| search.holds.is_none()) {
+            Some(search) => ("FAILED", search.text.clone()),
+            None => ("FAILED", failure_reason(summary)),
+        },
+    };
+
+    match summary.accepted_by() {
+        Some(tool) => format!("DONE: the exit code is 0, as in {tool}, but {}", plain(&reason)),
+        None => format!("{word}: {}", plain(&reason)),
+    }
+}
+
+fn failure_reason(summary: &Summary) -> String {
+    if summary.totals.has_only_failures() {
+        return match summary.totals.failed {
+            1 => "the only request failed".to_owned(),
+            requests => format!("all {} requests failed", count(requests)),
+        };
+    }
+    if let Some(failure) = summary.thresholds.iter().find(|view| view.is_about_load) {
+        return failure.expression.clone();
+    }
+
+    let written = || summary.thresholds.iter().filter(|view| !view.is_implicit);
+    let failed = written().filter(|view| view.has_failed()).count();
+    if failed == 0
+        && let Some(implicit) = summary.thresholds.iter().find(|view| view.has_failed())
+    {
+        return format!("too many iterations failed for the implicit `{}`", implicit.expression);
+    }
+    format!("{failed} of {} failed", pluralize(written().count() as u64, "threshold"))
+}
+
+/// The headline of a job that ended early.
+fn status_text(summary: &Summary) -> String {
+    let mut line = summary.status.to_uppercase().replace('_', " ");
+    if let Some(cause) = &summary.cause {
+        line += &format!(": {cause}");
+    }
+
+    // A failed threshold gives the exit code even if the job was cancelled or has timed out.
+    if summary.verdict == Verdict::Failed && summary.status != "failed" {
+        line += &format!("; FAILED: {}", plain(&failure_reason(summary)));
+    }
+    line
+}
