@@ -53,7 +53,9 @@ pub fn verdict(
         }
     }
 
-    if thresholds.is_empty() { (Verdict::NotEvaluated, None) } else { (Verdict::Passed, None) }
+    // An implicit threshold can fail a test, but only the user's own can make it pass.
+    let has_own = thresholds.iter().any(|threshold| !threshold.is_implicit);
+    (if has_own { Verdict::Passed } else { Verdict::NotEvaluated }, None)
 }
 
 /// Maximum share of a test's load that may be missing.

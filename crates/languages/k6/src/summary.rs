@@ -111,7 +111,8 @@ pub(crate) fn data(result: &JobResult, script: Option<&Script>) -> Value {
             _ => MetricKind::Distribution,
         };
         show(&mut metrics, name, kind, &threshold.unit);
-        let is_as_in_k6 = view.not_judged.is_some() && has_stopped_itself;
+        let is_as_in_k6 = view.not_judged.is_some()
+            && (has_stopped_itself || result.summary.accepted_by().is_some());
         metrics[name]["thresholds"][condition] = json!({ "ok": view.passed || is_as_in_k6 });
     }
     for (name, metric) in &mut metrics {
@@ -269,7 +270,11 @@ pub fn text_summary(
         let Some((name, condition)) = threshold.expression.rsplit_once(": ") else { continue };
         let scale = if threshold.unit == Unit::SECONDS { 1e3 } else { 1.0 };
         let value = view.value.map(|value| value * scale);
-        data["metrics"][shown_name(name, script)]["thresholds"][condition]["value"] = json!(value);
+        let shown = &mut data["metrics"][shown_name(name, script)]["thresholds"][condition];
+        shown["value"] = json!(value);
+        if shown["ok"] == false || result.summary.accepted_by().is_some() {
+            shown["doubt"] = json!(view.not_judged);
+        }
     }
     let argument = json!({
         "data": data,
@@ -468,6 +473,7 @@ mod tests {
         let passed = |threshold: &hyperscale_metrics::Threshold| ThresholdView {
             expression: threshold.expression.clone(),
             is_about_load: false,
+            is_implicit: false,
             scope: String::new(),
             passed: true,
             not_judged: None,
@@ -543,6 +549,23 @@ mod tests {
         assert_eq!(metrics["vus_max"]["values"], json!({ "value": 3, "min": 2, "max": 3 }));
         let group = &data["root_group"]["groups"][0]["groups"][0];
         assert_eq!((&group["path"], &group["checks"]), (&json!("::login::form"), &json!([])));
+    }
+
+    #[test]
+    fn an_inconclusive_threshold_is_not_shown_as_failed() {
+        let (mut result, script) = ended(
+            "export const options = { thresholds: { http_req_duration: ['p(95)<500'] } };
+             export default () => {}",
+        );
+        result.summary.thresholds[0].passed = false;
+        result.summary.thresholds[0].not_judged = Some("load is missing".to_owned());
+
+        let text = text_summary(&result, Some(&script), &SummaryOptions::default()).unwrap();
+
+        assert!(
+            text.contains("? 'p(95)<500' p(95)=250ms, inconclusive: load is missing"),
+            "{text}"
+        );
     }
 
     #[test]

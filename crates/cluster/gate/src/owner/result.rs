@@ -14,7 +14,8 @@ use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
 use hyperscale_plan::{IdleCause, Secrets, TimeBase};
 use hyperscale_results::{
     DatacenterFigures, DatacenterSkew, GeneratorSaturation, IdleView, JobResult, RESULT_FORMAT,
-    SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, verdict,
+    SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, unreached_peak,
+    verdict,
 };
 use hyperscale_wire::RowsUsed;
 
@@ -186,7 +187,15 @@ impl OwnedJob {
 
         // With best effort, the test accepts that its datacenters do not run at the same time.
         let skew = if self.plan.run.best_effort.is_some() { None } else { run.skew.as_ref() };
-        verdict(&self.thresholds, &run.accounts.views, skew, max_missing(&self.plan))
+        let max_missing = max_missing(&self.plan);
+        match verdict(&self.thresholds, &run.accounts.views, skew, max_missing) {
+            (Verdict::Passed | Verdict::NotEvaluated, _)
+                if let Some(reason) = unreached_peak(&self.plan, max_missing) =>
+            {
+                (Verdict::Inconclusive, Some(reason))
+            }
+            decided => decided,
+        }
     }
 
     /// The duration by which the summary divides its counts.

@@ -9,7 +9,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::PartIndex;
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, Threshold};
-use hyperscale_results::{ThresholdView, threshold_scope};
+use hyperscale_results::{ThresholdView, is_implicit_threshold, threshold_scope};
 
 use crate::statistics::Statistics;
 
@@ -181,6 +181,7 @@ pub(crate) fn threshold_view(
     ThresholdView {
         expression: threshold.expression.clone(),
         is_about_load: false,
+        is_implicit: is_implicit_threshold(threshold),
         scope: threshold_scope(threshold),
         passed: result.passes,
         not_judged: None,

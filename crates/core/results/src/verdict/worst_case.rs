@@ -312,6 +312,13 @@ fn overdue_iterations(
     threshold: &Threshold,
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
 ) -> u64 {
+    // An iteration that only sleeps is as unlikely to fail as any other. One that hangs has an
+    // unanswered request, and is counted by that.
+    let of_failures = [FlowMetric::FailedIterations, FlowMetric::IterationFailures];
+    if of_failures.iter().any(|metric| metric.name() == threshold.metric) {
+        return 0;
+    }
+
     let series = scopes.iter().flat_map(|scope| &scope.stats.series).map(|(key, _)| key);
     let metric_keys: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
     if metric_keys.iter().any(|key| key.tags.get("step").is_some()) {

@@ -36,11 +36,12 @@ function thresholdLines({ metrics, options }, names, paint) {
     // A submetric is shown below its metric if that has thresholds, too.
     const isBelow = baseOf(name) !== name && judged.includes(baseOf(name));
     const indent = isBelow ? '    ' : '  ';
-    const results = Object.entries(metric.thresholds ?? {}).map(([condition, { ok, value }]) => {
+    const results = Object.entries(metric.thresholds ?? {}).map(([condition, { ok, value, doubt }]) => {
       const [stat = ''] = /p\([\d.]+\)|\w+/.exec(condition) ?? [];
       const found = value ?? metric.values[stat];
       const kind = stat === 'count' ? { ...metric, type: 'counter' } : metric;
       const shown = found === undefined ? '' : ` ${stat}=${humanizeValue(found, kind, options?.summaryTimeUnit)}`;
+      if (doubt) return `${indent}? '${condition}'${shown}, inconclusive: ${doubt}`;
       return `${indent}${mark(ok, paint)} '${condition}'${shown}`;
     });
     return [indent + (isBelow ? name.slice(baseOf(name).length) : name), ...results, ''];

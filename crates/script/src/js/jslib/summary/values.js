@@ -6,7 +6,7 @@
  * @property {string} type
  * @property {string} contains
  * @property {Record<string, number>} values
- * @property {Record<string, { ok: boolean, value?: number | null }>} [thresholds]
+ * @property {Record<string, { ok: boolean, value?: number | null, doubt?: string | null }>} [thresholds]
  */
 /** @typedef {{ name: string, path: string, passes: number, fails: number }} Check */
 /** @typedef {{ name: string, checks?: Check[], groups?: Group[] }} Group */
