@@ -66,6 +66,7 @@ mod statistics;
 mod step_summary;
 mod summary;
 mod threshold;
+mod tool_exit;
 mod totals;
 mod verdict;
 mod views;
@@ -75,6 +76,7 @@ pub use hyperscale_metrics::{LoadCause, OwnLimit};
 
 pub use crate::account::{
     AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, account_sentences,
+    unreached_peak,
 };
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
@@ -105,8 +107,12 @@ pub use crate::stalls::StallEvidence;
 pub use crate::stalls::view::StallView;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
-pub use crate::summary::{AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, stopped_by};
-pub use crate::threshold::{ThresholdView, threshold_label, threshold_scope};
+pub use crate::summary::{
+    AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, stopped_by,
+};
+pub use crate::threshold::{
+    ThresholdView, is_implicit_threshold, threshold_label, threshold_scope,
+};
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
