@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::{count, decimal, plain, pluralize, share};
 use crate::number::{millis, whole_number};
+use crate::stalls::view::StallView;
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -41,6 +42,9 @@ pub struct AccountView {
     /// The planned load in other terms, which tell two loads of the same amount apart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<LoadShape>,
+    /// The periods in which the target did not answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalls: Vec<StallView>,
 }
 
 /// The height and the length of a planned load.
@@ -224,6 +228,7 @@ impl AccountView {
                 .collect(),
             has_setup: !workflow.vu_setup.is_empty(),
             shape: Some(LoadShape::of(&workflow.load)),
+            stalls: Vec::new(),
         }
     }
 

@@ -15,8 +15,6 @@ use hyperscale_net::clock;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{LoadKind, LocustStep, StepIndex};
 
-use crate::hangs::{HangDetector, Wait};
-
 /// The number of labels that are remembered. Names default to URLs, which may never repeat.
 const LABELS_MAX: usize = 4 * PartKey::MAX;
 
@@ -42,7 +40,6 @@ pub(crate) struct Class {
     paths: [SeriesIndex; 3],
     /// By the index of a part.
     timed_in_python: RefCell<HashMap<usize, SeriesIndex>>,
-    hangs: RefCell<HangDetector>,
 }
 
 impl Class {
@@ -61,7 +58,6 @@ impl Class {
             paths: ["direct", "prepared", "python"]
                 .map(|it| counter(run, LOCUST_REQUESTS, ("path", it))),
             timed_in_python: RefCell::default(),
-            hangs: RefCell::default(),
         }
     }
 
@@ -119,26 +115,6 @@ impl Class {
             run.count_as_missing(LoadCause::TaskStuck, since);
         }
         self.warn(warning);
-    }
-
-    /// Notes how long a user has waited for a call that Python sent.
-    pub(crate) fn note_wait(&self, part: StepPartIndex, wait: Wait) {
-        // Other loads count iterations, which are dropped or left over while users hang.
-        if self.run.workflow().load.kind() != LoadKind::Looping {
-            return;
-        }
-
-        self.hangs.borrow_mut().add(part.get(), wait);
-        if self.hangs.borrow().is_full() {
-            self.count_hangs();
-        }
-    }
-
-    /// Counts the hangs among the waits so far as missing load.
-    pub(crate) fn count_hangs(&self) {
-        for hang in self.hangs.take().into_hangs() {
-            self.run.count_as_missing_until(LoadCause::TaskStuck, hang.start, hang.end);
-        }
     }
 
     /// Marks the end of its load. The attempt goes on until the process has ended.

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hyperscale_engine::Stop;
+use hyperscale_engine::{DeclaredWait, Stop};
 use hyperscale_locust::{Place, Process};
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
@@ -122,10 +122,10 @@ impl Host {
         self.users.borrow_mut().retain(|_, user| !Rc::ptr_eq(&user.class, class));
     }
 
-    pub(crate) fn start_user(&self, class: &Rc<Class>) -> Rc<User> {
+    pub(crate) fn start_user(&self, class: &Rc<Class>, wait: DeclaredWait) -> Rc<User> {
         self.advance(Phase::Running);
         self.last_user.update(|last| last.checked_add(1).unwrap_or(1));
-        let user = Rc::new(User::new(self.last_user.get(), Rc::clone(class)));
+        let user = Rc::new(User::new(self.last_user.get(), Rc::clone(class), wait));
         self.users.borrow_mut().insert(user.number, Rc::clone(&user));
         class.users.update(|users| users + 1);
         self.send(Down::Start, user.number, class.name.as_bytes());

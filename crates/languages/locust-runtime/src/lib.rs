@@ -6,7 +6,6 @@
 
 mod class;
 mod frames;
-mod hangs;
 mod host;
 mod link;
 mod pulse;

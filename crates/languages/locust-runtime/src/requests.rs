@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_engine::{DeferredRequest, Timeouts};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, FailureKind, clock};
+use hyperscale_net::{Failure, FailureKind};
 use hyperscale_protocol_http::{Address, Protocols, Ready};
 use hyperscale_runtime_support::sample_call;
 use tokio::sync::oneshot;
@@ -16,7 +16,6 @@ use tokio::task::spawn_local;
 
 use crate::class::{Class, Path};
 use crate::frames::{self, Down, Request, Sample, Verdict};
-use crate::hangs::Wait;
 use crate::link::Link;
 use crate::user::User;
 
@@ -72,7 +71,13 @@ impl Requests {
         let (class, earlier) = (Rc::clone(&user.class), self.open.borrow_mut().remove(&number));
         let mut call = match earlier {
             Some(Open { state: State::Answered(call), .. }) => call,
-            _ => DeferredRequest::begin(&class.run, class.part(request.label), sample_call).into(),
+            _ => DeferredRequest::begin(
+                &class.run,
+                class.part(request.label),
+                sample_call,
+                Some(&user.wait),
+            )
+            .into(),
         };
         let trusted = self.trusts.borrow().get(&request.trust).cloned();
         let timeouts = Timeouts { connect: request.connect, silence: request.silence };
@@ -103,7 +108,6 @@ impl Requests {
         took: Duration,
         failure: Option<Failure>,
     ) {
-        user.active_at.set(clock::now());
         let (kept, mut troubles) = (&call.response, user.troubles.borrow_mut());
         troubles.unsent = troubles.unsent.or(call.unsent());
         let (ending, message) = match &failure {
@@ -143,9 +147,6 @@ impl Requests {
         };
         let class = &user.class;
         user.troubles.borrow_mut().has_failed_request |= is_failure(&state, &verdict);
-        if matches!(state, State::Sending(_)) {
-            user.active_at.set(clock::now());
-        }
 
         match (state, verdict) {
             // Its task lives as long as this state.
@@ -192,20 +193,13 @@ pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_
 
     if let Some(user) = user {
         user.troubles.borrow_mut().has_failed_request |= outcome.is_failure();
-
-        let end = clock::now();
-        let inactive_for = end.saturating_duration_since(user.active_at.replace(end));
-        let start = end - sample.took.unwrap_or_default().min(inactive_for);
-        // The engine itself counts the time of an unfinished `on_start`.
-        if user.has_started.get() || outcome == Outcome::Ok {
-            class.note_wait(part, Wait { start, end, outcome, users: class.users.get() });
-        }
     }
 
     let Some(took) = sample.took else {
         return class.run.recorder.borrow_mut().untimed(step, Some(part), outcome);
     };
-    let call = DeferredRequest::begin(&class.run, (step, part), sample_call);
+    let call =
+        DeferredRequest::begin(&class.run, (step, part), sample_call, user.map(|user| &user.wait));
     call.trace().status.set(Some(sample.status).filter(|status| *status > 0));
     call.trace().bytes_in.set(sample.bytes);
     call.trace().resent.set(sample.retries);

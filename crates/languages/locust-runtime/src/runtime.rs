@@ -138,7 +138,6 @@ async fn close(host: &Host, class: &Rc<Class>) {
     class.is_closing.set(true);
     host.until(|| class.users.get() == 0 || is_late()).await;
     host.requests.abandon(class).await;
-    class.count_hangs();
     class.note_end();
     let has_users = class.users.get() > 0;
     let is_first_process = host.place == Place::FirstProcess;

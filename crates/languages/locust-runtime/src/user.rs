@@ -2,11 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hyperscale_engine::Connections;
+use hyperscale_engine::DeclaredWait;
 use hyperscale_metrics::{LoadCause, OwnLimit};
-use hyperscale_net::clock;
 use tokio::sync::Notify;
 
 use crate::class::Class;
@@ -39,25 +39,21 @@ pub(crate) struct User {
     pub(crate) troubles: RefCell<Troubles>,
     /// Whether the current task has sent a request.
     pub(crate) has_requested: Cell<bool>,
-    /// Whether `on_start` has returned.
-    pub(crate) has_started: Cell<bool>,
-    /// The start of its task, or the end of its latest request. A call that Python reports may span
-    /// other requests, whose time must not count as missing a second time.
-    pub(crate) active_at: Cell<Instant>,
+    /// Its VU waits for Python, which may sleep as long as it likes. Only its requests can stall.
+    pub(crate) wait: DeclaredWait,
     end: Cell<Option<TaskEnd>>,
     has_end: Notify,
     idle: RefCell<Vec<(PoolKey, Connections)>>,
 }
 
 impl User {
-    pub(crate) fn new(number: u32, class: Rc<Class>) -> Self {
+    pub(crate) fn new(number: u32, class: Rc<Class>, wait: DeclaredWait) -> Self {
         Self {
             number,
             class,
             troubles: RefCell::default(),
             has_requested: Cell::new(false),
-            has_started: Cell::new(false),
-            active_at: Cell::new(clock::now()),
+            wait,
             end: Cell::new(None),
             has_end: Notify::new(),
             idle: RefCell::default(),

@@ -86,9 +86,16 @@ impl UserVu {
 
 impl Behavior for UserVu {
     async fn start(&mut self) -> Flow {
-        let user = Rc::clone(self.user.insert(self.host.start_user(&self.class)));
+        let user = self.host.start_user(&self.class, self.vu.declare_wait());
+        self.user = Some(Rc::clone(&user));
+
         match self.await_end(&user).await {
-            TaskEnd::Done(_) => Flow::Next,
+            TaskEnd::Done(_) => {
+                if self.had_failed_request && !self.vu.position.is_in_iteration {
+                    self.vu.note_failed_setup_request();
+                }
+                Flow::Next
+            }
             TaskEnd::Gone(leaving) => self.on_gone(leaving),
         }
     }
@@ -99,8 +106,6 @@ impl Behavior for UserVu {
         if self.kind == LoadKind::Arrivals {
             self.host.ping(&self.class); // Its reply measures how late the task starts.
         }
-        user.has_started.set(true);
-        user.active_at.set(clock::now());
         self.host.send(Down::Grant, user.number, &[]);
         match self.await_end(&user).await {
             TaskEnd::Done(wait) if wait.is_zero() || self.kind == LoadKind::Arrivals => {}

@@ -128,7 +128,7 @@ pub(crate) fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> V
         .collect()
 }
 
-/// The steps that never ran, and those whose responses came from another URL.
+/// The steps that never ran, that were retried, or whose responses came from another URL.
 pub(crate) fn step_texts(summary: &Summary) -> Vec<String> {
     let (shown, more) = summary.never_ran.split_at(summary.never_ran.len().min(STEPS_NAMED));
     let more = if more.is_empty() { String::new() } else { format!(", and {} more", more.len()) };
@@ -142,7 +142,15 @@ pub(crate) fn step_texts(summary: &Summary) -> Vec<String> {
             let (part, all) = (count(totals.redirected), pluralize(totals.requests, "request"));
             format!("{}: {part} of {all} redirected", plain(name))
         });
-    never.into_iter().chain(redirected).collect()
+
+    let mut retried: Vec<_> = summary.steps.iter().filter(|step| step.totals.retries > 0).collect();
+    retried.sort_by_key(|step| std::cmp::Reverse(step.totals.retries));
+    let retried = retried
+        .into_iter()
+        .take(STEPS_NAMED)
+        .map(|step| format!("{}: {}", plain(&step.name), step.totals.attempts_text()));
+
+    never.into_iter().chain(retried).chain(redirected).collect()
 }
 
 /// A remark on the warm-up, without which thresholds and totals would seem to disagree.

@@ -40,16 +40,11 @@ impl Run {
     /// Counts a VU's load since an instant as missing: one iteration, or the elapsed time if VUs
     /// loop.
     pub fn count_as_missing(&self, cause: LoadCause, since: Instant) {
-        self.count_as_missing_until(cause, since, clock::now());
-    }
-
-    /// Like [`Self::count_as_missing`], for a period that has already ended.
-    pub fn count_as_missing_until(&self, cause: LoadCause, since: Instant, until: Instant) {
         let load = &self.workflow().load;
         let amount = match load.kind() {
             LoadKind::Looping => {
                 let [from, to] =
-                    [since, until].map(|at| self.clock.load_time(at).min(load.duration()));
+                    [since, clock::now()].map(|at| self.clock.load_time(at).min(load.duration()));
                 u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(u64::MAX)
             }
             LoadKind::Iterations | LoadKind::Arrivals => 1,

@@ -47,10 +47,22 @@ impl Activity {
 pub struct DeclaredWait(Rc<Control>);
 
 impl DeclaredWait {
+    #[inline]
+    fn new(control: &Rc<Control>) -> Self {
+        control.activity.declared_waits.update(|count| count + 1);
+        Self(Rc::clone(control))
+    }
+
     /// Notes the end of a call, and returns the end of the VU's previous one.
     #[inline]
     pub(crate) fn replace_last_call_end(&self, end: Instant) -> Option<Instant> {
         self.0.activity.last_call_end.replace(Some(end))
+    }
+}
+
+impl Clone for DeclaredWait {
+    fn clone(&self) -> Self {
+        Self::new(&self.0)
     }
 }
 
@@ -67,8 +79,7 @@ impl Vu {
     #[inline]
     pub fn declare_wait(&self) -> DeclaredWait {
         self.end_blocked_time(WaitEnd::Answered);
-        self.control.activity.declared_waits.update(|count| count + 1);
-        DeclaredWait(Rc::clone(&self.control))
+        DeclaredWait::new(&self.control)
     }
 
     /// Records the time for which the VU has been blocked, if any.

@@ -22,6 +22,7 @@ use hyperscale_protocol_http::{Protocols, Ready, Sessions};
 use crate::record::sampler::{Sampler, Try};
 use crate::run::Run;
 use crate::vu::Vu;
+use crate::vu::activity::DeclaredWait;
 use crate::vu::caller::unsent_cause;
 use crate::vu::in_flight::InFlight;
 use crate::vu::watchdog::Watchdog;
@@ -65,15 +66,19 @@ pub struct DeferredRequest {
 }
 
 impl DeferredRequest {
-    /// Counts the start of a request.
+    /// Counts the start of a request. `waiter` identifies its VU, if it has one.
     pub fn begin(
         run: &Rc<Run>,
         (step, part): (StepIndex, StepPartIndex),
         sample: SampleCall,
+        waiter: Option<&DeclaredWait>,
     ) -> Self {
         let now = clock::now();
+        let mut call = InFlight::start(run, step, Some(part), now, now);
+        call.waiter = waiter.cloned();
+
         Self {
-            call: InFlight::start(run, step, Some(part), now, now),
+            call,
             sample,
             took: Duration::ZERO,
             ended: None,

@@ -52,7 +52,7 @@ pub struct InFlight {
     pub(crate) failed: Option<Box<Sample>>,
     /// Set for a stream that the test holds open.
     pub(crate) is_held: bool,
-    /// The VU that waits for it, unless that lives in another process.
+    /// The VU that waits for it, if any.
     pub(crate) waiter: Option<DeclaredWait>,
 }
 
