@@ -2,16 +2,16 @@
 //! could not be evaluated, and values that `collect` has left out.
 
 use hyperscale_metrics::{
-    Aggregate, AllSeries, FlowMetric, SeriesKey, SparseHistogram, Stats, Values,
+    Aggregate, AllSeries, BuiltIn, FlowMetric, SeriesKey, SparseHistogram, Stats, Values,
 };
 use hyperscale_plan::{COLLECTED_VALUES, EVALUATION_ERRORS, Plan, limits_all_failures};
 use hyperscale_results::ThresholdView;
 
 /// Fails a job in which more steps could not be evaluated than its thresholds allow.
 ///
-/// The rule is that of `assert`: a threshold on failed iterations decides, or else the limits on
-/// failed requests, and otherwise one error fails the job. The compiler adds no implicit threshold
-/// for this, because nearly every test would have one.
+/// A threshold on failed iterations decides, or else the limits on all failed requests. If the test
+/// limits only some failures, one error fails the job, because it may have prevented such a request.
+/// A test that limits no failures is not failed by these errors either.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 pub(super) fn evaluation_failure(
     plan: &Plan,
@@ -19,6 +19,13 @@ pub(super) fn evaluation_failure(
 ) -> Option<ThresholdView> {
     // A script may have its own metric of this name.
     if plan.policies().fails_only_by_thresholds {
+        return None;
+    }
+
+    let limits_failures = plan.thresholds.iter().any(|threshold| {
+        matches!(BuiltIn::named(&threshold.metric), Some(BuiltIn::Failed | BuiltIn::Checks))
+    });
+    if !limits_failures {
         return None;
     }
 

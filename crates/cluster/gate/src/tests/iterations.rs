@@ -63,12 +63,12 @@ fn run_with_counter(plan: &Plan, metric: &str, (tag, value): (&str, &str), count
 }
 
 #[test]
-fn evaluation_errors_fail_a_job_unless_a_threshold_allows_them() {
+fn evaluation_errors_count_against_the_limits_on_failures() {
     let limit =
         |value| Threshold::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, value, "limit");
     let own = Threshold { metric: "failed_iterations".to_owned(), ..limit(0.5) };
     let cases = [
-        (vec![], true),
+        (vec![], false),
         (vec![limit(0.01)], true),
         (vec![limit(0.1)], false),
         (vec![limit(0.01), own], false),

@@ -284,7 +284,7 @@ pub(crate) static ASSERT: Section = Section {
     name: "assert",
     heading: "Failed iterations",
     anchor: "failed-iterations",
-    doc: "`assert: total == price * quantity`, `fail: the order was rejected`, and `on_max: fail` end an iteration as failed, and its `finally` steps run. So does an assertion, a `when`, or a step such as `set` that cannot be evaluated. The summary counts the failures by reason, and the first one of each step is logged with its values.\n\nA threshold on `failed_iterations` or `iteration_failures` decides how many are acceptable. Without one, each upper limit on `failed` that has no filter also applies to `failed_iterations`. Without that, one failed iteration fails the test. These two rules leave out the iterations that a failed request ended.",
+    doc: "`assert: total == price * quantity`, `fail: the order was rejected`, and `on_max: fail` end an iteration as failed, and its `finally` steps run. So does an assertion that cannot be evaluated. The summary counts the failures by reason, and the first one of each step is logged with its values.\n\nA threshold on `failed_iterations` or `iteration_failures` decides how many are acceptable. Without one, each upper limit on `failed` that has no filter also applies to `failed_iterations`. Without that, one failed iteration fails the test. These two rules leave out the iterations that a failed request ended.",
     required: &["expect"],
     keys: &[
         key("name", Text, "the condition", "Reason in metrics and reports"),
