@@ -263,9 +263,17 @@ impl Statistics {
             source.vus = delta.stats.vus;
         }
 
-        self.totals.entry(delta.attempt.shard.part).or_default().merge(&delta.stats.stats);
+        let totals = self.totals.entry(delta.attempt.shard.part).or_default();
+        totals.merge(&delta.stats.stats);
+        if delta.stats.stats.unfinished.deliveries.is_empty() {
+            self.add_to_timelines(delta);
+        } else {
+            // A whole delivery log in every window would make the checkpoints too large.
+            let mut reduced = delta.clone();
+            reduced.stats.stats.unfinished.reduce_deliveries(&totals.unfinished);
+            self.add_to_timelines(&reduced);
+        }
         self.add_shortfalls(delta, end);
-        self.add_to_timelines(delta);
         self.add_diagnostics(delta);
         true
     }

@@ -15,6 +15,8 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 use serde::{Deserialize, Serialize};
 
+use crate::deliveries::DeliveryLog;
+use crate::deliveries::undelivered::Undelivered;
 use crate::ordinary_duration::{SuccessTimes, ordinary_duration};
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
 use crate::stats::entry;
@@ -57,24 +59,50 @@ impl RequestProgress {
     }
 }
 
-/// Values that are missing from series because iterations did not finish.
+/// Values that are missing from series because iterations, calls, or deliveries did not finish.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Unfinished<H> {
     /// Ages of interrupted iterations and groups, until [`OverdueClassifier::classify`] runs.
     pub cut: AllSeries<H>,
     /// Ages of the overdue ones. Their series include them.
     pub overdue: AllSeries<H>,
-    /// Counters of the values that were not recorded because a failed request ended the iteration.
+    /// Counters of the values that were not recorded because a request failed.
     pub unrecorded: AllSeries<H>,
+    /// The messages with each kind of stamp, until [`OverdueClassifier::classify`] runs. They stay
+    /// in the window that reported them, so they are never subtracted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deliveries: BTreeMap<String, DeliveryLog>,
+    /// Counters of the overdue deliveries, for each series that depends on deliveries.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    pub undelivered: AllSeries<H>,
 }
 
 impl<H> Unfinished<H> {
     pub(crate) const fn none() -> Self {
-        Self { cut: Vec::new(), overdue: Vec::new(), unrecorded: Vec::new() }
+        Self {
+            cut: Vec::new(),
+            overdue: Vec::new(),
+            unrecorded: Vec::new(),
+            deliveries: BTreeMap::new(),
+            undelivered: Vec::new(),
+        }
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.cut.is_empty() && self.overdue.is_empty() && self.unrecorded.is_empty()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.cut.is_empty()
+            && self.overdue.is_empty()
+            && self.unrecorded.is_empty()
+            && self.deliveries.is_empty()
+            && self.undelivered.is_empty()
+    }
+
+    /// Shrinks the delivery logs of a window, once they have been merged into those of the job.
+    pub fn reduce_deliveries(&mut self, of_job: &Unfinished<Histogram>) {
+        for (kind, log) in &mut self.deliveries {
+            if let Some(job_log) = of_job.deliveries.get(kind) {
+                log.reduce_to_sends(job_log);
+            }
+        }
     }
 }
 
@@ -83,6 +111,10 @@ impl<H: Merge> Unfinished<H> {
         merge_series(&mut self.cut, &other.cut);
         merge_series(&mut self.overdue, &other.overdue);
         merge_series(&mut self.unrecorded, &other.unrecorded);
+        merge_series(&mut self.undelivered, &other.undelivered);
+        for (kind, log) in &other.deliveries {
+            self.deliveries.entry(kind.clone()).or_default().merge(log);
+        }
     }
 }
 
@@ -92,6 +124,8 @@ impl Unfinished<Histogram> {
             cut: sparse_series(&self.cut),
             overdue: sparse_series(&self.overdue),
             unrecorded: sparse_series(&self.unrecorded),
+            deliveries: self.deliveries.clone(),
+            undelivered: sparse_series(&self.undelivered),
         }
     }
 }
@@ -101,6 +135,7 @@ impl Unfinished<SparseHistogram> {
         subtract_series(&mut self.cut, &subset.cut);
         subtract_series(&mut self.overdue, &subset.overdue);
         subtract_series(&mut self.unrecorded, &subset.unrecorded);
+        subtract_series(&mut self.undelivered, &subset.undelivered);
     }
 }
 
@@ -143,6 +178,8 @@ pub struct OverdueClassifier {
     steps: BTreeMap<StepIndex, AgeLimits>,
     parts: BTreeMap<PartKey, AgeLimits>,
     series: BTreeMap<Arc<SeriesKey>, AgeLimits>,
+    /// The overdue messages with each kind of stamp.
+    undelivered: BTreeMap<String, Undelivered>,
     /// The step of each check, by [`CheckIndex`].
     step_of_check: Vec<StepIndex>,
 }
@@ -164,10 +201,14 @@ impl OverdueClassifier {
 
         let steps = totals.steps.iter().filter(|(_, step)| !step.cut.is_empty());
         let parts = totals.parts.iter().filter(|(_, part)| !part.cut.is_empty());
+        let undelivered = totals.unfinished.deliveries.iter().filter_map(|(kind, log)| {
+            Some((kind.clone(), Undelivered::of(log, &totals.series, load_duration)?))
+        });
         Self {
             steps: steps.map(|(index, step)| (*index, step_limits(*index, step))).collect(),
             parts: parts.map(|(key, part)| (key.clone(), step_limits(key.step, part))).collect(),
             series: series_limits(totals, load_duration, thresholds),
+            undelivered: undelivered.collect(),
             step_of_check: names.checks.iter().map(|check| check.step).collect(),
         }
     }
@@ -177,6 +218,15 @@ impl OverdueClassifier {
     pub fn classify(&self, stats: &mut Stats<SparseHistogram>) {
         self.classify_requests(stats);
         self.classify_series(stats);
+        self.classify_deliveries(&mut stats.unfinished);
+    }
+
+    fn classify_deliveries(&self, unfinished: &mut Unfinished<SparseHistogram>) {
+        for (kind, log) in std::mem::take(&mut unfinished.deliveries) {
+            if let Some(undelivered) = self.undelivered.get(&kind) {
+                undelivered.count(&log, &mut unfinished.undelivered);
+            }
+        }
     }
 
     fn classify_requests(&self, stats: &mut Stats<SparseHistogram>) {

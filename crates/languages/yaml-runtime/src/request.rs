@@ -190,6 +190,16 @@ impl Caller for Request {
     ) -> Evaluation<RequestEnd> {
         let (has_response, is_unsent) = (try_result.result.is_ok(), try_result.unsent().is_some());
         if !is_unsent {
+            if let Err(failure) = &try_result.result
+                && matches!(failure.outcome, Outcome::Timeout | Outcome::Reset)
+            {
+                streams::count_unfinished(
+                    &vu.run,
+                    &self.series,
+                    &try_result.values,
+                    try_result.silence,
+                );
+            }
             self.record(&vu.run, try_result.values, try_result.silence);
         }
         if let Some(watch) = call.trace.take_watch() {

@@ -73,7 +73,8 @@ impl Scope for VuScope<'_> {
     }
 
     fn stamp(&self) -> Result<String, EvalError> {
-        Ok(stamp(u64::from(self.run.work.workflow().0) << 40 | self.position.vu))
+        let sender = u64::from(self.run.work.workflow().0) << 40 | self.position.vu;
+        Ok(stamp(sender, &self.run.protocols.late().deliveries))
     }
 
     fn sequence(&self, name: &str) -> Result<u64, EvalError> {

@@ -429,7 +429,7 @@ impl Compiler<'_> {
     fn series_of(&self, step: StepIndex, metrics: &[MetricSpec]) -> Vec<StepSeries> {
         metrics
             .iter()
-            .map(|metric| StepSeries::new(self.run.protocol_series(step, metric)))
+            .map(|metric| StepSeries::new(self.run.protocol_series(step, metric), metric))
             .collect()
     }
 }

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_engine::Run;
-use hyperscale_metrics::SeriesIndex;
+use hyperscale_metrics::{MetricKind, SeriesIndex};
 use hyperscale_net::{Failure, FailureKind, clock};
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::Watch;
+use hyperscale_protocol::spec::MetricSpec;
 
 /// Allowance for jitter, in seconds.
 const SLACK: f64 = 0.25;
@@ -17,6 +18,8 @@ const SLACK: f64 = 0.25;
 #[derive(Debug)]
 pub(crate) struct StepSeries {
     pub(crate) index: SeriesIndex,
+    /// Whether each call measures it, so that a call that breaks off leaves a value unknown.
+    is_measured_by_call: bool,
     stats: Cell<ValueStats>,
 }
 
@@ -42,8 +45,10 @@ impl ValueStats {
 }
 
 impl StepSeries {
-    pub(crate) fn new(index: SeriesIndex) -> Self {
-        Self { index, stats: Cell::default() }
+    pub(crate) fn new(index: SeriesIndex, metric: &MetricSpec) -> Self {
+        let is_measured_by_call =
+            metric.kind == MetricKind::Distribution && !metric.depends_on_delivery;
+        Self { index, is_measured_by_call, stats: Cell::default() }
     }
 
     pub(crate) fn record(&self, run: &Run, value: f64) {
@@ -56,6 +61,27 @@ impl StepSeries {
     pub(crate) fn record_silence(&self, run: &Run, silence: Duration) {
         if self.stats.get().is_exceeded_by(silence.as_secs_f64()) {
             run.record_now(self.index, silence.as_secs_f64());
+        }
+    }
+}
+
+/// Counts the measurements that a call had not finished when it timed out or lost its connection.
+/// `values` and `silence` are what it has measured, each with an index into `all_series`.
+pub(crate) fn count_unfinished(
+    run: &Run,
+    all_series: &[StepSeries],
+    values: &[(usize, f64)],
+    silence: Option<(usize, Duration)>,
+) {
+    for (metric, series) in all_series.iter().enumerate() {
+        let has_value = match silence {
+            Some((awaited, wait)) if awaited == metric => {
+                series.stats.get().is_exceeded_by(wait.as_secs_f64())
+            }
+            _ => values.iter().any(|(measured, _)| *measured == metric),
+        };
+        if series.is_measured_by_call && !has_value {
+            run.recorder.borrow_mut().unrecorded(series.index);
         }
     }
 }

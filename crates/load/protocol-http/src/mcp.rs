@@ -211,6 +211,9 @@ impl Client {
         match self.send((http, conversation), ("DELETE", String::new()), answer).await {
             // A server may keep that right to itself.
             Err(Refusal::Status(405, _)) => Ok(()),
+            Err(Refusal::Status(status, why)) => {
+                Err(Refusal::Status(status, format!("closing the session failed: {why}")))
+            }
             result => result,
         }
     }

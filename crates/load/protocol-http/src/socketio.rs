@@ -166,7 +166,7 @@ impl Protocol for SocketIo {
             MetricSpec::time(
                 "socketio_delivery",
                 "Time from `stamp()` in one VU to the arrival of an event with it at another, expected or not. It needs the clocks of their workers to agree",
-            ),
+            ).of_deliveries(),
         ],
         verbatim: &["auth", "data", "args"],
         auth: AuthSpec::of("connect"),

@@ -131,7 +131,12 @@ impl Connect {
         answer: &mut Answer<'_>,
     ) -> Result<Open, Failure> {
         let layer = self.heartbeats.clone().map(|it| Rc::new(RefCell::new(it)) as _);
-        let settings = Settings { layer, delivers_pings: self.delivers_pings, keeps: self.keeps };
+        let settings = Settings {
+            layer,
+            delivers_pings: self.delivers_pings,
+            keeps: self.keeps,
+            metrics: WebSocket::SPEC.metrics,
+        };
         let mut open = Open::connect(core, &self.handshake, settings, vu, answer).await?;
         for (interval, text) in self.heartbeats.iter().flat_map(|it| &it.own) {
             open.send_every(*interval, text.clone());
@@ -153,7 +158,7 @@ impl Protocol for WebSocket {
             MetricSpec::time(
                 "websocket_delivery",
                 "Time from `stamp()` in one VU to the arrival of a message with it at another. It needs the clocks of their workers to agree",
-            ),
+            ).of_deliveries(),
         ],
         subsections: &[&heartbeat::SECTION],
         auth: AuthSpec::of("connect"),
@@ -256,6 +261,7 @@ impl Protocol for WebSocket {
             return Err(Failure::new(Outcome::Connect, message));
         };
         open.count(answer);
+        answer.trace.is_one_way.set(expect.is_none());
         // Messages that arrived earlier cannot be the reply.
         let from = if message.is_some() { open.next_number() } else { 0 };
         if let Some(Message { kind, data }) = message {

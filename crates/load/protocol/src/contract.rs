@@ -15,6 +15,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_plan::StepIndex;
 
+use crate::delivery::Deliveries;
 pub use crate::effect::{Binding, Effect};
 use crate::spec::MetricSpec;
 use crate::trace::Trace;
@@ -243,18 +244,22 @@ pub struct Late {
 
 /// The [`Late`] results of a core, until the engine counts them.
 #[derive(Debug, Clone, Default)]
-pub struct LateResults(Rc<RefCell<Vec<Late>>>);
+pub struct LateResults {
+    results: Rc<RefCell<Vec<Late>>>,
+    /// The stamped messages, whose outcome only the gate can determine.
+    pub deliveries: Deliveries,
+}
 
 impl LateResults {
     /// Adds one.
     pub fn push(&self, late: Late) {
-        self.0.borrow_mut().push(late);
+        self.results.borrow_mut().push(late);
     }
 
     /// Takes all.
     #[must_use]
     pub fn take(&self) -> Vec<Late> {
-        self.0.take()
+        self.results.take()
     }
 }
 

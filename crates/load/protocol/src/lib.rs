@@ -9,6 +9,7 @@ mod charset;
 mod context;
 pub mod contract;
 pub mod decode;
+pub mod delivery;
 pub mod dialog;
 mod effect;
 mod feed;

@@ -183,11 +183,13 @@ pub struct MetricSpec {
     pub doc: &'static str,
     /// Whether some steps add to it and others subtract, so that it is not broken down by step.
     pub is_balance: bool,
+    /// Whether a stamped message that never arrives leaves one of its values unknown.
+    pub depends_on_delivery: bool,
 }
 
 impl MetricSpec {
     pub const fn new(name: &'static str, kind: MetricKind, unit: Unit, doc: &'static str) -> Self {
-        Self { name, kind, unit, doc, is_balance: false }
+        Self { name, kind, unit, doc, is_balance: false, depends_on_delivery: false }
     }
 
     pub const fn counter(name: &'static str, doc: &'static str) -> Self {
@@ -196,6 +198,11 @@ impl MetricSpec {
 
     pub const fn into_balance(mut self) -> Self {
         self.is_balance = true;
+        self
+    }
+
+    pub const fn of_deliveries(mut self) -> Self {
+        self.depends_on_delivery = true;
         self
     }
 

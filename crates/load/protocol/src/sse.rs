@@ -64,6 +64,8 @@ pub struct Events {
     is_error: bool,
     /// The data of the first such event.
     error: Option<String>,
+    /// Whether an event of the type `next` has arrived, and none of the type `complete` after it.
+    awaits_complete: bool,
     count: u64,
     last: Instant,
     first: Option<f64>,
@@ -90,6 +92,7 @@ impl Events {
             has_end: false,
             is_error: false,
             error: None,
+            awaits_complete: false,
             count: 0,
             last: clock::now(),
             first: None,
@@ -153,6 +156,11 @@ impl Events {
         }
         if let Some(kind) = self.line.strip_prefix(b"event:") {
             self.is_error = kind.trim_ascii() == b"error";
+            match kind.trim_ascii() {
+                b"next" => self.awaits_complete = true,
+                b"complete" => self.awaits_complete = false,
+                _ => {}
+            }
         }
         let data = self.line.strip_prefix(b"data");
         if let Some(text) = data.filter(|text| matches!(text, [] | [b':', ..])) {
@@ -250,6 +258,9 @@ impl Events {
         }
         let wanted = match (until, count) {
             _ if self.is_over => return Ok(()),
+            (None, None) if self.awaits_complete && self.limit.reads_graphql() => {
+                "the event `complete`".to_owned()
+            }
             (None, None) => return Ok(()),
             (Some(until), _) => format!("an event with `{until}`"),
             (None, Some(count)) => format!("event {count}"),
@@ -319,6 +330,13 @@ impl EventLimit {
     /// The value of `having` that leaves out events without JSON, such as the one with which GraphQL
     /// ends a stream.
     pub const ANY_RESULT: &str = "";
+
+    /// Whether the events are GraphQL results, which have their values under `data`.
+    fn reads_graphql(&self) -> bool {
+        self.having.as_deref().is_some_and(|pointer| {
+            pointer == Self::ANY_RESULT || pointer.split('/').nth(1) == Some("data")
+        })
+    }
 }
 
 #[cfg(test)]
@@ -361,6 +379,21 @@ mod tests {
         assert!(having("$.c").check().unwrap_err().message.starts_with("none of 3 events"));
         assert_eq!(as_json(text), "[{\"a\":[{\"b\":\"\"}]},{\"a\":\n[{\"b\":1.50}]},\"[DONE]\"]");
         assert_eq!(["a", "$..a", "$.a[*]", "$[-1]"].map(pointer_of), [const { None }; 4]);
+    }
+
+    #[test]
+    fn a_graphql_subscription_must_end_with_complete() {
+        let next = b"event: next\ndata: {\"data\":{\"price\":1}}\n\n";
+        for having in [EventLimit::ANY_RESULT, "/data/price"] {
+            let limit = EventLimit { having: Some(having.to_owned()), ..EventLimit::default() };
+
+            let failure = read(&limit, &[next]).check().unwrap_err();
+
+            assert!(failure.message.ends_with("before the event `complete`"));
+            assert!(read(&limit, &[next, b"event: complete\n\n"]).check().is_ok());
+            assert!(read(&EventLimit { count: Some(1), ..limit }, &[next]).check().is_ok());
+        }
+        assert!(read(&EventLimit::default(), &[next]).check().is_ok());
     }
 
     #[test]

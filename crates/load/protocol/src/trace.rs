@@ -32,7 +32,7 @@ pub struct Trace {
     pub tls: Cell<Option<Duration>>,
     /// The server that received the last request.
     pub peer: RefCell<Option<Rc<Peer>>>,
-    /// Requests that were resent because the server had closed an idle connection.
+    /// Requests that the protocol resent by itself, for example after an idle connection closed.
     pub resent: Cell<u32>,
     /// Whether a redirect was followed.
     pub redirected: Cell<bool>,
@@ -44,6 +44,8 @@ pub struct Trace {
     pub is_tentative: Cell<bool>,
     /// Whether the current try repeats the session's last call.
     pub is_retry: Cell<bool>,
+    /// Whether the current try only sends, so that its duration says nothing about the target.
+    pub is_one_way: Cell<bool>,
     step: u16,
     rare: OnceCell<Box<Rare>>,
 }
@@ -180,6 +182,7 @@ impl Trace {
         self.set_first_byte(None);
         self.status.set(None);
         self.redirected.set(false);
+        self.is_one_way.set(false);
         self.take_screenshot();
         self.known_pace().iter().for_each(|pace| pace.restart());
         self.effect.set(None);
@@ -241,6 +244,11 @@ impl Trace {
         // Most requests start on time, and comparing instants is much cheaper than subtracting.
         let delay = if start > from { start - from } else { Duration::ZERO };
         Phases { delay, connect, tls, wait: left, receive }
+    }
+
+    /// Counts a request that the protocol sends again by itself.
+    pub fn count_resend(&self) {
+        self.resent.set(self.resent.get() + 1);
     }
 
     /// Counts sent bytes.

@@ -207,6 +207,10 @@ impl Protocol for Tcp {
             }
             stream.write(&call.send).await.map_err(lost)?;
             answer.trace.sent(call.send.len());
+
+            // A step with a connection of its own measures the handshake.
+            let has_own_connection = found.is_none() && call.closes;
+            answer.trace.is_one_way.set(matches!(call.end, End::None) && !has_own_connection);
         }
         let mut searched = 0;
         let length = loop {

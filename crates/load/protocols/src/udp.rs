@@ -126,6 +126,7 @@ impl Protocol for Udp {
         _vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
+        answer.trace.is_one_way.set(!call.has_reply);
         #[cfg(feature = "dtls")]
         if call.is_dtls {
             return session.secured.call(&session.shared, call, answer).await;

@@ -29,6 +29,8 @@ pub enum Doubt {
     Unanswered(u64),
     /// This number of iterations ended before recording its metric.
     Unfinished(u64),
+    /// About this number of deliveries of stamped messages never happened.
+    Undelivered(u64),
     /// Up to this number of requests were lost with a worker or a datacenter.
     Unreported(u64),
 }
@@ -67,6 +69,9 @@ impl fmt::Display for Doubt {
             }
             Self::Unfinished(count) => {
                 write!(f, "{} could break it", pluralize(*count, "unfinished iteration"))
+            }
+            Self::Undelivered(count) => {
+                write!(f, "{} could break it", pluralize(*count, "undelivered message"))
             }
             Self::Unreported(count) => {
                 write!(

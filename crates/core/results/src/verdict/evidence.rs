@@ -255,6 +255,10 @@ impl Evaluation<'_> {
             return None;
         }
 
+        if let Some(count) = samples.undelivered_count() {
+            return Some(Doubt::Undelivered(count));
+        }
+
         let is_built_in = metric_source(self.threshold).is_some();
         Some(if is_built_in { Doubt::Unanswered(unknown) } else { Doubt::Unfinished(unknown) })
     }

@@ -9,9 +9,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, Comparison, DatacenterMetrics, Fixed, FlowMetric, Histogram,
-    RequestProgress, Source, SparseHistogram, StepStats, Threshold, Values, matches_any,
-    read_metric, series_values,
+    Aggregate, AllSeries, BuiltIn, Comparison, DatacenterMetrics, Fixed, FlowMetric, Histogram,
+    RequestProgress, Source, SparseHistogram, Stats, StepStats, Threshold, Unit, Values,
+    matches_any, read_metric, series_values,
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, walk};
@@ -30,8 +30,10 @@ pub(super) struct MetricSamples<'a> {
     unknown: UnknownSamples,
     /// Number of reported samples, from which those lost with workers are extrapolated.
     reported: u64,
-    /// Maximum duration of one of its requests; `None` if the metric is not a request metric.
+    /// Maximum duration of one of its requests; `None` if that does not bound the metric.
     slowest: Option<Duration>,
+    /// For a counter, the number of requests or iterations that could add to it.
+    additions: u64,
 }
 
 /// Samples whose values are unknown, although their workers reported.
@@ -43,6 +45,9 @@ struct UnknownSamples {
     /// The number of samples without any value, because requests were not answered, or iterations
     /// failed before they recorded the metric.
     absent: u64,
+    /// The subset of `absent` whose messages never arrived; `None` if the metric does not depend on
+    /// deliveries.
+    undelivered: Option<u64>,
 }
 
 /// The requests of a threshold's workflows whose metrics were lost with a worker or a datacenter.
@@ -112,8 +117,21 @@ impl<'a> MetricSamples<'a> {
         let reported = values.as_ref().and_then(Values::samples).unwrap_or(requests);
 
         let is_request_metric = BuiltIn::named(metric).is_some() || metric.starts_with("http_req_");
-        let slowest = is_request_metric.then(|| longest_timeout(threshold, plan));
-        Self { threshold, values, unknown, reported, slowest }
+        let is_of_protocol =
+            !plan.policies().records_own_metrics && is_recorded_by_steps(threshold, scopes);
+        // A consumer that waits in vain says nothing about delivery times, unless a message is due.
+        let is_protocol_time =
+            is_of_protocol && threshold.unit == Unit::SECONDS && unknown.undelivered != Some(0);
+        let is_percentile = matches!(threshold.aggregate, Aggregate::Percentile(_));
+        let slowest = (is_request_metric || (is_protocol_time && !is_percentile))
+            .then(|| longest_timeout(threshold, plan));
+
+        let additions = if is_request_metric || is_of_protocol {
+            requests
+        } else {
+            finished_iterations(threshold, scopes).unwrap_or(requests)
+        };
+        Self { threshold, values, unknown, reported, slowest, additions }
     }
 
     pub(super) fn has_data(&self) -> bool {
@@ -123,6 +141,11 @@ impl<'a> MetricSamples<'a> {
     /// Number of values that are unknown although their workers reported.
     pub(super) fn unknown_count(&self) -> u64 {
         self.unknown.absent + self.unknown.overdue.len()
+    }
+
+    /// Number of values that are unknown because messages never arrived, if there are any.
+    pub(super) fn undelivered_count(&self) -> Option<u64> {
+        self.unknown.undelivered.filter(|count| *count > 0)
     }
 
     /// Like [`Self::could_fail`], assuming that no metrics were lost.
@@ -161,7 +184,7 @@ impl<'a> MetricSamples<'a> {
 
         let Threshold { op, value: limit, .. } = *self.threshold;
         let value = |values: &Values<Histogram>| self.threshold.value_of(Some(values), over);
-        match self.extremes(absent, &unknown.overdue, lost_ratio).each_ref().map(value) {
+        match self.extremes(absent, unknown, lost_ratio).each_ref().map(value) {
             // `!=` can pass at both extremes, and still fail between them.
             [Some(low), Some(high)] if op == Comparison::NotEqual => (low..=high).contains(&limit),
             [Some(low), Some(high)] => !op.passes(low, limit) || !op.passes(high, limit),
@@ -176,7 +199,7 @@ impl<'a> MetricSamples<'a> {
     fn extremes(
         &self,
         absent: u64,
-        overdue: &SparseHistogram,
+        unknown: &UnknownSamples,
         lost_ratio: f64,
     ) -> [Values<Histogram>; 2] {
         // A metric that was never recorded is treated as a counter at zero.
@@ -184,11 +207,13 @@ impl<'a> MetricSamples<'a> {
             Values::Rate { hits, total } => {
                 [hits, hits + absent].map(|hits| Values::Rate { hits, total: total + absent })
             }
-            // The sum grows in proportion to the lost requests, but at least by one for each absent
-            // sample.
+            // The sum grows in proportion to the lost requests, and by its mean increment for each
+            // unknown sample. A sum that has hardly grown could still grow by one for each.
             Values::Counter(sum) => {
-                let raised = sum.get() + (sum.get() * lost_ratio).max(absent as f64);
-                [sum, Fixed::new(raised)].map(Values::Counter)
+                let mean_increment = sum.get() / self.additions.max(1) as f64;
+                let growth = sum.get() * lost_ratio + mean_increment * unknown.absent as f64;
+                [growth.min(0.0), growth.max(absent as f64)]
+                    .map(|change| Values::Counter(Fixed::new(sum.get() + change)))
             }
             Values::Distribution(known) => {
                 let mut low = known.to_sparse();
@@ -197,8 +222,8 @@ impl<'a> MetricSamples<'a> {
 
                 low.record_many(min, absent);
                 // Overdue samples are recorded with their age, but could have taken much longer.
-                high.subtract(overdue);
-                high.record_many(max, absent + overdue.len());
+                high.subtract(&unknown.overdue);
+                high.record_many(max, absent + unknown.overdue.len());
                 [low, high].map(|histogram| Values::Distribution(histogram.to_dense()))
             }
             // Unknown samples are not taken to change a gauge's value.
@@ -210,6 +235,12 @@ impl<'a> MetricSamples<'a> {
     fn sample_range(&self, known: &SparseHistogram) -> RangeInclusive<Fixed> {
         let (_, min, max) = known.sum_min_max();
         let is_percentile = matches!(self.threshold.aggregate, Aggregate::Percentile(_));
+
+        // No timeout limits a delivery. Only a mean keeps that bound, or one message would decide it.
+        let is_rank = is_percentile || self.threshold.aggregate == Aggregate::Max;
+        if is_rank && self.undelivered_count().is_some() {
+            return Fixed::default()..=Fixed::new(UNBOUNDED);
+        }
 
         match self.slowest {
             Some(slowest) => Fixed::default()..=max.max(slowest.into()),
@@ -256,7 +287,7 @@ impl UnknownSamples {
             BuiltIn::Checks if plan.policies().ignores_unanswered => unanswered,
             _ => 0,
         };
-        Self { overdue, absent }
+        Self { overdue, absent, undelivered: None }
     }
 
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
@@ -279,10 +310,20 @@ impl UnknownSamples {
             Some(_) | None => 0,
         };
 
+        let undelivered_series = scopes.iter().map(|scope| &scope.stats.unfinished.undelivered);
+        let undelivered = match series_values(metric, filter, undelivered_series) {
+            Some(Values::Counter(count)) => Some(count.get().round() as u64),
+            Some(_) | None => None,
+        };
+
         // Each hanging request or iteration may withhold a sample, unless it has left its age as
         // one.
         let hanging = unanswered_requests.max(overdue_iterations(threshold, scopes));
-        Self { absent: unrecorded + hanging.saturating_sub(overdue.len()), overdue }
+        let withheld = hanging.saturating_sub(overdue.len());
+
+        // The hanging requests may be waiting for the undelivered messages.
+        let absent = unrecorded + withheld.max(undelivered.unwrap_or(0));
+        Self { overdue, absent, undelivered }
     }
 }
 
@@ -306,25 +347,54 @@ fn unconnected(step: &StepStats<SparseHistogram>) -> u64 {
     if only_listens { 0 } else { step.unwritten + overdue.map(SparseHistogram::len).sum::<u64>() }
 }
 
-/// The overdue iterations of the workflows that record a threshold's metric once in each iteration,
-/// or could. A protocol records its own metrics with each request.
+/// Whether a threshold's metric belongs to a protocol, which records it with each request.
+fn is_recorded_by_steps(
+    threshold: &Threshold,
+    scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+) -> bool {
+    let mut series = scopes.iter().flat_map(|scope| &scope.stats.series);
+    series.any(|(key, _)| key.metric == threshold.metric && key.tags.get("step").is_some())
+}
+
+/// The overdue iterations that could have recorded a threshold's metric.
 fn overdue_iterations(
     threshold: &Threshold,
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
 ) -> u64 {
-    let series = scopes.iter().flat_map(|scope| &scope.stats.series).map(|(key, _)| key);
-    let metric_keys: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
-    if metric_keys.iter().any(|key| key.tags.get("step").is_some()) {
+    if is_recorded_by_steps(threshold, scopes) {
         return 0;
     }
+    count_iterations(threshold, scopes, |stats| &stats.unfinished.overdue)
+}
+
+/// The iterations that could have recorded a threshold's metric, if there were any. A test that does
+/// not record their durations has only a total for all workflows.
+fn finished_iterations(
+    threshold: &Threshold,
+    scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+) -> Option<u64> {
+    let of_workflows = count_iterations(threshold, scopes, |stats| &stats.series);
+    let total = scopes.iter().map(|scope| scope.stats.iterations).sum();
+    [of_workflows, total].into_iter().find(|count| *count > 0)
+}
+
+/// Counts the iteration durations in a list of series, for the workflows that record a threshold's
+/// metric, or could.
+fn count_iterations(
+    threshold: &Threshold,
+    scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+    select_list: fn(&Stats<SparseHistogram>) -> &AllSeries<SparseHistogram>,
+) -> u64 {
+    let series = scopes.iter().flat_map(|scope| &scope.stats.series).map(|(key, _)| key);
+    let metric_keys: Vec<_> = series.filter(|key| key.metric == threshold.metric).collect();
 
     let is_selected = |workflow: Option<&str>| {
         matches_any(&threshold.filter.workflow, workflow.unwrap_or_default())
             && (metric_keys.is_empty()
                 || metric_keys.iter().any(|key| key.tags.get("workflow") == workflow))
     };
-    let overdue = scopes.iter().flat_map(|scope| &scope.stats.unfinished.overdue);
-    let of_iterations = overdue.filter(|(key, _)| {
+    let listed = scopes.iter().flat_map(|scope| select_list(scope.stats));
+    let of_iterations = listed.filter(|(key, _)| {
         key.metric == FlowMetric::IterationDuration.name() && is_selected(key.tags.get("workflow"))
     });
     of_iterations

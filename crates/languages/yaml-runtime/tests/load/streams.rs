@@ -301,6 +301,19 @@ fn the_last_silence_counts_if_a_stream_times_out_breaks_or_is_cut() {
 }
 
 #[test]
+fn a_stream_that_times_out_leaves_its_other_measurements_unknown() {
+    let server = MockServer::silent();
+    let step = format!("{{ get: '{}', events: {{}}, timeout: 500ms }}", server.url());
+
+    let observed = once("", &step);
+
+    // The wait for the first event is recorded as a lower bound.
+    let unrecorded = &observed.figures.unfinished.unrecorded;
+    let metrics: Vec<_> = unrecorded.iter().map(|(key, _)| key.metric.as_str()).collect();
+    assert_eq!(metrics, ["event_gap"]);
+}
+
+#[test]
 fn a_short_last_silence_does_not_count() {
     let (world, server) = (World::new(), stalling_server());
     let text = format!(

@@ -22,6 +22,15 @@ impl Run {
         self.recorder.borrow_mut().series(key, metric.kind)
     }
 
+    /// Whether a threshold needs to know about messages that never arrive.
+    pub(crate) fn has_delivery_threshold(&self) -> bool {
+        let thresholds = &self.plan().thresholds;
+        let metrics = self.registry().specs().flat_map(|spec| spec.metrics);
+        metrics
+            .filter(|metric| metric.depends_on_delivery)
+            .any(|metric| thresholds.iter().any(|threshold| threshold.metric == metric.name))
+    }
+
     /// Counts the failures and metric values that protocols have learned of after a call had ended.
     pub(crate) fn count_late_results(&self) {
         let mut series_cache = std::collections::BTreeMap::new();

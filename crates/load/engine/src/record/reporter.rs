@@ -41,6 +41,10 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     pub(crate) fn new(run: Rc<Run>, program: Rc<dyn Program>, windows: OpenWindow) -> Self {
+        if !run.has_delivery_threshold() {
+            run.protocols.late().deliveries.turn_off();
+        }
+
         let strain = StrainMeter::new(run.registry());
         Self { run, program, windows, strain }
     }
@@ -118,7 +122,8 @@ impl Reporter {
         let closed = self.windows.moved_to(at);
         let next = closed.moved_to(closed.end);
         let open = run.extras.window.replace(Some(next)).unwrap_or(closed);
-        let counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
+        let mut counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
+        counted.stats.unfinished.deliveries = run.protocols.late().deliveries.take_logs();
 
         let stats = WindowStats {
             vus: vus.reported,

@@ -209,6 +209,7 @@ impl Link {
         trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
         trace.effect.set(Some(Effect::Unknown));
+        trace.is_one_way.set(!needs_answer);
         let settled = self.settle(needs_answer).await;
         match &settled {
             Ok(_) => trace.effect.set(Some(Effect::Done)),

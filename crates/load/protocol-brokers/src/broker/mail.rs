@@ -7,9 +7,12 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
 use hyperscale_net::{Failure, clock};
+use hyperscale_protocol::delivery::{DeliveryListener, MessageId, StampKind};
 use hyperscale_protocol::wire::{broken, closed};
 
+use crate::broker::metrics::METRICS;
 use crate::broker::senders::Senders;
+use crate::broker::stamp::Stamp;
 
 /// Reading pauses while more than this is queued for the steps of a VU.
 const WAITING_BYTES_MAX: usize = 8 << 20;
@@ -104,6 +107,10 @@ pub(crate) struct Mail {
     /// Whether a refusal has ended the connection. That counts for its own step, and no other.
     pub(crate) is_excused: bool,
     pub(crate) senders: Senders,
+    /// The number in the stamps of this job.
+    pub(super) run: u64,
+    /// Present from the first subscription on, if deliveries are tracked.
+    listener: Option<DeliveryListener>,
     /// Bytes sent and received since the last step.
     pub(crate) traffic: [usize; 2],
     /// The step that waits.
@@ -129,6 +136,12 @@ impl Mail {
                 "a connection can have up to {SUBSCRIPTIONS_MAX} subscriptions; use `close`"
             )));
         }
+
+        let deliveries = &self.senders.late.deliveries;
+        if self.listener.is_none() && deliveries.is_on() {
+            self.listener = Some(deliveries.listen(StampKind::Header, METRICS));
+        }
+
         self.inboxes.push(Inbox {
             topic: topic.to_owned(),
             group: group.to_owned(),
@@ -146,6 +159,12 @@ impl Mail {
             .get_mut(inbox)
             .ok_or_else(|| broken("the broker sent a message without a subscription"))?;
         delivery.arrived = clock::wall_micros();
+        if let Some(listener) = &self.listener
+            && let Some(stamp) = Stamp::find(&delivery.headers, self.run)
+        {
+            listener.note_arrival(MessageId::new(stamp.stream, stamp.number));
+        }
+
         self.waiting_bytes += delivery.bytes();
         inbox.waiting.push_back(delivery);
         Ok(())

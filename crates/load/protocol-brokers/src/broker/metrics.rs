@@ -14,12 +14,14 @@ pub(crate) const METRICS: &[MetricSpec] = &[
     MetricSpec::time(
         "message_latency",
         "Time from the publishing of a message to its arrival at a consumer",
-    ),
+    )
+    .of_deliveries(),
     MetricSpec::counter(
         "messages_lost",
         "Messages that [did not arrive](guides/brokers.md#lost-and-duplicated-messages)",
     )
-    .into_balance(),
+    .into_balance()
+    .of_deliveries(),
     MetricSpec::counter("messages_duplicated", "Messages that arrived again"),
     MetricSpec::counter(
         "messages_unknown",

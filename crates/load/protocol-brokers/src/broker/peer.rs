@@ -98,6 +98,7 @@ impl<B: Broker> Peer<B> {
     pub(super) fn new(server: &Server<B::Login>, core: &Core) -> Self {
         let mail = Mailbox::default();
         mail.borrow_mut().senders.late = core.shared.late.clone();
+        mail.borrow_mut().run = core.shared.run;
         Self {
             server: server.clone(),
             client: None,
@@ -128,6 +129,9 @@ impl<B: Broker> Peer<B> {
         let Some(Unconfirmed { step, count, may_be_stored }) = self.unconfirmed.take() else {
             return;
         };
+        if may_be_stored {
+            self.stamper.expect_deliveries(&self.mail.borrow().senders.late.deliveries);
+        }
         let credited = self.stamper.settle(false);
         let lost = (credited > 0).then(|| (Metric::Lost.spec(), credited.into()));
         let unknown = (Metric::Unknown.spec(), if may_be_stored { count } else { 0.0 });
@@ -238,6 +242,9 @@ impl<B: Broker> Peer<B> {
         drop(trying);
         trace.effect.set(Some(Effect::Done));
         self.unconfirmed = None;
+        if is_stored {
+            self.stamper.expect_deliveries(&self.mail.borrow().senders.late.deliveries);
+        }
         let (credited, count) =
             (f64::from(self.stamper.settle(is_stored)), if is_stored { count } else { 0.0 });
         // They count as lost until they are received.
@@ -352,6 +359,7 @@ impl<B: Broker> Peer<B> {
             if !is_innocent || !std::mem::take(&mut may_repeat) {
                 return Err(failure);
             }
+            answer.trace.count_resend();
         }
         let list = |each: fn(&Delivery) -> Value| {
             batch.all.iter().map(each).collect::<Value>().to_string()
@@ -394,6 +402,9 @@ impl<B: Broker> Peer<B> {
             self.lacks_reply = step.subscribe.as_deref().is_some_and(B::is_for_replies);
         }
         if let Some(inbox) = inbox {
+            if step.receive > 0 {
+                answer.trace.is_one_way.set(false);
+            }
             self.receive(batch, inbox, step, answer).await?;
         }
         self.lacks_reply &= batch.count < step.receive;

@@ -6,10 +6,13 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Write as _;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use hyperscale_net::clock;
+use hyperscale_protocol::delivery::{Audience, Deliveries, MessageId, SentMessage, StampKind};
 
 use crate::broker::ledger::{Ledger, STREAMS_MAX, Source};
 use crate::broker::step::Message;
@@ -23,6 +26,8 @@ const VOIDS_WITHIN: u64 = 4_096;
 #[derive(Debug, Default)]
 struct Stream {
     id: u64,
+    /// A hash of its topic and lane, which is the same for all VUs.
+    route: u64,
     /// The last number of the current try, the highest of all tries, and the last whose outcome is
     /// known.
     last: u64,
@@ -40,18 +45,28 @@ pub(crate) struct Stamper {
     streams: Vec<Stream>,
     /// The streams with numbers whose outcome is not known yet.
     unsettled: Vec<usize>,
+    /// The messages of the current try.
+    stamped: Vec<(MessageId, SentMessage)>,
 }
 
 impl Stamper {
     pub(super) fn new(ledger: &Arc<Ledger>) -> Self {
         let (places, streams, unsettled) = Default::default();
-        Self { ledger: Arc::clone(ledger), places, streams, unsettled }
+        Self { ledger: Arc::clone(ledger), places, streams, unsettled, stamped: Vec::new() }
     }
 
     /// Lets the next try use the numbers of the last one.
     pub(super) fn rewind(&mut self) {
+        self.stamped.clear();
         for &at in &self.unsettled {
             self.streams[at].last = self.streams[at].settled;
+        }
+    }
+
+    /// Reports the messages of the last try as sent. Call it if the broker may have taken them.
+    pub(super) fn expect_deliveries(&mut self, deliveries: &Deliveries) {
+        for (id, sent) in self.stamped.drain(..) {
+            deliveries.note_sent(StampKind::Header, id, sent);
         }
     }
 
@@ -91,7 +106,8 @@ impl Stamper {
             return None;
         }
         let at = *self.places.entry((message.topic.clone(), lane)).or_insert_with(|| {
-            self.streams.push(Stream { id: fastrand::u64(..), ..Stream::default() });
+            let route = BuildHasherDefault::<DefaultHasher>::new().hash_one((&message.topic, lane));
+            self.streams.push(Stream { id: fastrand::u64(..), route, ..Stream::default() });
             self.streams.len() - 1
         });
         let (stream, is_expected) = (&mut self.streams[at], message.receivers.is_some());
@@ -104,6 +120,10 @@ impl Stamper {
         stream.last += 1;
         stream.highest = stream.highest.max(stream.last);
         let (run, sent) = (self.ledger.run, clock::wall_micros());
+        let audience = message.receivers.map_or(Audience::Subscribers, Audience::Exactly);
+        let id = MessageId::new(stream.id, stream.last);
+        self.stamped.push((id, SentMessage { at: sent, route: stream.route, audience }));
+
         let mut stamp =
             format!("{run:x}-{:x}-{:x}-{sent:x}-{}", stream.id, stream.last, u8::from(is_expected));
         for void in &stream.voids {
@@ -126,8 +146,14 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
+    /// The stamp among the headers of a message, if this run has added it.
+    pub(super) fn find(headers: &[(String, Bytes)], run: u64) -> Option<Self> {
+        let (_, text) = headers.iter().find(|(name, _)| name == STAMP)?;
+        Self::read(text).filter(|stamp| stamp.run == run)
+    }
+
     /// `None` if it is malformed.
-    pub(super) fn read(text: &[u8]) -> Option<Self> {
+    fn read(text: &[u8]) -> Option<Self> {
         let mut parts =
             str::from_utf8(text).ok()?.split('-').map_while(|it| u64::from_str_radix(it, 16).ok());
         let [run, stream, number, sent, is_expected] = [(); 5].map(|()| parts.next());

@@ -9,7 +9,7 @@ use crate::broker::arrivals::Arrivals;
 use crate::broker::ledger::{Ledger, STREAMS_MAX, Source, locked};
 use crate::broker::mail::Delivery;
 use crate::broker::metrics::Metric;
-use crate::broker::stamp::{STAMP, Stamp};
+use crate::broker::stamp::Stamp;
 
 #[derive(Debug)]
 struct Stream {
@@ -36,10 +36,7 @@ impl Tally {
     /// Adds the metric samples of a message, if this run has stamped it.
     pub(super) fn count(&mut self, delivery: &Delivery, values: &mut Vec<(usize, f64)>) {
         let Self { ledger, group, streams } = self;
-        let stamp = delivery.headers.iter().find(|(name, _)| name == STAMP);
-        let Some(stamp) =
-            stamp.and_then(|(_, it)| Stamp::read(it)).filter(|it| it.run == ledger.run)
-        else {
+        let Some(stamp) = Stamp::find(&delivery.headers, ledger.run) else {
             return;
         };
         if streams.len() > STREAMS_MAX {
@@ -80,7 +77,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::broker::stamp::Stamper;
+    use crate::broker::stamp::{STAMP, Stamper};
     use crate::broker::step::Message;
 
     /// Lost and duplicated messages of 30, if those with these numbers arrive at a consumer, and the

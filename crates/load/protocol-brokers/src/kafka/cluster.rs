@@ -383,6 +383,7 @@ impl Cluster {
         let mut taken = self.take(leader, trace).await?;
         let before = trace.effect.replace(Some(Effect::Unknown));
         if acks == 0 {
+            trace.is_one_way.set(true);
             taken.1.send(&request, trace).await?;
             self.open.push(taken);
             return Ok(());

@@ -81,6 +81,8 @@ impl Session {
                 }
                 let stream = Stream::open(core, method, answer).await?;
                 self.streams.insert(number, stream);
+                // A test file's stream has the number 0. A script's request lasts until its end.
+                answer.trace.is_one_way.set(number == 0);
             }
             StreamOp::Send(message) => {
                 if let Some(stream) = self.streams.get_mut(&number) {
@@ -271,6 +273,7 @@ impl Stream {
             }
             self.send(message, answer).await?;
         }
+        answer.trace.is_one_way.set(text.is_none());
         let Some(text) = text else { return Ok(Outcome::Ok) };
         self.send_default(answer).await?;
         if let Some(kept) = self.kept.as_mut().filter(|_| message.is_none())

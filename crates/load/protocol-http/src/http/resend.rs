@@ -33,7 +33,7 @@ impl Resend {
             }
             _ => return None,
         };
-        trace.resent.set(trace.resent.get() + 1);
+        trace.count_resend();
         Some(pause)
     }
 

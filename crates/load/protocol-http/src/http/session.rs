@@ -425,7 +425,7 @@ async fn exchange_kept(
         let was_redirected = answer.trace.redirected.get();
         answer.trace.restart();
         answer.trace.redirected.set(was_redirected);
-        answer.trace.resent.set(answer.trace.resent.get() + 1);
+        answer.trace.count_resend();
     }
 }
 

@@ -50,7 +50,10 @@ impl Reply {
             Message { error: Some(error), .. } if message.id == id || message.id.is_null() => {
                 let fields: Value = serde_json::from_str(error.get()).unwrap_or_default();
                 let text = shown(fields["message"].as_str().unwrap_or(error.get()));
-                let failure = Some(format!("error {}: {text}", fields["code"]));
+                let failure = Some(match &fields["code"] {
+                    Value::Null => format!("error: {text}"),
+                    code => format!("error {code}: {text}"),
+                });
                 Some(Self { json: error.get().to_owned(), failure })
             }
             Message { result: Some(result), .. } if message.id == id => {

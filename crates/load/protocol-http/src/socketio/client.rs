@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::units::show_duration;
-use hyperscale_protocol::{Answer, VuContext};
+use hyperscale_protocol::{Answer, Protocol as _, VuContext};
 use serde::Deserialize;
 
 use super::packet::{Kind, Packet};
-use super::{Connect, Emit, Expect};
+use super::{Connect, Emit, Expect, SocketIo};
 use crate::websocket::connection::{Core, Layer, Open, Reaction, Settings};
 use hyperscale_protocol::websocket::{self as frames, Message};
 
@@ -87,6 +87,7 @@ impl Client {
         let settings = Settings {
             layer: Some(Rc::clone(&transport) as _),
             keeps: true,
+            metrics: SocketIo::SPEC.metrics,
             ..Settings::default()
         };
         let open = Open::connect(core, handshake, settings, vu, answer).await?;
@@ -144,6 +145,7 @@ impl Client {
         let from = if emit.is_some() { self.open.next_number() } else { 0 };
         if let Some(Emit { data, wants_ack }) = emit {
             self.open.check()?;
+            answer.trace.is_one_way.set(!wants_ack && expect.is_none());
             let id = wants_ack.then_some(self.next_id);
             self.next_id += 1;
             self.send(Kind::Event, id, data, answer).await?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, clock};
+use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{Answer, Pump, Shared, VuContext, Watch};
 use tokio::io::AsyncWrite as _;
 use tokio::sync::Notify;
@@ -232,6 +233,8 @@ pub(crate) struct Settings {
     pub(crate) delivers_pings: bool,
     /// Whether waiting for a message leaves the others in the queue.
     pub(crate) keeps: bool,
+    /// The metrics of its protocol, if that measures deliveries.
+    pub(crate) metrics: &'static [MetricSpec],
 }
 
 pub(crate) struct Open {
@@ -254,13 +257,14 @@ impl Open {
     pub(crate) async fn connect(
         core: &Rc<Core>,
         handshake: &Handshake,
-        Settings { layer, delivers_pings, keeps }: Settings,
+        Settings { layer, delivers_pings, keeps, metrics }: Settings,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Self, Failure> {
         // On the heap: steps that only send or wait need none of it.
         let (stream, reader, rest) = Box::pin(handshake.open(&core.shared, vu, answer)).await?;
         let mut socket = Socket { delivers_pings, ..Socket::new(stream, reader, layer) };
+        socket.inbox.listen_for_stamps(metrics, &core.shared.late, answer.trace.step());
         socket.inbox.end = socket.receive(core, &rest);
         let link = Rc::new(Link { socket: RefCell::new(socket), changed: Notify::new() });
         let (read, of_reader) = (Rc::clone(&link), Rc::clone(core));

@@ -5,7 +5,11 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
+use hyperscale_plan::StepIndex;
 use hyperscale_protocol::Answer;
+use hyperscale_protocol::contract::{Late, LateResults};
+use hyperscale_protocol::delivery::{DeliveryListener, MessageId, StampKind};
+use hyperscale_protocol::spec::MetricSpec;
 
 use crate::websocket::stamp::stamps_in;
 use hyperscale_protocol::websocket::{self as frames, Message, Violation};
@@ -57,6 +61,16 @@ pub(super) struct Arrival {
     pub(super) message: Message,
 }
 
+/// Reports the stamped messages of a connection whose protocol measures deliveries.
+#[derive(Debug)]
+struct StampReceiver {
+    listener: DeliveryListener,
+    metric: &'static MetricSpec,
+    late: LateResults,
+    /// The last step that used the connection.
+    step: StepIndex,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     messages: VecDeque<Arrival>,
@@ -73,26 +87,67 @@ pub(super) struct Inbox {
     opened_at: u64,
     /// The sender of the stamps that the VU itself has sent.
     own_sender: Option<u64>,
+    stamps: Option<Box<StampReceiver>>,
     /// Set once the connection has ended.
     pub(super) end: Option<End>,
 }
 
+/// The slowest messages are the most likely to arrive after the last step, so they must count too.
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        if let Some(stamps) = &self.stamps
+            && !self.deliveries.is_empty()
+        {
+            let values = self.deliveries.iter().map(|time| (stamps.metric, *time)).collect();
+            stamps.late.push(Late { step: stamps.step, failure: None, values });
+        }
+    }
+}
+
 impl Inbox {
     pub(super) fn new() -> Self {
-        Self { opened_at: clock::wall_micros(), ..Self::default() }
+        let mut inbox = Self::default();
+        inbox.opened_at = clock::wall_micros();
+        inbox
+    }
+
+    /// Measures deliveries from now on, if the protocol with these metrics has a metric for them.
+    pub(super) fn listen_for_stamps(
+        &mut self,
+        metrics: &'static [MetricSpec],
+        late: &LateResults,
+        step: StepIndex,
+    ) {
+        let Some(metric) = metrics.get(DELIVERY) else { return };
+        let listener = late.deliveries.listen(StampKind::Text, metrics);
+        self.stamps = Some(Box::new(StampReceiver { listener, metric, late: late.clone(), step }));
     }
 
     /// Notes a message that the VU sends, so that its echo is not taken for a delivery.
     pub(super) fn note_sent(&mut self, data: &[u8]) {
         self.own_sender = self.own_sender.or_else(|| Some(stamps_in(data).last()?.0));
+
+        let Some(stamps) = &self.stamps else { return };
+        if stamps.late.deliveries.is_on() {
+            for (sender, sent) in stamps_in(data) {
+                stamps.listener.note_own_message(MessageId::new(sender, sent));
+            }
+        }
     }
 
     /// Counts a message of the application.
     pub(super) fn count(&mut self, data: &[u8]) {
         self.received += 1;
+
+        let Some(stamps) = &self.stamps else { return };
         for (sender, sent) in stamps_in(data) {
             let is_new = sent >= self.opened_at && self.own_sender != Some(sender);
-            if is_new && self.deliveries.len() < DELIVERIES_MAX {
+            if !is_new {
+                continue;
+            }
+
+            stamps.listener.note_arrival(MessageId::new(sender, sent));
+            if self.deliveries.len() < DELIVERIES_MAX {
                 let took = Duration::from_micros(clock::wall_micros().saturating_sub(sent));
                 self.deliveries.push(took.as_secs_f64());
             }
@@ -101,6 +156,10 @@ impl Inbox {
 
     /// Moves the figures since the last step to this one.
     pub(super) fn report(&mut self, answer: &mut Answer<'_>) {
+        if let Some(stamps) = &mut self.stamps {
+            stamps.step = answer.trace.step();
+        }
+
         let received = std::mem::take(&mut self.received);
         answer.values.extend((received > 0).then(|| (RECEIVED, f64::from(received))));
         answer

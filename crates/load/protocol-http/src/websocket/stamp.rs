@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use hyperscale_net::clock;
+use hyperscale_protocol::delivery::{Audience, Deliveries, MessageId, SentMessage, StampKind};
 use memchr::memmem::Finder;
 
 const MARK: &str = "hsStamp";
@@ -10,10 +11,15 @@ const MARK: &str = "hsStamp";
 const DIGITS: usize = 14;
 static FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(MARK));
 
-/// A stamp with the current time. It has only letters and digits, which no encoding changes.
+/// Starts the measurement of a delivery, and returns a stamp with the current time. The stamp has
+/// only letters and digits, which no encoding changes.
 #[must_use]
-pub fn stamp(sender: u64) -> String {
-    format!("{MARK}{sender:0DIGITS$x}{:0DIGITS$x}", clock::wall_micros())
+pub fn stamp(sender: u64, deliveries: &Deliveries) -> String {
+    let at = clock::wall_micros();
+    let sent = SentMessage { at, route: sender, audience: Audience::OtherVus };
+    deliveries.note_sent(StampKind::Text, MessageId::new(sender, at), sent);
+
+    format!("{MARK}{sender:0DIGITS$x}{at:0DIGITS$x}")
 }
 
 /// The sender of each stamp in a message, with its time in microseconds since 1970.
@@ -33,7 +39,9 @@ mod tests {
 
     #[test]
     fn whole_stamps_are_found_anywhere_in_a_message() {
-        let (before, first, second) = (clock::wall_micros(), stamp(7), stamp(255 << 40 | 9));
+        let before = clock::wall_micros();
+        let [first, second] =
+            [7, 255 << 40 | 9].map(|sender| stamp(sender, &Deliveries::default()));
         let message = format!("[\"{first}0\", \"hsStamp\", \"é{second}\"]{}", &first[..30]);
 
         let (senders, times): (Vec<_>, Vec<_>) = stamps_in(message.as_bytes()).unzip();

@@ -332,6 +332,7 @@ impl Client {
             if units.is_empty() {
                 break;
             }
+            tools.trace.count_resend();
         }
         self.is_in_doubt = has_moved
             || replies

@@ -572,6 +572,43 @@ fn values_that_failed_requests_have_prevented_are_unknown() {
 }
 
 #[test]
+fn an_unknown_sample_adds_the_usual_increment_to_a_counter() {
+    let state = |threshold| {
+        let mut job = Job::healthy(STEADY, threshold, "");
+        let series = job.series("errors", MetricKind::Counter, &[]);
+        for _ in 0..100 {
+            job.recorders[0].record(series, Duration::ZERO, 50.0);
+            job.recorders[0].iteration(false);
+        }
+        (0..3).for_each(|_| job.recorders[0].unrecorded(series));
+        job.state()
+    };
+
+    assert_eq!(state("errors.count < 5150"), "3 unfinished iterations could break it");
+    assert_eq!(state("errors.count < 5151"), "held");
+}
+
+#[test]
+fn undelivered_messages_could_have_taken_any_time() {
+    let doubt = |threshold, count| {
+        let job = Job::healthy(STEADY, threshold, "");
+        let mut job = job.recorded("size", MetricKind::Distribution, 0);
+        let (mut parts, totals) = job.figures();
+        let (key, _) = parts[0].series[0].clone();
+        let count = hyperscale_metrics::Values::Counter(hyperscale_metrics::Fixed::new(count));
+        parts[0].unfinished.undelivered.push((key, count));
+
+        let evidence = Evidence { plan: &job.plan, totals: &totals, sent: &job.sent };
+        evidence.assess(&job.plan.thresholds[0], &scopes(&parts), seconds(100.0)).doubt
+    };
+
+    assert_eq!(doubt("size.p95 < 2", 5.0), None);
+    assert_eq!(doubt("size.p95 < 2", 6.0), Some(Doubt::Undelivered(6)));
+    assert_eq!(doubt("size.max < 2", 0.0), None);
+    assert_eq!(doubt("size.max < 2", 1.0), Some(Doubt::Undelivered(1)));
+}
+
+#[test]
 fn an_iteration_that_hangs_in_a_request_is_unknown_once() {
     let state = |overdue, unanswered| {
         let mut job = Job::healthy(STEADY, "iteration_duration.p95 < 9s", "").recorded(

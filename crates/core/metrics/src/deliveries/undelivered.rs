@@ -1,0 +1,193 @@
+//! Decides which of the messages that never arrived are unknown outcomes.
+//!
+//! A healthy test has such messages too: some are in flight at its end, and others are sent while
+//! nobody listens. So the *age* of a message is the time for which a receiver was there to get it,
+//! and like an interrupted request, the message counts only if that age is unusual.
+#![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Audience, DeliveryLog, SentMessage, TrackedMessage};
+use crate::ordinary_duration::ordinary_duration;
+use crate::series::{AllSeries, entry};
+use crate::{MetricKind, SeriesKey, SparseHistogram, Values};
+
+/// The time that a new connection may need to log in and join its room.
+const JOINING_MICROS: u64 = 1_000_000;
+
+/// The overdue messages of a job's [`DeliveryLog`], and the series that lack their values.
+#[derive(Debug, Clone)]
+pub(crate) struct Undelivered {
+    messages: BTreeMap<u64, MissingMessage>,
+    /// Each series of delivery times, with its fraction of all deliveries. Nobody knows which step
+    /// would have received a missing message, so the series share them in this proportion.
+    time_series: Vec<(Arc<SeriesKey>, f64)>,
+    loss_counters: Vec<Arc<SeriesKey>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct MissingMessage {
+    age: Duration,
+    /// The estimated number of missing deliveries that it stands for.
+    deliveries: f64,
+    /// Whether a loss counter has overlooked it, because no later message revealed the gap.
+    is_uncounted_loss: bool,
+}
+
+impl Undelivered {
+    /// Finds the overdue messages. Returns `None` if the log cannot tell, or if no delivery time was
+    /// recorded, in which case a threshold fails for lack of data.
+    pub(crate) fn of(
+        log: &DeliveryLog,
+        series: &AllSeries<SparseHistogram>,
+        load_duration: Duration,
+    ) -> Option<Self> {
+        let mut times = SparseHistogram::default();
+        let mut time_series = Vec::new();
+        let mut loss_counters = Vec::new();
+        for (key, values) in series.iter().filter(|(key, _)| log.metrics.contains(&key.metric)) {
+            if let Values::Distribution(recorded) = values {
+                times.merge(recorded);
+                time_series.push((Arc::clone(key), recorded.len() as f64));
+            } else {
+                loss_counters.push(Arc::clone(key));
+            }
+        }
+        for (_, fraction) in &mut time_series {
+            *fraction /= times.len() as f64;
+        }
+
+        // Workers of earlier releases record delivery times, but do not report which messages came.
+        if times.len() > log.arrivals {
+            return None;
+        }
+
+        let history = DeliveryHistory::of(log);
+        let mut messages = BTreeMap::new();
+        let mut ages = SparseHistogram::default();
+        for (id, message) in &log.messages {
+            if let Some(missing) = history.missing_deliveries(message) {
+                ages.record_many(missing.age.into(), 1);
+                messages.insert(*id, missing);
+            }
+        }
+
+        let ordinary = ordinary_duration(&times, times.len(), &ages, load_duration)?;
+        messages.retain(|_, message| message.age > ordinary);
+        Some(Self { messages, time_series, loss_counters })
+    }
+
+    /// Counts the missing deliveries of the messages that were sent in a subset of the job.
+    pub(crate) fn count(&self, subset: &DeliveryLog, counts: &mut AllSeries<SparseHistogram>) {
+        let mut deliveries = 0.0;
+        let mut uncounted_losses = 0.0;
+        let sent = subset.messages.iter().filter(|(_, message)| message.sent.is_some());
+        for missing in sent.filter_map(|(id, _)| self.messages.get(id)) {
+            deliveries += missing.deliveries;
+            if missing.is_uncounted_loss {
+                uncounted_losses += missing.deliveries;
+            }
+        }
+
+        for (key, fraction) in &self.time_series {
+            entry(counts, key, MetricKind::Counter).record(Duration::ZERO, deliveries * fraction);
+        }
+        for key in &self.loss_counters {
+            entry(counts, key, MetricKind::Counter).record(Duration::ZERO, uncounted_losses);
+        }
+    }
+}
+
+/// What the messages that arrived say about those that did not. All times are times of sending.
+struct DeliveryHistory<'a> {
+    log: &'a DeliveryLog,
+    /// The first message of each route.
+    first_sent: BTreeMap<u64, u64>,
+    /// The first message of each route that arrived.
+    first_delivered: BTreeMap<u64, u64>,
+    /// The last message of any route that arrived.
+    last_delivered: u64,
+    /// The fraction of the listeners that a delivered message reached, on average.
+    reach: f64,
+}
+
+impl<'a> DeliveryHistory<'a> {
+    fn of(log: &'a DeliveryLog) -> Self {
+        let mut first_sent = BTreeMap::new();
+        let mut first_delivered = BTreeMap::new();
+        let mut last_delivered = 0;
+        let mut arrivals = 0.0;
+        let mut listeners = 0.0;
+
+        for (_, message) in &log.messages {
+            let Some(sent) = message.sent else { continue };
+            keep_earliest(&mut first_sent, sent);
+            if message.arrivals > 0 {
+                keep_earliest(&mut first_delivered, sent);
+                last_delivered = last_delivered.max(sent.at);
+                arrivals += f64::from(message.arrivals);
+                listeners += other_listeners(log, message, sent).max(message.arrivals.into());
+            }
+        }
+
+        let reach = arrivals / f64::max(listeners, 1.0);
+        Self { log, first_sent, first_delivered, last_delivered, reach }
+    }
+
+    /// Returns `None` if the message has arrived, or if nobody was meant to receive it.
+    fn missing_deliveries(&self, message: &TrackedMessage) -> Option<MissingMessage> {
+        let sent = message.sent?;
+        let listeners = &self.log.listeners;
+
+        let (deliveries, awaited_until) = match sent.audience {
+            Audience::Exactly(count) if message.arrivals >= count => return None,
+            Audience::Exactly(count) => ((count - message.arrivals).into(), listeners.last_seen()),
+            _ if message.arrivals > 0 => return None,
+            Audience::Subscribers if self.lacked_subscribers(sent) => return None,
+            Audience::OtherVus if self.receivers_were_joining(sent) => return None,
+            Audience::Subscribers | Audience::OtherVus => {
+                let receivers = self.reach * other_listeners(self.log, message, sent);
+                let needed = 1 + i64::from(message.sender_listens);
+                (receivers.max(1.0), listeners.present_until(sent.at, needed))
+            }
+        };
+
+        Some(MissingMessage {
+            age: Duration::from_micros(awaited_until.saturating_sub(sent.at)),
+            deliveries: deliveries * self.log.sample_weight(),
+            is_uncounted_loss: sent.audience == Audience::Subscribers
+                && sent.at > self.last_delivered,
+        })
+    }
+
+    /// Whether nobody appears to have subscribed to the message's topic yet.
+    fn lacked_subscribers(&self, sent: SentMessage) -> bool {
+        match self.first_delivered.get(&sent.route) {
+            Some(first) => sent.at < *first,
+            // The topic delivered nothing, even while the broker was delivering other messages.
+            None => self.first_sent[&sent.route] < self.last_delivered,
+        }
+    }
+
+    /// Whether VUs were connecting at that time, and nobody had received the sender's messages yet.
+    fn receivers_were_joining(&self, sent: SentMessage) -> bool {
+        let before = self.log.listeners.count_at(sent.at.saturating_sub(JOINING_MICROS));
+        let after = self.log.listeners.count_at(sent.at.saturating_add(JOINING_MICROS));
+
+        let of_route = self.first_delivered.get(&sent.route);
+        let first_delivered = of_route.or_else(|| self.first_delivered.values().min());
+        (before == 0 || after > before) && first_delivered.is_some_and(|first| sent.at < *first)
+    }
+}
+
+fn keep_earliest(times_by_route: &mut BTreeMap<u64, u64>, sent: SentMessage) {
+    let earliest = times_by_route.entry(sent.route).or_insert(sent.at);
+    *earliest = sent.at.min(*earliest);
+}
+
+/// The number of listeners when a message was sent, without its sender.
+fn other_listeners(log: &DeliveryLog, message: &TrackedMessage, sent: SentMessage) -> f64 {
+    log.listeners.count_at(sent.at) as f64 - f64::from(message.sender_listens)
+}
