@@ -7,6 +7,7 @@ mod dtls;
 mod files;
 mod kafka;
 mod llm;
+mod silence;
 mod smtp;
 mod sql;
 

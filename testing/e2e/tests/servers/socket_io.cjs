@@ -4,7 +4,7 @@ const { Server } = require('socket.io');
 const { listen, log } = require('./logged.cjs');
 
 const http = createServer();
-for (const [path, pingTimeout] of [['/socket.io/', 60_000], ['/strict/', 300]]) {
+for (const [path, pingTimeout] of [['/socket.io/', 60_000], ['/second/', 60_000], ['/strict/', 300]]) {
   const io = new Server(http, { path, pingInterval: 100, pingTimeout, destroyUpgrade: false });
   io.on('connection', (socket) => socket.on('where', (ack) => ack('main', socket.handshake.headers.authorization ?? null)));
   const chat = io.of('/chat');

@@ -63,18 +63,24 @@ pub(super) fn steps_end_as(
     shown
 }
 
-#[needs("mosquitto")]
-#[test]
-fn mosquitto_has_what_was_sent_in_both_versions() {
-    let world = World::new();
+/// The server and its address.
+pub(super) fn mosquitto(world: &World) -> (Process, String) {
     let address = free_addresses(1).remove(0);
     world.write("passwords", "ann:secret\n");
     Process::start(world.of("mosquitto_passwd").args(["-U", "passwords"])).end(WITHIN).expect(0);
     world.write("acl", "topic readwrite #\ntopic deny closed\nuser ann\ntopic readwrite #\n");
     let settings = "user root\nallow_anonymous true\npassword_file passwords\nacl_file acl\nlog_type all\nlog_dest file mosquitto.log";
     world.write("mosquitto.conf", format!("listener {} 127.0.0.1\n{settings}\n", port(&address)));
-    let _server = Process::start(world.of("mosquitto").args(["-c", "mosquitto.conf"]));
+    let server = Process::start(world.of("mosquitto").args(["-c", "mosquitto.conf"]));
     until_listening(&address);
+    (server, address)
+}
+
+#[needs("mosquitto")]
+#[test]
+fn mosquitto_has_what_was_sent_in_both_versions() {
+    let world = World::new();
+    let (_server, address) = mosquitto(&world);
     let (url, mut published) = (format!("mqtt://{address}"), 0);
 
     for more in ["qos: 1", "version: 3, qos: 2, stamp: true"] {
@@ -130,7 +136,7 @@ fn mosquitto_has_what_was_sent_in_both_versions() {
 }
 
 /// The server, its address, and that of its counters.
-fn nats(world: &World) -> (Process, String, String) {
+pub(super) fn nats(world: &World) -> (Process, String, String) {
     let [address, counters] = free_addresses(2).try_into().unwrap();
     // `faulty_proxy` connects before the generator starts, which can take more than the default 2 s.
     let users = "no_auth_user: ann\nauthorization { timeout: 60, users: [ { user: ann, password: secret, permissions: { publish: { deny: closed } } } ] }";
@@ -253,26 +259,41 @@ fn lost_and_duplicated_messages_are_counted() {
     }
 }
 
-#[needs("rabbitmq-server")]
-#[test]
-fn rabbitmq_has_what_was_sent() {
-    let world = World::new();
-    let [address, nodes, names] = free_addresses(3).try_into().unwrap();
-    let _names =
-        Process::start(world.of("epmd").args(["-address", "127.0.0.1", "-port", port(&names)]));
-    until_listening(&names);
-    world.write("plugins", "[].");
-    let command = |program: &str| {
+pub(super) struct RabbitMq {
+    pub(super) processes: Vec<Process>,
+    pub(super) address: String,
+    /// The address for other Erlang nodes.
+    nodes: String,
+    /// The address of Erlang's name server.
+    names: String,
+}
+
+impl RabbitMq {
+    pub(super) fn start(world: &World) -> Self {
+        let [address, nodes, names] = free_addresses(3).try_into().unwrap();
+        let name_server =
+            Process::start(world.of("epmd").args(["-address", "127.0.0.1", "-port", port(&names)]));
+        until_listening(&names);
+        world.write("plugins", "[].");
+
+        let mut rabbitmq = Self { processes: Vec::new(), address, nodes, names };
+        let server = Process::start(&mut rabbitmq.command(world, "rabbitmq-server"));
+        rabbitmq.processes = vec![server, name_server];
+        until("RabbitMQ listens", 4 * WITHIN, || TcpStream::connect(&rabbitmq.address).ok());
+        rabbitmq
+    }
+
+    fn command(&self, world: &World, program: &str) -> std::process::Command {
         // The programs in PATH would become the user of the system's server.
         let mut command = world.of(format!("/usr/lib/rabbitmq/bin/{program}"));
         command
             .env("HOME", world.path(""))
-            .env("ERL_EPMD_PORT", port(&names))
+            .env("ERL_EPMD_PORT", port(&self.names))
             .env("RABBITMQ_NODENAME", "test@localhost");
         command.envs([
             ("RABBITMQ_NODE_IP_ADDRESS", "127.0.0.1"),
-            ("RABBITMQ_NODE_PORT", port(&address)),
-            ("RABBITMQ_DIST_PORT", port(&nodes)),
+            ("RABBITMQ_NODE_PORT", port(&self.address)),
+            ("RABBITMQ_DIST_PORT", port(&self.nodes)),
         ]);
         command.envs(
             [("MNESIA_BASE", "data"), ("LOG_BASE", "log"), ("ENABLED_PLUGINS_FILE", "plugins")]
@@ -281,9 +302,15 @@ fn rabbitmq_has_what_was_sent() {
         // With input allowed, the script becomes the server, so that killing it ends that.
         command.env("RABBITMQ_ALLOW_INPUT", "1").env("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "-noinput +S 1 +sbwt none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}");
         command
-    };
-    let _server = Process::start(&mut command("rabbitmq-server"));
-    until("RabbitMQ listens", 4 * WITHIN, || TcpStream::connect(&address).ok());
+    }
+}
+
+#[needs("rabbitmq-server")]
+#[test]
+fn rabbitmq_has_what_was_sent() {
+    let world = World::new();
+    let rabbitmq = RabbitMq::start(&world);
+    let address = rabbitmq.address.clone();
     let url = format!("amqp://{address}");
     let test = format!(
         "workflows: {{ main: {{ load: {{ vus: 6, iterations: 20 }}, steps: [ amqp: {{ url: '{url}', publish: kept, create: true, send: a }}, \
@@ -295,7 +322,9 @@ fn rabbitmq_has_what_was_sent() {
         assert_eq!(counts(summary), [240.0, 120.0, 0.0, 0.0, 120.0].map(Some))
     });
 
-    let queues = Process::start(command("rabbitmqctl").args(["-q", "list_queues"])).end(4 * WITHIN);
+    let queues =
+        Process::start(rabbitmq.command(&world, "rabbitmqctl").args(["-q", "list_queues"]))
+            .end(4 * WITHIN);
     assert!(queues.stdout.contains("kept\t240") && queues.stdout.contains("work\t0"), "{queues}");
     let large = format!(
         "exchange: amq.topic, subscribe: a.*, publish: a.b, headers: {{ id: 7 }}, send: {}",

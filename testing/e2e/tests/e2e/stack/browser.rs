@@ -18,7 +18,7 @@ fn repository(path: &str) -> PathBuf {
 }
 
 /// A world with browsers, which are set up once for all tests.
-fn set_up(world: World) -> World {
+pub(super) fn set_up(world: World) -> World {
     static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
     let directory = DIRECTORY.get_or_init(|| {
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser");

@@ -12,7 +12,7 @@ use super::{
 use crate::others::certify;
 
 /// It knows the domain `test`, and asks no other server.
-fn start(world: &World) -> (Process, String) {
+pub(super) fn start(world: &World) -> (Process, String) {
     let address = free_addresses(1).remove(0);
     let options = "--keep-in-foreground --log-facility=- --pid-file \
                    --conf-file=/dev/null --no-resolv --no-hosts --bind-interfaces \

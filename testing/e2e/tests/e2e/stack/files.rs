@@ -41,9 +41,9 @@ print("listens now", flush=True)
 servers[0].serve_forever()
 "#;
 
-fn ftp(world: &World) -> (Process, Vec<String>) {
+pub(super) fn ftp(world: &World) -> (Process, Vec<String>) {
     certify(world);
-    fs::create_dir(world.path("home")).unwrap();
+    fs::create_dir_all(world.path("home")).unwrap();
     let addresses = free_addresses(3);
     let server = Process::start(
         world.of("python3").args(["-c", FTP]).args(addresses.iter().map(|it| port(it))),
@@ -52,10 +52,10 @@ fn ftp(world: &World) -> (Process, Vec<String>) {
     (server, addresses)
 }
 
-struct Sshd {
+pub(super) struct Sshd {
     _server: Process,
-    address: String,
-    user: String,
+    pub(super) address: String,
+    pub(super) user: String,
 }
 
 fn printed(world: &World, program: &str, arguments: &[&str]) -> String {
@@ -66,7 +66,7 @@ fn printed(world: &World, program: &str, arguments: &[&str]) -> String {
 
 impl Sshd {
     /// Takes the keys `ed25519`, `ecdsa`, and `rsa`. Sessions begin in `home`, and write to `log`.
-    fn start(world: &World) -> Self {
+    pub(super) fn start(world: &World) -> Self {
         let mut known = Vec::new();
         for (name, kind) in [
             ("host", "ed25519"),

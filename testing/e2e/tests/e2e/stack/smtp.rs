@@ -55,7 +55,7 @@ async def main():
 asyncio.run(main())
 "#;
 
-fn start(world: &World) -> (Process, Vec<String>) {
+pub(super) fn start(world: &World) -> (Process, Vec<String>) {
     certify(world);
     let addresses = free_addresses(3);
     let server = Process::start(
