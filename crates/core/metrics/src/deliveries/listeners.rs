@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::stats::entry;
-
 /// Beyond this number of changes, their times are rounded more coarsely.
 const CHANGES_MAX: usize = 4_096;
 
@@ -70,8 +68,14 @@ impl ListenerChanges {
     }
 
     fn add_rounded(&mut self, at: u64, change: i64) {
-        let net_change = entry(&mut self.changes, at & !self.rounding_mask);
-        *net_change = net_change.saturating_add(change);
+        let rounded = at & !self.rounding_mask;
+        match self.changes.binary_search_by_key(&rounded, |(known, _)| *known) {
+            Ok(position) => {
+                let (_, net_change) = &mut self.changes[position];
+                *net_change = net_change.saturating_add(change);
+            }
+            Err(position) => self.changes.insert(position, (rounded, change)),
+        }
     }
 
     fn round_times(&mut self, mask: u64) {
