@@ -46,6 +46,8 @@ pub(crate) async fn call_script(
     argument: Option<Arc<str>>,
 ) -> Result<Flow, EvalError> {
     let run = Rc::clone(&vu.run);
+    // Apart from its requests, a script waits only for its own timers, limits, and listeners.
+    let _declared = vu.declare_wait();
     if argument.is_none() && op.step.part == ScriptPart::Teardown && op.step.argument.is_some() {
         return Ok(Flow::Next); // `setup()` failed, so there is nothing to clean up.
     }

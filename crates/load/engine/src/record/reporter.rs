@@ -55,6 +55,7 @@ impl Reporter {
             let due = self.windows.moved_to(clock::now()).end;
             let cpu_time_before = clock::thread_busy();
             clock::sleep_until(due).await;
+            self.run.confirm_waits(due);
 
             // The thread was frozen for the part of the delay that its CPU time does not explain.
             let delay = clock::now().saturating_duration_since(due);
@@ -89,6 +90,10 @@ impl Reporter {
         self.run.request_rows();
         self.run.count_late_results();
         self.hand_over_samples(kind);
+        if kind == WindowKind::Last {
+            let open_window = self.run.extras.window.get();
+            self.run.confirm_waits(open_window.map_or(at, |window| window.end));
+        }
         if kind == WindowKind::Periodic && !self.run.can_send() {
             return; // The counts stay in the recorder and are sent with the next window.
         }
@@ -134,6 +139,7 @@ impl Reporter {
             in_flight,
             oldest,
             pending: self.pending_requests(),
+            long_waits: run.take_long_waits(),
             is_last: kind == WindowKind::Last,
             slowest,
             readings: run.extras.readings.take(),

@@ -112,14 +112,14 @@ fn a_task_that_sleeps_at_the_end_is_not_doubted() {
 
 #[needs("locust")]
 #[test]
-fn a_freeze_is_a_stuck_task_only_if_python_has_sent_the_request() {
+fn a_freeze_is_a_stall_whichever_client_has_sent_the_request() {
     let world = World::new();
     let target = world.target();
     write(
         &world,
         "
 def browse(user):
-    for path in ['/'] * 5 + ['/delay/1500']:
+    for path in ['/'] * 5 + ['/delay/2500']:
         with events.request.measure('page', 'home'):
             user.client.get(path, name='home')
     time.sleep(99)
@@ -129,12 +129,11 @@ class Python(FastHttpUser):
     tasks = [browse]",
     );
 
-    let (ended, summary) = run(&world, "run FILE -u 2 -d 4s --cores 1", &target.url(""));
+    let (ended, summary) = run(&world, "run FILE -u 2 -d 6s --cores 1", &target.url(""));
 
     ended.expect(115);
     for account in summary["account"].as_array().unwrap() {
-        let expected = if account["workflow"] == "Python" { 1.0..3.0 } else { 0.0..0.1 };
-        assert!(expected.contains(&missing(account, "task_stuck")), "{ended}");
+        assert!((2.0..4.0).contains(&missing(account, "stalled")), "{ended}");
     }
 }
 
