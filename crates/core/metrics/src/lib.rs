@@ -81,7 +81,9 @@ pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_scr
 pub use overdue::{OverdueClassifier, RequestProgress, Unfinished};
 pub use pending::PendingRequests;
 pub use phases::{PhaseTotals, Phases, ServerTime};
-pub use query::{AddToHistogram, DatacenterMetrics, read_metric, request_values, series_values};
+pub use query::{
+    AddToHistogram, DatacenterMetrics, combined_times, read_metric, request_values, series_values,
+};
 pub use recorder::{Recorder, SeriesIndex, StepPartIndex};
 pub use samples::{
     SampleBatch, SampleBuffer, SampleMetric, SampleSink, SampleTags, SampleUnit, SampleValue,

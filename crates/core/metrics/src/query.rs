@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use hyperscale_model::OutcomeCounts;
+use hyperscale_model::{Outcome, OutcomeCounts};
 
 use crate::threshold::matches_any;
 use crate::{
     AllSeries, BuiltIn, Filter, Fixed, Gauge, Histogram, Merge, Names, SeriesKey, SparseHistogram,
     Stats, StepIndex, StepName, StepStats, Values,
 };
+
+/// A write that takes this long has waited for a connection, or for a server that does not read.
+const HELD_UP_WRITE: Duration = Duration::from_millis(100);
 
 /// The metrics of one datacenter.
 #[derive(Debug)]
@@ -134,8 +137,10 @@ pub fn request_values<'a, H: AddToHistogram + 'a>(
     steps: impl Iterator<Item = &'a StepStats<H>>,
 ) -> Values<Histogram> {
     match metric {
-        BuiltIn::Latency => distribution(steps.map(|step| &step.latency)),
-        BuiltIn::ServiceTime => distribution(steps.map(|step| &step.service_time)),
+        BuiltIn::Latency => Values::Distribution(combined_times(steps, |step| &step.latency)),
+        BuiltIn::ServiceTime => {
+            Values::Distribution(combined_times(steps, |step| &step.service_time))
+        }
         BuiltIn::FirstByte => distribution(steps.map(|step| &step.first_byte)),
         BuiltIn::Connect => distribution(steps.map(|step| &step.connect)),
         BuiltIn::Tls => distribution(steps.map(|step| &step.tls)),
@@ -157,6 +162,28 @@ pub fn request_values<'a, H: AddToHistogram + 'a>(
             Values::new(metric.definition().kind)
         }
     }
+}
+
+/// Merges one kind of times of several steps.
+///
+/// Steps that only write a message take microseconds, and would hide slow responses. So beside
+/// other steps, only their writes that were held up count.
+pub fn combined_times<'a, H: AddToHistogram + 'a>(
+    steps: impl Iterator<Item = &'a StepStats<H>>,
+    times_of: fn(&StepStats<H>) -> &H,
+) -> Histogram {
+    let mut responses = Histogram::new();
+    let mut writes = Histogram::new();
+    for step in steps {
+        let only_writes = step.one_way > 0 && step.one_way >= step.outcomes[Outcome::Ok];
+        times_of(step).add_to(if only_writes { &mut writes } else { &mut responses });
+    }
+
+    if responses.is_empty() {
+        return writes;
+    }
+    responses.merge(&writes.to_sparse().above(HELD_UP_WRITE.into()));
+    responses
 }
 
 fn counter(count: u64) -> Values<Histogram> {

@@ -231,6 +231,11 @@ impl Recorder {
         Arc::clone(&key.name)
     }
 
+    /// Counts a successful request that expected no answer.
+    pub fn one_way(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
+        count!(self, step, part, |stats| stats.one_way += 1);
+    }
+
     /// Counts a retry.
     pub fn retry(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         count!(self, step, part, |stats| stats.retries += 1);

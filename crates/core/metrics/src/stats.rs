@@ -66,6 +66,9 @@ pub struct StepStats<H> {
     /// dilute the error rate, in which the failed request of the group counts only once.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub superseded: u64,
+    /// Successful requests that ended with their write, because they expected no answer.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub one_way: u64,
     /// Bytes received.
     pub bytes_in: u64,
     /// Bytes sent.
@@ -221,6 +224,7 @@ impl StepStats<SparseHistogram> {
         subtract_all(&mut self.retried, &subset.retried, |total, subset| decrease(total, *subset));
         self.retried.retain(|(_, count)| *count > 0);
         decrease(&mut self.superseded, subset.superseded);
+        decrease(&mut self.one_way, subset.one_way);
         decrease(&mut self.bytes_in, subset.bytes_in);
         decrease(&mut self.bytes_out, subset.bytes_out);
         decrease(&mut self.redirected, subset.redirected);
@@ -322,6 +326,7 @@ impl StepStats<Histogram> {
             retries: self.retries,
             retried: self.retried.clone(),
             superseded: self.superseded,
+            one_way: self.one_way,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
             redirected: self.redirected,
@@ -347,6 +352,7 @@ impl StepStats<Histogram> {
             retries: std::mem::take(&mut self.retries),
             retried: std::mem::take(&mut self.retried),
             superseded: std::mem::take(&mut self.superseded),
+            one_way: std::mem::take(&mut self.one_way),
             bytes_in: std::mem::take(&mut self.bytes_in),
             bytes_out: std::mem::take(&mut self.bytes_out),
             redirected: std::mem::take(&mut self.redirected),
@@ -393,6 +399,7 @@ impl<H: Merge> StepStats<H> {
         self.started += other.started;
         self.retries += other.retries;
         self.superseded += other.superseded;
+        self.one_way += other.one_way;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
         self.redirected += other.redirected;

@@ -90,7 +90,8 @@ pub struct Change {
     pub before: f64,
     /// Value in the second run.
     pub after: f64,
-    /// Largest relative change that is not significant: tolerance and chance together.
+    /// Largest relative change that is not significant: tolerance and chance together. For a
+    /// proportion, such as an error rate, it is an absolute difference.
     pub noise: f64,
     /// True if the change exceeds `noise`.
     pub is_real: bool,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Ramp {
     /// The unit of the loads.
     pub unit: RampUnit,
-    /// The highest load at which the thresholds passed; null if they failed from the start.
+    /// The highest load at which the thresholds passed; null if no load is known to pass.
     pub holds: Option<f64>,
     /// The load from which they failed, if they did.
     pub fails: Option<f64>,

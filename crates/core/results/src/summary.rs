@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{
     BuiltIn, DatacenterMetrics, Histogram, SCRIPT_WARNINGS, Stats, StepIndex, StepStats, Values,
+    combined_times,
 };
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Verdict};
 use hyperscale_plan::{Action, FlowMetric, Plan, Step, walk};
@@ -203,12 +204,9 @@ impl Summary {
     #[must_use]
     pub fn build(input: SummaryInput<'_>) -> Self {
         let SummaryInput { plan, stats, .. } = input;
-        let mut latency = Histogram::new();
-        let mut service_time = Histogram::new();
-        for (_, step) in &stats.steps {
-            latency.merge_dense(&step.latency);
-            service_time.merge_dense(&step.service_time);
-        }
+        let steps = || stats.steps.iter().map(|(_, step)| step);
+        let latency = combined_times(steps(), |step| &step.latency);
+        let service_time = combined_times(steps(), |step| &step.service_time);
 
         let failure = match input.status {
             EndStatus::Failed { cause } => Some(cause),

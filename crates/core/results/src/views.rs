@@ -1,6 +1,6 @@
 //! What the summary and the live view both show: datacenters, gaps, and rows of data.
 
-use hyperscale_metrics::{Histogram, Stats};
+use hyperscale_metrics::{Histogram, Stats, combined_times};
 use hyperscale_model::{EndStatus, Outcome};
 use hyperscale_plan::{DataIndex, OnEnd, Pick, Plan};
 use hyperscale_wire::{Gap, LoadCause, RowsUsed};
@@ -47,9 +47,8 @@ impl DatacenterFigures {
         (workers, cores): (u32, u32),
         stats: Option<&Stats<Histogram>>,
     ) -> Self {
-        let mut latency = Histogram::new();
         let steps = || stats.into_iter().flat_map(|stats| &stats.steps);
-        steps().for_each(|(_, step)| latency.merge_dense(&step.latency));
+        let latency = combined_times(steps().map(|(_, step)| step), |step| &step.latency);
 
         Self {
             name: name.to_owned(),

@@ -175,3 +175,28 @@ thresholds: [ failed < 1% ]
     assert!(missing(&ramp["account"][0], "too_few_rows") > 50.0, "{ramp}");
     assert!(missing(&steady["account"][0], "rows_used_up") > 0.0, "{steady}");
 }
+
+#[test]
+fn sends_without_an_answer_do_not_hide_slow_responses() {
+    let server = MockServer::http(|_| Response::ok().delay(Duration::from_millis(600)));
+    let sink = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let test = "
+target: TARGET
+workflows:
+  main:
+    load: { vus: 1, iterations: 1 }
+    steps:
+      - repeat:
+          times: 50
+          steps:
+            - udp: { to: 'SINK', send: typing }
+      - get: /
+thresholds: [ latency.p95 < 500ms ]
+";
+    let test = test.replace("SINK", &sink.local_addr().unwrap().to_string());
+
+    let summary = run(&World::new(), "test.yaml", &test, &server, FAILED);
+
+    assert_eq!(summary["totals"]["requests"], 51);
+    assert!(summary["latency_us"]["p95"].as_f64().unwrap() > 500e3, "{summary}");
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::Histogram;
+use hyperscale_metrics::{Histogram, combined_times};
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_plan::Steering;
 use hyperscale_results::{
@@ -90,10 +90,8 @@ impl Gate {
         let plan = &owned.plan;
 
         let merged = statistics.merged();
-        let mut latency = Histogram::new();
-        for (_, step) in &merged.steps {
-            latency.merge_dense(&step.latency);
-        }
+        let latency =
+            combined_times(merged.steps.iter().map(|(_, step)| step), |step| &step.latency);
         let outcomes = merged.outcomes();
         // An attempt is one run of a piece of the load on a worker.
         let current = owned.rates.current_rates(now, owned.running_attempts(state).into_iter());

@@ -20,6 +20,7 @@ pub enum Doubt {
     /// The generator could not send this share of its requests.
     Unsent(f64),
     /// Its workflows were running during its time range, but none of their requests was due then.
+    /// A request counts at the time when it was due, which the message simplifies to "sent".
     NoRequests,
     /// It covers this datacenter, which was left out.
     LeftOut(String),

@@ -242,6 +242,9 @@ impl InFlight {
                 recorder.retry(*step, part);
             }
             recorder.request_of_part(*step, part, sample);
+            if trace.is_one_way.get() && sample.outcome == Outcome::Ok {
+                recorder.one_way(*step, part);
+            }
             if trace.redirected.get() {
                 recorder.redirected(*step, part);
             }
