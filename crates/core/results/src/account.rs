@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::{count, decimal, plain, pluralize, share};
 use crate::number::{millis, whole_number};
-use crate::stalls::view::StallView;
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,6 +44,16 @@ pub struct AccountView {
     /// The periods in which the target did not answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<StallView>,
+}
+
+/// A period in which the target did not answer, in milliseconds of test time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct StallView {
+    /// Start of the period.
+    pub from_ms: u64,
+    /// End of the period.
+    pub to_ms: u64,
 }
 
 /// The height and the length of a planned load.

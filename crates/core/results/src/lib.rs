@@ -75,8 +75,8 @@ mod warmup;
 pub use hyperscale_metrics::{LoadCause, OwnLimit};
 
 pub use crate::account::{
-    AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, account_sentences,
-    unreached_peak,
+    AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, StallView,
+    account_sentences, unreached_peak,
 };
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
@@ -104,7 +104,6 @@ pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
 pub use crate::stalls::StallEvidence;
-pub use crate::stalls::view::StallView;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{

@@ -13,7 +13,7 @@ mod collapse;
 mod overdue;
 #[cfg(test)]
 mod tests;
-pub(crate) mod view;
+mod view;
 
 use std::time::Duration;
 

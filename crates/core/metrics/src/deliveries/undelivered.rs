@@ -1,7 +1,7 @@
 //! Decides which of the messages that never arrived are unknown outcomes.
 //!
 //! A healthy test has such messages too: some are in flight at its end, and others are sent while
-//! nobody listens. So the *age* of a message is the time for which a receiver was there to get it,
+//! no VU listens. So the *age* of a message is the time for which a receiver was there to get it,
 //! and like an interrupted request, the message counts only if that age is unusual.
 #![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
@@ -21,7 +21,7 @@ const JOINING_MICROS: u64 = 1_000_000;
 #[derive(Debug, Clone)]
 pub(crate) struct Undelivered {
     messages: BTreeMap<u64, MissingMessage>,
-    /// Each series of delivery times, with its fraction of all deliveries. Nobody knows which step
+    /// Each series of delivery times, with its fraction of all deliveries. It is unknown which step
     /// would have received a missing message, so the series share them in this proportion.
     time_series: Vec<(Arc<SeriesKey>, f64)>,
     loss_counters: Vec<Arc<SeriesKey>>,
@@ -136,7 +136,7 @@ impl<'a> DeliveryHistory<'a> {
         Self { log, first_sent, first_delivered, last_delivered, reach }
     }
 
-    /// Returns `None` if the message has arrived, or if nobody was meant to receive it.
+    /// Returns `None` if the message has arrived, or if no VU was meant to receive it.
     fn missing_deliveries(&self, message: &TrackedMessage) -> Option<MissingMessage> {
         let sent = message.sent?;
         let listeners = &self.log.listeners;
@@ -162,7 +162,7 @@ impl<'a> DeliveryHistory<'a> {
         })
     }
 
-    /// Whether nobody appears to have subscribed to the message's topic yet.
+    /// Whether no VU appears to have subscribed to the message's topic yet.
     fn lacked_subscribers(&self, sent: SentMessage) -> bool {
         match self.first_delivered.get(&sent.route) {
             Some(first) => sent.at < *first,
@@ -171,7 +171,7 @@ impl<'a> DeliveryHistory<'a> {
         }
     }
 
-    /// Whether VUs were connecting at that time, and nobody had received the sender's messages yet.
+    /// Whether VUs were connecting at that time, and no VU had received the sender's messages yet.
     fn receivers_were_joining(&self, sent: SentMessage) -> bool {
         let before = self.log.listeners.count_at(sent.at.saturating_sub(JOINING_MICROS));
         let after = self.log.listeners.count_at(sent.at.saturating_add(JOINING_MICROS));

@@ -233,7 +233,7 @@ impl FailedTrial<'_> {
 
             // A metric has no range if the healthy trial did not report it. That usually means that
             // it was constant: unless the test names its metrics, workers report a series only once
-            // it changes. Its first value in this trial then stands in for the range, and is not
+            // it changes. Its first value in this trial then replaces the range, and is not
             // expected to grow with the rate.
             let range = usual.metrics.get(name);
             let (low, high) = range.copied().unwrap_or((initial, initial));

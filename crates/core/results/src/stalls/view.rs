@@ -1,25 +1,14 @@
 //! The times of a workflow's stalls, for its account.
 
 use hyperscale_metrics::LoadCause;
-use serde::{Deserialize, Serialize};
 
-use crate::account::AccountView;
+use crate::account::{AccountView, StallView};
 use crate::format::length;
 use crate::number::millis;
 use crate::verdict::load::SentLoad;
 
 /// Stalls that are at most this far apart are shown as one.
 const GAP_MAX_MS: u64 = 1_000;
-
-/// A period in which the target did not answer, in milliseconds of test time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
-pub struct StallView {
-    /// Start of the period.
-    pub from_ms: u64,
-    /// End of the period.
-    pub to_ms: u64,
-}
 
 impl AccountView {
     /// Lists the stalls of the workflow's datacenters, and adds their time to the cause's text.

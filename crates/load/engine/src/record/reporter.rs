@@ -139,7 +139,7 @@ impl Reporter {
             in_flight,
             oldest,
             pending: self.pending_requests(),
-            long_waits: run.take_long_waits(),
+            long_waits: run.extras.waits.borrow_mut().take(),
             is_last: kind == WindowKind::Last,
             slowest,
             readings: run.extras.readings.take(),

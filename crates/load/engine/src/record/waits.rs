@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::{LongWaits, WaitEnd, WaitSource};
 use hyperscale_net::clock;
 
-use crate::run::Run;
+use crate::run::load_clock::LoadClock;
 
 /// Shorter waits are not reported.
 const LONG_WAIT: Duration = Duration::from_secs(1);
@@ -32,31 +32,18 @@ pub(crate) struct EndedWaits {
     standstill: Option<Range<Instant>>,
 }
 
-impl Run {
-    /// Records the wait of a VU, if it was long.
-    #[inline]
-    pub(crate) fn note_wait(
-        &self,
-        from: Instant,
-        to: Instant,
-        end: WaitEnd,
-        source: impl FnOnce() -> WaitSource,
-    ) {
-        // Without a lease, VUs wait for the cluster.
-        if is_long(to.saturating_duration_since(from), end) && self.lease.is_valid_at(to) {
-            let wait = Wait { time: from..to, end, source: source() };
-            self.extras.waits.borrow_mut().unconfirmed.push(wait);
-        }
+impl EndedWaits {
+    pub(crate) fn add(&mut self, time: Range<Instant>, end: WaitEnd, source: WaitSource) {
+        self.unconfirmed.push(Wait { time, end, source });
     }
 
     /// Keeps the waits that were long even without a standstill of the core. The caller has just
-    /// woken up, and `due` is the time at which it should have.
-    pub(crate) fn confirm_waits(&self, due: Instant) {
-        let EndedWaits { unconfirmed, confirmed, standstill } =
-            &mut *self.extras.waits.borrow_mut();
+    /// woken up from a sleep of up to one `window`, which should have ended at `due`.
+    pub(crate) fn confirm(&mut self, due: Instant, window: Duration, load_clock: &LoadClock) {
+        let Self { unconfirmed, confirmed, standstill } = self;
         let now = clock::now();
         if now.saturating_duration_since(due) > LATE_WAKE_UP {
-            *standstill = Some(due.checked_sub(self.work.window).unwrap_or(due)..now);
+            *standstill = Some(due.checked_sub(window).unwrap_or(due)..now);
         }
 
         for Wait { time, end, source } in unconfirmed.drain(..) {
@@ -65,8 +52,8 @@ impl Run {
                 standstill.end.min(time.end).saturating_duration_since(overlap_start)
             });
             if is_long((time.end - time.start).saturating_sub(own_fault), end)
-                && let Some(from) = self.clock.job_time(time.start)
-                && let Some(to) = self.clock.job_time(time.end)
+                && let Some(from) = load_clock.job_time(time.start)
+                && let Some(to) = load_clock.job_time(time.end)
             {
                 confirmed.record(source, end, from, to);
             }
@@ -74,9 +61,9 @@ impl Run {
     }
 
     /// Takes the waits for the window that closes.
-    pub(crate) fn take_long_waits(&self) -> LongWaits {
+    pub(crate) fn take(&mut self) -> LongWaits {
         let mut bounded = LongWaits::default();
-        bounded.merge(&std::mem::take(&mut self.extras.waits.borrow_mut().confirmed));
+        bounded.merge(&std::mem::take(&mut self.confirmed));
         bounded
     }
 }

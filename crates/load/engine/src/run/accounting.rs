@@ -2,12 +2,13 @@
 
 use std::time::Instant;
 
-use hyperscale_metrics::{LoadCause, LoadCounts};
+use hyperscale_metrics::{LoadCause, LoadCounts, WaitEnd, WaitSource};
 use hyperscale_net::clock;
 use hyperscale_plan::LoadKind;
 
 use super::Run;
 use crate::record::tally::{Share, Tally};
+use crate::record::waits::is_long;
 
 impl Run {
     pub(crate) fn begin_iteration(&self, vu: u64) {
@@ -52,6 +53,26 @@ impl Run {
 
         self.tally.borrow_mut().counts.count_missing(cause, amount);
         self.miss_since(since);
+    }
+
+    /// Records the wait of a VU, if it was long.
+    #[inline]
+    pub(crate) fn note_wait(
+        &self,
+        from: Instant,
+        to: Instant,
+        end: WaitEnd,
+        source: impl FnOnce() -> WaitSource,
+    ) {
+        // Without a lease, VUs wait for the cluster.
+        if is_long(to.saturating_duration_since(from), end) && self.lease.is_valid_at(to) {
+            self.extras.waits.borrow_mut().add(from..to, end, source());
+        }
+    }
+
+    /// Drops the recorded waits that the core has caused itself, by waking up long after `due`.
+    pub(crate) fn confirm_waits(&self, due: Instant) {
+        self.extras.waits.borrow_mut().confirm(due, self.work.window, &self.clock);
     }
 
     pub(crate) fn share(&self) -> Share<'_> {

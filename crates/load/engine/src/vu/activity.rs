@@ -10,7 +10,6 @@
 //! Requests and pauses hold a [`DeclaredWait`]. A feature that declares nothing leaves the VU
 //! blocked, and that time counts against the test.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -23,24 +22,6 @@ use crate::vu::control::Control;
 
 /// A VU that is blocked for less than this may only have yielded to the other tasks of its core.
 const BLOCKED_MIN: Duration = Duration::from_millis(50);
-
-/// What a VU and its helpers are waiting for.
-#[derive(Debug, Default)]
-pub(crate) struct Activity {
-    declared_waits: Cell<u32>,
-    blocked_since: Cell<Option<Instant>>,
-    last_call_end: Cell<Option<Instant>>,
-}
-
-impl Activity {
-    /// Notes that the VU's task is about to be suspended.
-    #[inline]
-    pub(crate) fn on_suspended(&self) {
-        if self.declared_waits.get() == 0 && self.blocked_since.get().is_none() {
-            self.blocked_since.set(Some(clock::now()));
-        }
-    }
-}
 
 /// Keeps a VU from counting as blocked until it is dropped.
 #[must_use]

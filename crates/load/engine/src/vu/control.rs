@@ -19,9 +19,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
-use crate::vu::activity::Activity;
+use hyperscale_net::clock;
+use hyperscale_plan::StepIndex;
+
 use crate::vu::pacing::Pacing;
-use crate::vu::retry::GroupSuccesses;
 
 /// The start of an iteration.
 #[derive(Debug, Clone, Copy)]
@@ -50,6 +51,29 @@ struct Session {
     /// Set while the VU waits for the next one.
     is_waiting: bool,
 }
+
+/// What a VU and its helpers are waiting for.
+#[derive(Debug, Default)]
+pub(crate) struct Activity {
+    pub(super) declared_waits: Cell<u32>,
+    pub(super) blocked_since: Cell<Option<Instant>>,
+    pub(super) last_call_end: Cell<Option<Instant>>,
+}
+
+impl Activity {
+    /// Notes that the VU's task is about to be suspended.
+    #[inline]
+    pub(crate) fn on_suspended(&self) {
+        if self.declared_waits.get() == 0 && self.blocked_since.get().is_none() {
+            self.blocked_since.set(Some(clock::now()));
+        }
+    }
+}
+
+/// The step and the due time of each request that has succeeded in the current tries of a VU's
+/// groups, including those of its helpers.
+#[derive(Debug, Default)]
+pub(crate) struct GroupSuccesses(pub(super) Vec<(StepIndex, Instant)>);
 
 /// The mailbox of a VU.
 #[derive(Debug, Default)]

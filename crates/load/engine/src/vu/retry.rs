@@ -1,6 +1,6 @@
 //! Decides whether a failed call is repeated: by itself, or with the other steps of its group.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
@@ -103,14 +103,9 @@ pub struct GroupRetry {
     /// The requests that ended earlier tries. Each continues when its step runs again, and else
     /// counts as failed when it is dropped.
     failed: Vec<InFlight>,
-    /// The number of [`GroupSuccesses`] before the group began; `None` for the outermost group.
+    /// The number of the VU's `group_successes` before the group began; `None` for the outermost group.
     outer_successes: Option<usize>,
 }
-
-/// The step and the due time of each request that has succeeded in the current tries of a VU's
-/// groups, including those of its helpers.
-#[derive(Debug, Default)]
-pub(crate) struct GroupSuccesses(Vec<(StepIndex, Instant)>);
 
 impl GroupRetry {
     /// Decides whether the group is repeated after one of its calls has failed.
