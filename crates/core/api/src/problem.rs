@@ -78,7 +78,7 @@ pub const PROBLEM_KINDS: &[(&str, u16, &str)] = &[
 
 #[cfg(feature = "schemas")]
 fn kind_names() -> Vec<&'static str> {
-    KINDS.iter().map(|(name, _, _)| *name).collect()
+    PROBLEM_KINDS.iter().map(|(name, _, _)| *name).collect()
 }
 
 /// Type of an error response that does not come from a gate.

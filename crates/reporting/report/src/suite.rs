@@ -194,7 +194,7 @@ mod tests {
              covers; 1 path left out\n ! a.yaml"
         ));
         assert!(suite.text().ends_with("\n - checkout  left out: not named"));
-        assert!(suite.markdown().contains("| - | checkout | left out: not named |"));
+        assert!(suite.markdown().contains("| - | `checkout` | left out: `not named` |"));
         assert!(suite.junit().contains("<skipped message=\"not named\"/>"));
         assert_eq!(suite.json()["left_out"][0]["path"], "checkout");
     }

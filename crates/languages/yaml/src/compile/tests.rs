@@ -153,9 +153,9 @@ fn the_whole_language_compiles() {
     };
     assert_eq!(stages[1], Stage { to: 1_000.0, over: Duration::from_secs(300) });
     assert!(plan.workflows[2].after.any_end);
-    // Two rows are too few, and 1000/s with a 30 s timeout needs more than 800 VUs.
+    // Two rows are too few, and 1000/s with pauses of 2 s needs more than 800 VUs.
     let warnings: String = compiled.warnings.iter().map(ToString::to_string).collect();
-    assert!(compiled.warnings.len() == 2 && warnings.contains("30000 VUs"), "{warnings}");
+    assert!(compiled.warnings.len() == 2 && warnings.contains("2001 VUs"), "{warnings}");
 }
 
 #[test]
