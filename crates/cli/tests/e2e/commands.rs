@@ -385,7 +385,7 @@ fn a_test_names_its_outputs_and_the_command_line_overrides_them() {
 
 #[test]
 fn two_runs_are_compared_and_a_regression_ends_with_99() {
-    let world = World::new();
+    let world = World::quiet();
     let target = world.target();
     let run = |delay: u32| {
         let text = format!(

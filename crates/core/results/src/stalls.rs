@@ -29,6 +29,9 @@ use crate::verdict::load::{Profile, SentLoad, TimeRange};
 
 /// The analysis divides a job into at most this number of slices.
 const SLICES_MAX: u32 = 2_000;
+/// A fixed number of iterations with fewer requests per VU has no steady throughput that could
+/// collapse. And if each VU has one slow request, the p95 shows that.
+const REQUESTS_PER_VU_MIN: u64 = 20;
 
 /// What is known about the waits of one workflow in one datacenter.
 pub struct StallEvidence<'a> {
@@ -64,7 +67,9 @@ impl StallEvidence<'_> {
             // The iterations run later, but the target had fewer VUs than planned.
             LoadKind::Iterations => {
                 let stalls = self.stalls_of_vus(load, sent);
-                if let Some(interruptions) = &mut sent.stalls {
+                if let Some(interruptions) = &mut sent.stalls
+                    && self.request_count() >= interruptions.vus.saturating_mul(REQUESTS_PER_VU_MIN)
+                {
                     interruptions.times.extend(stalls);
                 }
             }

@@ -417,7 +417,7 @@ fn outputs_show_the_values_that_were_judged() {
 
 #[needs("python3")]
 #[test]
-fn scripts_keep_the_exit_code_of_k6_and_warn() {
+fn scripts_warn_of_what_k6_overlooks() {
     let lab = Lab::new();
     let throwing = lab.start_script(
         "throwing",
@@ -432,9 +432,9 @@ fn scripts_keep_the_exit_code_of_k6_and_warn() {
         "http.get(T + '/b?do=hang&from=8');",
     );
 
-    for (run, warning) in [(throwing, "no data"), (hanging, "unanswered")] {
+    for (run, code, warning) in [(throwing, 0, "no data"), (hanging, 115, "unanswered")] {
         let report = lab.end(run);
-        report.ended.expect(0);
+        report.ended.expect(code);
         report.expect_line(&[warning]);
     }
 }

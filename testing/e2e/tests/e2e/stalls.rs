@@ -82,6 +82,24 @@ export default () => http.get('TARGET/');
     }
 }
 
+#[test]
+fn the_k6_command_warns_of_a_stall_and_exits_as_k6_does() {
+    let world = World::new();
+    let server = freezing_server("/", 1..5);
+    let script = "
+import http from 'k6/http';
+
+export const options = { thresholds: { http_req_failed: ['rate<0.01'] } };
+export default () => http.get('TARGET/');
+";
+    world.write("test.js", script.replace("TARGET", &server.url()));
+
+    let ended = world.run(["k6", "run", "--vus", "2", "--duration", "6s", "test.js"]);
+
+    ended.expect(0);
+    assert!(ended.stderr.contains("the target stopped answering"), "{ended}");
+}
+
 /// A test whose VUs share a token. The request that needs it is not the first of its iteration.
 fn shared_token_test(load: &str) -> String {
     format!(
