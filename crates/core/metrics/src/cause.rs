@@ -137,7 +137,11 @@ impl LoadCause {
                 "the setup of VUs failed or did not finish",
                 "see the steps of `each_vu.setup`",
             ),
-            Self::Stalled => (Target, "the target stopped answering", "see the slowest requests"),
+            Self::Stalled => (
+                Target,
+                "the target stopped answering",
+                "see the slowest requests; if they are meant to be slow, run for longer",
+            ),
             Self::TaskStuck => {
                 (Target, "tasks of a locustfile were stuck", "see what they wait for")
             }

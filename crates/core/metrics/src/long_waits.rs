@@ -34,13 +34,15 @@ pub enum WaitEnd {
     Interrupted,
 }
 
-/// What a VU has waited for. Both fields are `None` if it was blocked outside of any call.
+/// What a VU has waited for. It has no step if it was blocked outside of any call.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct WaitSource {
     /// The step of the call.
     pub step: Option<StepIndex>,
     /// The name that the call got at run time.
     pub part: Option<Arc<str>>,
+    /// Whether the call is a connection that a script holds open for as long as it likes.
+    pub is_session: bool,
 }
 
 /// The properties that waits must share to be counted together.
@@ -74,6 +76,8 @@ impl Changes {
 /// The waits in one interval of the grid.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct IntervalWaits {
+    /// The number of waits that continue from earlier intervals.
+    pub continued: f64,
     /// The number of waits that began.
     pub begun: u64,
     /// The time that all VUs together have waited.
@@ -172,12 +176,13 @@ impl LongWaits {
             let start_ms = number as f64 * interval_ms;
 
             // A wait that crosses a boundary of the interval counts as beginning or ending there.
-            let crossing_start = open * start_ms;
+            let continued = open;
+            let crossing_start = continued * start_ms;
             open += changes.begun as f64 - changes.ended as f64;
             let crossing_end = open * (start_ms + interval_ms);
 
             let waited_ms = changes.net_ms as f64 + crossing_end - crossing_start;
-            IntervalWaits { begun: changes.begun, vu_seconds: waited_ms / 1e3 }
+            IntervalWaits { continued, begun: changes.begun, vu_seconds: waited_ms / 1e3 }
         })
     }
 
@@ -240,7 +245,8 @@ mod tests {
         let mut all = LongWaits::default();
 
         for number in 0..6_000 {
-            let source = WaitSource { step: None, part: Some(number.to_string().into()) };
+            let source =
+                WaitSource { part: Some(number.to_string().into()), ..WaitSource::default() };
             all.merge(&one_wait(source, number * 333, number * 333 + 1_500));
         }
 

@@ -68,18 +68,19 @@ impl StallEvidence<'_> {
             LoadKind::Iterations => {
                 let stalls = self.stalls_of_vus(load, sent);
                 if let Some(interruptions) = &mut sent.stalls
-                    && self.request_count() >= interruptions.vus.saturating_mul(REQUESTS_PER_VU_MIN)
+                    && !self.is_smoke_test(interruptions.vus)
                 {
                     interruptions.times.extend(stalls);
                 }
             }
-            // Arrivals go on during a stall, so it shows as latency, as unanswered requests, or as
-            // dropped iterations. Only a plan that ignores the last two needs more.
-            LoadKind::Arrivals if self.plan.policies().ignores_unanswered => {
-                self.add_stalled_arrivals(load, sent);
-            }
-            LoadKind::Arrivals => {}
+            LoadKind::Arrivals => self.add_stalled_arrivals(load, sent),
         }
+    }
+
+    /// Whether the VUs have sent only a few requests each, and none of them was left unanswered.
+    fn is_smoke_test(&self, vus: u64) -> bool {
+        self.request_count() < vus.saturating_mul(REQUESTS_PER_VU_MIN)
+            && self.waits.kinds().all(|kind| kind.end == WaitEnd::Answered)
     }
 
     fn stalls_of_vus(&self, load: &Load, sent: &SentLoad) -> Vec<Shortfall> {
@@ -87,11 +88,33 @@ impl StallEvidence<'_> {
         self.find_stalls(|range| profile.sent_within(range) / 1e6)
     }
 
-    /// Counts the iterations that were dropped during a stall, or that hung until the end.
+    /// Arrivals go on during a stall, so it shows as latency, unanswered requests, or dropped
+    /// iterations. This counts what those leave out: iterations that were blocked until the end, and
+    /// what the plan's policies ignore.
     fn add_stalled_arrivals(&self, load: &Load, sent: &mut SentLoad) {
-        // Iterations are dropped only while all VUs are busy.
-        let share = Profile::new(load, sent).share_of(load);
-        let vus = f64::from(load.vus_max()) * share;
+        let policies = self.plan.policies();
+        let vus = f64::from(load.vus_max()) * Profile::new(load, sent).share_of(load);
+        if policies.excuses_generator_limits {
+            self.blame_stalls_for_drops(vus, sent);
+        }
+
+        let waits = self.waits.fitted_to(self.job_end, SLICES_MAX);
+        let overdue = OverdueWaits::of(&waits, self.stats, vus);
+        let has_hung = |kind: &WaitKind| {
+            let is_blocked = kind.source.step.is_none();
+            let is_ignored = policies.ignores_unanswered && overdue.is_unanswered(kind);
+            kind.end == WaitEnd::Interrupted && (is_blocked || is_ignored)
+        };
+        for ((from, to), hung) in self.slice_times(&waits).zip(waits.over_time(has_hung)) {
+            let amount = sent.account.revoke(LoadCause::Stalled, hung.begun.min(sent.account.cut));
+            if amount > 0 {
+                sent.shortfalls.push(Shortfall { from, to, cause: LoadCause::Stalled, amount });
+            }
+        }
+    }
+
+    /// Changes the cause of the iterations that found no free VU during a stall of all `vus`.
+    fn blame_stalls_for_drops(&self, vus: f64, sent: &mut SentLoad) {
         let stalls = self.find_stalls(|range| vus * range.length());
         for dropped in &mut sent.shortfalls {
             let is_in_stall =
@@ -99,17 +122,6 @@ impl StallEvidence<'_> {
             if dropped.cause == LoadCause::NoFreeVu && is_in_stall {
                 sent.account.reassign(dropped.cause, LoadCause::Stalled, dropped.amount);
                 dropped.cause = LoadCause::Stalled;
-            }
-        }
-
-        let waits = self.waits.fitted_to(self.job_end, SLICES_MAX);
-        let overdue = OverdueWaits::of(&waits, self.stats, vus);
-        let has_hung =
-            |kind: &WaitKind| kind.end == WaitEnd::Interrupted && overdue.is_unanswered(kind);
-        for ((from, to), hung) in self.slice_times(&waits).zip(waits.over_time(has_hung)) {
-            let amount = sent.account.revoke(LoadCause::Stalled, hung.begun.min(sent.account.cut));
-            if amount > 0 {
-                sent.shortfalls.push(Shortfall { from, to, cause: LoadCause::Stalled, amount });
             }
         }
     }

@@ -5,7 +5,7 @@
 mod tests;
 
 use hyperscale_metrics::FlowMetric;
-use hyperscale_model::Verdict;
+use hyperscale_model::{Outcome, Verdict};
 use hyperscale_results::{AccountView, Summary, Totals, count, plain, pluralize, share};
 
 /// The headline mentions unanswered requests and exceptions if they are at least 1 in `MANY_FROM`.
@@ -51,6 +51,8 @@ pub(crate) fn load_caveats(summary: &Summary) -> Vec<String> {
 
     if unanswered > 0 && unanswered * MANY_FROM >= requests {
         caveats.push(format!("{} of the requests were unanswered", share(unanswered, requests)));
+    } else if let Some(step) = summary.steps.iter().find(|step| got_no_answer(&step.totals)) {
+        caveats.push(format!("{} never got an answer", plain(&step.name)));
     }
     caveats.extend(missing_load(&summary.account));
     caveats.extend(interrupted_iterations(summary));
@@ -67,6 +69,12 @@ pub(crate) fn load_caveats(summary: &Summary) -> Vec<String> {
         }
     }
     caveats
+}
+
+/// Whether several requests of a step timed out or hung, and none ended in another way.
+fn got_no_answer(totals: &Totals) -> bool {
+    let timeouts = totals.outcomes.get(Outcome::Timeout.as_str()).copied().unwrap_or(0);
+    timeouts == totals.ended() && timeouts + totals.unanswered > 1
 }
 
 /// Describes the workflow that lacks the most load, if that is at least half, whatever the cause.

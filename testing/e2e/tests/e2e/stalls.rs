@@ -65,6 +65,7 @@ export const options = {
   scenarios: {
     looping: { executor: 'constant-vus', vus: 2, ...times },
     few_vus: { ...rate, preAllocatedVUs: 3 },
+    counted: { executor: 'per-vu-iterations', vus: 2, iterations: 999, maxDuration: '6s', gracefulStop: '0s' },
     many_vus: { ...rate, rate: 3, preAllocatedVUs: 20 },
   },
   thresholds: { http_req_duration: ['p(95)<3000'] },
@@ -75,10 +76,12 @@ export default () => http.get('TARGET/');
     let summary = run(&World::new(), "test.js", script, &freezing_server("/", 1..20), INCONCLUSIVE);
 
     let accounts = summary["account"].as_array().unwrap();
-    assert_eq!(accounts.len(), 3);
+    assert_eq!(accounts.len(), 4);
     for account in accounts {
         let planned = account["planned"].as_f64().unwrap();
-        assert!(missing(account, "stalled") > planned / 3.0, "{account}");
+        let cause = if account["workflow"] == "counted" { "max_duration" } else { "stalled" };
+        assert!(missing(account, cause) > planned / 3.0, "{account}");
+        assert!(account["stalls"].is_array(), "{account}");
     }
 }
 
@@ -126,6 +129,44 @@ fn the_wait_for_a_shared_token_is_latency_under_an_arrival_rate() {
     let summary = run(&World::new(), "test.yaml", &test, &freezing_server("/token", 1..6), FAILED);
 
     assert_eq!(summary["totals"]["failed"], 0);
+}
+
+#[test]
+fn arrivals_that_wait_for_a_shared_token_until_the_end_are_stalled() {
+    let test = shared_token_test("{ rate: 5/s, duration: 6s }\n    graceful_stop: 0s");
+    let server = freezing_server("/token", 1..20);
+
+    let summary = run(&World::new(), "test.yaml", &test, &server, INCONCLUSIVE);
+
+    assert!(missing(&summary["account"][0], "stalled") > 10.0, "{summary}");
+}
+
+#[test]
+fn a_websocket_session_is_stalled_only_if_it_far_outlasts_the_others() {
+    let world = World::new();
+    let target = world.target();
+    // The server echoes, so a session that sends nothing waits as if the server had hung.
+    let script = "
+import ws from 'k6/ws';
+
+const load = { executor: 'constant-vus', vus: 2, duration: '6s', gracefulStop: '0s' };
+export const options = {
+  scenarios: { hanging: { ...load, env: { SENDS: '9' } }, listening: { ...load, env: { SENDS: '0' } } },
+};
+export default () => ws.connect('TARGET', {}, (socket) => {
+  socket.on('open', () => __ITER < Number(__ENV.SENDS) && socket.send('hello'));
+  socket.on('message', () => socket.close());
+});
+";
+    let url = target.url("/ws").replace("http:", "ws:");
+
+    let (ended, summary) =
+        world.run_test(&world.write("test.js", script.replace("TARGET", &url)), &[]);
+
+    ended.expect(INCONCLUSIVE);
+    for account in summary["account"].as_array().unwrap() {
+        assert_eq!(missing(account, "stalled") > 0.0, account["workflow"] == "hanging", "{ended}");
+    }
 }
 
 #[test]

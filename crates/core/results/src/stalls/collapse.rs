@@ -27,6 +27,9 @@ const COLLAPSE_MIN: Duration = Duration::from_millis(1_500);
 const FRACTION_LEFT: f64 = 0.25;
 /// A healthy target never leaves calls unanswered, so for those, just over half of the VUs suffice.
 const UNANSWERED_SHARE: f64 = 0.51;
+/// Even this share suffices if they have waited for [`TRAPPED_MS`], as when one endpoint is dead.
+const TRAPPED_SHARE: f64 = 0.24;
+const TRAPPED_MS: u64 = 4_096;
 /// Waits count as confined to the collapses if this share of them began there.
 const CONFINED_SHARE: f64 = 0.9;
 /// A cluster of waits is a stall if a long tail would cause it with less than this probability.
@@ -64,9 +67,12 @@ impl Timeline {
     pub(super) fn stalled_time(&self, waits: &LongWaits, overdue: &OverdueWaits<'_>) -> Vec<f64> {
         let mut stalled = vec![0.0; self.slices.len()];
 
-        let unanswered = self.curve(waits, |kind| overdue.is_unanswered(kind));
-        for collapse in unanswered.collapses(UNANSWERED_SHARE) {
-            unanswered.copy_waiting_time(collapse, &mut stalled);
+        for (share, min_ms) in [(UNANSWERED_SHARE, 0), (TRAPPED_SHARE, TRAPPED_MS)] {
+            let curve =
+                self.curve(waits, |kind| overdue.is_unanswered(kind) && kind.at_least_ms >= min_ms);
+            for collapse in curve.collapses(share) {
+                curve.copy_waiting_time(collapse, &mut stalled);
+            }
         }
 
         // A tail of short waits could hide a long stall, so each length is examined without the
@@ -144,12 +150,12 @@ impl Curve<'_> {
         collapses
     }
 
-    /// Goes back from a slice until as many waits have begun as are open in it.
+    /// Goes back from a slice until as many waits have begun as continue in it.
     fn onset(&self, slice: usize, earliest: usize) -> usize {
-        let open = (self.waits[slice].vu_seconds / self.timeline.slices[slice].seconds()).round();
+        let continued = self.waits[slice].continued;
         let mut onset = slice;
-        let mut begun = self.waits[slice].begun;
-        while onset > earliest && (begun as f64) < open {
+        let mut begun = 0;
+        while onset > earliest && (begun as f64) < continued {
             onset -= 1;
             begun += self.waits[onset].begun;
         }

@@ -33,6 +33,8 @@ impl<'a> OverdueWaits<'a> {
             let calls = comparable_calls(&kind.source, stats, vus);
             let is_overdue = match calls.and_then(|calls| usual_latency(calls, vus)) {
                 Some(usual) => Duration::from_millis(kind.at_least_ms) > usual * OVERDUE_FACTOR,
+                // If no such session has ended, it may be meant to last until the end.
+                None if kind.source.is_session => false,
                 // A step that only gets slow errors is failing, not stalled. A VU that is blocked
                 // has no step, and nothing excuses its wait.
                 None => !is_answered || kind.source.step.is_none(),
@@ -65,7 +67,7 @@ impl<'a> OverdueWaits<'a> {
     }
 }
 
-/// The calls with the same name, or else all calls of the step.
+/// The calls with the same name, or else all calls of the step. Those say nothing about a session.
 fn comparable_calls<'s>(
     source: &WaitSource,
     stats: &'s Stats<SparseHistogram>,
@@ -81,7 +83,7 @@ fn comparable_calls<'s>(
             && Some(&key.name) == source.part.as_ref()
             && part.outcomes[Outcome::Ok] >= successes_min
     });
-    named.map(|(_, part)| part).or_else(|| stats.step(step))
+    named.map(|(_, part)| part).or_else(|| stats.step(step).filter(|_| !source.is_session))
 }
 
 /// The longest latency that is still usual for these calls; `None` if none has succeeded.

@@ -45,7 +45,7 @@ impl Test {
                 step.outcomes[outcome] += 1;
                 step.latency.record_many(seconds(took).into(), 1);
                 if took >= 1.0 || end == WaitEnd::Unanswered {
-                    let source = WaitSource { step: Some(StepIndex(0)), part: None };
+                    let source = WaitSource { step: Some(StepIndex(0)), ..WaitSource::default() };
                     waits.record(source, end, seconds(now), seconds(now + took));
                 }
                 now += took + self.think_time * (0.5 + random.unit());
@@ -160,6 +160,29 @@ fn vus_that_get_stuck_one_by_one_are_a_stall() {
     let share = TEST.stalled_share(|_, draw| if draw < 0.005 { 99.0 } else { FAST });
 
     assert!(share > 0.5, "{share}");
+}
+
+#[test]
+fn a_hang_that_traps_a_third_of_the_vus_is_a_stall() {
+    let trapped = std::cell::Cell::new(0);
+
+    let share = TEST.stalled_share(|now, _| {
+        let is_trapped = now > 20.0 && trapped.replace(trapped.get() + 1) < 3;
+        if is_trapped { 99.0 } else { FAST }
+    });
+
+    assert!((0.14..0.16).contains(&share), "{share}");
+}
+
+#[test]
+fn a_freeze_of_a_slow_target_is_found_wherever_the_vus_are() {
+    for seed in 0..40 {
+        let test = Test { vus: 4, duration: 8.0, think_time: 0.2, seed, ..TEST };
+
+        let share = test.stalled_share(|now, draw| 0.2 + 0.2 * draw + freeze(3.0, 7.0, now));
+
+        assert!(share > 0.4, "{test:?}: {share}");
+    }
 }
 
 #[test]

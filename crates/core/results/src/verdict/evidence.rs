@@ -15,7 +15,7 @@ use hyperscale_metrics::{
 use hyperscale_plan::Plan;
 
 use crate::account::counts_as_missing;
-use crate::threshold::{is_lower_bound, metric_source};
+use crate::threshold::{is_implicit_threshold, is_lower_bound, metric_source};
 use crate::verdict::assessment::{Assessment, Doubt};
 use crate::verdict::load::{
     Missing, Profile, SentLoad, TimeRange, lowered_peak, missing_at_peak, missing_in_scope,
@@ -209,6 +209,8 @@ impl Evaluation<'_> {
             .or_else(|| self.unanswered_requests(&samples, result))
             .or_else(|| self.unreported_requests(&samples, &profiles))
             .or_else(|| self.pass_without_requests(&profiles, result));
+        // The warning explains why the threshold passes.
+        let warning = warning.filter(|_| doubt.is_none());
         Assessment { result, doubt, warning }
     }
 
@@ -245,7 +247,8 @@ impl Evaluation<'_> {
         samples: &MetricSamples<'_>,
         result: ThresholdResult,
     ) -> Option<Doubt> {
-        if self.job.plan.policies().ignores_unanswered {
+        // The implicit threshold is about the test's own rules, which no unanswered request breaks.
+        if self.job.plan.policies().ignores_unanswered || is_implicit_threshold(self.threshold) {
             return None;
         }
 
@@ -280,7 +283,9 @@ impl Evaluation<'_> {
             profiles.iter().flatten().map(|profile| profile.unreported(range, &counts)).sum();
         let lost = LostRequests { unreported, reported: self.reported_requests() };
 
-        let unanswered = if self.job.plan.policies().ignores_unanswered {
+        let unanswered = if self.job.plan.policies().ignores_unanswered
+            || is_implicit_threshold(self.threshold)
+        {
             Unanswered::Ignored
         } else {
             Unanswered::Counted
