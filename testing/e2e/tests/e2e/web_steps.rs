@@ -179,7 +179,7 @@ workflows:
     let refused = outcomes(&summary)["http_4xx"];
     assert!((3..30).contains(&refused), "{ended}");
     assert_eq!(requests_of(&summary, "w/oauth2 token"), refused);
-    assert_eq!(refused + outcomes(&summary)["check_failed"], 75);
+    assert_eq!(outcomes(&summary)["check_failed"], 75);
 }
 
 #[needs("python:fastapi", "python:uvicorn")]
@@ -236,7 +236,7 @@ fn a_refresh_token_that_gets_a_403_is_replaced_by_a_login() {
 }
 
 #[test]
-fn the_wait_for_a_shared_token_is_in_the_latency_of_no_other_step() {
+fn the_wait_for_a_shared_token_is_in_the_latency_of_the_steps_that_need_it() {
     let world = World::new();
     let target = world.target();
     let token_server = MockServer::http(|request| {
@@ -248,7 +248,7 @@ fn the_wait_for_a_shared_token_is_in_the_latency_of_no_other_step() {
     let test = format!(
         "defaults: {{ auth: {{ oauth2: {{ token_url: 'http://{}/', client_id: a, client_secret: b, shared: true }} }} }}\n\
          workflows: {{ w: {{ load: {{ rate: 4/s, duration: 1s, max_vus: 9 }}, cores: 1, steps: [ {{ name: api, get: / }} ] }} }}\n\
-         thresholds: [ latency.p50 < 2s, latency.max > 3s, failed == 0% ]",
+         thresholds: [ latency.p50 > 2s, service_time.p50 < 2s, failed == 0% ]",
         token_server.address()
     );
 

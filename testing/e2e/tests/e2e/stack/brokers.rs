@@ -296,8 +296,12 @@ impl RabbitMq {
             ("RABBITMQ_DIST_PORT", port(&self.nodes)),
         ]);
         command.envs(
-            [("MNESIA_BASE", "data"), ("LOG_BASE", "log"), ("ENABLED_PLUGINS_FILE", "plugins")]
-                .map(|(name, path)| (format!("RABBITMQ_{name}"), world.path(path))),
+            [
+                ("MNESIA_BASE", "data"),
+                ("LOG_BASE", "rabbitmq-logs"),
+                ("ENABLED_PLUGINS_FILE", "plugins"),
+            ]
+            .map(|(name, path)| (format!("RABBITMQ_{name}"), world.path(path))),
         );
         // With input allowed, the script becomes the server, so that killing it ends that.
         command.env("RABBITMQ_ALLOW_INPUT", "1").env("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "-noinput +S 1 +sbwt none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}");
