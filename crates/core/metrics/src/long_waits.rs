@@ -34,14 +34,14 @@ pub enum WaitEnd {
     Interrupted,
 }
 
-/// What a VU has waited for. It has no step if it was blocked outside of any call.
+/// What a VU has waited for. The default means that it was blocked outside of any call.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct WaitSource {
     /// The step of the call.
     pub step: Option<StepIndex>,
     /// The name that the call got at run time.
     pub part: Option<Arc<str>>,
-    /// Whether the call is a connection that a script holds open for as long as it likes.
+    /// Whether it has listened on a connection that its test holds open. It then has no step.
     pub is_session: bool,
 }
 

@@ -18,7 +18,7 @@ mod view;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    LoadCause, LongWaits, Shortfall, SparseHistogram, Stats, WaitEnd, WaitKind,
+    LoadCause, LongWaits, Shortfall, SparseHistogram, Stats, WaitEnd, WaitKind, WaitSource,
 };
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Load, LoadKind, Plan};
@@ -99,9 +99,9 @@ impl StallEvidence<'_> {
         }
 
         let waits = self.waits.fitted_to(self.job_end, SLICES_MAX);
-        let overdue = OverdueWaits::of(&waits, self.stats, vus);
+        let overdue = self.overdue_among(&waits, vus);
         let has_hung = |kind: &WaitKind| {
-            let is_blocked = kind.source.step.is_none();
+            let is_blocked = kind.source == WaitSource::default();
             let is_ignored = policies.ignores_unanswered && overdue.is_unanswered(kind);
             kind.end == WaitEnd::Interrupted && (is_blocked || is_ignored)
         };
@@ -137,7 +137,7 @@ impl StallEvidence<'_> {
         });
         let timeline = Timeline { slices: slices.collect(), requests: self.request_count() };
 
-        let overdue = OverdueWaits::of(&waits, self.stats, timeline.peak_vus());
+        let overdue = self.overdue_among(&waits, timeline.peak_vus());
         let stalled = timeline.stalled_time(&waits, &overdue);
         self.join_slices(&timeline.slices, &stalled)
     }
@@ -170,6 +170,11 @@ impl StallEvidence<'_> {
         starts
             .take_while(|start| *start < self.job_end)
             .map(move |start| ((self.test_time)(start), (self.test_time)(start + interval)))
+    }
+
+    fn overdue_among<'w>(&self, waits: &'w LongWaits, vus: f64) -> OverdueWaits<'w> {
+        let name = self.plan.workflow(self.workflow).map_or("", |workflow| &workflow.name);
+        OverdueWaits::of(waits, self.stats, name, vus)
     }
 
     fn request_count(&self) -> u64 {

@@ -196,11 +196,9 @@ impl Vu {
 
     /// Counts the end of an iteration, at the time at which its first request was due.
     pub(crate) fn count_iteration(&mut self, was_interrupted: bool) {
-        self.end_blocked_time(if was_interrupted {
-            WaitEnd::Interrupted
-        } else {
-            WaitEnd::Answered
-        });
+        let wait_end = if was_interrupted { WaitEnd::Interrupted } else { WaitEnd::Answered };
+        self.end_blocked_time(wait_end);
+        self.end_listening(wait_end);
 
         // An iteration that was in its final think time has done all its work.
         let was_resting = std::mem::take(&mut self.iteration.is_resting);
@@ -302,6 +300,7 @@ impl Vu {
     pub fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
         self.iteration.intended = self.iteration.intended.map(|intended| intended + time);
         let end = clock::now() + time;
+        self.end_listening(WaitEnd::Answered);
         let declared = self.declare_wait();
         async move {
             clock::sleep_until(end).await;

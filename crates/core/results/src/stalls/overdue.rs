@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    LongWaits, SparseHistogram, Stats, StepStats, WaitEnd, WaitKind, WaitSource,
+    FlowMetric, LongWaits, SparseHistogram, Stats, StepStats, Values, WaitEnd, WaitKind, WaitSource,
 };
 use hyperscale_model::Outcome;
 
@@ -21,7 +21,12 @@ pub(super) struct OverdueWaits<'a> {
 
 impl<'a> OverdueWaits<'a> {
     /// `vus` is the highest number of VUs that ran at once.
-    pub(super) fn of(waits: &'a LongWaits, stats: &Stats<SparseHistogram>, vus: f64) -> Self {
+    pub(super) fn of(
+        waits: &'a LongWaits,
+        stats: &Stats<SparseHistogram>,
+        workflow: &str,
+        vus: f64,
+    ) -> Self {
         let mut overdue = Self { kinds: BTreeSet::new(), longest_answered_ms: BTreeMap::new() };
         for kind in waits.kinds() {
             let is_answered = kind.end == WaitEnd::Answered;
@@ -30,10 +35,15 @@ impl<'a> OverdueWaits<'a> {
                 *longest = kind.at_least_ms.max(*longest);
             }
 
-            let calls = comparable_calls(&kind.source, stats, vus);
-            let is_overdue = match calls.and_then(|calls| usual_latency(calls, vus)) {
+            let usual = if kind.source.is_session {
+                usual_iteration(stats, workflow, vus)
+            } else {
+                comparable_calls(&kind.source, stats, vus)
+                    .and_then(|calls| usual_time(&calls.latency, calls.outcomes[Outcome::Ok], vus))
+            };
+            let is_overdue = match usual {
                 Some(usual) => Duration::from_millis(kind.at_least_ms) > usual * OVERDUE_FACTOR,
-                // If no such session has ended, it may be meant to last until the end.
+                // If no iteration has ended, a session may be meant to last until the end.
                 None if kind.source.is_session => false,
                 // A step that only gets slow errors is failing, not stalled. A VU that is blocked
                 // has no step, and nothing excuses its wait.
@@ -67,7 +77,7 @@ impl<'a> OverdueWaits<'a> {
     }
 }
 
-/// The calls with the same name, or else all calls of the step. Those say nothing about a session.
+/// The calls with the same name, or else all calls of the step.
 fn comparable_calls<'s>(
     source: &WaitSource,
     stats: &'s Stats<SparseHistogram>,
@@ -83,13 +93,27 @@ fn comparable_calls<'s>(
             && Some(&key.name) == source.part.as_ref()
             && part.outcomes[Outcome::Ok] >= successes_min
     });
-    named.map(|(_, part)| part).or_else(|| stats.step(step).filter(|_| !source.is_session))
+    named.map(|(_, part)| part).or_else(|| stats.step(step))
 }
 
-/// The longest latency that is still usual for these calls; `None` if none has succeeded.
+/// A wait for a message has no latency of its own, so it is compared with whole iterations.
+fn usual_iteration(stats: &Stats<SparseHistogram>, workflow: &str, vus: f64) -> Option<Duration> {
+    let mut durations = SparseHistogram::default();
+    for (key, values) in &stats.series {
+        if let Values::Distribution(times) = values
+            && key.metric == FlowMetric::IterationDuration.name()
+            && key.tags.get("workflow") == Some(workflow)
+        {
+            durations.merge(times);
+        }
+    }
+    usual_time(&durations, durations.len(), vus)
+}
+
+/// The longest of these times that is still usual; `None` without a success.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn usual_latency(calls: &StepStats<SparseHistogram>, vus: f64) -> Option<Duration> {
-    let successes = calls.outcomes[Outcome::Ok].min(calls.latency.len());
+fn usual_time(times: &SparseHistogram, successes: u64, vus: f64) -> Option<Duration> {
+    let successes = successes.min(times.len());
     if successes == 0 {
         return None;
     }
@@ -98,5 +122,5 @@ fn usual_latency(calls: &StepStats<SparseHistogram>, vus: f64) -> Option<Duratio
     // which must not make it look usual either, unless that is most of what the step has seen.
     let successes = successes as f64;
     let rank = (USUAL_QUANTILE * (successes - vus)).max(successes / 2.0);
-    Some(calls.latency.to_dense().percentile(100.0 * rank / calls.latency.len() as f64))
+    Some(times.to_dense().percentile(100.0 * rank / times.len() as f64))
 }

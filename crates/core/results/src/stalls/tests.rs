@@ -2,7 +2,7 @@
 
 #![expect(clippy::cast_precision_loss, reason = "the amounts are small")]
 
-use hyperscale_metrics::{Account, StepIndex, StepStats, WaitSource, vu_micros};
+use hyperscale_metrics::{Account, StepIndex, StepStats, vu_micros};
 use hyperscale_model::{Outcome, SplitMix};
 
 use super::*;

@@ -3,7 +3,7 @@
 //! | The VU's task | The VU is |
 //! |---|---|
 //! | is running | computing |
-//! | is suspended during a request | waiting for a call |
+//! | is suspended during a request, or listens for a message | waiting for a call |
 //! | is suspended during a pause that the test asked for | pausing |
 //! | is suspended for any other reason, such as a shared token | blocked |
 //!
@@ -69,6 +69,25 @@ impl Vu {
         if let Some(since) = self.control.activity.blocked_since.take() {
             self.run.note_wait(since, clock::now(), end, WaitSource::default);
         }
+    }
+
+    /// Notes that the VU waits for a message on a connection that it holds open. The wait goes on
+    /// across its timers and its own messages.
+    pub fn begin_listening(&self) {
+        self.control.activity.listens_since.update(|since| since.or_else(|| Some(clock::now())));
+    }
+
+    /// Records the time for which the VU has listened in vain, if any.
+    #[inline]
+    pub fn end_listening(&self, end: WaitEnd) {
+        let activity = &self.control.activity;
+        let Some(since) = activity.listens_since.take() else { return };
+
+        // A VU that sends requests meanwhile is not stuck.
+        let now = clock::now();
+        let from = activity.last_call_end.replace(Some(now)).map_or(since, |last| last.max(since));
+        self.run
+            .note_wait(from, now, end, || WaitSource { is_session: true, ..WaitSource::default() });
     }
 
     /// Returns when a request that starts now was due. Under an arrival rate, its latency includes

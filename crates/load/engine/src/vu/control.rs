@@ -58,6 +58,8 @@ pub(crate) struct Activity {
     pub(super) declared_waits: Cell<u32>,
     pub(super) blocked_since: Cell<Option<Instant>>,
     pub(super) last_call_end: Cell<Option<Instant>>,
+    /// Set while the VU listens for a message outside of any request.
+    pub(super) listens_since: Cell<Option<Instant>>,
 }
 
 impl Activity {

@@ -283,7 +283,8 @@ impl InFlight {
             }
             _ => WaitEnd::Answered,
         };
-        if !is_long(sample.latency, wait_end) {
+        // For a stream that is held open, the VU reports only the time in which it listens.
+        if !is_long(sample.latency, wait_end) || self.is_held {
             return;
         }
         // A stream that still delivers data is not waiting.
@@ -295,7 +296,7 @@ impl InFlight {
         let from = previous_end.map_or(self.from, |previous| previous.max(self.from));
         self.run.note_wait(from, end, wait_end, || WaitSource {
             step: Some(self.step),
-            is_session: self.is_held,
+            is_session: false,
             part: part.map(|part| self.run.recorder.borrow().part_name(part)),
         });
     }

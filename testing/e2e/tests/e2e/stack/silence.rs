@@ -255,7 +255,10 @@ fn no_protocol_passes_against_a_server_that_goes_silent() {
         cases.push((case, address));
     }
 
-    run_cases(&world, &cases);
+    // With all at once, a cold server might not answer even once before its silence.
+    for batch in cases.chunks(6) {
+        run_cases(&world, batch);
+    }
 }
 
 #[needs(
