@@ -3,10 +3,10 @@
 use hyperscale_engine::{
     CallOptions, Caller, Evaluation, InFlight, Role, Run, TryResult, Vu, exchange,
 };
-use hyperscale_metrics::OwnLimit;
+use hyperscale_metrics::{OwnLimit, WaitEnd};
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_protocol::spec::MetricSpec;
-use hyperscale_protocol::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, KeptResponse};
+use hyperscale_protocol::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, KeptResponse, listened};
 use hyperscale_protocol_http::{Ready, ScriptCall};
 use hyperscale_script::{CallResponse, ProtocolAsk, ProtocolEvent};
 
@@ -19,6 +19,7 @@ pub(crate) async fn call_protocol(
     mut request: ProtocolAsk,
     op: &ScriptOp,
 ) -> CallResponse {
+    let is_listening = listened(&request.keys).is_some();
     let (ready, role, metrics) = match prepare_call(&mut request, &vu.run, op) {
         Ok(prepared) => prepared,
         Err(error) => return CallResponse { error, is_mistake: true, ..CallResponse::default() },
@@ -28,7 +29,15 @@ pub(crate) async fn call_protocol(
         CallOptions { step, role, timeout: request.timeout, limits_first_byte: false, keep };
     let own_jar = use_jar(vu, request.jar.as_ref());
     vu.net.kept.clear();
+
+    if is_listening {
+        vu.begin_listening();
+    }
     let response = exchange(vu, &ready, &ProtocolCall(options, metrics)).await;
+    if is_listening && !response.is_late {
+        vu.end_listening(WaitEnd::Answered);
+    }
+
     return_to_jar(vu, own_jar);
     vu.net.kept.free_large();
     response

@@ -14,7 +14,6 @@ use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyperscale_engine::{Run, Vu};
-use hyperscale_metrics::WaitEnd;
 use hyperscale_net::clock;
 use hyperscale_protocol::{Feed, FeedPart, connection_of};
 use hyperscale_script::{CallTags, Operation, ProtocolAsk, Reply, StreamAsk, StreamPart, Wait};
@@ -245,10 +244,6 @@ pub(crate) async fn wait_for_event(
     let now = clock::now();
     let until = (now + within).checked_sub(overdue).unwrap_or(now);
     listens.iter_mut().for_each(|listen| listen.timeout = within);
-    if !listens.is_empty() {
-        vu.begin_listening();
-    }
-
     // One VU waits for one call, so each further protocol lends its connections to a helper.
     let protocol = |listen: &ProtocolAsk| name_of(&vu.run, listen);
     let protocols: Vec<Option<&str>> = listens.iter().skip(1).map(protocol).collect();
@@ -296,10 +291,6 @@ pub(crate) async fn wait_for_event(
     };
     swap(vu, &mut helpers);
     helpers.into_iter().for_each(|helper| vu.keep_helper(helper));
-    if matches!(reply, Reply::Heard(_)) {
-        vu.end_listening(WaitEnd::Answered);
-    }
-
     let Some(operations) = open else { return reply };
     operations.give_back(vu);
     ended.map_or(reply, |ended| operations.deliver(vu, ended))
