@@ -56,7 +56,7 @@ impl Run {
     }
 
     /// Records the wait of a VU, if it was long.
-    #[inline]
+    #[cold]
     pub(crate) fn note_wait(
         &self,
         from: Instant,

@@ -408,8 +408,12 @@ fn end_try(
 ) -> TryResult {
     // The time that the protocol has spent on its own work is not the target's latency.
     let start = call.start;
-    let without_overhead =
-        |at: Instant| at.checked_sub(answer.own_time).map_or(start, |earlier| earlier.max(start));
+    let without_overhead = |at: Instant| {
+        // Most protocols have none, and arithmetic on instants is not inlined.
+        let earlier =
+            if answer.own_time.is_zero() { Some(at) } else { at.checked_sub(answer.own_time) };
+        earlier.map_or(start, |earlier| earlier.max(start))
+    };
     let end = without_overhead(clock::now());
     call.trace.first_byte.set(call.trace.first_byte.get().map(without_overhead));
     // `late` is the time from the arrival of the response until the generator noticed it.

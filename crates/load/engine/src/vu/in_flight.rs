@@ -146,6 +146,7 @@ impl InFlight {
     }
 
     /// Counts the result of a try that is not the request's last one.
+    #[cold]
     pub(crate) fn count_retried(&self, outcome: Outcome, status: Option<u16>) {
         let part = self.open.and_then(|open| open.part);
         let result = AttemptResult { outcome, status };
@@ -276,6 +277,20 @@ impl InFlight {
     #[inline]
     fn note_wait(&self, part: Option<StepPartIndex>, sample: &Sample, end: Instant) {
         let previous_end = self.waiter.as_ref().and_then(|vu| vu.replace_last_call_end(end));
+        // Unanswered waits have the lowest limit.
+        if is_long(sample.latency, WaitEnd::Unanswered) {
+            self.note_slow_request(part, sample, previous_end, end);
+        }
+    }
+
+    #[cold]
+    fn note_slow_request(
+        &self,
+        part: Option<StepPartIndex>,
+        sample: &Sample,
+        previous_end: Option<Instant>,
+        end: Instant,
+    ) {
         let wait_end = match sample.outcome {
             Outcome::Cancelled => WaitEnd::Interrupted,
             Outcome::Timeout | Outcome::Dns | Outcome::Connect | Outcome::Tls => {
