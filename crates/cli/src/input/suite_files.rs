@@ -90,8 +90,9 @@ impl SuiteFiles {
 /// Returns whether a path is or contains a test that is not among the `sources`. A path that cannot
 /// be read counts as one, so that the suite mentions it.
 fn may_have_unnamed_test(path: &Path, sources: &[String], depth: usize) -> bool {
-    let absolute = std::path::absolute(path).ok();
-    if sources.iter().any(|source| std::path::absolute(source).ok() == absolute) {
+    let Ok(absolute) = std::path::absolute(path) else { return true };
+    if sources.iter().any(|source| std::path::absolute(source).is_ok_and(|named| named == absolute))
+    {
         return false;
     }
 
