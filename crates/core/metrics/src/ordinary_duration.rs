@@ -84,7 +84,7 @@ impl SuccessTimes {
         Self { all_times: times.to_dense(), success_rate }
     }
 
-    fn percentile(&self, percent: f64) -> Duration {
+    pub(crate) fn percentile(&self, percent: f64) -> Duration {
         self.all_times.percentile(percent * self.success_rate)
     }
 

@@ -28,6 +28,9 @@ use crate::{
 /// Minimum ordinary duration of a step without a successful request.
 const ORDINARY_WITHOUT_SUCCESS: Duration = Duration::from_secs(1);
 
+/// The tail of other steps explains at most this number of a step's interrupted requests.
+const TAIL_REQUESTS_MAX: u64 = 2;
+
 /// The progress of a request when it was interrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -194,8 +197,9 @@ impl OverdueClassifier {
         names: Names<'_>,
     ) -> Self {
         let fallback = ordinary_without_success(totals, load_duration);
+        let tail = longest_tail(totals);
         let step_limits = |index: StepIndex, step: &StepStats<SparseHistogram>| {
-            let measured = ordinary_latency(step, load_duration);
+            let measured = ordinary_latency(step, load_duration, tail);
             AgeLimits::new(measured, fallback, lowest_latency_limit(thresholds, names, index))
         };
 
@@ -374,10 +378,29 @@ fn ordinary_without_success(totals: &Stats<SparseHistogram>, load_duration: Dura
     longest
 }
 
-/// The ordinary duration of a step's requests; `None` without a success.
+/// The slowest success among the steps that are usually much faster. A target's long tail tends to
+/// affect all of its steps, but a short test may have seen it in only some.
+fn longest_tail(totals: &Stats<SparseHistogram>) -> Duration {
+    let mut longest = Duration::ZERO;
+    for (_, _, step) in totals.steps_and_parts() {
+        let succeeded = step.outcomes[Outcome::Ok];
+        if succeeded > 0 {
+            let successes = SuccessTimes::new(&step.latency, succeeded);
+            let slowest = successes.percentile(100.0);
+            if slowest > successes.padded_percentile(50.0) {
+                longest = longest.max(slowest);
+            }
+        }
+    }
+    longest
+}
+
+/// The ordinary duration of a step's requests; `None` without a success. `tail` is the result of
+/// [`longest_tail`].
 fn ordinary_latency(
     step: &StepStats<SparseHistogram>,
     load_duration: Duration,
+    tail: Duration,
 ) -> Option<Duration> {
     let mut unanswered = SparseHistogram::default();
     for (progress, ages) in &step.cut {
@@ -385,7 +408,11 @@ fn ordinary_latency(
             unanswered.merge(ages);
         }
     }
-    ordinary_duration(&step.latency, step.outcomes[Outcome::Ok], &unanswered, load_duration)
+
+    let ordinary =
+        ordinary_duration(&step.latency, step.outcomes[Outcome::Ok], &unanswered, load_duration)?;
+    let may_be_tail = unanswered.above(ordinary.into()).len() <= TAIL_REQUESTS_MAX;
+    Some(if may_be_tail { ordinary.max(tail) } else { ordinary })
 }
 
 #[cfg(test)]

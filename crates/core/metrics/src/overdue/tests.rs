@@ -256,3 +256,30 @@ fn a_request_counts_in_its_due_window_however_late_it_is_reported() {
     assert_eq!([due(0, 1), due(1, 4), due(4, 5)], [(2, 4_000, 1), (2, 9, 0), (1, 11, 0)]);
     assert_eq!(timeline.iter().last().unwrap().2.stats.requests(), 3, "by their ends, they stay");
 }
+
+#[test]
+fn the_tail_of_another_step_explains_a_few_interrupted_requests() {
+    let seconds = Duration::from_secs_f64;
+    let step = |fast: u64, slow: u64| {
+        let mut step = StepStats::<SparseHistogram>::default();
+        step.outcomes[Outcome::Ok] = fast + slow;
+        step.latency.record_many(seconds(0.02).into(), fast);
+        step.latency.record_many(seconds(2.5).into(), slow);
+        step
+    };
+
+    // The other step has a tail, or is always slow.
+    for (other, interrupted, unanswered) in
+        [(step(48, 2), 2, 0), (step(48, 2), 3, 3), (step(1, 49), 2, 2)]
+    {
+        let mut own = step(50, 0);
+        (0..interrupted).for_each(|_| own.record_cut(RequestProgress::Silent, seconds(2.0)));
+        let mut stats =
+            Stats { steps: vec![(StepIndex(0), own), (StepIndex(1), other)], ..Stats::default() };
+
+        let names = Names { steps: &[], checks: &[] };
+        OverdueClassifier::of(&stats, seconds(8.0), &[], names).classify(&mut stats);
+
+        assert_eq!(stats.step(StepIndex(0)).unwrap().unanswered(), unanswered);
+    }
+}
