@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::SplitMix;
 use hyperscale_testkit::{
-    Ended, LEASE, Recorder, SmallCluster, StallWatch, World, adds_up, http, missing, now, pass,
+    Ended, LEASE, Recorder, SmallCluster, StallWatch, World, adds_up, http, missing, pass,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -174,8 +174,6 @@ struct Observation {
     ended: Ended,
     summary: Value,
     log: Vec<(Instant, String)>,
-    /// The beginning and the end of a stall.
-    stall: Option<(Instant, Instant)>,
     /// Whether the machine itself stalled for long enough that a lease could expire.
     has_machine_stalled: bool,
 }
@@ -197,7 +195,6 @@ fn run(case: &Case) -> Observation {
         let (status, response) = http(&cluster.control.api, "POST", &path, &[], &body);
         assert!((200..300).contains(&status), "{response}");
     };
-    let mut stall = None;
     match case.fault {
         Fault::None => {}
         Fault::Kill => cluster.workers[case.victim].kill(),
@@ -209,17 +206,15 @@ fn run(case: &Case) -> Observation {
             pause(&cluster, false);
         }
         Fault::Stall => {
-            let from = now();
             target.stall(true);
             pass(STALL);
             target.stall(false);
-            stall = Some((from, now()));
         }
     }
     let (ended, summary) = cluster.watch(&job);
     // After a stall, the leader may need an election, which takes the other half.
     let has_machine_stalled = machine.longest() >= LEASE / 2;
-    Observation { ended, summary, log: target.requests(), stall, has_machine_stalled }
+    Observation { ended, summary, log: target.requests(), has_machine_stalled }
 }
 
 impl Observation {
@@ -237,14 +232,12 @@ impl Observation {
         parts.collect()
     }
 
-    /// The seconds in which VUs were active: between consecutive requests that were close in time,
-    /// or separated only by the target's stall.
+    /// The seconds in which VUs were active: between consecutive requests that were close in time.
     fn vu_seconds(&self) -> f64 {
         let (mut last, mut seconds) = (BTreeMap::new(), 0.0);
         for (at, vu, _) in self.requests("") {
             let Some(before) = last.insert(vu, at) else { continue };
-            let was_held = self.stall.is_some_and(|(from, to)| before < to && from < at);
-            if was_held || at - before < Duration::from_millis(700) {
+            if at - before < Duration::from_millis(700) {
                 seconds += (at - before).as_secs_f64();
             }
         }
@@ -292,7 +285,8 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
         Fault::Drain => "worker_drained",
         Fault::LostLeader => "no_leader",
         Fault::Stall if case.has_rate() => "no_free_vu",
-        Fault::Stall | Fault::Pause | Fault::None => "",
+        Fault::Stall => "stalled",
+        Fault::Pause | Fault::None => "",
     };
     // A busy machine costs load too, which the account must name.
     let is_gap = |cause: &Value| {
@@ -301,6 +295,7 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
     };
     let is_true = |cause: &Value| {
         is_gap(cause)
+            || (case.fault == Fault::Stall && cause == "stalled")
             || ["generator_late", "late_start", "rows_late"].contains(&cause.as_str().unwrap())
     };
     let (causes, gaps) =
@@ -322,7 +317,10 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
             assert!(gaps.iter().any(|gap| gap["cause"] == own), "the outage is no gap")
         }
         Fault::Stall if case.has_rate() => {
-            assert!(missing(account, own) > 0.0, "no start was dropped")
+            assert!(
+                missing(account, own) + missing(account, "stalled") > 0.0,
+                "no start was dropped"
+            )
         }
         Fault::Drain | Fault::Stall | Fault::Pause | Fault::None => {}
     }
@@ -351,9 +349,10 @@ fn check_verdict(case: &Case, observed: &Observation, account: &Value, not_recei
     );
     if doubt.is_some() && share <= 0.1 {
         let is_ramp = matches!(case.load, Load::RampingRate | Load::RampingVus);
-        // Fixed iterations are made up for, but their VUs were missing in a gap.
+        // Fixed iterations are made up for, but their VUs were missing in a gap or a stall.
         let is_fixed = matches!(case.load, Load::PerVu | Load::Total);
-        let has_gap = is_fixed && observed.summary["partial"] == true;
+        let has_gap =
+            is_fixed && (observed.summary["partial"] == true || case.fault == Fault::Stall);
         let has_lost_worker = case.fault == Fault::Kill || missing(account, "worker_lost") > 0.0;
         assert!(has_lost_worker || has_gap || (is_ramp && share > 0.0), "{doubt:?}");
     }
