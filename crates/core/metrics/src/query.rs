@@ -164,6 +164,14 @@ pub fn request_values<'a, H: AddToHistogram + 'a>(
     }
 }
 
+impl<H: AddToHistogram> Stats<H> {
+    /// The latencies of all steps together, as [`combined_times`] merges them.
+    #[must_use]
+    pub fn latency(&self) -> Histogram {
+        combined_times(self.steps.iter().map(|(_, step)| step), |step| &step.latency)
+    }
+}
+
 /// Merges one kind of times of several steps.
 ///
 /// Steps that only write a message take microseconds, and would hide slow responses. So beside
@@ -175,7 +183,7 @@ pub fn combined_times<'a, H: AddToHistogram + 'a>(
     let mut responses = Histogram::new();
     let mut writes = Histogram::new();
     for step in steps {
-        let only_writes = step.one_way > 0 && step.one_way >= step.outcomes[Outcome::Ok];
+        let only_writes = are_only_writes(step.one_way, &step.outcomes);
         times_of(step).add_to(if only_writes { &mut writes } else { &mut responses });
     }
 
@@ -184,6 +192,11 @@ pub fn combined_times<'a, H: AddToHistogram + 'a>(
     }
     responses.merge(&writes.to_sparse().above(HELD_UP_WRITE.into()));
     responses
+}
+
+/// Whether all successful requests of a step ended with their write.
+pub(crate) fn are_only_writes(one_way: u64, outcomes: &OutcomeCounts) -> bool {
+    one_way > 0 && one_way >= outcomes[Outcome::Ok]
 }
 
 fn counter(count: u64) -> Values<Histogram> {

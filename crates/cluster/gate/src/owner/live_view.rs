@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, combined_times};
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_plan::Steering;
 use hyperscale_results::{
@@ -90,8 +89,7 @@ impl Gate {
         let plan = &owned.plan;
 
         let merged = statistics.merged();
-        let latency =
-            combined_times(merged.steps.iter().map(|(_, step)| step), |step| &step.latency);
+        let latency = merged.latency();
         let outcomes = merged.outcomes();
         // An attempt is one run of a piece of the load on a worker.
         let current = owned.rates.current_rates(now, owned.running_attempts(state).into_iter());
@@ -194,12 +192,9 @@ impl OwnedJob {
         let newest = self.statistics.complete_until();
         let from = newest.saturating_sub(window * u32::from(RECENT_WINDOWS));
         let windows = self.statistics.series().recent(from, newest).map(|(_, point)| {
-            let mut latency = Histogram::new();
-            for (_, step) in &point.stats.steps {
-                latency.merge(&step.latency);
-            }
+            let p95 = point.stats.latency().percentile(95.0);
             let outcomes = point.stats.outcomes();
-            (outcomes.total(), outcomes.failed(), Latency::of(&latency).p95)
+            (outcomes.total(), outcomes.failed(), p95.div_duration_f64(Duration::from_micros(1)))
         });
 
         let mut recent: Vec<_> = windows.rev().take(usize::from(RECENT_WINDOWS)).collect();

@@ -28,6 +28,7 @@ TOKEN = r"[\w!#$%&'*+.^`|~-]+"
 VALID_FIELD = re.compile(rf"{TOKEN}: (?:[!-~\xa1-\xff][\t -\xff]*)?", re.ASCII).fullmatch
 VALID_START = re.compile(rf"{TOKEN} \S+ HTTP/1\.1\r\n", re.ASCII).fullmatch
 WITHOUT_BODY = frozenset(["GET", "HEAD", "DELETE", "TRACE", "OPTIONS"])
+USUAL_METHODS = WITHOUT_BODY | {"POST", "PUT", "PATCH"}
 ADAPTER = HTTPAdapter()
 
 
@@ -140,7 +141,8 @@ def serialize(request: Any, host: str, target: str) -> tuple[bytes, bytes] | Non
             return None
     elif type(body or b"") is not bytes or fields.get("content-length", "--")[1] != str(len(body or b"")):
         return None
-    start, lines = f"{request.method} {target} HTTP/1.1\r\n", [*fields.values()]
+    start = f"{request.method} {target} HTTP/1.1\r\n"
+    lines = [*fields.values()]
     if "user-agent" not in fields:
         lines.insert(0, ("User-Agent", "python-urllib3/" + urllib3.__dict__["__version__"]))
     if "accept-encoding" not in fields:
@@ -151,7 +153,9 @@ def serialize(request: Any, host: str, target: str) -> tuple[bytes, bytes] | Non
         head = f"{start}{''.join(map(line_of, lines))}\r\n"
     except (TypeError, ValueError):  # A field is not text, or invalid.
         return None
-    return (head.encode("latin-1"), body or b"") if VALID_START(start) else None
+    # A target of printable characters without a space is the usual case, and much faster to check.
+    is_usual = request.method in USUAL_METHODS and target and target.isprintable() and " " not in target
+    return (head.encode("latin-1"), body or b"") if is_usual or VALID_START(start) else None
 
 
 @lru_cache(maxsize=2048)

@@ -7,7 +7,8 @@ would ignore that change, and might send the load to another server. So each req
 Comparing all of their attributes takes longer than a request, so there are three checks:
 
 - Modules report each assignment to one of their attributes.
-- Classes cannot do that. Their attributes are fewer, and one list comparison covers them all.
+- Classes cannot do that. Up to Python 3.12, `ClassProbes` notices their changes. Later versions
+  need a comparison of all their attributes, which takes a few microseconds.
 - A full scan follows when either check notices something. It also runs every second, to find
   direct writes to a module's `__dict__`.
 """
@@ -20,7 +21,7 @@ import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
-from operator import is_
+from operator import attrgetter, is_
 from time import perf_counter
 from types import FunctionType, MethodType, ModuleType
 from typing import Any
@@ -31,6 +32,7 @@ STOCK_PACKAGES = frozenset(["gevent", "greenlet", "locust", "requests", "urllib3
 # Python adds the first three by itself. Many files replace the last one, which only `urllib` reads.
 HARMLESS_NAMES = frozenset(["__slotnames__", "__annotations__", "__warningregistry__", "_create_default_https_context"])
 MISSING = object()
+flags_of = attrgetter("__flags__")
 
 
 class WatchedModule(ModuleType):
@@ -66,9 +68,43 @@ class Snapshot:
         return [f"{self.name}.{name}" for name, value in attributes.items() if is_foreign_code(value)]
 
 
+class ClassProbes:
+    """Notices assignments to classes without reading their attributes.
+
+    CPython caches attribute lookups. When a class changes, it clears `Py_TPFLAGS_VALID_VERSION_TAG`
+    in the flags of all subclasses, and sets it again at the next lookup in each. A probe is a
+    private subclass, so its flag stays cleared until `reset` looks something up.
+    """
+
+    def __init__(self, classes: list[type]) -> None:
+        bases = {base for kind in classes for base in kind.__mro__[1:]}
+        self.probes = [type("Probe", (kind,), {}) for kind in classes if kind not in bases]
+        self.reset()
+
+    def reset(self) -> None:
+        for probe in self.probes:
+            hasattr(probe, "any_name")
+        self.flags = [*map(flags_of, self.probes)]
+
+    def have_changed(self) -> bool:
+        return self.flags != [*map(flags_of, self.probes)]
+
+    @classmethod
+    def are_supported(cls) -> bool:
+        """Tries a probe twice, because the flag is an implementation detail of the interpreter."""
+        sample: Any = type("Sample", (), {})
+        probes = cls([sample])
+        for value in range(2):
+            sample.attribute = value
+            if not probes.have_changed():
+                return False
+            probes.reset()
+        return True
+
+
 class PatchDetector:
     def __init__(
-        self, modules: Iterable[str], classes: Iterable[type], tables: dict[str, Any], ignored: Iterable[str] = ()
+        self, modules: Iterable[str], classes: list[type], tables: dict[str, Any], ignored: Iterable[str] = ()
     ) -> None:
         """`tables` are lists and dictionaries that code can change in place. `ignored` are qualified names."""
         self.ignored = frozenset(ignored)
@@ -77,7 +113,13 @@ class PatchDetector:
             # `vars` returns a read-only proxy, which refers to the real dictionary.
             (attributes,) = gc.get_referents(vars(kind))
             self.snapshots.append(Snapshot(f"{kind.__module__}.{kind.__name__}", attributes, attributes.copy()))
-        self.polled = tuple(snapshot.live for snapshot in self.snapshots)
+
+        if ClassProbes.are_supported():
+            self.probes = ClassProbes(classes)
+            self.polled = tuple(tables.values())
+        else:
+            self.probes = ClassProbes([])
+            self.polled = tuple(snapshot.live for snapshot in self.snapshots)
 
         for name in modules:
             module = sys.modules[name]
@@ -103,7 +145,8 @@ class PatchDetector:
             # Tracing libraries patch with the proxies of `wrapt`, which equal the function that they wrap.
             is_unchanged = all(map(is_, values, self.scanned_values))
 
-        if not is_unchanged or perf_counter() >= self.next_scan_at:
+        if not is_unchanged or self.probes.have_changed() or perf_counter() >= self.next_scan_at:
+            self.probes.reset()
             self.scanned_values = values
             self.next_scan_at = perf_counter() + SCAN_INTERVAL_S
             self.patched = self.scan()
