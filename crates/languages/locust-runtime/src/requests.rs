@@ -187,8 +187,11 @@ fn is_failure(state: &State, verdict: &Verdict<'_>) -> bool {
 
 /// Counts a request that Python has sent and timed.
 pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_>) {
-    let named = Outcome::ALL.into_iter().find(|it| it.as_str().as_bytes() == sample.outcome);
-    let (outcome, (step, part)) = (named.unwrap_or(Outcome::Rejected), class.part(sample.label));
+    // The final outcome comes first, and then that of each failed attempt: `ok,http_5xx 503`.
+    let outcomes = String::from_utf8_lossy(sample.outcome);
+    let mut outcomes = outcomes.split(',');
+    let outcome = outcome_named(outcomes.next().unwrap_or_default());
+    let (step, part) = class.part(sample.label);
     class.count_timed_in_python(part);
 
     if let Some(user) = user {
@@ -202,8 +205,20 @@ pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_
         DeferredRequest::begin(&class.run, (step, part), sample_call, user.map(|user| &user.wait));
     call.trace().status.set(Some(sample.status).filter(|status| *status > 0));
     call.trace().bytes_in.set(sample.bytes);
+    for (outcome, status) in outcomes.filter_map(|attempt| attempt.split_once(' ')) {
+        let status = match status.parse() {
+            Ok(0) | Err(_) => None,
+            Ok(status) => Some(status),
+        };
+        call.trace().count_resend_after(outcome_named(outcome), status);
+    }
+    // Python knows the number of all retries, but not the cause of each.
     call.trace().resent.set(sample.retries);
     call.report(took, outcome, sample.message.into());
+}
+
+fn outcome_named(name: &str) -> Outcome {
+    Outcome::ALL.into_iter().find(|outcome| outcome.as_str() == name).unwrap_or(Outcome::Rejected)
 }
 
 fn ending_of(failure: &Failure) -> Ending {

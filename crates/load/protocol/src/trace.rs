@@ -65,6 +65,8 @@ pub struct Rare {
     pub error_code: RefCell<String>,
     /// The outcome of an earlier try that may have taken effect.
     pub doubt: Cell<Option<Outcome>>,
+    /// The outcomes and statuses of the failed attempts that the protocol resent by itself.
+    resent_after: RefCell<Vec<(Outcome, Option<u16>)>>,
     pub at_cut: RefCell<Option<AtCut>>,
     pace: OnceCell<Rc<Pace>>,
     pub(crate) watch: RefCell<Option<Watch>>,
@@ -249,6 +251,17 @@ impl Trace {
     /// Counts a request that the protocol sends again by itself.
     pub fn count_resend(&self) {
         self.resent.set(self.resent.get() + 1);
+    }
+
+    /// Counts a resend, together with the result of the failed attempt that caused it.
+    pub fn count_resend_after(&self, outcome: Outcome, status: Option<u16>) {
+        self.count_resend();
+        self.rare().resent_after.borrow_mut().push((outcome, status));
+    }
+
+    /// Takes the results that were passed to [`Self::count_resend_after`].
+    pub fn take_resent_failures(&self) -> Vec<(Outcome, Option<u16>)> {
+        self.rare.get().map(|rare| rare.resent_after.take()).unwrap_or_default()
     }
 
     /// Counts sent bytes.

@@ -211,7 +211,7 @@ impl Session {
             match self.exchange(wire, call, framed, trace).await {
                 // Servers may close a connection between any two queries (RFC 7766, 6.2.3).
                 Err(lost) if lost.outcome == Outcome::Reset && trace.bytes_in.get() == received => {
-                    trace.count_resend();
+                    trace.count_resend_after(lost.outcome, None);
                 }
                 result => return result,
             }

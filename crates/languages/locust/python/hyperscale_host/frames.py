@@ -21,7 +21,8 @@ REQUEST_FIELDS = Struct("<III?ddIII")
 RESPONSE_FIELDS = Struct("<dBHII")
 # The verdict, and the length of a new label. A message follows that.
 VERDICT_FIELDS = Struct("<BI")
-# Time, status, bytes, retries, and the lengths of outcome and label. A message follows those.
+# Time, status, bytes, retries, and the lengths of outcomes and label. A message follows those.
+# The final outcome comes first, and then that of each failed attempt, as in `ok,http_5xx 503,timeout 0`.
 SAMPLE_FIELDS = Struct("<dHIIII")
 
 # Verdicts.

@@ -10,7 +10,7 @@ from typing import Any
 
 from gevent import Timeout, getcurrent
 from geventhttpclient.connectionpool import ConnectionPool
-from geventhttpclient.useragent import CompatRequest
+from geventhttpclient.useragent import CompatRequest, UserAgent
 from locust import clients
 from locust.contrib import fasthttp
 from locust.stats import RequestStats
@@ -55,6 +55,33 @@ def count_retries(owner: Any, name: str, change: int) -> None:
     setattr(owner, name, counted)
 
 
+def follow_failed_attempts() -> None:
+    """Both of these methods raise an error unless the library may try again."""
+    retry_class: Any = Retry
+    agent_class: Any = UserAgent
+    increment = retry_class.increment
+    handle_error = agent_class._handle_error
+
+    @wraps(increment)
+    def increment_noted(*more: Any, **named: Any) -> Any:
+        remaining = increment(*more, **named)
+        if call := calls.get(getcurrent()):
+            attempt = remaining.history[-1]
+            call.retries += 1
+            call.note_failed_attempt(attempt.error, attempt.status or 0)
+        return remaining
+
+    @wraps(handle_error)
+    def handle_error_noted(*more: Any, **named: Any) -> Any:
+        error = handle_error(*more, **named)
+        if call := calls.get(getcurrent()):
+            call.note_failed_attempt(error, 0)
+        return error
+
+    retry_class.increment = increment_noted
+    agent_class._handle_error = handle_error_noted
+
+
 def follow_blocks(manager: Any) -> None:
     """Locust fires no event if an exception ends a `with` block, such as that of a broken stream."""
     leave = manager.__exit__
@@ -85,7 +112,7 @@ def warn_of_bypass(link: Link, name: str) -> None:
 
 def install(link: Link) -> None:
     follow_fast_calls(link)
-    count_retries(Retry, "increment", 1)
+    follow_failed_attempts()
     # `FastHttpUser` takes a socket for each try, and for each redirect.
     count_retries(ConnectionPool, "get_socket", 1)
     count_retries(CompatRequest, "redirect", -1)

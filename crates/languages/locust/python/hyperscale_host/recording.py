@@ -54,6 +54,8 @@ class Call:
     has_fired = is_stream = False
     milliseconds = 0.0
     retries = 0
+    # The outcome and status of each attempt that the library may have retried.
+    failed_attempts: tuple[bytes, ...] = ()
     # Its event, while it is held.
     event: dict[str, Any] | None = None
     # The failure of its direct request, which Locust turns into a response.
@@ -90,7 +92,10 @@ class Call:
         if not (self.is_open or self.is_given_up or self.is_counted):
             self.is_counted, name = True, label(self.method, self.name or ORIGIN.sub("", self.url))
             figures = perf_counter() - self.start, 0, 0, max(0, self.retries)
-            send_sample(self.link, self.seat, name, figures, outcome, b"the test stopped waiting for it")
+            send_sample(self.link, self.seat, name, figures, outcome, b"the test stopped waiting for it", self)
+
+    def note_failed_attempt(self, error: Any, status: int) -> None:
+        self.failed_attempts += (b"%s %d" % (outcome_of(error, status), status),)
 
     def close(self, verdict: bytes) -> None:
         if self.is_open and self.seat:
@@ -188,11 +193,21 @@ def current_seat() -> Seat | None:
 
 
 def send_sample(
-    link: Link, seat: Seat | None, name: bytes, figures: tuple[float, int, int, int], outcome: bytes, message: bytes
+    link: Link,
+    seat: Seat | None,
+    name: bytes,
+    figures: tuple[float, int, int, int],
+    outcome: bytes,
+    message: bytes,
+    call: Call | None,
 ) -> None:
     if seat:
         seat.note_progress(outcome == b"ok")
         seat.note_request()
+
+    *_, retries = figures
+    if call and retries:
+        outcome = b",".join([outcome, *call.failed_attempts[:retries]])
     fields = frames.SAMPLE_FIELDS.pack(*figures, len(outcome), len(name))
     link.send(frames.SAMPLE, seat.number if seat else 0, fields + outcome + name + message)
 
@@ -224,7 +239,7 @@ def count_event(link: Link, event: dict[str, Any], call: Call | None) -> None:
     if seat and seat.is_killed and seat.is_in_task and not is_over and monotonic() - figures[0] < seat.active_at:
         # An own client reports the call that the stop of its user has interrupted.
         ended, seat.has_cut_call = (b"cancelled", b""), True
-    send_sample(link, seat, label(event.get("request_type"), event.get("name")), figures, *ended)
+    send_sample(link, seat, label(event.get("request_type"), event.get("name")), figures, *ended, call)
 
 
 def install(link: Link) -> None:

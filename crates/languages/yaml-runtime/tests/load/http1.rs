@@ -141,6 +141,9 @@ fn a_408_that_closes_a_kept_connection_is_tried_once_more_if_that_is_safe() {
 
     assert_outcomes(&observed, &[(Outcome::Ok, 2), (Outcome::Http4xx, 3)]);
     assert_eq!(server.paths(), ["/", "/stays", "/closes", "/closes", "/?2", "/closes"]);
+    let retried = observed.figures.steps.iter().flat_map(|(_, step)| &step.retried);
+    let retried: Vec<_> = retried.map(|(attempt, count)| (attempt.status, *count)).collect();
+    assert_eq!(retried, [(Some(408), 1)]);
 }
 
 #[test]

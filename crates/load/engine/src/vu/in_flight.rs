@@ -233,15 +233,16 @@ impl InFlight {
     fn count(&mut self, sample: &Sample, end: Instant) {
         let Some(Registration { slot, part }) = self.open.take() else { return };
         self.note_wait(part, sample, end);
+        if self.trace.resent.get() > 0 {
+            self.count_resends(part);
+        }
+
         let Self { run, step, trace, .. } = &*self;
         run.extras.open_requests.borrow_mut().end(slot);
 
         run.in_window_of(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
-            // The protocol resends a request by itself if the server had closed an idle connection.
-            for _ in 0..trace.resent.get() {
-                recorder.retry(*step, part);
-            }
+
             recorder.request_of_part(*step, part, sample);
             if trace.is_one_way.get() && sample.outcome == Outcome::Ok {
                 recorder.one_way(*step, part);
@@ -269,6 +270,21 @@ impl InFlight {
                 for (name, time) in server_times(&header) {
                     recorder.update_phases(*step, part, |spent| spent.record_server(name, time));
                 }
+            }
+        });
+    }
+
+    /// Counts the attempts that the protocol repeated by itself, for example because the server had
+    /// closed an idle connection.
+    #[cold]
+    fn count_resends(&self, part: Option<StepPartIndex>) {
+        self.run.in_window_of(self.from, || {
+            let mut recorder = self.run.recorder.borrow_mut();
+            for _ in 0..self.trace.resent.get() {
+                recorder.retry(self.step, part);
+            }
+            for (outcome, status) in self.trace.take_resent_failures() {
+                recorder.retried(self.step, part, AttemptResult { outcome, status });
             }
         });
     }

@@ -359,7 +359,7 @@ impl<B: Broker> Peer<B> {
             if !is_innocent || !std::mem::take(&mut may_repeat) {
                 return Err(failure);
             }
-            answer.trace.count_resend();
+            answer.trace.count_resend_after(failure.outcome, None);
         }
         let list = |each: fn(&Delivery) -> Value| {
             batch.all.iter().map(each).collect::<Value>().to_string()

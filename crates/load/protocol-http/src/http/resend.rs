@@ -33,7 +33,7 @@ impl Resend {
             }
             _ => return None,
         };
-        trace.count_resend();
+        trace.count_resend_after(failure.outcome, None);
         Some(pause)
     }
 

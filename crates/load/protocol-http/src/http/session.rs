@@ -425,7 +425,12 @@ async fn exchange_kept(
         let was_redirected = answer.trace.redirected.get();
         answer.trace.restart();
         answer.trace.redirected.set(was_redirected);
-        answer.trace.count_resend();
+        match result {
+            Ok(Response { status, .. }) => {
+                answer.trace.count_resend_after(outcome_of(status), Some(status))
+            }
+            Err(failure) => answer.trace.count_resend_after(failure.outcome, None),
+        }
     }
 }
 

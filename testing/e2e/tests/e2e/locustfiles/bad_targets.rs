@@ -74,13 +74,15 @@ fn requests_and_retries_add_up_to_what_the_target_got() {
                    self.client.mount('http://', it.HTTPAdapter(max_retries=retry)); \
                    self.client.get('/status/503')";
     let fast = task("self.client.get('/stall')").replace("HttpUser", "FastHttpUser");
-    for code in [task(adapter), fast + "    max_retries, network_timeout = 2, 0.3"] {
+    let fast = fast + "    max_retries, network_timeout = 2, 0.3";
+    for (code, outcome) in [(task(adapter), "http_5xx"), (fast, "timeout")] {
         let world = World::new();
         let target = world.target();
         write(&world, &code);
         let (ended, summary) = run(&world, "run FILE -u 1 -n 2", &target.url(""));
         let totals = &summary["totals"];
         assert_eq!([&totals["requests"], &totals["retries"]], [2, 4], "{ended}");
+        assert_eq!(totals["retried_outcomes"][outcome], 4, "{totals}");
         assert_eq!(target.counted().requests, 6);
     }
 }
