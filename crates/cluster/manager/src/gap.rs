@@ -17,6 +17,7 @@ use hyperscale_model::{AttemptNumber, NodeId, PartId, ShardId};
 use hyperscale_plan::{Load, LoadKind, Pauses, Plan, ScaleLevel};
 use hyperscale_wire::{Gap, GapRange, LoadCause};
 
+use crate::scale_history::ScaleHistory;
 use crate::state::{Attempt, CloseReason, Part, Shard, State, shard_id};
 
 /// The gaps of a part up to the job time `elapsed`: one for each attempt that was closed early,
@@ -27,6 +28,7 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
         let Some(started) = workflow.started else { continue };
         let load_end = part.pauses.job_time(started, planned.load.duration()).unwrap_or(elapsed);
         let end = workflow.ended_at().unwrap_or(elapsed).min(load_end);
+        let scale_history = part.scale_histories.get(&index).cloned().unwrap_or_default();
 
         for (shard_index, shard) in workflow.shards() {
             let timeline = ShardTimeline {
@@ -35,6 +37,7 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
                 load: &planned.load,
                 pauses: &part.pauses,
                 scaled_to: part.steering.amounts.get(&index).copied(),
+                scale_history: &scale_history,
                 inherited_at: workflow.resumes_at,
                 started,
                 end,
@@ -77,6 +80,7 @@ struct ShardTimeline<'a> {
     pauses: &'a Pauses,
     /// Set if the user has scaled the workflow.
     scaled_to: Option<ScaleLevel>,
+    scale_history: &'a ScaleHistory,
     /// Load time from which the workflow continues the load of a lost datacenter.
     inherited_at: Option<Duration>,
     /// Job time at which the workflow started.
@@ -247,7 +251,7 @@ impl ShardTimeline<'_> {
     #[expect(clippy::cast_precision_loss, reason = "VU-seconds are shown with one decimal")]
     fn to_gap(&self, interruption: &Interruption<'_>, begins_at: u64) -> Gap {
         let Range { start: from, end: to } = interruption.job_times;
-        let scale = self.scale_between(self.load_time(from), self.load_time(to));
+        let scale = self.mean_scale(from..to);
         let missing = interruption.missing.amount as f64 * scale;
         let is_in_vu_micros = self.load.kind() == LoadKind::Looping;
         let has_fixed_iterations = self.load.kind() == LoadKind::Iterations;
@@ -271,9 +275,26 @@ impl ShardTimeline<'_> {
         }
     }
 
+    /// The ratio of scaled to planned load over a range of job time.
+    #[expect(clippy::cast_precision_loss, reason = "the amounts only serve as weights")]
+    fn mean_scale(&self, job_times: Range<Duration>) -> f64 {
+        let mut planned = 0.0;
+        let mut scaled = 0.0;
+        for (period, level) in self.scale_history.periods(job_times, self.scaled_to) {
+            let from = self.load_time(period.start);
+            let to = self.load_time(period.end);
+
+            // An empty gap needs a scale too, so no weight is zero.
+            let weight = self.load.due_between(&self.shard.slice, from, to).max(1) as f64;
+            planned += weight;
+            scaled += weight * self.scale_between(level, from, to);
+        }
+        scaled / planned
+    }
+
     /// The ratio of scaled to planned load, measured in the middle between two load times.
-    fn scale_between(&self, from: Duration, to: Duration) -> f64 {
-        let Some(amount) = self.scaled_to else { return 1.0 };
+    fn scale_between(&self, level: Option<ScaleLevel>, from: Duration, to: Duration) -> f64 {
+        let Some(amount) = level else { return 1.0 };
         let middle = from + to.saturating_sub(from) / 2;
 
         let planned_vus = self.load.scaled_vus_at(middle, None).unwrap_or(0);

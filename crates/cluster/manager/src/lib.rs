@@ -37,7 +37,7 @@
 //! | Replicated state | [`state`], `ledger`, `audit` |
 //! | Reviews, leases, and failover | `leader` |
 //! | Cores | `sizing`, `placement`, `core_pool`, `forecast` |
-//! | Running load | `job_time`, `steering`, `rows`, `relay`, `gap` |
+//! | Running load | `job_time`, `steering`, `scale_history`, `rows`, `relay`, `gap` |
 //! | Other nodes and health | `roster`, `peers`, `status`, `shedding` |
 //!
 //! # Terms
@@ -66,6 +66,7 @@ mod placement;
 mod relay;
 mod roster;
 mod rows;
+mod scale_history;
 mod shedding;
 mod sizing;
 pub mod state;

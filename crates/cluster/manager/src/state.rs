@@ -44,6 +44,8 @@ use hyperscale_plan::{
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, Tenant};
 use serde::{Deserialize, Serialize};
 
+use crate::scale_history::ScaleHistory;
+
 pub use self::apply::Applied;
 pub use self::entry::Entry;
 pub use self::work_pools::{HeldDraws, WorkPool};
@@ -189,6 +191,9 @@ pub struct Part {
     pub ends_by: Option<Duration>,
     /// Current change of the load.
     pub steering: Steering,
+    /// Earlier levels of the workflows that were scaled.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scale_histories: BTreeMap<WorkflowIndex, ScaleHistory>,
     /// Pauses of the load.
     pub pauses: Pauses,
     /// Version of the pauses and the scale. Workers apply the highest one that they receive.

@@ -326,6 +326,7 @@ impl Part {
             stop: None,
             ends_by: None,
             steering: Steering::default(),
+            scale_histories: BTreeMap::new(),
             pauses: Pauses::default(),
             load_version: 0,
             workflows: vec![Workflow::default(); usize::from(*workflows)],
@@ -363,6 +364,14 @@ impl Part {
             self.pauses.pause(at);
         } else if !steering.is_paused && self.steering.is_paused {
             self.pauses.resume(at);
+        }
+
+        let indices: Vec<_> = self.indexed_workflows().map(|(index, _)| index).collect();
+        for index in indices {
+            let previous = self.steering.amounts.get(&index);
+            if previous != steering.amounts.get(&index) {
+                self.scale_histories.entry(index).or_default().push(previous.copied(), at);
+            }
         }
         self.steering = steering.clone();
         Some(())

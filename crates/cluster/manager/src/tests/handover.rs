@@ -237,3 +237,21 @@ fn load_that_is_refused_after_its_start_is_a_gap_until_it_continues() {
     bench.accept(worker, next);
     assert_eq!(gaps(&bench), [(hyperscale_wire::LoadCause::NotPlaced, 2)]);
 }
+
+#[test]
+fn scaling_down_shrinks_only_the_later_part_of_a_gap() {
+    let mut bench = Bench::new();
+    let attempt = bench.run_load(rate());
+    let why = RefuseAttempt::BadPlan { message: "no threads".to_owned() };
+    bench.message(WORKER, WorkerToManager::AttemptRefused { attempt, fence: Fence(1), why }.into());
+    bench.wait(2 * SECOND);
+
+    let a_tenth = hyperscale_plan::ScaleLevel::Share(100_000);
+    let amounts = [(attempt.shard.workflow, a_tenth)].into();
+    bench.steer(hyperscale_plan::Steering { version: 1, is_paused: false, amounts });
+
+    let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
+    let gaps = crate::gap::gaps(part(), bench.part(), &plan, 4 * SECOND);
+    let scale = gaps[0].range.unwrap().scale;
+    assert!((0.5..0.65).contains(&scale), "half of the gap had the full load: {gaps:?}");
+}
