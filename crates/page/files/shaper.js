@@ -85,6 +85,7 @@ export class Shaper {
       longest: c.longest_ms,
       failed: c.failed,
       latency: c.latency,
+      isOneWay: c.is_one_way ?? false,
     });
     return [["window", {
       at: seconds(d.at_ms),

@@ -15,6 +15,7 @@ export class Figures {
   sent = 0;
   ended = 0; // The share of failures is of these: a stop has cut the others, or they are still open.
   requests = 0;
+  writes = 0; // Requests that the histogram leaves out, because they only sent a message.
   userSeconds = 0;
   longest = 0;
   busy = 0;
@@ -65,6 +66,8 @@ export class Figures {
     this.ended += numbers[i++];
     this.userSeconds += numbers[i++];
     this.longest = Math.max(this.longest, numbers[i++]);
+    this.writes += numbers[i];
+    this.requests += numbers[i++];
     for (let cause = 0; cause < this.failed.length; cause++) this.failed[cause] += numbers[i++];
     for (; i < end; i += 2) {
       this.histogram[numbers[i]] += numbers[i + 1];
@@ -74,7 +77,8 @@ export class Figures {
   /** Adds another stretch of the same selection. */
   join(other) {
     const { failed, histogram } = other;
-    for (const name of ["seconds", "load", "planned", "sent", "ended", "requests", "userSeconds"]) this[name] += other[name];
+    for (const name of ["seconds", "load", "planned", "sent", "ended", "requests", "writes", "userSeconds"])
+      this[name] += other[name];
     for (const name of ["longest", "busy", "lag"]) this[name] = Math.max(this[name], other[name]);
     for (let i = 0; i < failed.length; i++) this.failed[i] += failed[i];
     for (let i = 0; i < histogram.length; i++) this.histogram[i] += histogram[i];
@@ -90,7 +94,10 @@ function pack({ at, seconds, end = at + seconds, load, busy, lag }, cells) {
   const start = new Uint32Array(cells.length + 1),
     numbers = [];
   cells.forEach((cell, i) => {
-    if (cell) numbers.push(cell.planned, cell.sent, cell.ended, cell.userSeconds, cell.longest, ...cell.failed, ...cell.latency);
+    if (cell) {
+      numbers.push(cell.planned, cell.sent, cell.ended, cell.userSeconds, cell.longest, cell.writes ?? 0);
+      numbers.push(...cell.failed, ...cell.latency);
+    }
     start[i + 1] = numbers.length;
   });
   return { at, seconds, end, load, busy, lag, start, numbers: Float32Array.from(numbers) };
@@ -139,6 +146,7 @@ export class Windows {
     users.forEach((count, datacenter) => {
       if (count) packed[datacenter] = Object.assign(new Figures(this.plan), { userSeconds: count * seconds });
     });
+    const hasResponses = cells.some(cell => !cell.isOneWay && cell.latency.length);
     for (const cell of cells) {
       const all = (packed[cell.datacenter] ??= new Figures(this.plan));
       all.planned += cell.planned;
@@ -146,7 +154,9 @@ export class Windows {
       all.ended += cell.ended;
       all.longest = Math.max(all.longest, cell.longest);
       cell.failed.forEach((n, cause) => (all.failed[cause] += n));
-      addSparse(all.histogram, cell.latency);
+      // A write takes microseconds, so it would hide the latency of the responses.
+      if (cell.isOneWay && hasResponses) all.writes += cell.ended;
+      else addSparse(all.histogram, cell.latency);
       packed[(cell.step + 1) * columns + cell.datacenter] = { ...cell, userSeconds: cell.users * seconds };
     }
     for (const all of packed.slice(0, columns)) if (all) all.latency = toSparse(all.histogram);

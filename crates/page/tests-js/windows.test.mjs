@@ -80,3 +80,16 @@ test("long windows leave no empty parts, and a time without load does", () => {
     parts = store.parts(4, 30, 2).map(({ from, to, seconds }) => [from, to, seconds]);
   assert.deepEqual(parts, [[0, 10, 10], [10, 20, 10], [20, 22, 2], [22, 24, 0], [24, 25, 1]]);
 });
+
+test("sends without an acknowledgment count as requests, but not in the latency of all steps", () => {
+  const windows = new Windows(PLAN);
+  const [cell] = window(0).cells;
+  const writes = { ...cell, step: 0, ended: 99, latency: [0, 99], isOneWay: true };
+  const response = { ...cell, step: 1, ended: 1, latency: [40, 1] };
+
+  windows.add({ ...window(0), cells: [writes, response] });
+
+  assert.equal(windows.merge(0, 1).requests, 100);
+  assert.equal(windows.merge(0, 1).percentile(0.5), windows.merge(0, 1, 1).percentile(0.5));
+  assert.equal(windows.merge(0, 1, 0).histogram[0], 99);
+});

@@ -6,6 +6,7 @@ use std::time::Duration;
 use hyperscale_model::{OutcomeCounts, PartIndex};
 use serde::{Deserialize, Serialize};
 
+use crate::query::{HELD_UP_WRITE, are_only_writes};
 use crate::stats::entry;
 use crate::timeline::IntervalData;
 use crate::{CheckCounts, CheckIndex, Delta, Fixed, SparseHistogram, Stats, StepIndex, StepStats};
@@ -101,6 +102,9 @@ pub struct ChartCell {
     pub time: Duration,
     /// Maximum latency.
     pub longest: Duration,
+    /// Successful requests that ended with their write.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    one_way: u64,
 }
 
 /// The metrics of the workers of one datacenter.
@@ -145,9 +149,8 @@ pub struct ChartPoint {
     changed_ms: u64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
-const fn is_zero(value: &u16) -> bool {
-    *value == 0
+fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 fn duration(value: Fixed) -> Duration {
@@ -155,6 +158,13 @@ fn duration(value: Fixed) -> Duration {
 }
 
 impl ChartCell {
+    /// Whether its latencies only measure writes that were not held up, and so say nothing about the
+    /// target.
+    #[must_use]
+    pub fn is_one_way(&self) -> bool {
+        are_only_writes(self.one_way, &self.outcomes) && self.longest <= HELD_UP_WRITE
+    }
+
     fn empty(step: StepIndex, part: Option<&str>, datacenter: PartIndex) -> Self {
         Self {
             step,
@@ -165,11 +175,13 @@ impl ChartCell {
             latency: CoarseHistogram::default(),
             time: Duration::ZERO,
             longest: Duration::ZERO,
+            one_way: 0,
         }
     }
 
     fn count(&mut self, stats: &StepStats<SparseHistogram>) {
         self.outcomes += &stats.outcomes;
+        self.one_way += stats.one_way;
         self.latency.merge_fine(&stats.latency);
         let (sum, _, longest) = stats.latency.sum_min_max();
         self.time += duration(sum);
@@ -266,6 +278,7 @@ impl IntervalData for ChartPoint {
             merged.outcomes += &cell.outcomes;
             merged.latency.merge(&cell.latency);
             merged.time += cell.time;
+            merged.one_way += cell.one_way;
             merged.longest = merged.longest.max(cell.longest);
         }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// A write that takes this long has waited for a connection, or for a server that does not read.
-const HELD_UP_WRITE: Duration = Duration::from_millis(100);
+pub(crate) const HELD_UP_WRITE: Duration = Duration::from_millis(100);
 
 /// The metrics of one datacenter.
 #[derive(Debug)]

@@ -208,6 +208,9 @@ pub struct ChartStep {
     pub failed: Vec<u64>,
     /// Latency histogram: bucket indexes, each followed by its count.
     pub latency: Vec<u64>,
+    /// Set for quick sends without an acknowledgment, which the latency of all steps leaves out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_one_way: bool,
     /// The step's checks, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<String, CheckCounts>,

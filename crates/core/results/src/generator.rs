@@ -103,10 +103,7 @@ pub(crate) fn generator_health(input: &SummaryInput<'_>) -> GeneratorView {
         (missed.fraction > MISSED_LIMIT).then(|| missed.description.clone())
     });
 
-    let mut latency = Histogram::new();
-    for (_, step) in &stats.steps {
-        latency.merge_dense(&step.latency);
-    }
+    let latency = stats.latency();
 
     GeneratorView {
         missed: missed.map(|missed| missed.description),

@@ -30,10 +30,7 @@ impl<'a> PeriodStats<'a> {
             stats.merge(&point.stats);
         }
 
-        let mut latency = Histogram::new();
-        for (_, step) in &stats.steps {
-            latency.merge_dense(&step.latency);
-        }
+        let latency = stats.latency();
         Self { points, stats, latency }
     }
 

@@ -17,11 +17,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use hyperscale_metrics::Histogram;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{JobId, NewerFormat, WallTime};
 use hyperscale_results::{
-    Annotation, AnnotationContent, ClientVerdict, JobResult, RunOutcome, SeriesPoint, Summary,
+    Annotation, AnnotationContent, ClientVerdict, JobResult, RunOutcome, Summary,
 };
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension as _, Transaction, TransactionBehavior,
@@ -404,28 +403,18 @@ fn insert(change: &Transaction<'_>, result: &JobResult, test: &str, json: &str) 
     let mut add = change
         .prepare("INSERT OR REPLACE INTO series VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)")?;
     for point in &result.series {
-        let (requests, failed, latency) = merged(point);
+        let outcomes = point.stats.outcomes();
+        let latency = point.stats.latency();
         let [p50, p95, p99] = [50.0, 95.0, 99.0].map(|part| {
             (!latency.is_empty()).then(|| latency.percentile(part).as_secs_f64() * 1e3)
         });
         let [at, length, requests, failed] =
-            [point.at_ms, point.length_ms, requests, failed].map(as_int);
+            [point.at_ms, point.length_ms, outcomes.total(), outcomes.failed()].map(as_int);
         add.execute(params![job, at, length, point.vus, requests, failed, p50, p95, p99])?;
     }
     let sha256 = hyperscale_model::BlobHash::of(json.as_bytes()).to_string();
     change.execute("INSERT INTO results VALUES (?1, ?2, ?3)", params![job, sha256, json])?;
     Ok(())
-}
-
-/// All steps of a point together: requests, failed ones, and latencies.
-fn merged(point: &SeriesPoint) -> (u64, u64, Histogram) {
-    let mut all = (0, 0, Histogram::new());
-    for (_, step) in &point.stats.steps {
-        all.0 += step.outcomes.total();
-        all.1 += step.outcomes.failed();
-        all.2.merge(&step.latency);
-    }
-    all
 }
 
 fn note_of(row: &rusqlite::Row<'_>) -> rusqlite::Result<Annotation> {

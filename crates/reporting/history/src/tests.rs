@@ -1,5 +1,5 @@
 use hyperscale_api::{Page, Query};
-use hyperscale_metrics::{Recorder, Sample, Stats, StepIndex};
+use hyperscale_metrics::{Histogram, Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
 use hyperscale_results::compare::Comparison;
 use hyperscale_results::{GeneratorSaturation, SeriesPoint, SummaryInput};

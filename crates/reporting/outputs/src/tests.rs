@@ -44,6 +44,7 @@ fn window(second: u64, requests: u64) -> ChartWindow {
         longest_ms: 2.0,
         failed: vec![0, requests / 10],
         latency: vec![64, requests],
+        is_one_way: false,
         checks: [].into(),
     };
     let place = ChartDatacenter { vus: 5, busy_share: 0.25, lag_ms: 0.5, iterations: requests };

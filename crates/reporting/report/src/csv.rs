@@ -291,6 +291,7 @@ mod tests {
             longest_ms: 7.5,
             failed: Outcome::ALL.iter().filter(|o| o.is_failure()).map(|_| 0).collect(),
             latency: vec![90, 4],
+            is_one_way: false,
             checks: BTreeMap::new(),
         };
         let share = |name: &str| hyperscale_results::Share { name: name.to_owned(), share: 0.5 };

@@ -160,6 +160,7 @@ impl<'a> Schedule<'a> {
             requests: cell.outcomes.total(),
             cancelled: Some(cell.outcomes[Outcome::Cancelled]).filter(|count| *count > 0),
             sent: cell.sent,
+            is_one_way: cell.is_one_way(),
             planned,
             time_ms: as_ms(cell.time),
             longest_ms: as_ms(cell.longest),
