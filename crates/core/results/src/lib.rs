@@ -46,6 +46,7 @@ mod client_verdict;
 pub mod compare;
 mod comparison;
 mod conclude;
+mod errors;
 mod findings;
 mod format;
 mod generator;
@@ -71,6 +72,7 @@ mod totals;
 mod verdict;
 mod views;
 mod warmup;
+mod workers;
 
 pub use hyperscale_metrics::{LoadCause, OwnLimit};
 
@@ -90,6 +92,7 @@ pub use crate::charts::{
 };
 pub use crate::client_verdict::ClientVerdict;
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
+pub use crate::errors::ErrorSummary;
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, plain, pluralize,
     rate, share, shortened, shortened_name, us, utc,
@@ -119,6 +122,7 @@ pub use crate::verdict::failures::UnjudgedFailures;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};
+pub use crate::workers::WorkerSummary;
 
 /// Reports do not mention a shorter time without load.
 pub const IDLE_SHOWN_MS: u64 = 2_000;

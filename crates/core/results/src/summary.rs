@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
 use crate::comparison::Comparison;
+use crate::errors::ErrorSummary;
 use crate::generator::{GeneratorView, generator_health};
 use crate::input::SummaryInput;
 use crate::load_limit::{Capacity, Ramp};
@@ -22,6 +23,7 @@ use crate::step_summary::StepSummary;
 use crate::threshold::ThresholdView;
 use crate::totals::{Latency, MetricSummary, Totals};
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
+use crate::workers::WorkerSummary;
 
 /// The version of [`Summary`]'s layout.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -108,6 +110,15 @@ pub struct Summary {
     pub datacenters: Vec<DatacenterFigures>,
     /// Metrics of each step.
     pub steps: Vec<StepSummary>,
+    /// Failed requests by step and cause, the most frequent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub errors: Vec<ErrorSummary>,
+    /// Statistics of each worker. Those that differ from the others come first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<WorkerSummary>,
+    /// Sentences that name workers that differ clearly from the others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub worker_warnings: Vec<String>,
     /// Each check, with the number of passes and failures.
     pub checks: Vec<CheckSummary>,
     /// Each metric, and each of its series if a custom metric has several.
@@ -181,6 +192,15 @@ pub struct AfterWarmup {
     pub steps: Vec<StepSummary>,
     /// The checks that were evaluated after it.
     pub checks: Vec<CheckSummary>,
+    /// The requests that failed after it, by step and cause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub errors: Vec<ErrorSummary>,
+    /// Statistics of each worker after it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<WorkerSummary>,
+    /// Statistics of each datacenter after it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub datacenters: Vec<DatacenterFigures>,
     /// As in the summary.
     pub metrics: Vec<MetricSummary>,
 }
@@ -268,6 +288,9 @@ impl Summary {
             capacity: None,
             ramp: None,
             findings: Vec::new(),
+            errors: Vec::new(),
+            workers: Vec::new(),
+            worker_warnings: Vec::new(),
             scrape_problems: Vec::new(),
             after_warmup: None,
             not_compared: None,

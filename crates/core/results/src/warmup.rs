@@ -29,6 +29,9 @@ impl AfterWarmup {
             totals: totals_of(stats),
             steps: steps_of(plan, stats, |_| after.length()),
             checks: checks_of(plan, stats),
+            errors: Vec::new(),
+            workers: Vec::new(),
+            datacenters: Vec::new(),
             metrics: MetricSummary::all(plan, scope, after.length()),
         })
     }
