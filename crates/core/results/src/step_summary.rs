@@ -88,7 +88,7 @@ impl From<Stored> for StepSummary {
 /// Rebuilds a [`Latency`] from the aggregates of a metric. A metric without samples has no
 /// aggregates, which gives zeros.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count is whole")]
-fn times_of(metrics: &[MetricSummary], metric: BuiltIn) -> Latency {
+pub(crate) fn times_of(metrics: &[MetricSummary], metric: BuiltIn) -> Latency {
     let found = metrics.iter().find(|known| known.name == metric.definition().name);
     let value = |name: &str| found.and_then(|found| found.values.get(name)).copied().unwrap_or(0.0);
     let us = |name| nine_digits(value(name) * 1e6);

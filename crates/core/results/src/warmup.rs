@@ -2,14 +2,32 @@
 
 use std::time::Duration;
 
+use hyperscale_metrics::BuiltIn;
+
 use crate::idle::IdleView;
 use crate::number::millis;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
+use crate::step_summary::times_of;
 use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
-use crate::totals::MetricSummary;
+use crate::totals::{Latency, MetricSummary};
 
 impl AfterWarmup {
+    /// The latency of all steps together.
+    #[must_use]
+    pub fn latency(&self) -> Latency {
+        times_of(&self.metrics, BuiltIn::Latency)
+    }
+
+    /// The part of the job's duration that followed the warm-up.
+    #[must_use]
+    pub fn duration_ms(&self, result: &JobResult) -> u64 {
+        // Like the job's duration, test time leaves out waits and pauses.
+        let (_, end_ms) = self.during_ms;
+        let end = IdleView::clock(&result.idle).test_time(Duration::from_millis(end_ms));
+        result.summary.duration_ms.saturating_sub(millis(end))
+    }
+
     /// Returns `None` if the job has no warm-up, or ended during it. `by_due` is the job's series
     /// with each request counted at the time at which it was due.
     pub(crate) fn of(result: &JobResult, by_due: &[SeriesPoint]) -> Option<Self> {

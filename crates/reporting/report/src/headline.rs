@@ -6,12 +6,14 @@ mod tests;
 
 use hyperscale_metrics::FlowMetric;
 use hyperscale_model::{Outcome, Verdict};
-use hyperscale_results::{AccountView, Summary, Totals, count, plain, pluralize, share};
+use hyperscale_results::{
+    AccountView, MetricSummary, Summary, Totals, count, plain, pluralize, share,
+};
+
+use crate::failures::SCRIPT_ERRORS;
 
 /// The headline mentions unanswered requests and exceptions if they are at least 1 in `MANY_FROM`.
 const MANY_FROM: u64 = 20;
-/// The counter of a script's uncaught exceptions.
-const SCRIPT_ERRORS: &str = "script_errors";
 
 /// The verdict in a line.
 #[must_use]
@@ -41,7 +43,7 @@ pub fn headline(summary: &Summary) -> String {
 /// A remark if many requests failed that no threshold covers.
 pub(crate) fn unjudged_text(summary: &Summary) -> Option<String> {
     let part = share(summary.unjudged_failures?, summary.totals.ended());
-    Some(format!("{part} of the requests failed, which no threshold judges"))
+    Some(format!("{part} of the requests failed, which no threshold covers"))
 }
 
 /// The ways in which much of the load did not do what the test describes, one clause each.
@@ -57,8 +59,8 @@ pub(crate) fn load_caveats(summary: &Summary) -> Vec<String> {
     caveats.extend(missing_load(&summary.account));
     caveats.extend(interrupted_iterations(summary));
 
-    let thrown = count_of(summary, SCRIPT_ERRORS).min(iterations);
-    let failed = count_of(summary, FlowMetric::IterationFailures.name()).min(iterations);
+    let thrown = count_of(&summary.metrics, SCRIPT_ERRORS).min(iterations);
+    let failed = count_of(&summary.metrics, FlowMetric::IterationFailures.name()).min(iterations);
     for (affected, is_many, what) in [
         (thrown, thrown * MANY_FROM >= iterations, "threw an exception"),
         (failed, failed * 2 > iterations, "failed"),
@@ -108,9 +110,8 @@ fn interrupted_iterations(summary: &Summary) -> Option<String> {
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
-fn count_of(summary: &Summary, counter: &str) -> u64 {
-    let total =
-        summary.metrics.iter().find(|metric| metric.name == counter && metric.tags.is_empty());
+pub(crate) fn count_of(metrics: &[MetricSummary], counter: &str) -> u64 {
+    let total = metrics.iter().find(|metric| metric.name == counter && metric.tags.is_empty());
     total.and_then(|metric| metric.values.get("count")).map_or(0, |count| *count as u64)
 }
 

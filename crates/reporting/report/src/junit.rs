@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 
 use crate::headline::{headline, unjudged_text};
-use crate::terminal::{step_texts, unfinished_texts};
 use crate::threshold_value;
+use crate::view::notes::notes;
+use crate::view::warnings::summary_warnings;
 use hyperscale_charset::markup::Escaping;
 use hyperscale_model::Verdict;
-use hyperscale_results::account_sentences;
 use hyperscale_results::{JobResult, ThresholdView, count, share};
 
 /// Thresholds and checks as test cases. The file has a failure or an error exactly if the job did
@@ -83,9 +83,9 @@ impl Case {
     fn of(threshold: &ThresholdView, verdict: Verdict) -> Self {
         let (tag, message) = match &threshold.not_judged {
             Some(why) if verdict == Verdict::Inconclusive => {
-                ("error", format!("not judged: {why}"))
+                ("error", format!("inconclusive: {why}"))
             }
-            Some(why) => ("skipped", format!("not judged: {why}")),
+            Some(why) => ("skipped", format!("inconclusive: {why}")),
             None if threshold.passed && threshold.value.is_some() => {
                 return Self { tag: None, message: String::new() };
             }
@@ -197,11 +197,11 @@ fn write_suite(suite: &mut TestSuite, result: &JobResult) -> std::fmt::Result {
             _ => writeln!(text, "><system-out>{message}</system-out></testcase>")?,
         }
     }
-    let account: Vec<String> = account_sentences(&summary.account)
+    let account: Vec<String> = notes(result)
+        .into_iter()
         .chain(limits.map(|it| it.3.clone()))
         .chain(summary.capacity.iter().flat_map(|it| it.broke.clone()))
-        .chain(unfinished_texts(result))
-        .chain(step_texts(summary))
+        .chain(summary_warnings(result))
         .chain(unjudged_text(summary))
         .chain(is_accepted.then(|| headline(summary)))
         .map(|line| escape(&line))

@@ -1,5 +1,7 @@
 //! Renders the results of `hyperscale-results` as text, Markdown, JUnit, CSV, and messages for the
-//! web page.
+//! web UI.
+//!
+//! [`ReportView`] decides what a report says. The views for people only lay it out.
 
 mod csv;
 mod failures;
@@ -14,6 +16,7 @@ mod own_charts;
 mod sample;
 mod suite;
 mod terminal;
+mod view;
 
 pub use csv::{csv, csv_field};
 pub use failures::flow_lines;
@@ -24,4 +27,10 @@ pub use messages::{messages, messages_with};
 pub use outline::{Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline};
 
 pub use suite::{SkippedTest, Suite, SuiteTest};
-pub use terminal::{metric_text, summary_text, summary_warnings, threshold_sign, threshold_value};
+pub use terminal::{summary_text, wrapped_summary_text};
+pub use view::ReportView;
+pub use view::errors::error_table;
+pub use view::table::Table;
+pub use view::thresholds::{threshold_sign, threshold_value};
+pub use view::totals::metric_text;
+pub use view::warnings::summary_warnings;

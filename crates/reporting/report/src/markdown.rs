@@ -4,9 +4,13 @@
 //! mention, or markup.
 
 use hyperscale_model::Verdict;
-use hyperscale_results::{JobResult, Latency, Summary, Totals, count, length, plain, share, us};
+use hyperscale_results::{JobResult, Summary, count, plain, share, us};
 
-use crate::{headline, summary_text, summary_warnings, threshold_sign, threshold_value};
+use crate::terminal::wrapped_summary_text;
+use crate::view::ReportView;
+use crate::view::measured::Measured;
+use crate::view::table::{ColumnKind, Table};
+use crate::view::thresholds::{ThresholdRow, ThresholdState};
 
 /// Maximum number of rows in a table, and of lines in a block. Comments have a size limit.
 const ROWS_MAX: usize = 30;
@@ -14,46 +18,76 @@ const LINES_MAX: usize = 100;
 
 pub(crate) const FIGURES_HEAD: &str = "requests | failed | p50 | p95 | p99 |";
 
-/// The verdict, the thresholds, the steps, and all warnings.
+/// The main parts of the report, followed by the terminal summary in a collapsed block.
 #[must_use]
 pub fn markdown(result: &JobResult) -> String {
     let summary = &result.summary;
+    let view = ReportView::of(result);
     let mut parts =
-        vec![format!("### {} {}", sign(summary), code(&summary.name)), verdict(summary)];
-    // Those that passed come last, so that no other is cut off.
-    let mut thresholds: Vec<_> = summary.thresholds.iter().collect();
-    thresholds.sort_by_key(|it| it.passed && it.not_judged.is_none());
-    let thresholds = thresholds.into_iter().map(|it| {
-        let value = it
-            .not_judged
-            .as_ref()
-            .map_or_else(|| threshold_value(it), |why| format!("not judged: {why}"));
-        format!("| {} | {} | {} |", threshold_sign(it), cell(&it.label()), cell(&value))
-    });
-    parts.extend(table("| | threshold | value |\n|---|---|---|", thresholds.collect()));
-    let all = format!(
-        "| all, in {} | {}",
-        length(summary.duration_ms),
-        figures(&summary.totals, &summary.latency_us)
-    );
-    let steps = summary
-        .steps
-        .iter()
-        .map(|it| format!("| {} | {}", cell(&it.name), figures(&it.totals, &it.latency_us)));
-    let head = format!("| step | {FIGURES_HEAD}\n|---|--:|--:|--:|--:|--:|");
-    parts.extend(table(&head, [all].into_iter().chain(steps).collect()));
-    let warnings = summary_warnings(result);
+        vec![format!("### {} {}", sign(summary), code(&view.name)), verdict(&view.headline)];
+
+    parts.extend(key_metric_table(&view));
+    parts.extend(view.scope.as_deref().map(code));
+    parts.extend(threshold_table(&view.thresholds));
     parts.extend(
-        (!warnings.is_empty()).then(|| format!("Warnings:\n\n{}", block(&warnings.join("\n")))),
+        [&view.steps, &view.errors, &view.iteration_errors, &view.checks]
+            .into_iter()
+            .filter_map(titled_table),
     );
-    parts.extend(
-        summary.comparison.iter().map(|it| format!("Baseline:\n\n{}", block(&it.in_words()))),
-    );
+
+    let totals = view.totals.iter().map(|item| format!("{}: {}", item.label, item.value)).collect();
+    let baseline = summary.comparison.iter().map(|comparison| comparison.in_words()).collect();
+    let lists = [
+        ("Warnings", &view.warnings),
+        ("Findings", &view.findings),
+        ("Baseline", &baseline),
+        ("Totals", &totals),
+    ];
+    for (title, lines) in lists.into_iter().filter(|(_, lines)| !lines.is_empty()) {
+        parts.push(format!("{title}:\n\n{}", block(&lines.join("\n"))));
+    }
+
+    let full_summary = block(&wrapped_summary_text(result));
     parts.push(format!(
-        "<details><summary>Full summary</summary>\n\n{}\n\n</details>\n",
-        block(&summary_text(result))
+        "<details><summary>Full summary</summary>\n\n{full_summary}\n\n</details>\n"
     ));
     parts.join("\n\n")
+}
+
+fn key_metric_table(view: &ReportView) -> Option<String> {
+    let labels = row(view.key_metrics.iter().map(|item| item.label.to_owned()));
+    let values = row(view.key_metrics.iter().map(|item| item.value.clone()));
+    table(&format!("{labels}\n|{}", "--:|".repeat(view.key_metrics.len())), vec![values])
+}
+
+fn threshold_table(thresholds: &[ThresholdRow]) -> Option<String> {
+    // Those that passed come last, so that no other is cut off.
+    let mut thresholds: Vec<_> = thresholds.iter().collect();
+    thresholds.sort_by_key(|threshold| threshold.state == ThresholdState::Passed);
+
+    let rows = thresholds.into_iter().map(|ThresholdRow { state, label, value, remark }| {
+        row([state.sign().to_owned(), cell(label), cell(value), cell(remark)])
+    });
+    table("| | Threshold | Value | |\n|---|---|---|---|", rows.collect())
+}
+
+fn titled_table(Table { title, caption, columns, rows }: &Table) -> Option<String> {
+    let is_text = |kind| matches!(kind, ColumnKind::Label | ColumnKind::Detail);
+    let titles = row(columns.iter().map(|column| column.title.to_owned()));
+    let alignments: String =
+        columns.iter().map(|column| if is_text(column.kind) { "---|" } else { "--:|" }).collect();
+
+    let rows = rows.iter().map(|values| {
+        row(columns.iter().zip(values).map(|(column, value)| {
+            if is_text(column.kind) { cell(&value.text) } else { value.text.clone() }
+        }))
+    });
+    let body = table(&format!("{titles}\n|{alignments}"), rows.collect())?;
+    Some(format!("{title}:\n\n{body}\n\n{caption}").trim_end().to_owned())
+}
+
+fn row(cells: impl IntoIterator<Item = String>) -> String {
+    format!("| {} |", cells.into_iter().collect::<Vec<_>>().join(" | "))
 }
 
 fn sign(summary: &Summary) -> &'static str {
@@ -66,18 +100,18 @@ fn sign(summary: &Summary) -> &'static str {
 }
 
 /// The headline, with its first word in bold.
-fn verdict(summary: &Summary) -> String {
-    let headline = headline(summary);
+fn verdict(headline: &str) -> String {
     match headline.split_once(": ") {
         Some((word, rest)) if word.chars().all(|c| c.is_ascii_uppercase() || c == ' ') => {
             format!("**{word}**: {}", code(rest))
         }
-        _ => code(&headline),
+        _ => code(headline),
     }
 }
 
 /// The cells under [`FIGURES_HEAD`].
-pub(crate) fn figures(totals: &Totals, latency: &Latency) -> String {
+pub(crate) fn figures(result: &JobResult) -> String {
+    let Measured { totals, latency, .. } = Measured::of(result);
     let time = |micros| if latency.count == 0 { String::new() } else { us(micros) };
     let times = [latency.p50, latency.p95, latency.p99].map(time).join(" | ");
     format!("{} | {} | {times} |", count(totals.requests), share(totals.failed, totals.ended()))
@@ -131,7 +165,7 @@ mod tests {
             lines[0].starts_with("### ❌ `") && lines[1].starts_with("**FAILED**: `1 of "),
             "{text}"
         );
-        assert_eq!(lines[4], "| ✗ | `failed < 1%` | `10.0 %` |", "{text}");
+        assert_eq!(lines[7], "| ✗ | `failed < 1%` | `10.0 %` | `since +00:01` |", "{text}");
     }
 
     #[test]

@@ -2,14 +2,14 @@
 
 use std::borrow::Borrow;
 
+use hyperscale_results::{ChartPlan, ChartWindow, JobResult};
 use serde_json::{Value, json};
 
-use crate::failures::flow_lines;
 use crate::headline::{load_caveats, unjudged_text};
 use crate::own_charts::own_charts;
-use crate::terminal::{idle_text, metric_text, rows_text, step_texts, unfinished_texts};
-use hyperscale_results::account_sentences;
-use hyperscale_results::{ChartPlan, ChartWindow, JobResult, pluralize};
+use crate::view::ReportView;
+use crate::view::notes::rows_text;
+use crate::view::totals::metric_text;
 
 /// The messages that the page renders, in order, each with its name.
 pub fn messages(result: &JobResult) -> impl Iterator<Item = (&'static str, Value)> {
@@ -23,53 +23,38 @@ pub fn messages_with<'r>(
 ) -> impl Iterator<Item = (&'static str, Value)> + 'r {
     let JobResult { summary, plan, started, charts, events, exchanges, .. } = result;
     let plan = ChartPlan::of(summary.job, plan, *started, charts.datacenters.clone());
-    let own =
-        summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan)).map(metric_text);
-    let own: Vec<String> = own.chain(summary.rows.iter().map(rows_text)).collect();
+
     std::iter::once(("plan", json!(plan)))
         .chain(windows.map(|window| ("window", json!(window.borrow()))))
         .chain(events.iter().map(|event| ("event", json!(event))))
         .chain([
             ("exchanges", json!(exchanges)),
-            (
-                "texts",
-                json!({ "metrics": own, "notes": notes(result), "caveats": load_caveats(summary), "target": result.target_metrics, "own": own_charts(result), "idle": result.idle }),
-            ),
+            ("texts", texts(result)),
             ("summary", json!(summary)),
         ])
 }
 
-/// Caveats about the results, beyond those that the page derives itself.
-fn notes(result: &JobResult) -> Vec<String> {
+/// The model of the report, and the data of the charts that only a finished run has.
+fn texts(result: &JobResult) -> Value {
     let summary = &result.summary;
-    let mut notes: Vec<String> =
-        account_sentences(&summary.account).map(|text| text + ".").collect();
-    notes.extend(flow_lines(result).into_iter().map(|(_, line)| line + "."));
-    notes.extend(summary.scrape_problems.iter().map(|problem| format!("{problem}.")));
-    notes.extend(summary.script_warnings.iter().map(|warning| format!("{warning}.")));
-    notes.extend(summary.apart.iter().map(|apart| format!("{apart}.")));
-    if summary.late_requests > 0 {
-        let late = pluralize(summary.late_requests, "request");
-        notes.push(format!("Reported too late to be counted: {late}."));
-    }
-    // Results before 0.2.0 have no account.
-    if summary.account.is_empty() && summary.totals.dropped > 0 {
-        notes.push(format!("Dropped {}.", pluralize(summary.totals.dropped, "planned iteration")));
-    }
-    let remarks = unfinished_texts(result).into_iter().chain(step_texts(summary));
-    notes.extend(remarks.chain(unjudged_text(summary)).map(|text| text + "."));
-    notes.extend(summary.thresholds.iter().filter_map(|threshold| {
-        Some(format!("`{}` is not judged: {}.", threshold.label(), threshold.not_judged.as_ref()?))
-    }));
-    if let Some(idle) = idle_text(summary) {
-        notes.push(format!("{idle}."));
-    }
-    if summary.totals.requests == 0 {
-        notes.push("No request was sent.".to_owned());
-    } else if summary.latency_us.count < 100 {
-        notes.push("Fewer than 100 requests: too few for reliable percentiles.".to_owned());
-    }
-    notes
+    let report = ReportView::of(result);
+
+    // The page renders `report`. Other clients of the API may read `metrics`, `notes`, and `caveats`.
+    let listed = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
+    let metrics: Vec<String> =
+        listed.map(metric_text).chain(summary.rows.iter().map(rows_text)).collect();
+    let notes = report.notes.iter().chain(&report.warnings).cloned().chain(unjudged_text(summary));
+    let notes: Vec<String> = notes.map(|note| note + ".").collect();
+
+    json!({
+        "report": report,
+        "metrics": metrics,
+        "notes": notes,
+        "caveats": load_caveats(summary),
+        "target": result.target_metrics,
+        "own": own_charts(result),
+        "idle": result.idle,
+    })
 }
 
 #[cfg(test)]

@@ -120,9 +120,7 @@ impl Suite {
     #[must_use]
     pub fn markdown(&self) -> String {
         let row = |test: &SuiteTest| {
-            let summary = test.result.as_ref().map(|result| &result.summary);
-            let figures =
-                summary.map_or("| | | | |".to_owned(), |it| figures(&it.totals, &it.latency_us));
+            let figures = test.result.as_ref().map_or("| | | | |".to_owned(), figures);
             format!(
                 "| {} | {} | {} | {figures}\n",
                 test.sign(),
@@ -133,7 +131,11 @@ impl Suite {
         let skipped = self.skipped.iter().map(|SkippedTest { path, reason }| {
             format!("| - | {} | left out: {} | | | | | |\n", cell(path), cell(reason))
         });
-        let rows: String = self.tests.iter().map(row).chain(skipped).collect();
+        let mut rows: String = self.tests.iter().map(row).chain(skipped).collect();
+        let mut results = self.tests.iter().filter_map(|test| test.result.as_ref());
+        if results.any(|result| result.summary.after_warmup.is_some()) {
+            rows += "\nStatistics exclude the warm-up.\n";
+        }
 
         let headline = self.headline();
         let head =

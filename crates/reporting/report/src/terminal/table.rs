@@ -1,0 +1,97 @@
+//! Fits a table into 80 columns without cutting any text.
+//!
+//! The numbers always stay in their columns. Labels that do not fit before them get a line of
+//! their own, and details follow below the row:
+//!
+//! ```text
+//! Errors                                   Count  Of step   First    Last
+//!  shop/pay  HTTP 503                         80   80.0 %  +00:02  +00:09
+//!    example: HTTP/1.1 503 Service Unavailable
+//!  shop/pay  check `json.order.state == "confirmed"` failed
+//!                                              5    5.0 %  +00:00  +00:01
+//! ```
+
+use crate::terminal::screen::{COLUMNS, Screen, padded, width};
+use crate::view::table::{Cell, ColumnKind, Table};
+
+/// The space between two columns.
+const GAP: &str = "  ";
+/// The next label is aligned, except after one that is wider than this.
+const ALIGNED_LABEL_MAX: usize = 24;
+/// With more number columns than this, they are only one space apart.
+const SPACIOUS_NUMBERS_MAX: usize = 6;
+
+pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
+    if table.rows.is_empty() {
+        return;
+    }
+    let (rows, omitted) = table.rows.split_at(table.rows.len().min(rows_max));
+    let layout = Layout::of(table, rows);
+
+    // The labels get as much room as they need, or else all that the numbers leave.
+    let titles = layout.numbers(|column| table.columns[column].title);
+    let widest_labels = rows.iter().map(|row| 1 + width(&layout.labels(row))).max().unwrap_or(0);
+    let room = widest_labels.min(COLUMNS.saturating_sub(width(&titles))).max(width(table.title));
+    screen.heading(&(padded(table.title, room) + &titles));
+
+    for row in rows {
+        let mut labels = layout.labels(row);
+        if 1 + width(&labels) > room {
+            screen.sentence(" ", &labels);
+            labels.clear();
+        }
+        let numbers = layout.numbers(|column| &row[column].text);
+        screen.line(&format!(" {}{numbers}", padded(&labels, room - 1)));
+
+        for (column, cell) in table.columns.iter().zip(row) {
+            if column.kind == ColumnKind::Detail && !cell.text.is_empty() {
+                screen.sentence("   ", &format!("{}: {}", column.title.to_lowercase(), cell.text));
+            }
+        }
+    }
+
+    screen.omission(omitted.len());
+    if !table.caption.is_empty() {
+        screen.sentence(" ", &table.caption);
+    }
+}
+
+/// The index and the width of each column that a row's own line has.
+#[derive(Default)]
+struct Layout {
+    labels: Vec<(usize, usize)>,
+    numbers: Vec<(usize, usize)>,
+}
+
+impl Layout {
+    fn of(table: &Table, rows: &[Vec<Cell>]) -> Self {
+        let mut layout = Self::default();
+        for (index, column) in table.columns.iter().enumerate() {
+            let widths = rows.iter().map(|row| width(&row[index].text));
+            match column.kind {
+                ColumnKind::Label => {
+                    let widest = widths.filter(|width| *width <= ALIGNED_LABEL_MAX).max();
+                    layout.labels.push((index, widest.unwrap_or(0)));
+                }
+                ColumnKind::Number => {
+                    layout.numbers.push((index, widths.fold(width(column.title), usize::max)));
+                }
+                ColumnKind::ExtraNumber | ColumnKind::Detail => {}
+            }
+        }
+        layout
+    }
+
+    fn labels(&self, row: &[Cell]) -> String {
+        let cells = self.labels.iter().map(|&(index, columns)| padded(&row[index].text, columns));
+        cells.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
+    }
+
+    fn numbers<'a>(&self, text_of: impl Fn(usize) -> &'a str) -> String {
+        let cells =
+            self.numbers.iter().map(|&(index, columns)| format!(" {:>columns$}", text_of(index)));
+        // A table with many numbers has no room for the usual gap.
+        let extra_gap = if self.numbers.len() > SPACIOUS_NUMBERS_MAX { "" } else { " " };
+        format!(" {}", cells.collect::<Vec<_>>().join(extra_gap))
+    }
+}

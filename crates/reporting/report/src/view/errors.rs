@@ -1,0 +1,92 @@
+//! The tables of failed requests, iterations, and checks. A failure appears in only one of them.
+
+use std::cmp::Reverse;
+
+use hyperscale_metrics::FlowMetric;
+use hyperscale_results::{CheckSummary, ErrorSummary, JobResult};
+
+use crate::failures::{ReasonCount, exception_counts, flow_counts};
+use crate::view::measured::INCLUDES_WARMUP;
+use crate::view::table::ColumnKind::{Detail, Label, Number};
+use crate::view::table::{Cell, Table};
+
+/// The table of failed requests, for a running or a finished job.
+#[must_use]
+pub fn error_table(errors: &[ErrorSummary]) -> Table {
+    let columns = [
+        ("Step", Label),
+        ("Error", Label),
+        ("Count", Number),
+        ("Of step", Number),
+        ("First", Number),
+        ("Last", Number),
+        ("Example", Detail),
+    ];
+    let mut table = Table::new("Errors", &columns);
+
+    for error in errors {
+        let examples = [&error.recent_example, &error.first_example];
+        let example = examples.into_iter().find(|example| !error.cause.contains(example.as_str()));
+        table.rows.push(vec![
+            Cell::text(&error.step),
+            Cell::text(&error.cause),
+            Cell::count(error.count),
+            Cell::fraction(error.fraction),
+            Cell::job_time(error.first_ms),
+            Cell::job_time(error.last_ms),
+            Cell::text(example.map_or("", String::as_str)),
+        ]);
+    }
+    table
+}
+
+/// The reasons why iterations failed, apart from the failed requests in `errors`.
+pub(super) fn iteration_table(result: &JobResult, errors: &[ErrorSummary]) -> Table {
+    let mut reasons = flow_counts(result, FlowMetric::IterationFailures);
+    reasons.retain(|failures| !is_explained_by_requests(failures, errors));
+    reasons.extend(exception_counts(result));
+    reasons.sort_by_key(|failures| Reverse(failures.count));
+
+    let columns = [("Workflow", Label), ("Reason", Label), ("Count", Number)];
+    let mut table = Table::new("Failed iterations", &columns);
+    for ReasonCount { workflow, reason, count } in reasons {
+        table.rows.push(vec![Cell::text(workflow), Cell::text(reason), Cell::count(count)]);
+    }
+    if result.summary.after_warmup.is_some() {
+        INCLUDES_WARMUP.clone_into(&mut table.caption);
+    }
+    table
+}
+
+/// A step can also fail without a request, for example if it gets no token.
+fn is_explained_by_requests(failures: &ReasonCount<'_>, errors: &[ErrorSummary]) -> bool {
+    errors.iter().any(|error| failures.reason == format!("step `{}` failed", error.step))
+}
+
+/// The checks that failed, apart from those whose failures are all in `errors`.
+pub(super) fn check_table(checks: &[CheckSummary], errors: &[ErrorSummary]) -> Table {
+    let mut failed: Vec<_> =
+        checks.iter().filter(|check| check.failed > failures_in(errors, check)).collect();
+    failed.sort_by_key(|check| Reverse(check.failed));
+
+    let columns = [("Step", Label), ("Check", Label), ("Failed", Number), ("Rate", Number)];
+    let mut table = Table::new("Failed checks", &columns);
+    for check in failed {
+        table.rows.push(vec![
+            Cell::text(&check.step),
+            Cell::text(&check.name),
+            Cell::count(check.failed),
+            Cell::percentage(check.failed, check.passed + check.failed),
+        ]);
+    }
+    table
+}
+
+/// The number of failed requests whose cause names this check.
+fn failures_in(errors: &[ErrorSummary], check: &CheckSummary) -> u64 {
+    let quoted_name = format!("`{}`", check.name);
+    let own = errors
+        .iter()
+        .filter(|error| error.step == check.step && error.cause.contains(&quoted_name));
+    own.map(|error| error.count).sum()
+}

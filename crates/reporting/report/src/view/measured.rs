@@ -1,0 +1,51 @@
+//! Selects the statistics for people, which exclude the warm-up as thresholds do.
+
+use hyperscale_results::{CheckSummary, JobResult, Latency, MetricSummary, StepSummary, Totals};
+
+/// The caption of a table for which only the statistics of the whole test are known.
+pub(super) const INCLUDES_WARMUP: &str = "This table includes the warm-up.";
+
+/// The statistics after the warm-up, or of the whole test if it has none.
+pub(crate) struct Measured<'a> {
+    pub(crate) totals: &'a Totals,
+    pub(crate) latency: Latency,
+    pub(crate) steps: &'a [StepSummary],
+    pub(crate) checks: &'a [CheckSummary],
+    pub(crate) metrics: &'a [MetricSummary],
+    pub(crate) duration_ms: u64,
+    pub(crate) peak_vus: u32,
+}
+
+impl<'a> Measured<'a> {
+    pub(crate) fn of(result: &'a JobResult) -> Self {
+        let summary = &result.summary;
+        let Some(after) = &summary.after_warmup else {
+            return Self {
+                totals: &summary.totals,
+                latency: summary.latency_us,
+                steps: &summary.steps,
+                checks: &summary.checks,
+                metrics: &summary.metrics,
+                duration_ms: summary.duration_ms,
+                peak_vus: peak_vus(result, 0),
+            };
+        };
+
+        let (_, warmup_end_ms) = after.during_ms;
+        Self {
+            totals: &after.totals,
+            latency: after.latency(),
+            steps: &after.steps,
+            checks: &after.checks,
+            metrics: &after.metrics,
+            duration_ms: after.duration_ms(result),
+            peak_vus: peak_vus(result, warmup_end_ms),
+        }
+    }
+}
+
+/// The highest number of active VUs from a job time on.
+pub(super) fn peak_vus(result: &JobResult, from_ms: u64) -> u32 {
+    let points = result.series.iter().filter(|point| point.at_ms + point.length_ms > from_ms);
+    points.map(|point| point.vus).max().unwrap_or(0)
+}

@@ -1,0 +1,136 @@
+//! The tables of requests and latencies by step, datacenter, and worker.
+
+use hyperscale_results::{DatacenterFigures, Latency, StepSummary, Summary};
+
+use crate::view::measured::INCLUDES_WARMUP;
+use crate::view::table::ColumnKind::{ExtraNumber, Label, Number};
+use crate::view::table::{Cell, Table};
+
+/// With fewer requests than this, the p99 is just the slowest one.
+const RELIABLE_FROM: u64 = 100;
+
+pub(super) fn step_table(steps: &[StepSummary]) -> Table {
+    let columns = [
+        ("Step", Label),
+        ("Requests", Number),
+        ("Errors", Number),
+        ("Min", ExtraNumber),
+        ("Mean", Number),
+        ("p50", Number),
+        ("p90", ExtraNumber),
+        ("p95", Number),
+        ("p99", Number),
+        ("Max", Number),
+    ];
+    let mut table = Table::new("Steps", &columns);
+
+    for StepSummary { name, totals, latency_us, .. } in steps {
+        let Latency { min, mean, p50, p90, p95, p99, max, .. } = *latency_us;
+        let mut row = vec![
+            Cell::text(name),
+            Cell::count(totals.requests),
+            Cell::percentage(totals.failed, totals.ended()),
+        ];
+        row.extend(
+            [min, mean, p50, p90, p95, p99, max].map(|time| Cell::latency(latency_us, time)),
+        );
+        table.rows.push(row);
+    }
+
+    if steps.iter().any(|step| (1..RELIABLE_FROM).contains(&step.latency_us.count)) {
+        table.caption =
+            format!("Percentiles of fewer than {RELIABLE_FROM} requests are not reliable.");
+    }
+    table
+}
+
+/// The table has rows only if there were several datacenters, or one was lost.
+pub(super) fn datacenter_table(summary: &Summary) -> Table {
+    let columns = [
+        ("Datacenter", Label),
+        ("Status", Label),
+        ("Requests", Number),
+        ("Errors", Number),
+        ("p50", Number),
+        ("p95", Number),
+        ("p99", Number),
+        ("Workers", Number),
+    ];
+    let mut table = Table::new("Datacenters", &columns);
+
+    let is_lost = |row: &DatacenterFigures| row.missing || row.silent_for_ms.is_some();
+    if summary.datacenters.len() < 2 && !summary.datacenters.iter().any(is_lost) {
+        return table;
+    }
+
+    let after_warmup = summary.after_warmup.as_ref().map(|after| &after.datacenters[..]);
+    for datacenter in without_warmup(&summary.datacenters, after_warmup, &mut table) {
+        let DatacenterFigures { requests, failed, cancelled, .. } = *datacenter;
+        let mut row = vec![
+            Cell::text(&datacenter.name),
+            Cell::text(&datacenter.status_text()),
+            Cell::count(requests),
+            Cell::percentage(failed, requests.saturating_sub(cancelled)),
+        ];
+        row.extend(percentiles(&datacenter.latency_us));
+        row.push(Cell::count(datacenter.workers.into()));
+        table.rows.push(row);
+    }
+    table
+}
+
+/// The table has rows only if there were several workers.
+pub(super) fn worker_table(summary: &Summary) -> Table {
+    let columns = [
+        ("Worker", Label),
+        ("Requests", Number),
+        ("Errors", Number),
+        ("p50", Number),
+        ("p95", Number),
+        ("p99", Number),
+        ("CPU", Number),
+    ];
+    let mut table = Table::new("Workers", &columns);
+    if summary.workers.len() < 2 {
+        return table;
+    }
+
+    let after_warmup = summary.after_warmup.as_ref().map(|after| &after.workers[..]);
+    for worker in without_warmup(&summary.workers, after_warmup, &mut table) {
+        let mut name = worker.name.clone();
+        if summary.datacenters.len() > 1 && !worker.datacenter.is_empty() {
+            name += &format!(" ({})", worker.datacenter);
+        }
+
+        let completed = worker.requests.saturating_sub(worker.cancelled);
+        let mut row = vec![
+            Cell::text(&name),
+            Cell::count(worker.requests),
+            Cell::percentage(worker.failed, completed),
+        ];
+        row.extend(percentiles(&worker.latency_us));
+        row.push(Cell::fraction(worker.busy_share));
+        table.rows.push(row);
+    }
+    table
+}
+
+/// Prefers the rows after the warm-up. Older results lack them, which the caption then says.
+fn without_warmup<'a, Row>(
+    whole_test: &'a [Row],
+    after_warmup: Option<&'a [Row]>,
+    table: &mut Table,
+) -> &'a [Row] {
+    match after_warmup {
+        None => whole_test,
+        Some([]) => {
+            INCLUDES_WARMUP.clone_into(&mut table.caption);
+            whole_test
+        }
+        Some(rows) => rows,
+    }
+}
+
+fn percentiles(latency: &Latency) -> [Cell; 3] {
+    [latency.p50, latency.p95, latency.p99].map(|time| Cell::latency(latency, time))
+}

@@ -1,0 +1,100 @@
+//! The thresholds of a report.
+
+use hyperscale_metrics::Unit;
+use hyperscale_results::{ThresholdView, amount, job_time, nine_digits, plain};
+use serde::Serialize;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ThresholdState {
+    Passed,
+    Failed,
+    Inconclusive,
+}
+
+impl ThresholdState {
+    const fn of(threshold: &ThresholdView) -> Self {
+        match threshold.not_judged {
+            Some(_) => Self::Inconclusive,
+            None if threshold.passed => Self::Passed,
+            None => Self::Failed,
+        }
+    }
+
+    pub(crate) const fn sign(self) -> &'static str {
+        match self {
+            Self::Passed => "✓",
+            Self::Failed => "✗",
+            Self::Inconclusive => "?",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct ThresholdRow {
+    pub(crate) state: ThresholdState,
+    pub(crate) label: String,
+    pub(crate) value: String,
+    /// Says since when it has failed, or why it is inconclusive. It may be empty.
+    pub(crate) remark: String,
+}
+
+pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<ThresholdRow> {
+    let mut rows = Vec::new();
+    let mut previous_reason = None;
+    for threshold in thresholds {
+        let mut remarks = Vec::new();
+        if let Some(reason) = &threshold.not_judged {
+            remarks.push(if headline.contains(reason) {
+                "inconclusive: see the verdict".to_owned()
+            } else if previous_reason == Some(reason) {
+                "inconclusive for the same reason".to_owned()
+            } else {
+                format!("inconclusive: {reason}")
+            });
+            previous_reason = Some(reason);
+        } else if threshold.has_failed()
+            && let Some(since_ms) = threshold.broken_since_ms
+        {
+            remarks.push(format!("since {}", job_time(since_ms)));
+        }
+        if threshold.is_implicit {
+            remarks.push("(implicit)".to_owned());
+        }
+
+        rows.push(ThresholdRow {
+            state: ThresholdState::of(threshold),
+            label: plain(&threshold.label()),
+            value: plain(&threshold_value(threshold)),
+            remark: plain(&remarks.join(" ")),
+        });
+    }
+    rows
+}
+
+/// The sign before a threshold: passed, inconclusive, or failed.
+#[must_use]
+pub const fn threshold_sign(threshold: &ThresholdView) -> &'static str {
+    ThresholdState::of(threshold).sign()
+}
+
+/// A threshold's value in the unit of its metric; empty if it is about the load.
+#[must_use]
+pub fn threshold_value(threshold: &ThresholdView) -> String {
+    match threshold.value {
+        // A limit can be finer than the one decimal of other shares.
+        Some(value) if threshold.unit == Unit::SHARE && 0.0 < value && value < 0.01 => {
+            format!("{} %", two_digits(value * 100.0))
+        }
+        Some(value) if threshold.unit == Unit::SHARE && 0.99 < value && value < 1.0 => {
+            format!("{} %", nine_digits(100.0 - two_digits(100.0 - value * 100.0)))
+        }
+        Some(value) => amount(value, &threshold.unit),
+        None if !threshold.is_about_load => "no data".to_owned(),
+        None => String::new(),
+    }
+}
+
+fn two_digits(value: f64) -> f64 {
+    format!("{value:.1e}").parse().unwrap_or(value)
+}

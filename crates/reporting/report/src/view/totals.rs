@@ -1,0 +1,184 @@
+//! The statistics of all steps together, and custom metrics.
+
+use hyperscale_metrics::{FlowMetric, MetricKind};
+use hyperscale_plan::{Load, Plan};
+use hyperscale_results::{
+    JobResult, Latency, MetricSummary, Summary, Totals, amount, bytes, count, length, plain, rate,
+    share, us,
+};
+use serde::Serialize;
+
+use crate::headline::count_of;
+use crate::view::measured::Measured;
+use crate::view::table::{Cell, UNKNOWN};
+
+/// A statistic with its name.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Item {
+    pub(crate) label: &'static str,
+    pub(crate) value: String,
+}
+
+#[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
+pub(super) fn key_metrics(measured: &Measured<'_>) -> Vec<Item> {
+    let Measured { totals, latency, duration_ms, .. } = *measured;
+    let throughput = match duration_ms {
+        0 => UNKNOWN.to_owned(),
+        _ => rate(totals.requests as f64 * 1e3 / duration_ms as f64),
+    };
+    // VUs are counted at the end of each window, and a very short test is over by then.
+    let peak_vus = match measured.peak_vus {
+        0 => UNKNOWN.to_owned(),
+        vus => count(vus.into()),
+    };
+
+    vec![
+        Item { label: "Requests", value: count(totals.requests) },
+        Item { label: "Throughput", value: throughput },
+        Item { label: "Error rate", value: Cell::percentage(totals.failed, totals.ended()).text },
+        Item { label: "p95 latency", value: Cell::latency(&latency, latency.p95).text },
+        Item { label: "Peak VUs", value: peak_vus },
+        Item { label: "Duration", value: length(duration_ms) },
+    ]
+}
+
+pub(super) fn other_totals(result: &JobResult, measured: &Measured<'_>) -> Vec<Item> {
+    let totals = measured.totals;
+    let data = format!("{} received, {} sent", bytes(totals.bytes_in), bytes(totals.bytes_out));
+    let items = [
+        ("Latency", Some(latency_text(&measured.latency))),
+        ("Status codes", status_text(totals)),
+        ("Retries", (totals.retries > 0).then(|| count(totals.retries))),
+        ("Checks", check_text(measured)),
+        ("Iterations", Some(iteration_text(result, measured))),
+        ("Data", Some(data)),
+        ("Generator", Some(generator_text(&result.summary))),
+    ];
+    items.into_iter().filter_map(|(label, value)| Some(Item { label, value: value? })).collect()
+}
+
+fn latency_text(latency: &Latency) -> String {
+    let Latency { count, min, mean, p50, p90, p95, p99, p99_9, max } = *latency;
+    if count == 0 {
+        return "none: no request finished".to_owned();
+    }
+
+    let statistics = [
+        ("min", min),
+        ("mean", mean),
+        ("p50", p50),
+        ("p90", p90),
+        ("p95", p95),
+        ("p99", p99),
+        ("p99.9", p99_9),
+        ("max", max),
+    ];
+    statistics.map(|(name, micros)| format!("{name} {}", us(micros))).join(", ")
+}
+
+fn status_text(totals: &Totals) -> Option<String> {
+    let counts: Vec<String> = totals
+        .statuses
+        .iter()
+        .map(|(status, responses)| format!("{status} ({}×)", count(*responses)))
+        .collect();
+    (!counts.is_empty()).then(|| counts.join(", "))
+}
+
+fn check_text(measured: &Measured<'_>) -> Option<String> {
+    let passed: u64 = measured.checks.iter().map(|check| check.passed).sum();
+    let all: u64 = measured.checks.iter().map(|check| check.passed + check.failed).sum();
+    (all > 0).then(|| format!("{} of {} passed", share(passed, all), count(all)))
+}
+
+fn iteration_text(result: &JobResult, measured: &Measured<'_>) -> String {
+    let totals = measured.totals;
+    let finished = totals.iterations.saturating_sub(lifecycle_iterations(result));
+    let failed = count_of(measured.metrics, FlowMetric::IterationFailures.name());
+
+    let mut text = format!("{} finished", count(finished));
+    if (1..=finished).contains(&failed) {
+        text += &format!(" ({} failed)", count(failed));
+    }
+    if totals.iterations_cut > 0 {
+        text += &format!(", {} interrupted", count(totals.iterations_cut));
+    }
+    if totals.dropped > 0 {
+        text += &format!(", {} dropped", count(totals.dropped));
+    }
+    if totals.dropped_late > 0 {
+        text += &format!(" ({} by a late generator)", count(totals.dropped_late));
+    }
+    text
+}
+
+/// The measured calls of a script's `setup()` and `teardown()`, which are not iterations in k6.
+fn lifecycle_iterations(JobResult { plan, summary, .. }: &JobResult) -> u64 {
+    if !plan.policies().once_is_lifecycle {
+        return 0;
+    }
+
+    let mut calls = 0;
+    for (workflow, account) in plan.workflows.iter().zip(&summary.account) {
+        let precedes_warmup = summary.after_warmup.is_some() && workflow.after.workflows.is_empty();
+        if matches!(workflow.load, Load::Once { .. }) && !precedes_warmup {
+            calls += account.iterations;
+        }
+    }
+    calls
+}
+
+fn generator_text(summary: &Summary) -> String {
+    let generator = &summary.generator;
+    let state = if generator.missed.is_some() {
+        "did not send all load"
+    } else if generator.limited {
+        "was a bottleneck"
+    } else if generator.own_delays.is_some() {
+        "had delays"
+    } else {
+        "kept up"
+    };
+
+    let cpu = generator.busy_share * 100.0;
+    format!("{state}, p99 lag {}, peak CPU {cpu:.0} %", us(summary.lag_us.p99))
+}
+
+/// One line for each custom metric. Those of single steps come last, where a view may cut them.
+pub(super) fn metric_lines(plan: &Plan, metrics: &[MetricSummary]) -> Vec<String> {
+    let mut listed: Vec<_> = metrics.iter().filter(|metric| metric.is_listed(plan)).collect();
+    listed.sort_by_key(|metric| metric.tags.contains_key("step"));
+    listed.into_iter().map(metric_line).collect()
+}
+
+/// One line with the main aggregates of a metric, for a place without a heading.
+#[must_use]
+pub fn metric_text(metric: &MetricSummary) -> String {
+    format!("metric {}", metric_line(metric))
+}
+
+fn metric_line(metric: &MetricSummary) -> String {
+    let shown: &[&str] = match metric.kind {
+        MetricKind::Counter => &["count", "rate"],
+        MetricKind::Gauge => &["last", "min", "max"],
+        MetricKind::Rate => &["share"],
+        MetricKind::Distribution => &["med", "p95", "p99", "max", "count"],
+    };
+
+    let aggregates = metric.kind.aggregates().iter().filter(|(name, _)| shown.contains(name));
+    let values = aggregates.filter_map(|(name, aggregate)| {
+        let value = amount(*metric.values.get(*name)?, &aggregate.unit(metric.kind, &metric.unit));
+        // Counts, rates, and shares need no label.
+        Some(if matches!(*name, "share" | "rate") || metric.kind == MetricKind::Counter {
+            value
+        } else {
+            format!("{name} {value}")
+        })
+    });
+    let values = values.collect::<Vec<_>>().join("   ");
+
+    let tags: Vec<String> =
+        metric.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let tags = if tags.is_empty() { String::new() } else { format!("{{{}}}", tags.join(", ")) };
+    plain(&format!("{}{tags}: {values}", metric.name))
+}

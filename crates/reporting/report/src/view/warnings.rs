@@ -1,0 +1,144 @@
+//! The reasons why the statistics of a run may mislead.
+
+use std::time::Duration;
+
+use hyperscale_model::Outcome;
+use hyperscale_results::{
+    AccountView, GapView, GeneratorView, JobResult, StepSummary, Summary, duration, job_time,
+    plain, pluralize, share,
+};
+
+use crate::failures::loops_at_max;
+
+/// A warning is repeated for at most this number of steps.
+const STEPS_MAX: usize = 10;
+
+/// All warnings of a run, each on one line.
+#[must_use]
+pub fn summary_warnings(result: &JobResult) -> Vec<String> {
+    let summary = &result.summary;
+
+    // Load that was not sent as planned.
+    let remarks = summary.account.iter().flat_map(AccountView::remarks);
+    let mut warnings: Vec<String> =
+        remarks.filter(|remark| remark.is_warning).map(|remark| remark.to_string()).collect();
+    warnings.extend(summary.gaps.iter().map(gap_text));
+    warnings.extend(summary.apart.clone().filter(|_| summary.apart != summary.inconclusive));
+    warnings.extend(idle_text(summary));
+    warnings.extend(limited(loops_at_max(result)));
+
+    // Problems of the load generator.
+    warnings.extend(generator_text(&summary.generator));
+    warnings.extend(summary.worker_warnings.iter().cloned());
+    warnings.extend(limited(summary.steps.iter().filter_map(|step| unsent_text(result, step))));
+
+    // Measurements that are missing.
+    warnings.extend(unfinished_texts(result));
+    if summary.late_requests > 0 {
+        let requests = pluralize(summary.late_requests, "request");
+        warnings.push(format!("workers reported {requests} too late to be counted"));
+    }
+    warnings.extend(summary.scrape_problems.iter().chain(&summary.script_warnings).cloned());
+
+    warnings.iter().map(|warning| plain(warning)).collect()
+}
+
+/// Keeps the first of several similar sentences about steps, and counts the others.
+pub(super) fn limited(sentences: impl Iterator<Item = String>) -> Vec<String> {
+    let mut sentences: Vec<String> = sentences.collect();
+    if sentences.len() > STEPS_MAX + 1 {
+        let others = sentences.drain(STEPS_MAX..).count();
+        sentences.push(format!("the same applies to {others} more steps"));
+    }
+    sentences
+}
+
+fn gap_text(gap: &GapView) -> String {
+    let mut text = format!("gap at {}", job_time(gap.from_ms));
+    // A handover has no length: VUs end one by one while the next worker starts them.
+    if gap.from_ms < gap.to_ms {
+        text += &format!(" for {}", duration(Duration::from_millis(gap.to_ms - gap.from_ms)));
+    }
+
+    let effect = match (gap.starts, gap.vu_seconds) {
+        (0, 0.0) => "iterations delayed".to_owned(),
+        (0, seconds) => format!("{seconds:.1} VU-seconds missing"),
+        (starts, _) => format!("{} missing", pluralize(starts, "iteration")),
+    };
+    let cause = gap.cause.description().sentence;
+    text += &format!(" in {} shard {}, {effect}: {cause}", gap.workflow, gap.shard);
+
+    if !gap.worker.is_empty() {
+        text += &format!(" ({})", gap.worker);
+    }
+    text
+}
+
+fn idle_text(summary: &Summary) -> Option<String> {
+    let idle = summary.totals.iterations_idle;
+    (idle > 0).then(|| {
+        let percentage = share(idle, summary.totals.iterations);
+        format!("{percentage} of the iterations sent no request: conditions skipped all of them")
+    })
+}
+
+fn generator_text(generator: &GeneratorView) -> Option<String> {
+    match (&generator.reason, &generator.own_delays) {
+        // Missing load has its own warning.
+        (Some(_), _) if generator.reason == generator.missed => None,
+        (Some(reason), _) => Some(format!("the load generator was a bottleneck: {reason}")),
+        (None, Some(cause)) => {
+            Some(format!("latencies include delays of the load generator: {cause}"))
+        }
+        (None, None) => None,
+    }
+}
+
+fn unsent_text(result: &JobResult, step: &StepSummary) -> Option<String> {
+    if step.totals.unsent == 0 {
+        return None;
+    }
+    let requests = pluralize(step.totals.unsent, "request");
+    let text = format!("{}: the generator could not send {requests}", step.name);
+
+    let example = result.exchanges.iter().find(|example| {
+        let planned = result.plan.steps.get(example.step.get());
+        example.outcome == Outcome::Connect
+            && planned.is_some_and(|planned| planned.name == step.name)
+    });
+    Some(match example {
+        Some(example) => format!("{text}: {}", example.error),
+        None => text,
+    })
+}
+
+/// Warnings about work that was still running when the load ended, and those of thresholds.
+fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> Vec<String> {
+    let totals = &summary.totals;
+    let mut texts = Vec::new();
+    if totals.iterations == 0 && totals.iterations_cut > 0 {
+        texts.push("no iteration finished: the end of the test interrupted all of them".to_owned());
+    }
+
+    texts.extend(limited(summary.steps.iter().filter_map(unanswered_text)));
+    if plan.policies().ignores_unanswered && totals.unanswered > 0 {
+        texts.push("as in k6, the script's metrics leave out unanswered requests".to_owned());
+    }
+
+    for threshold in &summary.thresholds {
+        if let Some(warning) = &threshold.warning {
+            texts.push(format!("`{}`: {warning}", threshold.label()));
+        }
+    }
+    texts
+}
+
+fn unanswered_text(StepSummary { name, totals, .. }: &StepSummary) -> Option<String> {
+    if totals.unanswered > 0 {
+        let requests = pluralize(totals.unanswered, "request");
+        let percentage = share(totals.unanswered, totals.requests);
+        return Some(format!("{name}: {requests} ({percentage}) unanswered when the load ended"));
+    }
+    (totals.requests > 0 && totals.ended() == 0)
+        .then(|| format!("no request of {name} ended in time"))
+}
