@@ -1,6 +1,6 @@
 //! Detects whether the load generator, rather than the target, was the bottleneck.
 
-use hyperscale_metrics::{Histogram, Side};
+use hyperscale_metrics::Side;
 use hyperscale_plan::{LoadKind, Workflow};
 use serde::{Deserialize, Serialize};
 
@@ -118,6 +118,7 @@ pub(crate) fn generator_health(input: &SummaryInput<'_>) -> GeneratorView {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_metrics::Histogram;
     use hyperscale_metrics::{Point, Stats, Strain};
 
     use std::time::Duration;
