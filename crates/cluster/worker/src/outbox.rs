@@ -29,6 +29,8 @@ const BUCKETS_PER_SERIES: usize = 16;
 const BUCKETS_PER_SERVER_TIMING: usize = 8;
 const BUCKETS_PER_OTHER_WINDOW: usize = 32;
 const BYTES_PER_BUCKET: usize = 8;
+/// An encoded bucket is smaller than one in memory, whereas text keeps its size.
+const TEXT_BYTES_PER_BUCKET: usize = 4;
 const BYTES_PER_DELTA: usize = 256;
 
 /// The unacknowledged deltas of one attempt.
@@ -217,7 +219,8 @@ fn window_buckets(window: &WindowStats) -> usize {
         .iter()
         .map(|(_, stats)| stats_buckets(stats) + BUCKETS_PER_OTHER_WINDOW)
         .sum();
-    stats_buckets(&window.stats) + other_windows
+    let errors = window.errors.estimated_bytes() / TEXT_BYTES_PER_BUCKET;
+    stats_buckets(&window.stats) + other_windows + errors
 }
 
 fn stats_buckets(stats: &Stats<SparseHistogram>) -> usize {
@@ -229,7 +232,9 @@ fn stats_buckets(stats: &Stats<SparseHistogram>) -> usize {
         let timings =
             [&step.latency, &step.service_time, &step.first_byte, &step.connect, &step.tls];
         let interrupted = step.cut.iter().map(|(_, ages)| ages);
-        for histogram in timings.into_iter().chain(interrupted) {
+        for histogram in
+            timings.into_iter().chain(interrupted).chain(step.failed_latency.as_deref())
+        {
             total += histogram.buckets().len();
         }
         total += BUCKETS_PER_STEP + BUCKETS_PER_SERVER_TIMING * step.spent.server.len();
@@ -275,11 +280,13 @@ fn split(mut stats: WindowStats) -> Vec<WindowStats> {
     due_elsewhere.retain(|(_, part)| *part != Stats::default());
 
     let half = split_off_stats(&mut stats.stats);
-    if half == Stats::default() && due_elsewhere.is_empty() {
+    let errors = stats.errors.split_off_half();
+    if half == Stats::default() && due_elsewhere.is_empty() && errors.is_empty() {
         return vec![stats]; // A single step or series cannot be divided.
     }
     let rest = WindowStats {
         stats: half,
+        errors,
         due_elsewhere,
         // The counts of planned and actual load stay in the first piece. The others carry zeros,
         // because `None` would mean that the worker does not report these counts.

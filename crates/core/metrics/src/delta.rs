@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
 use crate::{
-    Exchange, LoadCounts, LongWaits, PendingRequests, Reading, ScreenshotPiece, SlowRequest,
-    SparseHistogram, Stats, Strain,
+    ErrorTable, Exchange, LoadCounts, LongWaits, PendingRequests, Reading, ScreenshotPiece,
+    SlowRequest, SparseHistogram, Stats, Strain,
 };
 
 /// The metrics of one attempt in one interval of job time.
@@ -29,6 +29,9 @@ pub struct WindowStats {
     pub busiest_core: u16,
     /// Examples of failed requests.
     pub exchanges: Vec<Exchange>,
+    /// Failed requests by cause. Older nodes neither send nor forward them.
+    #[serde(default, skip_serializing_if = "ErrorTable::is_empty")]
+    pub errors: ErrorTable,
     /// Limits that slowed the most constrained core.
     #[serde(default)]
     pub strain: Strain,
@@ -83,6 +86,7 @@ impl WindowStats {
     pub fn is_empty(&self) -> bool {
         self.stats == Stats::default()
             && self.exchanges.is_empty()
+            && self.errors.is_empty()
             && self.screenshots.is_empty()
             && self.vus == 0
             && self.load.is_none()
@@ -118,6 +122,7 @@ impl WindowStats {
             self.pending = other.pending;
         }
 
+        self.errors.merge(other.errors);
         self.exchanges.extend(other.exchanges);
         self.slowest.extend(other.slowest);
         self.readings.extend(other.readings);

@@ -14,9 +14,16 @@ pub struct Exchange {
     /// Index of the step in the plan.
     #[cfg_attr(feature = "schemas", schemars(with = "u16"))]
     pub step: StepIndex,
+    /// The name that the request got at run time, if any. Its step is then shown as `workflow/part`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<String>,
     /// The kind of failure.
     #[cfg_attr(feature = "schemas", schemars(with = "String"))]
     pub outcome: Outcome,
+    /// The cause, as in the summary's `errors`. It is absent if the generator could not send the
+    /// request, and in examples from older releases.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cause: String,
     /// Start of the request, as `secs` and `nanos` since the start of the job.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub at: Duration,
@@ -66,11 +73,17 @@ impl Exchange {
             && !with_screenshot.any(|other| other.is_same_failure(self))
     }
 
-    const fn has_screenshot(&self) -> bool {
+    /// A key that is equal for the examples of the same row of the errors table.
+    pub(crate) fn signature(&self) -> (StepIndex, Outcome, Option<&str>, &str) {
+        (self.step, self.outcome, self.part.as_deref(), self.cause.as_str())
+    }
+
+    pub(crate) const fn has_screenshot(&self) -> bool {
         !self.screenshot.is_empty()
     }
 
-    /// Trims to the limits of one delta, preferring useful screenshots, then earlier exchanges.
+    /// Trims to the limits of one delta, preferring useful screenshots, then a variety of
+    /// signatures, and then earlier exchanges.
     pub fn trim_to_limits(exchanges: &mut Vec<Self>) {
         for index in 0..exchanges.len() {
             let exchange = &exchanges[index];
@@ -80,9 +93,22 @@ impl Exchange {
         }
 
         while exchanges.len() > Self::PER_DELTA_MAX {
-            let least_useful = exchanges.iter().rposition(|exchange| !exchange.has_screenshot());
+            let least_useful = Self::most_redundant(exchanges);
             exchanges.remove(least_useful.unwrap_or_default());
         }
+    }
+
+    /// The position of the last exchange without a screenshot that has the most others like it.
+    fn most_redundant(exchanges: &[Self]) -> Option<usize> {
+        let candidates =
+            exchanges.iter().enumerate().filter(|(_, exchange)| !exchange.has_screenshot());
+        let (position, _) = candidates.max_by_key(|(_, exchange)| {
+            let same_outcome = exchanges.iter().filter(|other| other.is_same_failure(exchange));
+            let same_signature =
+                same_outcome.clone().filter(|other| other.signature() == exchange.signature());
+            (same_signature.count(), same_outcome.count())
+        })?;
+        Some(position)
     }
 }
 
@@ -94,6 +120,8 @@ mod tests {
     fn a_delta_keeps_few_screenshots_and_one_of_each_outcome() {
         let example = |step, outcome, screenshot: &str| Exchange {
             step: StepIndex(step),
+            part: None,
+            cause: String::new(),
             outcome,
             at: Duration::ZERO,
             latency: Duration::ZERO,

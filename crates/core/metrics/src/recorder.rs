@@ -177,11 +177,6 @@ impl Recorder {
         });
     }
 
-    /// Counts a request that failed before anything was sent, without recording a latency.
-    pub fn failed_before_sending(&mut self, step: StepIndex, outcome: Outcome) {
-        self.untimed(step, None, outcome);
-    }
-
     /// Counts a request that has no latency.
     pub fn untimed(&mut self, step: StepIndex, part: Option<StepPartIndex>, outcome: Outcome) {
         count!(self, step, part, |stats| stats.outcomes[outcome] += 1);

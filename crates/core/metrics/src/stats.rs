@@ -93,6 +93,9 @@ pub struct StepStats<H> {
     pub latency: H,
     /// From the actual start to the end, for the same requests.
     pub service_time: H,
+    /// The subset of `latency` that belongs to failed requests. Older workers do not report it.
+    #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
+    pub failed_latency: Option<Box<H>>,
     /// From the actual start to the first byte.
     pub first_byte: H,
     /// Times to connect.
@@ -190,6 +193,9 @@ impl<H: Merge> StepStats<H> {
         if sample.outcome != Outcome::Cancelled {
             self.latency.record(sample.latency);
             self.service_time.record(sample.service_time);
+            if sample.outcome.is_failure() {
+                self.record_failed_latency(sample.latency);
+            }
         }
         if let Some(first_byte) = sample.first_byte {
             self.first_byte.record(first_byte);
@@ -200,6 +206,11 @@ impl<H: Merge> StepStats<H> {
         if let Some(tls) = sample.tls {
             self.tls.record(tls);
         }
+    }
+
+    #[cold]
+    fn record_failed_latency(&mut self, latency: Duration) {
+        self.failed_latency.get_or_insert_default().record(latency);
     }
 
     /// Counts the age of a request that was cancelled.
@@ -239,6 +250,11 @@ impl StepStats<SparseHistogram> {
         self.connect.subtract(&subset.connect);
         self.tls.subtract(&subset.tls);
         self.spent.subtract(&subset.spent);
+
+        if let (Some(total), Some(subset)) = (&mut self.failed_latency, &subset.failed_latency) {
+            total.subtract(subset);
+        }
+        self.failed_latency = self.failed_latency.take().filter(|failed| !failed.is_empty());
     }
 }
 
@@ -305,6 +321,20 @@ impl<H: Merge> StepStats<H> {
 }
 
 impl StepStats<Histogram> {
+    /// The latency without failed and overdue requests. It still includes the failed requests of
+    /// older workers, which do not report them separately.
+    #[must_use]
+    pub fn success_latency(&self) -> Histogram {
+        let mut latency = self.latency.to_sparse();
+        if let Some(failed) = &self.failed_latency {
+            latency.subtract(&failed.to_sparse());
+        }
+        for (_, ages) in &self.overdue {
+            latency.subtract(&ages.to_sparse());
+        }
+        latency.to_dense()
+    }
+
     /// Whether nothing was counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -336,6 +366,7 @@ impl StepStats<Histogram> {
             overdue: sparse_ages(&self.overdue),
             latency: self.latency.to_sparse(),
             service_time: self.service_time.to_sparse(),
+            failed_latency: self.failed_latency.as_ref().map(|failed| Box::new(failed.to_sparse())),
             first_byte: self.first_byte.to_sparse(),
             connect: self.connect.to_sparse(),
             tls: self.tls.to_sparse(),
@@ -362,6 +393,7 @@ impl StepStats<Histogram> {
             overdue: sparse_ages(&std::mem::take(&mut self.overdue)),
             latency: self.latency.take_sparse(),
             service_time: self.service_time.take_sparse(),
+            failed_latency: self.failed_latency.take().map(|failed| Box::new(failed.to_sparse())),
             first_byte: self.first_byte.take_sparse(),
             connect: self.connect.take_sparse(),
             tls: self.tls.take_sparse(),
@@ -419,6 +451,9 @@ impl<H: Merge> StepStats<H> {
         self.connect.merge_sparse(&other.connect);
         self.tls.merge_sparse(&other.tls);
         self.spent.merge(&other.spent);
+        if let Some(failed) = &other.failed_latency {
+            self.failed_latency.get_or_insert_default().merge_sparse(failed);
+        }
     }
 }
 

@@ -181,6 +181,13 @@ impl<P: IntervalData> Timeline<P> {
         Location { window_start, tier, number }
     }
 
+    /// The start of the point that contains a window, or `None` if that point was dropped.
+    pub(crate) fn point_start(&self, window: u64) -> Option<Duration> {
+        let Location { window_start, tier, number } = self.locate(window);
+        let start = interval_start(number, self.point_length(tier));
+        (window_start >= self.horizon(LAST_TIER)).then_some(start)
+    }
+
     /// Adds a delta, however late it is.
     pub fn add(&mut self, delta: &Delta) {
         let location = self.locate(delta.window);
