@@ -128,6 +128,21 @@ enum Refusal {
     Failure(Failure),
 }
 
+impl Refusal {
+    /// Says that it was the end of the session that failed, and how the step's call had ended.
+    fn while_closing(mut self, reply: Option<&Reply>) -> Self {
+        let call = match reply {
+            Some(Reply { failure: Some(why), .. }) => format!("{why}, and "),
+            Some(_) => "the call succeeded, but ".to_owned(),
+            None => String::new(),
+        };
+
+        let (Self::Status(_, message) | Self::Failure(Failure { message, .. })) = &mut self;
+        *message = format!("{call}closing the session failed: {message}");
+        self
+    }
+}
+
 impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Self {
         Self::Failure(failure)
@@ -211,9 +226,6 @@ impl Client {
         match self.send((http, conversation), ("DELETE", String::new()), answer).await {
             // A server may keep that right to itself.
             Err(Refusal::Status(405, _)) => Ok(()),
-            Err(Refusal::Status(status, why)) => {
-                Err(Refusal::Status(status, format!("closing the session failed: {why}")))
-            }
             result => result,
         }
     }
@@ -264,7 +276,10 @@ impl Session {
                 Err(Refusal::Status(status, format!("{why}; the next step opens a new session")))
             }
             Ok(reply) if call.closes => {
-                client.end(http, &conversations.swap_remove(at), answer).await.map(|()| reply)
+                match client.end(http, &conversations.swap_remove(at), answer).await {
+                    Ok(()) => Ok(reply),
+                    Err(refusal) => Err(refusal.while_closing(reply.as_ref())),
+                }
             }
             reply => reply,
         }

@@ -69,7 +69,10 @@ fn failure_of_tool(result: &str) -> Option<String> {
         serde_json::from_str(result).ok().filter(|it: &ToolResult<'_>| it.is_error)?;
     let content: Value =
         content.and_then(|it| serde_json::from_str(it.get()).ok()).unwrap_or_default();
-    Some(format!("the tool failed: {}", shown(content[0]["text"].as_str().unwrap_or(result))))
+    Some(format!(
+        "the tool returned `isError`: {}",
+        shown(content[0]["text"].as_str().unwrap_or(result))
+    ))
 }
 
 fn shown(text: &str) -> &str {
@@ -100,7 +103,7 @@ mod tests {
         );
         assert_eq!(
             failure(r#"{"id":7,"result":{"content":[{"text":"no"}],"isError":true}}"#),
-            "the tool failed: no"
+            "the tool returned `isError`: no"
         );
     }
 }
