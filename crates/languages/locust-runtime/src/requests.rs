@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_engine::{DeferredRequest, Timeouts};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, FailureKind};
+use hyperscale_net::{Failure, FailureKind, clock};
 use hyperscale_protocol_http::{Address, Protocols, Ready};
 use hyperscale_runtime_support::sample_call;
 use tokio::sync::oneshot;
@@ -199,7 +199,7 @@ pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_
     }
 
     let Some(took) = sample.took else {
-        return class.run.recorder.borrow_mut().untimed(step, Some(part), outcome);
+        return class.run.count_untimed(step, Some(part), outcome, &sample.message, clock::now());
     };
     let call =
         DeferredRequest::begin(&class.run, (step, part), sample_call, user.map(|user| &user.wait));

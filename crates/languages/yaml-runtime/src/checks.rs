@@ -24,6 +24,8 @@ pub(crate) struct Findings {
     pub(crate) lacks_value: bool,
     /// The last failure, for the example.
     pub(crate) why: String,
+    /// The check or capture that `why` is about, without the value that was found.
+    pub(crate) cause: Option<String>,
     /// Set if `why` already includes the status.
     includes_status: bool,
     pub(crate) limit: Option<OwnLimit>,
@@ -46,6 +48,7 @@ impl Findings {
                 Ok(None) => format!("check failed: {name}"),
                 Err(error) => format!("check failed: {name}: {error}"),
             };
+            self.cause = Some(format!("check failed: {name}"));
             self.includes_status = compares_status(&check.condition);
             self.has_failed_check = true;
         }
@@ -104,6 +107,7 @@ impl StepVu {
             }
             if found.is_none() {
                 (findings.lacks_value, findings.includes_status) = (true, false);
+                findings.cause = Some(format!("capture failed: {}", capture_name(run, capture)));
                 findings.why = nothing_captured(run, capture, &view);
                 findings.why.extend(problem.map(|error| format!(": {error}")));
             }
@@ -126,6 +130,7 @@ impl StepVu {
             request.step.captures.iter().for_each(|capture| locals[capture.local.get()] = None);
             (findings.lacks_value, findings.limit) = (true, Some(OwnLimit::WorkerMemory));
             "the worker has no memory left for the captured values".clone_into(&mut findings.why);
+            findings.cause = None;
         }
         if findings.has_failed() && !findings.includes_status && net.kept.has_status_line() {
             findings.why = format!("status {status}, {}", findings.why);
@@ -183,8 +188,12 @@ fn compares_status(condition: &Expr) -> bool {
     }
 }
 
+fn capture_name<'a>(run: &'a Run, capture: &Capture) -> &'a str {
+    run.workflow().locals.get(capture.local.get()).map_or("?", String::as_str)
+}
+
 fn nothing_captured(run: &Run, capture: &Capture, view: &ResponseView<'_>) -> String {
-    let name = run.workflow().locals.get(capture.local.get()).map_or("?", String::as_str);
+    let name = capture_name(run, capture);
     if let Some((_, why)) = view.unreadable().filter(|_| capture.from.is_in_body()) {
         return format!("capture `{name}` cannot read the response: {why}");
     }

@@ -235,6 +235,16 @@ impl Caller for Request {
                 (findings.has_failed_check, findings.limit);
             if evaluation.message.is_empty() {
                 evaluation.message = findings.why;
+                if evaluation.outcome == Outcome::CheckFailed {
+                    evaluation.cause = findings.cause;
+                }
+            } else if !has_response
+                && outcome == Outcome::CheckFailed
+                && !self.step.checks.is_empty()
+            {
+                // The protocol has found an error within a response, so even a check of its good
+                // status has failed.
+                evaluation.message.push_str("; the step's checks count as failed");
             }
         }
         if evaluation.outcome != Outcome::Ok && evaluation.output.outcome == StepOutcome::Ok {

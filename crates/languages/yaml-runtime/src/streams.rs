@@ -96,8 +96,7 @@ pub(crate) fn watch(watch: &Watch, run: &Rc<Run>, step: StepIndex) {
             return;
         }
         let error = format!("the stream ended between steps: {message}");
-        run.keep_error(step, outcome, &error, clock::now());
-        run.recorder.borrow_mut().failed_before_sending(step, outcome);
+        run.count_untimed(step, None, outcome, &error, clock::now());
     });
 }
 

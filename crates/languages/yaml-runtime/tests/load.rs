@@ -50,6 +50,8 @@ mod proxies;
 mod requests;
 #[path = "load/secrets.rs"]
 mod secrets;
+#[path = "load/signatures.rs"]
+mod signatures;
 #[path = "load/streams.rs"]
 mod streams;
 #[path = "load/values.rs"]

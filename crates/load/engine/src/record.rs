@@ -3,6 +3,7 @@
 pub(crate) mod credentials;
 pub(crate) mod examples;
 pub(crate) mod extras;
+pub(crate) mod failed_call;
 pub(crate) mod iteration_series;
 pub(crate) mod log;
 pub(crate) mod open_requests;

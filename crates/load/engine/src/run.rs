@@ -141,7 +141,7 @@ impl Run {
         let workflow = plan.workflow(work.workflow()).ok_or(PrepareError::UnknownWorkflow)?;
         let protocols = new_protocols(&work, policy, core_state)?;
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
-        // `samples` is the number of failure examples to keep for each step and outcome.
+        // `samples` is the number of failure examples to keep for each step and cause.
         let examples = RefCell::new(Examples::new(plan.run.samples));
 
         // Iteration numbers come from a counter of the whole attempt, or from one of this core.

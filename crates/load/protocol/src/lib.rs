@@ -12,6 +12,7 @@ pub mod decode;
 pub mod delivery;
 pub mod dialog;
 mod effect;
+pub mod error_text;
 mod feed;
 mod html;
 mod kept;

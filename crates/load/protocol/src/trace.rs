@@ -116,6 +116,11 @@ impl Trace {
         self.rare.get().is_some_and(|rare| *rare.error_code.borrow() == code)
     }
 
+    /// Whether the server has named a code for the error of the current try.
+    pub(crate) fn has_any_error_code(&self) -> bool {
+        self.rare.get().is_some_and(|rare| !rare.error_code.borrow().is_empty())
+    }
+
     /// The rarely used fields, which are allocated on first use.
     pub fn rare(&self) -> &Rare {
         self.rare.get_or_init(Box::default)

@@ -123,6 +123,12 @@ fn no_secret_is_readable_in_any_output_of_the_engine() {
             let hyperscale_metrics::Exchange { request, answer, error, .. } = exchange;
             write!(handed_out, "{request}\n{answer}\n{error}\n").unwrap();
         }
+        for row in observed.windows.iter().flat_map(|(_, window)| window.errors.rows()) {
+            let cause = row.cause.iter().map(|cause| &cause.text);
+            for text in cause.chain(row.examples().map(|example| &example.text)) {
+                writeln!(handed_out, "{text}").unwrap();
+            }
+        }
         write!(handed_out, "{:?} {:?}", observed.end, observed.published).unwrap();
         assert!(handed_out.contains("***"));
         for form in readable(&secret) {

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
 
-use hyperscale_metrics::Reading;
+use hyperscale_metrics::{ErrorTable, Reading};
 
 use crate::record::credentials::KnownCredentials;
 use crate::record::examples::Examples;
@@ -21,6 +21,7 @@ pub(crate) struct WindowExtras {
     pub(crate) waits: RefCell<EndedWaits>,
     pub(crate) slowest: RefCell<Slowest>,
     pub(crate) examples: RefCell<Examples>,
+    pub(crate) errors: RefCell<ErrorTable>,
     pub(crate) credentials: KnownCredentials,
     pub(crate) screenshots: RefCell<SavedScreenshots>,
     /// Scraped since the last window.

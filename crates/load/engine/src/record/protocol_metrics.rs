@@ -37,8 +37,7 @@ impl Run {
         for Late { step, failure, values } in self.protocols.late().take() {
             if let Some(failure) = failure {
                 let error = format!("refused after the step had ended: {}", failure.message);
-                self.keep_error(step, failure.outcome, &error, clock::now());
-                self.recorder.borrow_mut().failed_before_sending(step, failure.outcome);
+                self.count_untimed(step, None, failure.outcome, &error, clock::now());
             }
 
             for (metric, value) in values {

@@ -134,6 +134,7 @@ impl Reporter {
             vus: vus.reported,
             busiest_core: usage.busy,
             exchanges: run.extras.examples.borrow_mut().take(),
+            errors: run.extras.errors.take(),
             strain: usage.strain,
             load: Some(run.take_counts()),
             in_flight,

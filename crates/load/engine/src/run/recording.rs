@@ -3,14 +3,16 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{Exchange, Screenshot, SeriesIndex};
+use hyperscale_metrics::{ErrorGroup, ErrorRow, Exchange, Screenshot, SeriesIndex, StepPartIndex};
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::credentials::Redactor;
 use hyperscale_plan::{CheckIndex, StepIndex};
-use hyperscale_protocol::Notes;
+use hyperscale_protocol::{Notes, Trace};
 
 use super::Run;
+use crate::record::examples::{Diagnosis, Disposition};
+use crate::record::failed_call::{Evidence, FailedCall};
 
 impl Run {
     /// Runs `count`, and attributes all that it records to the window that contains `due`.
@@ -54,26 +56,63 @@ impl Run {
         }
     }
 
-    pub(crate) fn keep_example(&self, example: Exchange, start: Instant) {
-        let at = self.clock.job_time(start).unwrap_or_default();
-        self.extras.examples.borrow_mut().keep(Exchange { at, ..example });
+    /// Finds the signature of a failed try, and keeps the try as an example if one is due.
+    #[cold]
+    pub(crate) fn diagnose(&self, call: &FailedCall<'_>, disposition: Disposition) -> Diagnosis {
+        // The test may log the response, which can repeat the credentials of this request. So the
+        // redactor needs the request even if no example is kept.
+        if let Evidence::Exchange(request, _) = call.evidence {
+            let text = request.unmasked_text(Exchange::TEXT_BYTES_MAX);
+            self.extras.credentials.last_failed_request.replace(text);
+        }
+
+        let at = self.clock.job_time(call.end).unwrap_or_default();
+        self.extras.examples.borrow_mut().diagnose(call, disposition, at, || self.redactor())
     }
 
-    /// Keeps an example of a failure that has no request to show, unless there are enough examples.
-    pub fn keep_error(&self, step: StepIndex, outcome: Outcome, error: &str, at: Instant) {
-        if self.extras.examples.borrow().wants(step, outcome) {
-            let example = Exchange {
-                step,
-                outcome,
-                at: Duration::ZERO,
-                latency: Duration::ZERO,
-                request: String::new(),
-                answer: String::new(),
-                error: self.redactor().mask_truncated(error.as_bytes(), Exchange::TEXT_BYTES_MAX),
-                screenshot: String::new(),
-            };
-            self.keep_example(example, at);
+    /// Adds a failed request to the errors table.
+    #[cold]
+    pub(crate) fn count_error(&self, diagnosis: &Diagnosis, due: Instant) {
+        // The window only serves to leave out the warm-up. Other tests save the memory for it.
+        let due_window = match self.extras.window.get() {
+            Some(open) if !self.plan().run.warmup.is_zero() => open.number_of(due),
+            Some(_) | None => 0,
+        };
+
+        let Diagnosis { group, cause, example, at_ms } = diagnosis.clone();
+        let row = ErrorRow::single(group, cause, example, due_window, at_ms);
+        self.extras.errors.borrow_mut().add(row);
+    }
+
+    /// Counts a request that has no latency, and was due at `due`. If it has failed, `message` says
+    /// why. The request may follow the message after a NUL, so that its credentials can be masked.
+    pub fn count_untimed(
+        &self,
+        step: StepIndex,
+        part: Option<StepPartIndex>,
+        outcome: Outcome,
+        message: &str,
+        due: Instant,
+    ) {
+        self.in_window_of(due, || self.recorder.borrow_mut().untimed(step, part, outcome));
+        if !outcome.is_failure() {
+            return;
         }
+
+        let now = clock::now();
+        let part = part.map(|part| self.recorder.borrow().part_name(part));
+        let (message, evidence) = Evidence::split_message(message);
+        let trace = Trace::of(step);
+        let call = FailedCall {
+            group: ErrorGroup { step, part, outcome },
+            message,
+            named_cause: None,
+            evidence,
+            trace: &trace,
+            start: now,
+            end: now,
+        };
+        self.count_error(&self.diagnose(&call, Disposition::Final), due);
     }
 
     /// Sends a screenshot to the gate, unless its path has one. False if a job has no room for it.

@@ -145,6 +145,9 @@ pub struct Evaluation<T> {
     pub outcome: Outcome,
     /// The error message, if the try failed.
     pub message: String,
+    /// The cause for the errors table, such as the name of a failed check. By default, the cause is
+    /// derived from the status or the message.
+    pub cause: Option<String>,
     /// A check failed, so a retry on `check_failed` applies whatever the outcome is.
     pub has_failed_check: bool,
     /// The limit of Hyperscale that kept the response from being read.
@@ -156,7 +159,7 @@ pub struct Evaluation<T> {
 impl<T> Evaluation<T> {
     /// An evaluation without a failed check or an exceeded limit.
     pub const fn new(outcome: Outcome, message: String, output: T) -> Self {
-        Self { outcome, message, has_failed_check: false, limit: None, output }
+        Self { outcome, message, cause: None, has_failed_check: false, limit: None, output }
     }
 }
 

@@ -19,6 +19,8 @@ use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Notes, Trace};
 use hyperscale_protocol_http::{Protocols, Ready, Sessions};
 
+use crate::record::examples::Disposition;
+use crate::record::failed_call::Evidence;
 use crate::record::sampler::{Sampler, Try};
 use crate::run::Run;
 use crate::vu::Vu;
@@ -144,17 +146,13 @@ impl DeferredRequest {
     /// Ends a request that the other process has sent and timed. The request itself may follow the
     /// message after a NUL. It is never shown, but has the credentials that the message may repeat.
     pub fn report(mut self, took: Duration, outcome: Outcome, mut message: String) {
-        if let Some((error, request)) = message.split_once('\0') {
-            let InFlight { run, step, .. } = &self.call;
-            let is_shown =
-                self.notes.is_some() || run.extras.examples.borrow().wants(*step, outcome);
-            message = if is_shown {
-                let mut redactor = run.redactor();
-                redactor.learn_from(request.as_bytes());
-                redactor.mask(error)
-            } else {
-                String::new()
-            };
+        // A transcript shows every message. Otherwise, only causes and examples are masked, later.
+        if self.notes.is_some()
+            && let Some((error, request)) = message.split_once('\0')
+        {
+            let mut redactor = self.call.run.redactor();
+            redactor.learn_from(request.as_bytes());
+            message = redactor.mask(error);
         }
 
         self.took = took;
@@ -217,13 +215,17 @@ impl Drop for DeferredRequest {
         let run = Rc::clone(&call.run);
         let end = call.start + self.took;
 
-        if outcome != Outcome::Ok {
-            match &request {
-                // A request that the other process has sent itself is not available here.
-                Some(request) => call.keep_example(request, outcome, &message, response),
-                None => run.keep_error(call.step, outcome, &message, call.start),
-            }
-        }
+        let diagnosis = if outcome.is_failure() {
+            let (error, evidence) = match &*request {
+                Some(request) => (message.as_str(), Evidence::Exchange(request, &*response)),
+                None => Evidence::split_message(&message),
+            };
+            let disposition =
+                if self.unsent.is_some() { Disposition::Unsent } else { Disposition::Final };
+            Some(run.diagnose(&call.failure(outcome, error, evidence, end), disposition))
+        } else {
+            None
+        };
         if self.notes.is_some() {
             // Transcripts are written by a VU, and the real one lives in the other process.
             let mut vu = Vu::new(Rc::clone(&run), Rc::default(), 0);
@@ -247,7 +249,7 @@ impl Drop for DeferredRequest {
         if let Some(request) = request {
             call.keep_if_slow(request, outcome, end);
         }
-        call.finish(outcome, end);
+        call.finish(outcome, diagnosis.as_ref(), end);
     }
 }
 

@@ -31,6 +31,8 @@ use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace};
 use hyperscale_protocol_http::Ready;
 
+use crate::record::examples::{Diagnosis, Disposition};
+use crate::record::failed_call::{Evidence, FailedCall};
 use crate::record::sampler::{Try, Unmeasured};
 use crate::record::transcript;
 use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult};
@@ -58,6 +60,8 @@ impl<C: Caller> Drop for PendingAnswer<'_, C> {
 /// The result of a call's last try.
 struct EndedCall<T> {
     outcome: Outcome,
+    /// Set if the request counts as failed now. It is boxed to keep successful calls cheap.
+    diagnosis: Option<Box<Diagnosis>>,
     end: Instant,
     output: T,
 }
@@ -112,8 +116,9 @@ pub fn exchange<C: Caller>(
                         true,
                     ),
                     None => match conclude_try(vu, ready, caller, &mut call, try_result, tries) {
-                        ControlFlow::Break(EndedCall { outcome, end, output }) => {
-                            vu.as_mut().finish_call(caller.options().role, call, outcome, end);
+                        ControlFlow::Break(EndedCall { outcome, diagnosis, end, output }) => {
+                            let role = caller.options().role;
+                            vu.as_mut().finish_call(role, call, outcome, diagnosis.as_deref(), end);
                             return output;
                         }
                         ControlFlow::Continue(retry_at) => (retry_at, false),
@@ -192,7 +197,7 @@ fn conclude_try<C: Caller>(
 ) -> ControlFlow<EndedCall<C::Output>, Instant> {
     let end = try_result.end;
     let unsent = try_result.unsent();
-    let Evaluation { mut outcome, mut message, has_failed_check, limit, output } =
+    let Evaluation { mut outcome, mut message, cause, has_failed_check, limit, output } =
         call.run.in_window_of(call.from, || caller.evaluate_try(vu, call, try_result));
     let vu = vu.as_mut();
     if vu.net.notes.is_some() && call.is_request() {
@@ -203,11 +208,12 @@ fn conclude_try<C: Caller>(
     // with its previous try, or not at all.
     if unsent.is_some() {
         vu.iteration.unsent = vu.iteration.unsent.or(unsent);
-        call.keep_example(ready, outcome, &message, &vu.net.kept);
+        let evidence = Evidence::Exchange(ready, &vu.net.kept);
+        call.run.diagnose(&call.failure(outcome, &message, evidence, end), Disposition::Unsent);
         if !call.finish_as_last_try(end) {
             vu.run.in_window_of(call.from, || call.withdraw());
         }
-        return ControlFlow::Break(EndedCall { outcome, end, output });
+        return ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output });
     }
 
     if outcome != Outcome::Ok {
@@ -220,6 +226,7 @@ fn conclude_try<C: Caller>(
         }
     };
 
+    let mut diagnosis = None;
     // Other calls, such as messages on an open stream, get neither retries nor examples here.
     if outcome != Outcome::Ok && call.is_request() {
         vu.net.sessions.drop_broken();
@@ -230,6 +237,11 @@ fn conclude_try<C: Caller>(
         let failed =
             FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
         outcome = outcome_with_uncertain_effect(&call.trace, outcome, &mut message);
+        let evidence = Evidence::Exchange(ready, &vu.net.kept);
+        let diagnose = |call: &InFlight, message: &str, disposition: Disposition| {
+            let failure = call.failure(outcome, message, evidence, end);
+            call.run.diagnose(&FailedCall { named_cause: cause.as_deref(), ..failure }, disposition)
+        };
 
         // The call's own retries come first.
         if let Some(retry) = caller.retry()
@@ -238,7 +250,8 @@ fn conclude_try<C: Caller>(
             // The sample shows the outcome of this try alone. `fail_try` saves the outcome of the
             // whole call, which counts if no later try completes.
             sample(failed.outcome, Try::Repeated);
-            call.fail_try(outcome, end);
+            let retried = diagnose(call, &message, Disposition::Retried);
+            call.fail_try(retried, end);
             return ControlFlow::Continue(end + delay);
         }
 
@@ -248,17 +261,18 @@ fn conclude_try<C: Caller>(
             && delay_or_remark(group.next_try_after(failed), &mut message).is_some()
         {
             sample(failed.outcome, Try::Repeated);
-            call.fail_try(outcome, end);
-            return ControlFlow::Break(EndedCall { outcome, end, output });
+            let retried = diagnose(call, &message, Disposition::Retried);
+            call.fail_try(retried, end);
+            return ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output });
         }
 
         if caller.is_replaced() {
             sample(outcome, Try::Repeated);
             call.count_as_replaced(outcome);
-            return ControlFlow::Break(EndedCall { outcome, end, output });
+            return ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output });
         }
 
-        call.keep_example(ready, outcome, &message, &vu.net.kept);
+        diagnosis = Some(Box::new(diagnose(call, &message, Disposition::Final)));
     } else if caller.retries_group() {
         vu.note_success_in_group(call);
     }
@@ -270,7 +284,7 @@ fn conclude_try<C: Caller>(
     }
     // The iteration remembers the first limit of Hyperscale that it hit, such as the body size.
     vu.iteration.limit = vu.iteration.limit.or(limit);
-    ControlFlow::Break(EndedCall { outcome, end, output })
+    ControlFlow::Break(EndedCall { outcome, diagnosis, end, output })
 }
 
 impl Vu {
@@ -339,7 +353,14 @@ impl Vu {
     }
 
     /// Counts a call that has ended, unless its request stays open for a stream or a group's retry.
-    fn finish_call(&mut self, role: Role, mut call: InFlight, outcome: Outcome, end: Instant) {
+    fn finish_call(
+        &mut self,
+        role: Role,
+        mut call: InFlight,
+        outcome: Outcome,
+        diagnosis: Option<&Diagnosis>,
+        end: Instant,
+    ) {
         match role {
             Role::Opens(stream, _) if outcome == Outcome::Ok => {
                 call.is_held = true;
@@ -354,7 +375,7 @@ impl Vu {
                 group.hold(call);
             }
             Role::Request(_) | Role::Opens(..) | Role::Closes(_) | Role::Message => {
-                call.finish(outcome, end);
+                call.finish(outcome, diagnosis, end);
             }
         }
     }
@@ -368,11 +389,8 @@ impl Vu {
         let outcome = Outcome::CheckFailed;
         let error = format!("request not sent: {error}");
 
-        run.keep_error(step, outcome, &error, start);
-        run.in_window_of(from, || {
-            run.recorder.borrow_mut().failed_before_sending(step, outcome);
-            self.fail_checks(checks);
-        });
+        run.count_untimed(step, None, outcome, &error, from);
+        run.in_window_of(from, || self.fail_checks(checks));
         self.transcribe(&call, 0, outcome, &error, start);
         if let Some(sampler) = &run.sampler {
             sampler.unmeasured(step, Unmeasured::Unsent);

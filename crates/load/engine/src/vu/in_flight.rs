@@ -11,13 +11,11 @@
 //!
 //! A *part* is a name within a step that has its own metrics.
 
-mod failure_example;
-
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::{
-    AttemptResult, RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource,
+    AttemptResult, ErrorGroup, RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource,
 };
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
@@ -25,6 +23,8 @@ use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{Trace, server_times};
 use hyperscale_protocol_http::Ready;
 
+use crate::record::examples::Diagnosis;
+use crate::record::failed_call::{Evidence, FailedCall};
 use crate::record::open_requests::RequestSlot;
 use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
@@ -49,11 +49,17 @@ pub struct InFlight {
     open: Option<Registration>,
     /// The previous try, if that failed. Boxed because few calls have one, and each VU's task must
     /// stay small.
-    pub(crate) failed: Option<Box<Sample>>,
+    failed: Option<Box<PreviousTry>>,
     /// Set for a stream that the test holds open.
     pub(crate) is_held: bool,
     /// The VU that waits for it, if any.
     pub(crate) waiter: Option<DeclaredWait>,
+}
+
+/// A failed try, which is the result of its request unless a later try completes.
+struct PreviousTry {
+    sample: Sample,
+    diagnosis: Diagnosis,
 }
 
 /// Where the start of an open request was counted.
@@ -133,10 +139,29 @@ impl InFlight {
         }
     }
 
-    /// Counts the end of a request.
-    pub(crate) fn finish(&mut self, outcome: Outcome, end: Instant) {
+    /// Collects what is known about the current try, which has failed.
+    pub(crate) fn failure<'a>(
+        &'a self,
+        outcome: Outcome,
+        message: &'a str,
+        evidence: Evidence<'a>,
+        end: Instant,
+    ) -> FailedCall<'a> {
+        FailedCall {
+            group: ErrorGroup { step: self.step, part: self.part_name(), outcome },
+            message,
+            named_cause: None,
+            evidence,
+            trace: &self.trace,
+            start: self.start,
+            end,
+        }
+    }
+
+    /// Counts the end of a request. A failed request needs a diagnosis.
+    pub(crate) fn finish(&mut self, outcome: Outcome, diagnosis: Option<&Diagnosis>, end: Instant) {
         self.count_previous_try();
-        self.count(&self.sample(outcome, end), end);
+        self.count(&self.sample(outcome, end), diagnosis, end);
     }
 
     /// Counts the start of another try.
@@ -159,7 +184,7 @@ impl InFlight {
     #[inline]
     fn count_previous_try(&mut self) {
         if let Some(previous) = self.failed.take() {
-            self.count_retried(previous.outcome, previous.status);
+            self.count_retried(previous.sample.outcome, previous.sample.status);
         }
     }
 
@@ -195,15 +220,17 @@ impl InFlight {
     }
 
     /// Remembers a failed try that will be retried.
-    pub(crate) fn fail_try(&mut self, outcome: Outcome, end: Instant) {
+    pub(crate) fn fail_try(&mut self, diagnosis: Diagnosis, end: Instant) {
         self.count_previous_try();
-        self.failed = Some(Box::new(self.sample(outcome, end)));
+        let sample = self.sample(diagnosis.group.outcome, end);
+        self.failed = Some(Box::new(PreviousTry { sample, diagnosis }));
     }
 
     /// Ends a request whose current try has no outcome, by counting the previous try. Returns false
     /// if there was none.
     pub(crate) fn finish_as_last_try(&mut self, end: Instant) -> bool {
-        let Some(last) = self.failed.take() else { return false };
+        let Some(previous) = self.failed.take() else { return false };
+        let last = previous.sample;
         let current = self.sample(last.outcome, end);
         let sample = Sample {
             status: last.status,
@@ -211,14 +238,14 @@ impl InFlight {
             service_time: last.service_time.max(current.service_time),
             ..current
         };
-        self.count(&sample, end);
+        self.count(&sample, Some(&previous.diagnosis), end);
         true
     }
 
     /// Counts a request whose group has ended without repeating it, as its last try ended.
     pub(crate) fn give_up(mut self) {
         if let Some(last) = self.failed.take() {
-            self.count(&last, self.from + last.latency);
+            self.count(&last.sample, Some(&last.diagnosis), self.from + last.sample.latency);
         }
     }
 
@@ -230,11 +257,14 @@ impl InFlight {
     }
 
     /// Closes the request, and records it in the window in which it was due.
-    fn count(&mut self, sample: &Sample, end: Instant) {
+    fn count(&mut self, sample: &Sample, diagnosis: Option<&Diagnosis>, end: Instant) {
         let Some(Registration { slot, part }) = self.open.take() else { return };
         self.note_wait(part, sample, end);
         if self.trace.resent.get() > 0 {
             self.count_resends(part);
+        }
+        if let Some(diagnosis) = diagnosis {
+            self.run.count_error(diagnosis, self.from);
         }
 
         let Self { run, step, trace, .. } = &*self;
@@ -392,7 +422,7 @@ impl InFlight {
 impl Drop for InFlight {
     fn drop(&mut self) {
         if self.is_request() && !self.finish_as_last_try(clock::now()) {
-            self.finish(Outcome::Cancelled, clock::now());
+            self.finish(Outcome::Cancelled, None, clock::now());
             if let Some(sampler) = &self.run.sampler {
                 sampler.unmeasured(self.step, Unmeasured::Cancelled);
             }
