@@ -46,6 +46,7 @@ mod client_verdict;
 pub mod compare;
 mod comparison;
 mod conclude;
+mod error_rows;
 mod errors;
 mod findings;
 mod format;

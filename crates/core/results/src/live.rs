@@ -4,6 +4,7 @@ use hyperscale_model::{JobId, JobState};
 use hyperscale_plan::{Load, LoadKind, ScaleLevel, Workflow};
 use serde::{Deserialize, Serialize};
 
+use crate::errors::ErrorSummary;
 use crate::format::{count, duration, rate};
 use crate::idle::IdleView;
 use crate::threshold::ThresholdView;
@@ -84,6 +85,9 @@ pub struct LiveView {
     /// A sample of failed requests, the latest last.
     #[serde(default)]
     pub examples: Vec<ExampleView>,
+    /// Failed requests since the job's start, by step and cause: the 100 most frequent, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub errors: Vec<ErrorSummary>,
     /// True if the generator was recently at its limit for more than a second.
     #[serde(default)]
     pub generator_limited: bool,

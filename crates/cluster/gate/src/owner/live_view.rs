@@ -5,7 +5,8 @@ use std::time::Duration;
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
 use hyperscale_plan::Steering;
 use hyperscale_results::{
-    DatacenterFigures, GeneratorSaturation, IdleView, Latency, LiveView, MetricSummary, ScaleView,
+    DatacenterFigures, ErrorSummary, GeneratorSaturation, IdleView, Latency, LiveView,
+    MetricSummary, ScaleView,
 };
 use hyperscale_wire::WorkflowState;
 
@@ -157,6 +158,7 @@ impl Gate {
             busy_share: f64::from(busiest_permille) / 1e3,
             generator_limited,
             examples: statistics.live_examples(plan),
+            errors: ErrorSummary::live(plan, &merged, statistics.errors.table()),
             idle: IdleView::all(&clock.test),
             warmup_ms: clock
                 .warmup
