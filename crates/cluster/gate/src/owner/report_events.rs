@@ -92,7 +92,7 @@ fn workflow_event(
 fn describe_wait(plan: &Plan, report: &PartReport, name: &str) -> String {
     if report.scheduling.lacks_release {
         return format!(
-            "{name} is waiting for cores: the free ones are on workers of an earlier release, \
+            "{name} is waiting for cores: the free cores are on workers of an earlier release, \
              which cannot run it"
         );
     }
@@ -104,7 +104,7 @@ fn describe_wait(plan: &Plan, report: &PartReport, name: &str) -> String {
             format!("{name} is waiting for {workers} workers with a free core")
         }
         (Some(Lack::Allowance), _) => {
-            format!("{name} is waiting for cores: its client holds all that it may (--max-cores)")
+            format!("{name} is waiting for cores: the client has reached its --max-cores limit")
         }
         (Some(Lack::Cores), 0) => format!("{name} is waiting for cores"),
         // The workflow only passes through this state.
@@ -131,14 +131,14 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
             "cores_released",
             format!(
                 "{name} is paused, and gave its cores on {worker} to another job; its VUs will \
-                 start anew"
+                 restart"
             ),
         ),
         (_, LoadCause::Moved) => (
             "spread",
             format!(
-                "{name} was near the limit of its cores on {worker}, and continues on others \
-                 with new VUs"
+                "{name} was near the limit of its cores on {worker}, and continues on other \
+                 cores with new VUs"
             ),
         ),
         // A workflow with a single iteration, such as a setup, is repeated as a whole.
@@ -146,9 +146,9 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
             ("repeat", format!("{why}; {name} runs again unless it had finished"))
         }
         (_, LoadCause::WorkerDrained) => {
-            ("handover", format!("{worker} handed its load of {name} back"))
+            ("handover", format!("{worker} is draining, and stopped running {name}"))
         }
-        _ => ("gap", format!("{why}; load of {name} is missing from +{from:.1} s")),
+        _ => ("gap", format!("{why}; {name} is missing load from +{from:.1} s")),
     };
     Some(ReportEvent { kind, text })
 }
