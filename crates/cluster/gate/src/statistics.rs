@@ -19,7 +19,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
-use hyperscale_results::{ExampleView, Latency, LiveStep};
+use hyperscale_results::{ExampleView, Latency, LiveStep, WorkerStatistics};
 use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 
@@ -173,6 +173,8 @@ pub(crate) struct Statistics {
     /// The long waits of VUs, in job time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) long_waits: BTreeMap<(PartIndex, WorkflowIndex), LongWaits>,
+    #[serde(default, skip_serializing_if = "WorkerStatistics::is_empty")]
+    pub(crate) workers: WorkerStatistics,
     /// Whether something was counted since the last checkpoint.
     #[serde(skip)]
     pub(crate) is_dirty: bool,
@@ -199,6 +201,7 @@ impl Statistics {
             shortfalls: BTreeMap::new(),
             standstills: BTreeMap::new(),
             long_waits: BTreeMap::new(),
+            workers: WorkerStatistics::default(),
             is_dirty: false,
         }
     }
@@ -282,6 +285,7 @@ impl Statistics {
         }
         self.add_shortfalls(delta, end);
         self.add_diagnostics(delta);
+        self.workers.add(delta);
         true
     }
 
@@ -349,6 +353,11 @@ impl Statistics {
         workflow: WorkflowIndex,
     ) -> impl Iterator<Item = Shortfall> {
         self.shortfalls.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
+    }
+
+    /// Whether any attempt has reported missing load with this cause.
+    pub(crate) fn has_shortfall(&self, cause: LoadCause) -> bool {
+        self.shortfalls.values().flat_map(Shortfalls::iter).any(|missing| missing.cause == cause)
     }
 
     /// Reported periods in which a workflow's VUs with a fixed number of iterations were stalled.

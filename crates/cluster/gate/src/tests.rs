@@ -20,6 +20,7 @@ use hyperscale_wire::{
 use super::*;
 
 mod iterations;
+mod workers;
 
 const GATE: NodeId = NodeId(1);
 const MANAGER: NodeId = NodeId(2);

@@ -12,7 +12,7 @@ pub struct WorkerSummary {
     pub name: String,
     /// Name of its datacenter. It is empty if the row covers several.
     pub datacenter: String,
-    /// Number of workers that the row covers.
+    /// Number of workers that the row covers, or 0 if that is unknown.
     pub workers: u32,
     /// Requests with any outcome.
     pub requests: u64,
@@ -22,7 +22,8 @@ pub struct WorkerSummary {
     pub cancelled: u64,
     /// Requests that the worker could not send. They are not among `requests`.
     pub unsent: u64,
-    /// Time from the planned start of requests to their end.
+    /// Time from the planned start of requests to their end, without interrupted requests. In a
+    /// large cluster, the percentiles are approximate.
     pub latency_us: Latency,
     /// Mean utilization of its busiest core, from 0 to 1.
     pub busy_share: f64,

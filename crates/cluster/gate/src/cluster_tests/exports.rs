@@ -70,7 +70,7 @@ fn an_interim_result_is_inconclusive_and_leaves_the_job_as_it_is() {
     );
     assert_eq!(
         interim.summary.inconclusive.as_deref(),
-        Some("the gate was lost, and the figures end at +00:02")
+        Some("the gate was lost, and the metrics end at +00:02")
     );
     let attempt = cluster.delta(part(job, 0), 3);
     cluster.end(part(job, 0), 2, vec![(attempt, DeltaSeq(3))]);

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::{Aggregate, Filter, Period, USERS_ENDED, series_values};
+use hyperscale_metrics::{Aggregate, Delta, Filter, Period, USERS_ENDED, series_values};
 use hyperscale_plan::{
     DatacenterFilter, IdleCause, Pauses, TestClock, Threshold, TimeBase, WorkflowTimes,
 };
@@ -99,18 +99,55 @@ impl OwnedJob {
         WorkflowTimes { started, ended, settled: ended }
     }
 
-    /// The test's clock at the job time `elapsed`.
-    pub(super) fn clock(&self, elapsed: Duration) -> Clock {
-        let times: Vec<_> =
-            (0..self.plan.workflows.len()).map(|index| self.workflow_times(index)).collect();
+    /// The waits and pauses of the test, up to the job time `elapsed`.
+    fn test_clock(&self, times: &[WorkflowTimes], elapsed: Duration) -> TestClock {
         let reports: Vec<_> = self.reports().collect();
         // Without a report, no wait or pause is known, so test time equals job time.
         let test = if reports.is_empty() {
             TestClock::default()
         } else {
-            TestClock::of(&self.plan, &times, &pauses(&reports))
+            TestClock::of(&self.plan, times, &pauses(&reports))
         };
-        let test = test.until(elapsed);
+        test.until(elapsed)
+    }
+
+    /// The number of windows that begin before the end of the warm-up, as far as that is known at
+    /// the end of a delta. It is 0 if the test has no warm-up.
+    pub(super) fn warmup_windows(&self, delta: &Delta) -> u64 {
+        if self.plan.run.warmup.is_zero() {
+            return 0;
+        }
+        let window = self.statistics.series().window();
+        let start_of =
+            |number: u64| window.saturating_mul(u32::try_from(number).unwrap_or(u32::MAX));
+
+        // The metrics of a workflow can arrive before the report of its start.
+        let mut times: Vec<_> =
+            (0..self.plan.workflows.len()).map(|index| self.workflow_times(index)).collect();
+        let workflow = delta.attempt.shard.workflow;
+        if let Some(own) = times.get_mut(usize::from(workflow.0))
+            && own.started.is_none()
+        {
+            let first_window = self.statistics.workers.first_window(workflow);
+            let started = Some(start_of(first_window.unwrap_or(delta.window)));
+            *own = WorkflowTimes { started, ended: None, settled: None };
+        }
+
+        let elapsed = start_of(delta.window.saturating_add(u64::from(delta.span)));
+        let test = self.test_clock(&times, elapsed);
+        let warmup = self.plan.warmup(|index| Some(test.test_time(times.get(index)?.started?)));
+        // A setup that runs before the warm-up is left out with it.
+        let Some((_, end)) = warmup else { return u64::MAX };
+
+        let windows = test.job_time(end, window).as_millis().div_ceil(window.as_millis().max(1));
+        u64::try_from(windows).unwrap_or(u64::MAX)
+    }
+
+    /// The test's clock at the job time `elapsed`.
+    pub(super) fn clock(&self, elapsed: Duration) -> Clock {
+        let times: Vec<_> =
+            (0..self.plan.workflows.len()).map(|index| self.workflow_times(index)).collect();
+        let test = self.test_clock(&times, elapsed);
 
         let running: Vec<Option<Span>> = times
             .iter()

@@ -271,7 +271,7 @@ impl Gate {
     }
 
     /// Counts a batch of an attempt's metrics, and queues it for the next checkpoint.
-    pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, delta: Box<Delta>) {
+    pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, mut delta: Box<Delta>) {
         let shard = delta.attempt.shard;
         if !self.accepts_metrics_from(from, shard.part_id()) {
             return;
@@ -285,11 +285,14 @@ impl Gate {
         });
 
         // Once the result is computed, a delta cannot enter it, and so must not be acknowledged.
-        if let Some(owned) =
-            self.owned_jobs.get_mut(&shard.job).filter(|owned| owned.ending.is_none())
-            && !is_beyond_end
-            && owned.statistics.add(&delta)
-        {
+        let Some(owned) = self.owned_jobs.get_mut(&shard.job) else { return };
+        if owned.ending.is_some() || is_beyond_end {
+            return;
+        }
+
+        // Replicas count the delta without the plan, so it has to carry the end of the warm-up.
+        delta.stats.warmup_windows = owned.warmup_windows(&delta);
+        if owned.statistics.add(&delta) {
             owned.rates.add(now, &delta, owned.statistics.series().window());
             owned.changes.push(Change::Delta(delta));
             owned.note_advance(now, shard.part);

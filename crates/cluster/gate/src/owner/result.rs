@@ -5,6 +5,7 @@
 //! far one datacenter lagged behind the others. An *overdue* request was interrupted so late that
 //! its age counts as a timing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +14,9 @@ use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
 use hyperscale_plan::{IdleCause, Secrets, Split, TimeBase};
 use hyperscale_results::{
-    DatacenterFigures, DatacenterSkew, GeneratorSaturation, IdleView, JobResult, RESULT_FORMAT,
-    SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing, unreached_peak,
-    verdict,
+    DatacenterFigures, DatacenterSkew, GeneratorSaturation, IdleView, JobNames, JobResult,
+    RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing,
+    unreached_peak, verdict,
 };
 use hyperscale_wire::RowsUsed;
 
@@ -79,7 +80,7 @@ impl Gate {
 
         let length = owned.statistics.series().newest();
         let reason =
-            format!("the gate was lost, and the figures end at {}", job_time(millis(length)));
+            format!("the gate was lost, and the metrics end at {}", job_time(millis(length)));
         let mut copy = owned.interim(reason.clone());
         copy.add_job_event(length, "ended", reason);
         // The result is incomplete, because it lacks the metrics that have not arrived yet.
@@ -315,7 +316,36 @@ impl OwnedJob {
         let by_due =
             SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
         result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
+        self.add_workers(run, &mut result.summary);
+        self.add_datacenters_after_warmup(run, &mut result.summary);
         result
+    }
+
+    /// Adds the statistics of each worker, and the warnings about those that differ.
+    fn add_workers(&self, run: &FinishedRun<'_>, summary: &mut Summary) {
+        let datacenters = run.state.datacenter_names();
+        let workflows: Vec<&str> =
+            self.plan.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
+        let names = JobNames { datacenters: &datacenters, workflows: &workflows };
+        let findings = self.statistics.workers.summarize(names, &run.metrics.totals);
+
+        summary.workers = findings.rows;
+        summary.worker_warnings = findings.warnings;
+        if let Some(after_warmup) = &mut summary.after_warmup {
+            after_warmup.workers = findings.rows_after_warmup;
+        }
+    }
+
+    fn add_datacenters_after_warmup(&self, run: &FinishedRun<'_>, summary: &mut Summary) {
+        let Some(after_warmup) = &mut summary.after_warmup else { return };
+        let reported = self.statistics.workers.datacenters_after_warmup(&run.metrics.totals);
+        let Some(reported) = reported else { return };
+
+        let parts: BTreeMap<PartIndex, Stats<Histogram>> = reported
+            .iter()
+            .map(|(part, stats)| (*part, to_dense(&run.metrics.with_overdue(stats.to_sparse()))))
+            .collect();
+        after_warmup.datacenters = self.datacenters(run.state, |part| parts.get(&part));
     }
 
     /// Status and metrics of each datacenter that the test asked for.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Arrival, Delta};
+use hyperscale_metrics::{Arrival, Delta, WorkerLabel};
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Pressure, Time};
 use hyperscale_wire::Message;
 
@@ -13,7 +13,7 @@ use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
     /// Forwards a worker's delta to the gate, unless it is too late or was already counted.
-    pub(crate) fn on_delta(&mut self, now: Time, delta: Box<Delta>) {
+    pub(crate) fn on_delta(&mut self, now: Time, mut delta: Box<Delta>) {
         let id = delta.attempt;
         let Some(part) = self.state.part_of(id) else { return };
         let Some(attempt) = self.state.attempt(id) else { return };
@@ -43,6 +43,11 @@ impl Manager {
             self.send(attempt.worker, ack);
             return;
         }
+
+        // The gate does not know where attempts run. The ledger does, so every leader gives the
+        // same name, even after the worker is gone.
+        let label = WorkerLabel { id: attempt.worker, name: attempt.worker_name.clone() };
+        delta.stats.worker = Some(Box::new(label));
 
         relay.on_delta(delta, part.window);
         self.relay_deltas(now, id, part.gate);
