@@ -414,7 +414,8 @@ impl Dialer {
         let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
         let socket = UdpSocket::bind((source, 0)).map_err(|error| Failure::of_opening(&error))?;
         let connected = socket.connect(address);
-        connected.map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
+        connected
+            .map_err(|error| Failure::unconnected(Unsent::of_routing(&error), error.to_string()))?;
         DatagramSocket::new(socket).map_err(|error| Failure::of_opening(&error))
     }
 

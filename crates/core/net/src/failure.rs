@@ -89,6 +89,20 @@ impl Failure {
         Self { kind, ..Self::new(Outcome::Connect, message) }
     }
 
+    /// Chooses the failure to report when several addresses of one target have failed.
+    ///
+    /// A lack of ports or file descriptors prevails, because the address that could not be tried
+    /// may be the one that works. A missing route counts only if no address has one: many hosts
+    /// have an IPv6 address that their clients cannot use.
+    #[must_use]
+    pub fn or_earlier(self, earlier: Option<Self>) -> Self {
+        const NO_ROUTE: FailureKind = FailureKind::Unsent(Unsent::NoRoute);
+
+        let Some(earlier) = earlier.filter(|earlier| earlier.kind != NO_ROUTE) else { return self };
+        let was_untried = matches!(earlier.kind, FailureKind::Unsent(_));
+        if was_untried || self.kind == NO_ROUTE { earlier } else { self }
+    }
+
     /// A socket could not be created, or bound to a free port.
     pub(crate) fn of_opening(error: &io::Error) -> Self {
         Self::unconnected(Unsent::of_opening(error), error.to_string())

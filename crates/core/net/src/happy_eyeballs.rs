@@ -10,7 +10,7 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 
 use crate::clock;
-use crate::failure::{Failure, FailureKind};
+use crate::failure::Failure;
 
 /// Delay before the next address is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -24,7 +24,7 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
     let deadline = clock::now() + limit;
     let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
     let mut attempts = Vec::new();
-    let mut failure = Failure::new(Outcome::Dns, "no IP address to connect to");
+    let mut failure: Option<Failure> = None;
 
     for (index, address) in addresses.iter().enumerate() {
         attempts.push((*address, Box::pin(connect(*address))));
@@ -45,10 +45,7 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
                 Some(Ok(connection)) => return Ok(connection),
                 // Another address would present the same bad certificate.
                 Some(Err(latest)) if latest.outcome == Outcome::Tls => return Err(latest),
-                // An earlier `Unsent` failure stays: the generator lacked a port or a file
-                // descriptor, and the address that it could not try may be the one that works.
-                Some(Err(_)) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
-                Some(Err(latest)) => failure = latest,
+                Some(Err(latest)) => failure = Some(latest.or_earlier(failure)),
                 // The timer has fired.
                 None => break,
             }
@@ -58,13 +55,12 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
         }
     }
 
-    // Attempts that are still running have timed out. An `Unsent` failure outweighs those too.
-    if matches!(failure.kind, FailureKind::Unsent(_)) {
-        return Err(failure);
+    // Attempts that are still running have timed out.
+    if let Some((address, _)) = attempts.first() {
+        let message = format!("{address}: no connection within {limit:?}");
+        return Err(Failure::new(Outcome::Connect, message).or_earlier(failure));
     }
-    Err(attempts.first().map_or(failure, |(address, _)| {
-        Failure::new(Outcome::Connect, format!("{address}: no connection within {limit:?}"))
-    }))
+    Err(failure.unwrap_or_else(|| Failure::new(Outcome::Dns, "no IP address to connect to")))
 }
 
 /// Removes a finished attempt and returns its result.
@@ -85,6 +81,7 @@ fn poll_any<F: Future>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::failure::FailureKind;
     use crate::unsent::Unsent;
 
     const SILENT: u16 = 1;
@@ -145,6 +142,32 @@ mod tests {
                 first_connection(&addresses, Duration::from_millis(9), connect).await.unwrap_err();
 
             assert_eq!(failure.kind, FailureKind::Unsent(Unsent::NoPorts));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_missing_route_counts_only_if_no_address_has_one() {
+        const UNROUTABLE: u16 = 4;
+        let connect = |address: SocketAddr| async move {
+            if address.port() == SILENT {
+                std::future::pending::<()>().await;
+            }
+            let cause = (address.port() == UNROUTABLE).then_some(Unsent::NoRoute);
+            Err::<(), _>(Failure::unconnected(cause, "failed"))
+        };
+        for (ports, expected) in [
+            ([UNROUTABLE, REFUSING], FailureKind::Other),
+            ([REFUSING, UNROUTABLE], FailureKind::Other),
+            ([UNROUTABLE, SILENT], FailureKind::Other),
+            ([SILENT, UNROUTABLE], FailureKind::Other),
+            ([UNROUTABLE, UNROUTABLE], FailureKind::Unsent(Unsent::NoRoute)),
+        ] {
+            let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+
+            let failure =
+                first_connection(&addresses, Duration::from_millis(9), connect).await.unwrap_err();
+
+            assert_eq!(failure.kind, expected, "{ports:?}");
         }
     }
 

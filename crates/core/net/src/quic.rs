@@ -11,7 +11,7 @@ use crate::dial::{AlpnProtocols, Dialer, Traffic};
 use crate::failure::Failure;
 use crate::stream::{ConnectTimings, Origin};
 use crate::tls::TlsConfigError;
-use crate::unsent::any_address;
+use crate::unsent::{Unsent, any_address, probe_route};
 use crate::{clock, happy_eyeballs};
 
 const HTTP3: AlpnProtocols = &[b"h3"];
@@ -39,8 +39,27 @@ impl Dialer {
         let start = clock::now();
         let limit = self.settings.connect_timeout + self.settings.tls_timeout;
         let connect = |address| self.quic_to(address, name, config.clone());
-        let connection = happy_eyeballs::first_connection(&addresses, limit, connect).await?;
+        let connection = happy_eyeballs::first_connection(&addresses, limit, connect)
+            .await
+            .map_err(|failure| self.missing_route(&addresses).unwrap_or(failure))?;
         Ok((connection, ConnectTimings { connect: clock::now() - start, tls: None }))
+    }
+
+    /// Returns the failure for addresses of which none has a route. QUIC treats a packet that it
+    /// cannot send as lost, so its own error is only a timeout.
+    fn missing_route(&self, addresses: &[SocketAddr]) -> Option<Failure> {
+        // The test's source addresses may have routes that the probe would not find.
+        if !self.settings.source_ips.is_empty() {
+            return None;
+        }
+
+        let mut failure = None;
+        for address in addresses {
+            let error = probe_route(*address).err()?;
+            let cause = Unsent::of_routing(&error)?;
+            failure = Some(Failure::unconnected(Some(cause), format!("{address}: {error}")));
+        }
+        failure
     }
 
     async fn quic_to(

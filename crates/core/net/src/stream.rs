@@ -98,7 +98,7 @@ pub(crate) async fn connect(
     let stream = connect_unless_self(socket, address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
-            // `Unsent` blames the generator, which has run out of ports or file descriptors.
+            // `Unsent` blames the generator, which lacks a route, a port, or a file descriptor.
             _ => Unsent::of_connecting(&error, address)
                 .map_or(FailureKind::Other, FailureKind::Unsent),
         };

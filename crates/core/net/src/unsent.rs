@@ -14,6 +14,8 @@ pub enum Unsent {
     NoDescriptors,
     /// No local port is free.
     NoPorts,
+    /// The routing table of this machine has no route to the target.
+    NoRoute,
 }
 
 impl Unsent {
@@ -30,14 +32,27 @@ impl Unsent {
         }
     }
 
-    /// The shortage behind an error in connecting to an address.
+    /// The cause of an error in connecting a UDP socket, which only consults the routing table.
+    pub(crate) fn of_routing(error: &io::Error) -> Option<Self> {
+        let errno = Errno::from_io_error(error)?;
+        matches!(errno, Errno::NETUNREACH | Errno::HOSTUNREACH).then_some(Self::NoRoute)
+    }
+
+    /// The generator's problem, if any, behind an error in connecting to an address.
     pub(crate) fn of_connecting(error: &io::Error, to: SocketAddr) -> Option<Self> {
+        if Self::of_routing(error).is_some() {
+            // A dead host or a distant router causes the same errors, but only once a packet has
+            // been sent. Those are failures of the target.
+            let local_error = probe_route(to).err()?;
+            return (local_error.raw_os_error() == error.raw_os_error()).then_some(Self::NoRoute);
+        }
+
         if Errno::from_io_error(error) != Some(Errno::ADDRNOTAVAIL) {
             return Self::of_opening(error);
         }
         // The error is the same if no local address fits, as for `::1` without IPv6. Connecting a
         // UDP socket selects a local address too, but needs no TCP port, and sends nothing.
-        match UdpSocket::bind((any_address(to), 0)).and_then(|socket| socket.connect(to)) {
+        match probe_route(to) {
             Ok(()) => Some(Self::NoPorts),
             Err(error) => Self::of_opening(&error),
         }
@@ -49,6 +64,11 @@ impl Unsent {
         let probe = || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).err();
         Self::of_opening(error).or_else(|| Self::of_opening(&probe()?))
     }
+}
+
+/// Asks the system for a route and a local address to reach `to`, without sending a packet.
+pub(crate) fn probe_route(to: SocketAddr) -> io::Result<()> {
+    UdpSocket::bind((any_address(to), 0))?.connect(to)
 }
 
 /// The unspecified local address of the same family as `to`.
@@ -73,7 +93,9 @@ mod tests {
             (Errno::ADDRINUSE, ports, ports),
             (Errno::ADDRNOTAVAIL, None, ports),
             (Errno::CONNREFUSED, None, None),
+            // The address has a route, so these errors must have come from the network.
             (Errno::NETUNREACH, None, None),
+            (Errno::HOSTUNREACH, None, None),
         ] {
             assert_eq!(Unsent::of_opening(&errno.into()), opening, "{errno}");
             assert_eq!(Unsent::of_connecting(&errno.into(), to), connecting, "{errno}");

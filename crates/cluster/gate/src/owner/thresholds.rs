@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{DatacenterMetrics, SparseHistogram, Stats, ThresholdResult, evaluate};
+use hyperscale_metrics::{
+    DatacenterMetrics, LoadCause, SparseHistogram, Stats, ThresholdResult, evaluate,
+};
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
 use hyperscale_results::{
@@ -356,7 +358,10 @@ impl OwnedJob {
             // What the generator could not send is missing load, unless the test allows all of
             // that.
             let is_missing = totals.steps.iter().any(|(_, step)| step.unsent > 0);
-            if !is_missing || max_missing(&self.plan) >= 1.0 {
+            if self.statistics.has_shortfall(LoadCause::NoRoute) {
+                // If no worker at all has a route, the target's address is the likely mistake.
+                failures.push("no worker could connect: the target is unreachable".to_owned());
+            } else if !is_missing || max_missing(&self.plan) >= 1.0 {
                 failures.push("no request was sent".to_owned());
             }
         } else if outcomes.ended() == 0 {
