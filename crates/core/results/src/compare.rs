@@ -27,6 +27,8 @@ mod tests;
 mod tolerance;
 mod uncertainty;
 
+use hyperscale_metrics::Unit;
+
 pub use self::measured::ComparedRun;
 use self::measured::RunLatencies;
 use self::noise::Percentile;
@@ -198,22 +200,44 @@ fn headline(comparison: &Comparison) -> String {
         return format!("{verdict}: {reason}");
     }
 
-    // The changes are sorted, so the first one that matches is the largest.
-    if let Some(worst) = changes.iter().find(|change| change.is_regression()) {
+    if let Some(worst) = main_change(changes, Change::is_regression) {
         return format!("WORSE: {}", worst.in_words());
     }
     // A mismatch that is not accepted would have made the comparison inconclusive.
     let accepted = if mismatches.is_empty() { "" } else { ", apart from accepted differences" };
-    if let Some(best) = changes.iter().find(|change| change.is_real) {
+    if let Some(best) = main_change(changes, |change| change.is_real) {
         return format!("BETTER: {}{accepted}", best.in_words());
     }
 
     match changes.iter().filter(|change| change.is_uncertain).count() {
         0 => format!("NO CHANGE: all metrics are within the tolerance{accepted}"),
         uncertain => format!(
-            "NO CHANGE: {} of {} metrics are within the tolerance{accepted}, and {uncertain} cannot be judged",
+            "NO CHANGE: {} of {} metrics are within the tolerance{accepted}, and {uncertain} cannot be evaluated",
             changes.len() - uncertain,
             changes.len()
         ),
     }
+}
+
+/// The selected change that the headline names. `changes` has the largest relative change first.
+///
+/// Among latencies, the step that gained or lost the most time is named. A fast step that merely
+/// waits behind a slow one often has the larger percentage.
+fn main_change(changes: &[Change], is_selected: fn(&Change) -> bool) -> Option<&Change> {
+    let selected: Vec<&Change> = changes.iter().filter(|change| is_selected(change)).collect();
+    let first = *selected.first()?;
+    if timed_subject(first).is_none() {
+        return Some(first);
+    }
+
+    let seconds = |change: &Change| (change.after - change.before).abs();
+    let latencies = selected.iter().copied().filter(|change| timed_subject(change).is_some());
+    let largest = latencies.max_by(|a, b| seconds(a).total_cmp(&seconds(b)))?;
+    selected.into_iter().find(|change| timed_subject(change) == timed_subject(largest))
+}
+
+/// The step or the metric whose time changed. Iterations are left out: they include their steps.
+fn timed_subject(change: &Change) -> Option<&str> {
+    let (_, subject) = change.name.split_once(" of ")?;
+    (change.unit == Unit::SECONDS && !subject.starts_with("iterations")).then_some(subject)
 }

@@ -115,6 +115,15 @@ impl Change {
     #[must_use]
     pub fn in_words(&self) -> String {
         let Self { name, unit, before, after, .. } = self;
+        // Programs select changes by `name`, so only the sentence uses the usual terms.
+        let name = if let Some(rest) = name.strip_prefix("share of failed requests") {
+            format!("error rate{rest}")
+        } else if let Some(rest) = name.strip_prefix("share of ") {
+            format!("percentage of {rest}")
+        } else {
+            name.clone()
+        };
+
         let verb = if after > before { "rose" } else { "fell" };
         let from = amount(*before, unit);
         let to = amount(*after, unit);

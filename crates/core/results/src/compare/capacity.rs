@@ -32,7 +32,7 @@ pub(super) fn compare_searches(
         [None, None] => return None,
         [Some(before), Some(after)] => [before, after],
         _ => {
-            return Some(inconclusive(comparison, "only one of the runs is a search for capacity"));
+            return Some(inconclusive(comparison, "only one of the runs is a capacity search"));
         }
     };
     if let Some(reason) = incomparable_reason(before, after, tolerance) {

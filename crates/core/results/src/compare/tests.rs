@@ -200,7 +200,7 @@ fn a_rare_step_is_named_and_does_not_block_the_others() {
 
     for comparison in both_ways(&before, &after, None) {
         assert_eq!(comparison.inconclusive, None);
-        assert!(comparison.headline.ends_with("1 cannot be judged"), "{}", comparison.headline);
+        assert!(comparison.headline.ends_with("1 cannot be evaluated"), "{}", comparison.headline);
         assert!(comparison.in_words().contains(" ? p50 of browse/pay "));
     }
 }
@@ -327,8 +327,8 @@ fn steps_that_are_compared_together_keep_their_unanswered_requests() {
 
     let sentences: Vec<String> = comparison.changes.iter().map(Change::in_words).collect();
     for expected in [
-        "share of unanswered requests of browse/GET /item/* rose from 0.0 % to 10.0 %",
-        "share of failed requests of browse/GET /item/* rose from 9.0 % to 10.0 %",
+        "percentage of unanswered requests of browse/GET /item/* rose from 0.0 % to 10.0 %",
+        "error rate of browse/GET /item/* rose from 9.0 % to 10.0 %",
     ] {
         assert!(sentences.iter().any(|sentence| sentence == expected), "{sentences:#?}");
     }
@@ -344,10 +344,7 @@ fn a_step_that_fails_is_not_offset_by_one_that_was_repaired() {
         }
     });
 
-    assert_eq!(
-        found.headline,
-        "WORSE: share of failed requests of browse/pay rose from 0.0 % to 100.0 %"
-    );
+    assert_eq!(found.headline, "WORSE: error rate of browse/pay rose from 0.0 % to 100.0 %");
 }
 
 #[test]
@@ -386,7 +383,7 @@ fn a_few_requests_that_are_far_slower_count_unless_one_stall_explains_them() {
     let [_, of_files] = both_ways(&before, &with(|number, _| number % 8 == 0), Some("900%"));
     let [stall, _] = both_ways(&before, &with(|it, second| second == 7 && it % 2 == 0), None);
 
-    let words = "WORSE: share of the requests of browse/pay that took over ";
+    let words = "WORSE: percentage of the requests of browse/pay that took over ";
     assert!(spread.headline.starts_with(words), "{}", spread.in_words());
     assert!(of_files.is_worse || of_files.is_alarming(), "{}", of_files.in_words());
     assert!(stall.headline.starts_with("NO CHANGE"), "{}", stall.in_words());
@@ -422,7 +419,7 @@ fn a_step_that_hangs_at_times_or_runs_less_often_is_not_the_same() {
     };
     let rows = [
         (with(140, 0), "NO CHANGE"),
-        (with(150, 3), "share of unanswered requests of browse/pay rose from 0.0 % to 2.0 %"),
+        (with(150, 3), "percentage of unanswered requests of browse/pay rose from 0.0 % to 2.0 %"),
         (with(15, 0), "in 100 iterations, the step browse/pay ran 100 times, and now 10;"),
     ];
 
@@ -479,4 +476,28 @@ fn searches_compare_by_their_rates() {
         assert!(comparison.headline.starts_with(start), "{}", comparison.headline);
         assert_eq!(comparison.is_worse, start.starts_with("WORSE"));
     }
+}
+
+#[test]
+fn the_headline_names_the_step_that_gained_the_most_time() {
+    let regression = |name: &str, before: f64, after: f64| crate::Change {
+        name: name.to_owned(),
+        unit: hyperscale_metrics::Unit::SECONDS,
+        before,
+        after,
+        noise: 0.1,
+        is_real: true,
+        is_worse: true,
+        is_uncertain: false,
+        is_suspect: false,
+    };
+    let changes = [
+        regression("p95 of shop/list", 0.016, 0.029),
+        regression("p50 of iterations of shop", 0.216, 0.295),
+        regression("p50 of shop/order", 0.2, 0.266),
+    ];
+
+    let named = super::main_change(&changes, crate::Change::is_regression);
+
+    assert_eq!(named.unwrap().name, "p50 of shop/order");
 }
