@@ -175,10 +175,10 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
     let limit =
         bounds.above.map(|trial| format!("at {} {}", exact_rate(trial.order.rate), trial.reason));
     let so_far = match (&passed, &limit) {
-        (Some(rate), Some(limit)) => format!("it held at {rate}; {limit}"),
-        (Some(rate), None) => format!("it held at {rate}"),
+        (Some(rate), Some(limit)) => format!("the target sustained {rate}; {limit}"),
+        (Some(rate), None) => format!("the target sustained {rate}"),
         (None, Some(limit)) => limit.clone(),
-        (None, None) => "no trial has counted".to_owned(),
+        (None, None) => "no trial was valid".to_owned(),
     };
     let Some(end) = ended else { return format!("So far, {so_far}") };
 
@@ -189,13 +189,13 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
         SearchEnd::Found => format!("Holds at {rate}; {limit}"),
         SearchEnd::MaxRate => format!("Holds at {rate}, which is --max-rate"),
         SearchEnd::NeverHolds => format!("Holds at no rate; even {limit}"),
-        SearchEnd::Generator if passed.is_none() => format!("No answer; even {limit}"),
+        SearchEnd::Generator if passed.is_none() => format!("No result; even {limit}"),
         SearchEnd::Generator => format!("Holds at least {rate}; {limit}"),
         // `contradicted` returns a trial that passed far above a rate that now fails, and the
         // repetition of that trial if there was one.
         SearchEnd::NotRecovered if let Some((earlier, Some(_))) = search.contradicted() => {
             let earlier_rate = exact_rate(earlier.order.rate);
-            format!("The target did not recover: {earlier_rate} held at first, but now {limit}")
+            format!("The target did not recover: {earlier_rate} passed at first, but now {limit}")
         }
         SearchEnd::NotRecovered => {
             format!("The target did not recover: {last_reason}; before, {so_far}")

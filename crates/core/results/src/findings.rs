@@ -1,20 +1,25 @@
 //! Sentences about each step that got slower or began to fail, and what changed with it. They
 //! report correlations, never causes.
 //!
-//! `detection` finds the [`Rise`]s in a series, this file selects and groups them, and `wording`
+//! `outages` finds the times in which the target served nothing, and `detection` finds the
+//! [`Rise`]s in the rest of the series. This file selects and groups both, and `wording`
 //! puts them into sentences, with the `target_metrics` that changed at the same time.
 //!
 //! A *rise* is a time in which the latency or the error rate of a step was above normal. It is a
 //! *blip* if it was over soon or began just before the end, a *cold start* if the run began with
-//! it, and *lasting* otherwise.
+//! it, and *lasting* otherwise. Latency is always that of successful requests.
 
 mod detection;
+mod outages;
+mod plateau;
 mod rises;
+mod samples;
 pub(crate) mod target_metrics;
 #[cfg(test)]
 mod tests;
 pub(crate) mod wording;
 
+use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind};
 use self::wording::Wording;
 use crate::format::pluralize;
@@ -24,24 +29,42 @@ use crate::result::{JobResult, SeriesPoint};
 const LASTING_MAX: usize = 5;
 /// Maximum number of different blips that get a sentence.
 const BLIPS_MAX: usize = 2;
+/// Maximum number of outages that get sentences.
+const OUTAGES_MAX: usize = 3;
 
-/// The findings of a result: lasting rises, then blips, then a slow start, each with the largest
+/// The findings of a result: outages, lasting rises, blips, and a slow start, each with the largest
 /// first. `series` counts each request at the time at which it was due.
 pub(crate) fn findings(result: &JobResult, series: &[SeriesPoint]) -> Vec<String> {
-    let rises = rises_by_size(series);
+    let outages = find_outages(result, series);
+    let rises = rises_by_size(series, &outages);
     let wording = Wording { result, series };
     let mut sentences = Vec::new();
+
+    let (overloads, sudden): (Vec<_>, Vec<_>) = simultaneous_outages(&outages)
+        .into_iter()
+        .partition(|group| group[0].kind == OutageKind::Overload);
+    sentences.extend(sudden.iter().take(OUTAGES_MAX).map(|group| wording.outage(group)));
+    if sudden.len() > OUTAGES_MAX {
+        let omitted = pluralize((sudden.len() - OUTAGES_MAX) as u64, "more outage");
+        sentences.push(format!("The charts of the steps show {omitted}."));
+    }
 
     let lasting = simultaneous_groups(&rises, RiseKind::Lasting);
     for (rank, group) in lasting.iter().take(LASTING_MAX).enumerate() {
         let is_largest = rank == 0;
         sentences.extend(wording.lasting_rise(group, is_largest));
+        if is_largest {
+            sentences.extend(wording.plateau(group[0], &rises));
+        }
     }
     if lasting.len() > LASTING_MAX {
         let omitted = (lasting.len() - LASTING_MAX) as u64;
         sentences
             .push(format!("The charts of the steps show {}.", pluralize(omitted, "more rise")));
     }
+
+    // An overload is the end of a rise of latency, so it follows the sentences about that rise.
+    sentences.extend(overloads.first().map(|group| wording.outage(group)));
 
     for blip in distinct_blips(&rises).iter().take(BLIPS_MAX) {
         sentences.push(wording.blip(&blip.group, blip.repetitions));
@@ -57,12 +80,54 @@ pub(crate) fn findings(result: &JobResult, series: &[SeriesPoint]) -> Vec<String
     sentences
 }
 
-/// All rises in a series, the largest first.
-fn rises_by_size(series: &[SeriesPoint]) -> Vec<Rise> {
-    let mut rises = detection::rises_of_steps(series);
+/// Groups the outages of different steps that are one event. The first one dates the group.
+fn simultaneous_outages(outages: &[Outage]) -> Vec<Vec<&Outage>> {
+    let mut groups: Vec<Vec<&Outage>> = Vec::new();
+    for outage in outages {
+        if let Some(group) = groups.iter_mut().find(|group| group[0].includes(outage)) {
+            group.push(outage);
+        } else if let Some(group) = groups.iter_mut().find(|group| outage.includes(group[0])) {
+            // A later step notices a hang only after the step before it has timed out.
+            group.insert(0, outage);
+        } else {
+            groups.push(vec![outage]);
+        }
+    }
+    groups
+}
+
+/// Lets a rise of latency last through the overload that it led to. No request succeeded in that
+/// time, so the rise would otherwise seem to end where it was worst.
+fn extend_through_overload(rise: &mut Rise, outages: &[Outage]) {
+    if rise.is_of_failures() || rise.recovered_ms.is_some() {
+        return;
+    }
+
+    for outage in outages.iter().filter(|outage| outage.kind == OutageKind::Overload) {
+        if outage.subject == rise.subject && outage.time_ms.end > rise.end_ms() {
+            rise.kind = RiseKind::Lasting;
+            rise.length_ms = outage.time_ms.end - rise.onset_ms.start;
+        }
+    }
+}
+
+/// All rises outside of outages, the largest first.
+fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
+    let mut rises = detection::rises_of_steps(series, outages);
+    for rise in &mut rises {
+        extend_through_overload(rise, outages);
+    }
+
+    // A warm-up is no remedy for a slow time that an outage preceded or ended.
+    rises.retain(|rise| {
+        rise.kind != RiseKind::ColdStart
+            || outages.iter().all(|outage| outage.time_ms.start > rise.end_ms())
+    });
 
     // Steps that are too rare to show a rise can do so together.
-    if !rises.iter().any(Rise::is_lasting) {
+    // Failures change the mix of successful requests, and with it their overall latency.
+    let has_failures = !outages.is_empty() || rises.iter().any(Rise::is_of_failures);
+    if !has_failures && !rises.iter().any(Rise::is_lasting) {
         rises.extend(detection::rises_of_all_requests(series).into_iter().filter(Rise::is_lasting));
     }
 
@@ -96,7 +161,10 @@ struct RecurringBlip<'a> {
 fn distinct_blips(rises: &[Rise]) -> Vec<RecurringBlip<'_>> {
     let mut blips: Vec<RecurringBlip<'_>> = Vec::new();
     for group in simultaneous_groups(rises, RiseKind::Blip) {
-        match blips.iter_mut().find(|blip| blip.group[0].resembles(group[0])) {
+        let is_repetition = |known: &Rise| {
+            known.resembles(group[0]) && group.iter().any(|rise| rise.subject == known.subject)
+        };
+        match blips.iter_mut().find(|blip| is_repetition(blip.group[0])) {
             Some(blip) => blip.repetitions += 1,
             None => blips.push(RecurringBlip { group, repetitions: 0 }),
         }

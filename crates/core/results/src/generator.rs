@@ -71,10 +71,12 @@ fn setup_name(workflow: &Workflow) -> Option<&'static str> {
     (!workflow.vu_setup.is_empty()).then_some("each_vu.setup")
 }
 
-/// The reason, if the generator was at its limit for long enough to be the bottleneck.
+/// The reason, if the generator was at its limit for long, and that changed the results.
 fn saturation_reason(input: &SummaryInput<'_>) -> Option<String> {
     let saturation = input.limited;
-    if !saturation.is_bottleneck(input.duration) {
+    if !saturation.is_bottleneck(input.duration)
+        || !saturation.affects_results(input.plan, input.stats)
+    {
         return None;
     }
 
@@ -164,14 +166,19 @@ mod tests {
         let none = Strain::default();
         let starved = Strain { waiting: 600, runnable: 990, ..none };
         let rows = [
-            (1_000, 25, Strain { throttled: 880, quota: 100, ..starved }, "quota of 0.1 CPU stop"),
-            (300, 0, Strain { throttled: 400, quota: 2_000, ..none }, "quota of 2 CPU stopped"),
+            (
+                1_000,
+                25,
+                Strain { throttled: 880, quota: 100, ..starved },
+                "quota of 0.1 CPU throttled",
+            ),
+            (300, 0, Strain { throttled: 400, quota: 2_000, ..none }, "quota of 2 CPU throttled"),
             (990, 0, Strain { throttled: 20, quota: 900, ..none }, "quota of 0.9 CPU was used up"),
             (50, 25, Strain { browsers: 850, ..starved }, "browsers used up the free CPU for 10"),
             (100, 25, Strain { browsers: 700, ..none }, "started late"),
             (390, 25, starved, "waited for a core"),
             (1_000, 25, Strain { init: 900, ..none }, "init code"),
-            (1_000, 0, Strain { quota: 4_000, ..none }, "a core had no time left"),
+            (1_000, 0, Strain { quota: 4_000, ..none }, "a CPU core was saturated"),
             (100, 25, none, "started late"),
         ];
         for (busy, late, strain, words) in rows {
@@ -208,11 +215,12 @@ mod tests {
         let throttled = Strain { throttled: 50, quota: 500, ..Strain::default() };
 
         assert_eq!(reported(waiting(20), 40_000, 900), "", "0.1 ms of 40 ms");
-        assert!(reported(waiting(20), 1_000, 900).contains("waited for a core"));
-        assert!(reported(waiting(500), 900_000, 900).ends_with("for 50 % of the time"));
+        assert!(reported(waiting(20), 500, 900).contains("waited for a core"));
+        assert_eq!(reported(waiting(500), 10_000_000, 44_000), "", "44 ms of 10 s");
+        assert!(reported(waiting(500), 20_000, 900).ends_with("for 50 % of the time"));
         assert_eq!(
             reported(throttled, 40_000, 0),
-            "its quota of 0.5 CPU stopped it for 5 % of the time"
+            "its quota of 0.5 CPU throttled it for 5 % of the time"
         );
         assert_eq!(reported(waiting(0), 40_000, 15_000), "some iterations started late");
     }

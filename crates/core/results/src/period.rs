@@ -6,7 +6,8 @@ use hyperscale_metrics::{
     Aggregate, DatacenterFilter, DatacenterMetrics, Filter, FlowMetric, Histogram, Point, Stats,
     StepIndex, StepStats, Threshold, ThresholdResult, evaluate, read_metric,
 };
-use hyperscale_plan::Load;
+use hyperscale_model::Outcome;
+use hyperscale_plan::{Load, Plan};
 
 use crate::result::{JobResult, SeriesPoint};
 use crate::saturation::GeneratorSaturation;
@@ -138,8 +139,20 @@ impl<'a> PeriodStats<'a> {
         crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())
     }
 
-    /// The reason, if the generator was the bottleneck.
+    /// The reason, if the generator was at its limit, even without a visible effect. A capacity
+    /// search does not trust such a period.
     pub(crate) fn generator_limit(&self) -> Option<String> {
+        self.saturation().map(GeneratorSaturation::reason)
+    }
+
+    /// The reason, if the generator was at its limit, and that changed the load or the latencies.
+    pub(crate) fn generator_bottleneck(&self, plan: &Plan) -> Option<String> {
+        let saturation = self.saturation()?;
+        saturation.affects_results(plan, &self.stats).then(|| saturation.reason())
+    }
+
+    /// The generator's time at its limit, if that was a considerable part of the period.
+    pub(crate) fn saturation(&self) -> Option<GeneratorSaturation> {
         // Of the metrics, only the schedule lag says something about the generator.
         let timeline_point = |stored: &SeriesPoint| {
             let stats = Stats { lag: stored.stats.lag.clone(), ..Stats::default() };
@@ -156,8 +169,15 @@ impl<'a> PeriodStats<'a> {
         let points: Vec<_> = self.points.iter().map(timeline_point).collect();
         let saturation =
             GeneratorSaturation::of(points.iter().map(|(length, point)| (*length, point)));
-        saturation.matters_within(self.length()).then(|| saturation.reason())
+        saturation.matters_within(self.length()).then_some(saturation)
     }
+}
+
+/// The latencies of a step's successful requests. They are empty if a worker of an older release
+/// had failures, because such a worker does not report their latencies separately.
+pub(crate) fn known_success_latency(step: &StepStats<Histogram>) -> Histogram {
+    let latency = step.success_latency();
+    if latency.len() > step.outcomes[Outcome::Ok] { Histogram::new() } else { latency }
 }
 
 /// A percentile of the duration of a job's iterations, without the workflows that run only once.

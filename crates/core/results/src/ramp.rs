@@ -11,7 +11,7 @@ use crate::load_limit::{Ramp, RampUnit};
 use crate::number::millis;
 use crate::period::{PeriodStats, iteration_seconds};
 use crate::result::{JobResult, SeriesPoint};
-use crate::threshold::{metric_label, needs_whole_run};
+use crate::threshold::{is_about_failures, metric_label, needs_whole_run};
 
 /// A ramp is evaluated in at most this many periods.
 const PERIODS_MAX: u64 = 30;
@@ -28,12 +28,21 @@ const NO_LOAD_CONFIRMED: &str = "Iterations took too long for the ramp to confir
 pub(crate) struct LoadCurve<'a> {
     result: &'a JobResult,
     unit: RampUnit,
+    /// The index of the only workflow that counts, or `None` for all of them.
+    workflow: Option<usize>,
 }
 
 impl<'a> LoadCurve<'a> {
     /// `None` unless a load of the job is a ramp that ran as planned.
     pub(crate) fn of(result: &'a JobResult) -> Option<Self> {
-        let mut units = result.plan.workflows.iter().filter_map(|workflow| match workflow.load {
+        Self::of_workflow(result, None)
+    }
+
+    /// Like [`Self::of`], but only for the workflow with this index, if one is given.
+    pub(crate) fn of_workflow(result: &'a JobResult, workflow: Option<usize>) -> Option<Self> {
+        let workflows = result.plan.workflows.iter().enumerate();
+        let selected = workflows.filter(|(index, _)| workflow.is_none_or(|only| only == *index));
+        let mut units = selected.filter_map(|(_, workflow)| match workflow.load {
             _ if workflow.load.recording().is_some() => None,
             Load::RampingArrivalRate { .. } => Some(RampUnit::IterationsPerSecond),
             Load::RampingVus { .. } => Some(RampUnit::Vus),
@@ -44,11 +53,11 @@ impl<'a> LoadCurve<'a> {
         let was_changed_by_user =
             result.events.iter().any(|event| matches!(&*event.kind, "paused" | "scaled"));
         let is_planned = !was_changed_by_user && result.summary.apart.is_none();
-        (is_planned && units.all(|other| other == unit)).then_some(Self { result, unit })
+        (is_planned && units.all(|other| other == unit)).then_some(Self { result, unit, workflow })
     }
 
-    /// The total load at a job time, over all workflows that have this unit.
-    fn at(&self, ms: u64) -> f64 {
+    /// The total load at a job time, over the selected workflows that have this unit.
+    pub(crate) fn at(&self, ms: u64) -> f64 {
         let JobResult { plan, workflow_starts_ms, summary, .. } = self.result;
         let load = |(Workflow { load, .. }, start): (&Workflow, &Option<u64>)| {
             let at = Duration::from_millis(ms.checked_sub((*start)?)?);
@@ -60,7 +69,11 @@ impl<'a> LoadCurve<'a> {
         };
 
         let copies = if plan.run.split == Split::Each { summary.datacenters.len() } else { 1 };
-        let sum: f64 = plan.workflows.iter().zip(workflow_starts_ms).filter_map(load).sum();
+        let mut workflows = plan.workflows.iter().zip(workflow_starts_ms);
+        let sum: f64 = match self.workflow {
+            Some(index) => workflows.nth(index).and_then(load).unwrap_or(0.0),
+            None => workflows.filter_map(load).sum(),
+        };
         sum * f64::from(u32::try_from(copies).unwrap_or(u32::MAX))
     }
 
@@ -89,14 +102,18 @@ impl<'a> LoadCurve<'a> {
 
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs are whole")]
     pub(crate) fn format_load(&self, load: f64) -> String {
-        match self.unit {
+        let text = match self.unit {
             // With several steps, a bare rate could be mistaken for a rate of requests.
             RampUnit::IterationsPerSecond if self.result.summary.steps.len() > 1 => {
                 rate(load).replace("/s", " iterations/s")
             }
             RampUnit::IterationsPerSecond => rate(load),
             RampUnit::Vus => pluralize(load as u64, "VU"),
-        }
+        };
+
+        let workflows = self.result.plan.workflows.iter();
+        let timed = workflows.filter(|workflow| workflow.load.iterations().is_none()).count();
+        if self.workflow.is_none() && timed > 1 { format!("{text} in total") } else { text }
     }
 
     /// The periods up to the end of the peak. Later ones are misleading, because queues drain while
@@ -210,7 +227,7 @@ fn describe_ramp(
 ) -> String {
     let exceptions = describe_exceptions(curve, below_limit);
     let held =
-        highest_passed.map(|load| format!("Thresholds held up to {}", curve.format_load(load)));
+        highest_passed.map(|load| format!("Thresholds passed up to {}", curve.format_load(load)));
     let Some(LoadLevel { load, problem: Some(problem) }) = limit else {
         return match held {
             Some(held) => format!("{held}, the end of the ramp{exceptions}"),
@@ -220,7 +237,7 @@ fn describe_ramp(
 
     let what = match problem {
         Problem::Target(clause) => clause.clone(),
-        Problem::Generator => "the generator was the limit".to_owned(),
+        Problem::Generator => "the load generator was the limit".to_owned(),
         Problem::Missing(cause) => format!("load is missing: {}", cause.description().sentence),
     };
     if let Some(held) = held {
@@ -239,7 +256,7 @@ fn describe_ramp(
         Problem::Target(_) => {
             format!("Thresholds failed from the start of the ramp{exceptions}: at {load} {what}")
         }
-        Problem::Generator => format!("The generator was the limit from the start, at {load}"),
+        Problem::Generator => format!("The load generator was the limit from the start, at {load}"),
     }
 }
 
@@ -287,7 +304,11 @@ fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem>
     // `dropped_late` only the latter.
     let stats = &period.stats;
     let unsent: u64 = stats.steps.iter().map(|(_, step)| step.unsent).sum();
-    if period.generator_limit().is_some()
+    // Iterations that start a little late still apply the load of their period.
+    let is_load_reduced = period.saturation().is_some_and(|saturation| {
+        saturation.caps_throughput(&result.plan) || stats.lag.percentile(50.0) > period.length() / 4
+    });
+    if is_load_reduced
         || exceeds_one_percent(stats.dropped_late, stats.iterations)
         || exceeds_one_percent(unsent, stats.requests())
     {
@@ -296,11 +317,14 @@ fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem>
 
     let thresholds = || applicable_thresholds(result, period);
     if let Some(failed) = thresholds().find(|threshold| period.fails(result, threshold)) {
+        if !is_about_failures(failed) && period.generator_bottleneck(&result.plan).is_some() {
+            return Some(Problem::Generator);
+        }
         return Some(Problem::Target(format!("{} failed", metric_label(failed))));
     }
     // A threshold is undecided if the period's unanswered requests could make it fail.
     if thresholds().any(|threshold| period.is_undecided(result, threshold)) {
-        return Some(Problem::Target("requests went unanswered".to_owned()));
+        return Some(Problem::Target("requests got no response".to_owned()));
     }
 
     // Results of earlier releases have no account that says why iterations were dropped.

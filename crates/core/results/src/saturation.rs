@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, Point, Strain, Unmeasured};
+use hyperscale_metrics::{Histogram, Point, Stats, Strain, Unmeasured};
+use hyperscale_plan::{Load, LoadKind, Plan};
 
 use crate::format::duration;
 
@@ -35,6 +36,12 @@ pub(crate) const DELAYS_SHOWN: f64 = 0.01;
 /// Every thread waits a little whenever it wakes up. Below this share of the time, waiting counts
 /// only if it is long relative to the latency.
 pub(crate) const WAITING_SHOWN: f64 = 0.1;
+
+/// The typical time for which a CPU quota or init code stops a thread: half a quota period.
+const LONG_PAUSE: Duration = Duration::from_millis(50);
+
+/// The typical time for which a thread waits on a busy machine: a time slice of the scheduler.
+const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Timers alone cause less lag than this.
 pub(crate) const LAG_SHOWN: Duration = Duration::from_millis(3);
@@ -139,6 +146,31 @@ impl GeneratorSaturation {
         self.longest() > LIMITED_FOR.max(test_duration / 10)
     }
 
+    /// Whether the generator lost load, capped the throughput, or added significant latency.
+    /// `stats` must cover the same windows as `self`.
+    #[must_use]
+    pub fn affects_results(self, plan: &Plan, stats: &Stats<Histogram>) -> bool {
+        stats.dropped_late * 100 > stats.iterations
+            || self.caps_throughput(plan)
+            || is_lag_significant(&stats.lag, &stats.latency())
+    }
+
+    /// Whether a lack of CPU slowed the VUs down in a way that lag does not show. Looping VUs have
+    /// no schedule to fall behind, and browsers run outside of the load threads.
+    pub(crate) fn caps_throughput(self, plan: &Plan) -> bool {
+        let loads = || plan.workflows.iter().map(|workflow| &workflow.load);
+        let is_scheduled = |load: &Load| load.kind() == LoadKind::Arrivals;
+        let follows_schedule = loads().any(is_scheduled)
+            && loads().all(|load| is_scheduled(load) || matches!(load, Load::Once { .. }));
+
+        let out_of_cpu = if follows_schedule {
+            self.browsers.at_limit
+        } else {
+            Self { late: Duration::ZERO, ..self }.longest()
+        };
+        out_of_cpu > self.longest() / 2
+    }
+
     /// Whether the time at the limit exceeds a quarter of `part`, a possibly short period of a run.
     pub(crate) fn matters_within(self, part: Duration) -> bool {
         self.longest() > part / 4
@@ -157,7 +189,7 @@ impl GeneratorSaturation {
         let quota = f64::from(self.quota) / 1e3;
         [
             (self.browsers, "its browsers used up the free CPU".to_owned()),
-            (self.throttled, format!("its quota of {quota} CPU stopped it")),
+            (self.throttled, format!("its quota of {quota} CPU throttled it")),
             (self.init, "it ran the init code of new VUs".to_owned()),
             (self.waiting, "it waited for a core of a busy machine".to_owned()),
         ]
@@ -170,7 +202,7 @@ impl GeneratorSaturation {
         match self.causes().into_iter().find(|(delay, _)| delay.at_limit >= self.longest() / 2) {
             Some((delay, cause)) => format!("{cause} for {}", duration(delay.lost)),
             None if self.python >= self.longest() / 2 => {
-                format!("Python had no time left for {}", duration(self.python))
+                format!("a Python process was saturated for {}", duration(self.python))
             }
             None if late >= busy => format!("iterations started late for {}", duration(late)),
             // With a quota below one core, the quota is what ran out.
@@ -178,7 +210,7 @@ impl GeneratorSaturation {
                 let quota = f64::from(self.quota) / 1e3;
                 format!("its quota of {quota} CPU was used up for {}", duration(busy))
             }
-            None => format!("a core had no time left for {}", duration(busy)),
+            None => format!("a CPU core was saturated for {}", duration(busy)),
         }
     }
 
@@ -204,23 +236,43 @@ impl GeneratorSaturation {
 
         let share = |delay: Delay| share_of(delay.lost, test_duration);
         let wait_per_request = self.waiting.lost.div_f64(latency.len() as f64);
-        let is_waiting_long = share(self.waiting) >= WAITING_SHOWN
-            || wait_per_request >= latency.percentile(50.0).mul_f64(DELAYS_SHOWN);
+        let is_waiting_frequent = share(self.waiting) >= WAITING_SHOWN;
+        let wait =
+            if is_waiting_frequent { wait_per_request.max(SHORT_PAUSE) } else { wait_per_request };
+
+        // A delay is significant from a tenth of the tail latency on.
+        let significant = latency.percentile(99.0) / 10;
+        let is_late = lag.percentile(99.0) > LAG_SHOWN.max(significant);
+        let are_pauses_visible = is_late || LONG_PAUSE >= significant;
 
         let [browsers, throttled, init, waiting] = self.causes();
-        let causes =
-            [browsers, throttled, init].into_iter().chain(is_waiting_long.then_some(waiting));
-        for (delay, cause) in causes {
-            if share(delay) >= DELAYS_SHOWN {
+        let causes = [
+            (browsers, true),
+            (throttled, are_pauses_visible),
+            (init, are_pauses_visible),
+            (waiting, wait >= significant || (is_late && is_waiting_frequent)),
+        ];
+        for ((delay, cause), is_visible) in causes {
+            if is_visible && share(delay) >= DELAYS_SHOWN {
                 return Some(format!("{cause} for {:.0} % of the time", 100.0 * share(delay)));
             }
         }
 
-        // Without a known cause, mention the lag if it is more than a tenth of the tail latency.
-        let lag = lag.percentile(99.0);
-        let is_late = lag > LAG_SHOWN.max(latency.percentile(99.0) / 10);
         is_late.then(|| "some iterations started late".to_owned())
     }
+}
+
+/// Whether late starts are a significant part of the median or the tail of the latency. The bar is
+/// higher for p99, which a single hiccup of the machine can reach.
+pub(crate) fn is_lag_significant(lag: &Histogram, latency: &Histogram) -> bool {
+    if latency.is_empty() {
+        return false;
+    }
+
+    // Fast failures beside long timeouts have a low median, so the mean must be affected too.
+    lag.percentile(50.0) > LAG_LIMIT.max(latency.percentile(50.0).max(latency.mean()) / 10)
+        || lag.percentile(95.0) > LAG_SHOWN.max(latency.percentile(95.0) / 10)
+        || lag.percentile(99.0) > LAG_SHOWN.max(latency.percentile(99.0) / 4)
 }
 
 fn has_many_late_starts(point: &Point) -> bool {

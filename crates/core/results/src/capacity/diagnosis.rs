@@ -14,7 +14,7 @@ use crate::capacity::trend::Thirds;
 use crate::findings::target_metrics::MetricChange;
 use crate::findings::wording::main_failure_clause;
 use crate::format::{share, us};
-use crate::period::PeriodStats;
+use crate::period::{PeriodStats, known_success_latency};
 use crate::result::JobResult;
 use crate::statistics::median;
 use crate::threshold::is_about_failures;
@@ -46,6 +46,29 @@ struct NamedStep<'a> {
     stats: &'a StepStats<Histogram>,
 }
 
+/// States the mean latency of a step's successful requests, or that it had none.
+fn latency_sentence(rate: &str, step: &NamedStep<'_>, before_us: Option<f64>) -> Option<String> {
+    if step.stats.outcomes.failed() == step.stats.outcomes.ended() {
+        return Some(format!("At {rate}, requests of `{}` stopped succeeding.", step.name));
+    }
+
+    let latency = known_success_latency(step.stats);
+    if latency.is_empty() {
+        return None;
+    }
+
+    let now_us = Latency::of(&latency).mean;
+    let up_from = match before_us {
+        Some(mean) if mean < now_us => format!(", up from {}", us(mean)),
+        Some(_) | None => String::new(),
+    };
+    Some(format!(
+        "At {rate}, successful requests of `{}` took {} on average{up_from}.",
+        step.name,
+        us(now_us)
+    ))
+}
+
 impl FailedTrial<'_> {
     /// Sentences about the step that failed most, the step that slowed most, and the target's
     /// metrics.
@@ -68,13 +91,7 @@ impl FailedTrial<'_> {
             let before_us = usual.as_ref().map(|usual| usual.mean_us).filter(|mean| *mean < now_us);
 
             if failing.is_none() || before_us.is_some_and(|mean| now_us > NOTABLE_SLOWDOWN * mean) {
-                let up_from =
-                    before_us.map(|mean| format!(", up from {}", us(mean))).unwrap_or_default();
-                sentences.push(format!(
-                    "At {rate}, `{}` came to take {} on average{up_from}.",
-                    step.name,
-                    us(now_us)
-                ));
+                sentences.extend(latency_sentence(&rate, &step, before_us));
                 sentences.extend(self.server_timing_sentence(&step, usual.as_ref()));
             }
         }
@@ -213,7 +230,7 @@ impl FailedTrial<'_> {
             return Some(format!("In {}.", TimingGrowth::clause(&grown)?));
         }
         let largest = grown.first()?;
-        Some(format!("`Server-Timing` states {} for `{}`.", us(largest.to), largest.name))
+        Some(format!("`Server-Timing` reports {} for `{}`.", us(largest.to), largest.name))
     }
 
     /// The target's metrics that ended the trial far outside their usual range: at twice what the

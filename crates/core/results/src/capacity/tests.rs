@@ -154,7 +154,7 @@ fn a_search_has_confirmed_bounds_and_the_metrics_of_the_passing_rate() {
     assert!(
         failed.filter(|it| it.order.kind != TrialKind::Recovery).all(|it| it.order.rate >= fails)
     );
-    assert!(capacity_of(&result).broke[0].contains("`browse/list` came to take"));
+    assert!(capacity_of(&result).broke[0].contains("`browse/list` took"));
     assert_eq!(result.plan.workflows[0].load.peak_rate(), Some(holds));
     assert_eq!(result.summary.verdict, Verdict::Passed);
 }
@@ -173,7 +173,7 @@ fn a_search_without_two_bounds_says_why() {
         (
             queue().search(0.3, 500.0, 20.0),
             Inconclusive,
-            "The time limit ended the search; it held at 40/s",
+            "The time limit ended the search; the target sustained 40/s",
         ),
         (
             Queue { generator: 45.0, ..queue() }.search(0.3, 500.0, 900.0),
@@ -188,7 +188,7 @@ fn a_search_without_two_bounds_says_why() {
         (
             Queue { damage: 1.6, ..queue() }.search(0.3, 500.0, 900.0),
             Inconclusive,
-            "The target did not recover: 80/s held at first, but now at",
+            "The target did not recover: 80/s passed at first, but now at",
         ),
     ];
     for (result, verdict, start) in rows {

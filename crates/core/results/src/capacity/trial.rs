@@ -110,7 +110,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
         // A threshold is inconclusive (`not_judged`) if unanswered requests could make it fail.
         if view.passed && measured.is_undecided(result, threshold) {
             view.passed = false;
-            view.not_judged = Some("unanswered requests could break it".to_owned());
+            view.not_judged = Some("unanswered requests could make it fail".to_owned());
         }
     }
     (trial, views)
@@ -430,7 +430,7 @@ fn dropped_reason(under_load: &PeriodStats<'_>, planned_iterations: f64) -> Opti
     if stats.dropped > stats.dropped_late {
         Some("all VUs are busy; raise --vus")
     } else if stats.dropped_late as f64 > planned_iterations * MISSING_MAX {
-        Some("the generator is the limit, because it drops starts; add workers")
+        Some("the generator is the limit, because it drops iterations; add workers")
     } else {
         None
     }

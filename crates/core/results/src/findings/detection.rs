@@ -11,13 +11,14 @@
 //!                     ^ onset     ^ recovered
 //! ```
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hyperscale_metrics::{Histogram, SparseHistogram, StepStats};
+use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::Outcome;
 
+use super::outages::Outage;
 use super::rises::{Rise, RiseKind, Statistic, Subject};
+use super::samples::{Sample, merge_samples, samples_by_step, with_total_samples};
 use crate::result::SeriesPoint;
 use crate::statistics::median;
 
@@ -37,48 +38,46 @@ const LASTING_MS: u64 = 3_000;
 const PLATEAU_INTERVALS: usize = 5;
 const PLATEAU_FACTOR: f64 = 1.25;
 
-/// The requests of a subject in one point of a series.
-struct Sample<'a> {
-    point: &'a SeriesPoint,
-    stats: &'a StepStats<SparseHistogram>,
-}
-
-pub(super) fn rises_of_steps(series: &[SeriesPoint]) -> Vec<Rise> {
-    let mut steps = BTreeMap::<_, Vec<Sample<'_>>>::new();
-    for point in series {
-        for (index, part, stats) in point.stats.steps_and_parts() {
-            steps.entry((index, part)).or_default().push(Sample { point, stats });
-        }
-    }
-
+pub(super) fn rises_of_steps(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
     let mut rises = Vec::new();
-    for ((index, part), samples) in steps {
-        rises.extend(rises_of_subject(&Subject::Step(index, part.map(str::to_owned)), &samples));
+    for (subject, samples) in samples_by_step(series) {
+        let mut remaining = Vec::new();
+        let mut follows_outage = false;
+        for sample in samples {
+            let is_affected = outages.iter().any(|outage| outage.affects(&subject, sample.point));
+            if !is_affected {
+                remaining.push(Sample { follows_outage, ..sample });
+            }
+            follows_outage = is_affected;
+        }
+        rises.extend(rises_of_subject(&subject, &remaining));
     }
     rises
 }
 
 pub(super) fn rises_of_all_requests(series: &[SeriesPoint]) -> Vec<Rise> {
-    let mut totals = Vec::with_capacity(series.len());
-    for point in series {
-        let mut total = StepStats::default();
-        for (_, step) in &point.stats.steps {
-            total.merge(step);
-        }
-        totals.push(total);
-    }
+    with_total_samples(series, |samples| rises_of_subject(&Subject::All, samples))
+}
 
-    let samples: Vec<_> =
-        series.iter().zip(&totals).map(|(point, stats)| Sample { point, stats }).collect();
-    rises_of_subject(&Subject::All, &samples)
+/// The number of requests in a sample from which a statistic is computed.
+fn request_count(sample: &Sample<'_>, statistic: Statistic) -> u64 {
+    match statistic {
+        Statistic::Median | Statistic::Tail => sample.successes().min(sample.stats.latency.len()),
+        Statistic::ErrorRate => sample.stats.outcomes.ended(),
+    }
 }
 
 /// Looks for rises in each statistic, and reports an event that shows in several of them only once.
 fn rises_of_subject(subject: &Subject, samples: &[Sample<'_>]) -> Vec<Rise> {
-    let requests: u64 = samples.iter().map(|sample| sample.stats.latency.len()).sum();
+    let has_latencies = !merge_samples(samples).latency.is_empty();
 
     let mut rises = Vec::new();
     for statistic in [Statistic::Median, Statistic::Tail, Statistic::ErrorRate] {
+        if statistic != Statistic::ErrorRate && !has_latencies {
+            continue;
+        }
+
+        let requests: u64 = samples.iter().map(|sample| request_count(sample, statistic)).sum();
         let requests_min = match statistic {
             Statistic::Tail => TAIL_REQUESTS_MIN,
             // A rare step gets by with fewer requests, so that it still has up to 30 intervals.
@@ -133,13 +132,16 @@ impl<'a> Curve<'a> {
         statistic: Statistic,
         requests_min: u64,
     ) -> Self {
-        let intervals = interval_ranges(samples, requests_min).into_iter().map(|range| {
+        let ranges = interval_ranges(samples, statistic, requests_min);
+        let intervals = ranges.into_iter().filter_map(|range| {
             let samples = &samples[range];
-            Interval {
+            let stats = merge_samples(samples);
+            let has_value = statistic == Statistic::ErrorRate || !stats.latency.is_empty();
+            has_value.then(|| Interval {
                 samples,
                 time_ms: time_spanned(samples),
-                value: statistic.of(&merge_samples(samples)),
-            }
+                value: statistic.of(&stats),
+            })
         });
         Self { subject, statistic, intervals: intervals.collect() }
     }
@@ -342,7 +344,11 @@ impl<'a> Curve<'a> {
 
 /// Divides samples into ranges with at least `requests_min` requests each. A smaller remainder
 /// joins the last range.
-fn interval_ranges(samples: &[Sample<'_>], requests_min: u64) -> Vec<Range<usize>> {
+fn interval_ranges(
+    samples: &[Sample<'_>],
+    statistic: Statistic,
+    requests_min: u64,
+) -> Vec<Range<usize>> {
     let time = time_spanned(samples);
     let length_min_ms = ((time.end - time.start) / INTERVALS_MAX).max(1_000);
 
@@ -350,7 +356,13 @@ fn interval_ranges(samples: &[Sample<'_>], requests_min: u64) -> Vec<Range<usize
     let mut start = 0;
     let mut requests = 0;
     for (index, sample) in samples.iter().enumerate() {
-        requests += sample.stats.latency.len();
+        // An interval that spanned an outage would date a later change before that outage.
+        if sample.follows_outage {
+            start = index;
+            requests = 0;
+        }
+
+        requests += request_count(sample, statistic);
         if requests >= requests_min
             && sample.point.end_ms() - samples[start].point.at_ms >= length_min_ms
         {
@@ -372,14 +384,6 @@ fn time_spanned(samples: &[Sample<'_>]) -> Range<u64> {
         (Some(first), Some(last)) => first.point.at_ms..last.point.end_ms(),
         _ => 0..0,
     }
-}
-
-fn merge_samples<'a>(samples: impl IntoIterator<Item = &'a Sample<'a>>) -> StepStats<Histogram> {
-    let mut merged = StepStats::default();
-    for sample in samples {
-        merged.merge(sample.stats);
-    }
-    merged
 }
 
 fn merge_intervals<'a>(

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, StepIndex, StepStats};
+use hyperscale_plan::Plan;
 
 use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
 use crate::statistics::share_rise;
@@ -14,13 +15,14 @@ const SECONDS_MIN: f64 = 0.005;
 /// The error rate is high if it is twice the normal one, and above it by this much.
 const ERROR_RATE_MIN: f64 = 0.03;
 /// Standard deviations that a rise needs. The bar is high because each run tests many candidates.
-const DEVIATIONS_MIN: f64 = 4.5;
+pub(super) const DEVIATIONS_MIN: f64 = 4.5;
 /// For ranking, a failure weighs as much as this many seconds of latency.
 const FAILURE_SECONDS: f64 = 10.0;
 /// Two rises began together if their onsets are at most this far apart.
 const SIMULTANEOUS_MS: u64 = 1_000;
 
-/// A time in which a statistic was high. All times are job times.
+/// A time in which a statistic was high. All times are job times, and the `latency` histograms
+/// cover only successful requests.
 pub(super) struct Rise {
     pub(super) subject: Subject,
     pub(super) kind: RiseKind,
@@ -39,11 +41,19 @@ pub(super) struct Rise {
 }
 
 /// The requests that a rise is about.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
     /// A step, or a named part of a step.
     Step(StepIndex, Option<String>),
     All,
+}
+
+impl Subject {
+    /// The index of the step's workflow, or `None` for all steps together.
+    pub(super) fn workflow(&self, plan: &Plan) -> Option<usize> {
+        let Self::Step(index, _) = self else { return None };
+        plan.steps.get(index.get()).map(|step| usize::from(step.workflow.0))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +113,9 @@ impl Rise {
 
     /// The parts of `Server-Timing` that explain a rise of latency, the largest first.
     pub(super) fn grown_timings(&self) -> Vec<TimingGrowth> {
-        if self.is_of_failures() {
+        // Timings include failed responses, so many of those would distort the normal level.
+        let outcomes = &self.normal.outcomes;
+        if self.is_of_failures() || outcomes.failed() * 10 > outcomes.ended() {
             return Vec::new();
         }
         let Some(added_us) = self.added_us() else { return Vec::new() };

@@ -28,6 +28,22 @@ const EARLY_MARGIN: Margin = Margin { deviations: 2.0, fraction: 0.05 };
 /// The change must show within this time after the first high interval of the rise.
 const SHOWS_WITHIN_MS: u64 = 2_000;
 
+/// Words in the names of metrics that grow when requests compete for a resource.
+const CONTENTION_WORDS: [&str; 10] = [
+    "lock",
+    "locks",
+    "deadlocks",
+    "blocked",
+    "wait",
+    "waiting",
+    "waiters",
+    "queue",
+    "queued",
+    "pending",
+];
+/// Prefixes of the metrics that describe the scraped process, which is often only an exporter.
+const RUNTIME_PREFIXES: [&str; 4] = ["go_", "process_", "promhttp_", "python_gc_"];
+
 /// One of the target's metrics, with its typical value before and after a change.
 pub(crate) struct MetricChange<'a> {
     pub(crate) name: &'a str,
@@ -37,17 +53,33 @@ pub(crate) struct MetricChange<'a> {
 
 impl MetricChange<'_> {
     /// A clause about these changes that can follow the word "in", or `None` if there are none.
-    /// Gauges come before rates, and larger changes before smaller ones.
+    /// Contention comes first and the runtime last. Within these groups, gauges come before rates,
+    /// and larger changes before smaller ones.
     pub(crate) fn clause(mut changes: Vec<Self>) -> Option<String> {
+        // Less contention explains no slowdown, and would suggest that locks are not the problem.
+        changes.retain(|change| change.to > change.from || !change.is_about_contention());
         if changes.is_empty() {
             return None;
         }
 
+        let rank = |change: &Self| {
+            (change.is_about_runtime(), !change.is_about_contention(), change.is_rate())
+        };
         changes.sort_by(|a, b| {
-            a.is_rate().cmp(&b.is_rate()).then(b.relative_size().total_cmp(&a.relative_size()))
+            rank(a).cmp(&rank(b)).then(b.relative_size().total_cmp(&a.relative_size()))
         });
         let clauses: Vec<String> = changes.iter().take(NAMED_MAX).map(Self::describe).collect();
         Some(format!("the target's metrics, {}", clauses.join(", and ")))
+    }
+
+    fn is_about_contention(&self) -> bool {
+        let without_labels = self.name.split('{').next().unwrap_or_default();
+        without_labels.split(['_', '(', ')']).any(|word| CONTENTION_WORDS.contains(&word))
+    }
+
+    fn is_about_runtime(&self) -> bool {
+        let name = self.name.trim_start_matches("rate(");
+        RUNTIME_PREFIXES.iter().any(|prefix| name.starts_with(*prefix))
     }
 
     fn is_rate(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Tests of findings and ramp results, on runs with known latencies.
 
+mod incidents;
+
 use std::time::Duration;
 
 use hyperscale_metrics::{
@@ -46,10 +48,15 @@ fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
         for (step, requests, parts) in of(second) {
             let inner = parts.iter().filter(|it| !["total", "app"].contains(&it.0));
             let latency = Duration::from_millis(inner.map(|it| it.1).sum());
-            let is_refused = parts.iter().any(|it| it.0 == "refused");
+            let (outcome, status) = match parts[0] {
+                ("refused", _) => (Outcome::Http4xx, Some(429)),
+                ("unavailable", _) => (Outcome::Http5xx, Some(503)),
+                ("timeout", _) => (Outcome::Timeout, None),
+                _ => (Outcome::Ok, Some(200)),
+            };
             let sample = Sample {
-                outcome: if is_refused { Outcome::Http4xx } else { Outcome::Ok },
-                status: Some(if is_refused { 429 } else { 200 }),
+                outcome,
+                status,
                 latency,
                 service_time: latency,
                 first_byte: None,
@@ -74,6 +81,14 @@ fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
     (0..seconds).map(point).collect()
 }
 
+/// Makes the generator busy in these points, so that iterations start late.
+fn add_lag(points: &mut [SeriesPoint], lag_ms: u64) {
+    for point in points {
+        point.busiest_core = 1_000;
+        point.stats.lag.record_many(Duration::from_millis(lag_ms).into(), 50);
+    }
+}
+
 /// A run of 30 s with a constant load.
 fn steady(of: impl Fn(u64) -> Second) -> JobResult {
     JobResult { series: series_of(30, of), ..sample::result() }
@@ -92,10 +107,10 @@ fn a_cold_start_hides_no_later_rise() {
 
     assert_eq!(
         found[0],
-        "Latency rose at +00:20 in `browse/list`: p95 was 50.0 ms before, and 500 ms from then on; \
+        "Latency rose at +00:20 in `browse/list`: p95 of successful requests went from 50.0 ms to 500 ms; \
          in `Server-Timing`, `db` went from 50.0 ms to 500 ms per response."
     );
-    assert!(found.last().unwrap().ends_with("`warmup: 4s` leaves that out."), "{found:?}");
+    assert!(found.last().unwrap().ends_with("`warmup: 4s` to exclude that time."), "{found:?}");
     result.plan.run.warmup = Duration::from_secs(4);
     result.add_analysis(&result.series.clone(), &[], &Default::default());
     assert_eq!(result.summary.findings, found[..found.len() - 1]);
@@ -130,7 +145,9 @@ fn a_lasting_rise_comes_before_a_larger_blip() {
     );
     let blip = found.last().unwrap();
     assert!(
-        blip.starts_with("A blip at +00:08") && blip.contains("recovered") && blip.contains("`gc`"),
+        blip.starts_with("Latency spiked at +00:08")
+            && blip.contains("until +00:11")
+            && blip.contains("`gc`"),
         "{blip}"
     );
 }
@@ -203,7 +220,7 @@ fn a_step_that_begins_to_fail_is_reported_with_its_status() {
         vec![(1, 25 - refused, vec![("", 50)]), (1, refused, vec![("refused", 1)])]
     }));
 
-    let sentence = "Failures rose at +00:10 in `browse/pay`: 0.0 % before, and 20.0 % from then on, all with status 429.";
+    let sentence = "Errors rose at +00:10 in `browse/pay`: the error rate went from 0.0 % to 20.0 %, all with status 429.";
     assert_eq!(found, [sentence]);
 }
 
@@ -223,15 +240,15 @@ fn a_rise_is_reported_with_its_step_and_correlated_changes() {
     assert_eq!(
         findings(&result),
         [
-            "Latency rose at +00:12 in `browse/pay`, at a load of 125 iterations/s: p95 was 10.0 ms before, and 500 ms \
-             from then on; in `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
-            "Its requests took 490 ms longer on average; of that, 100 % was the wait for the response.",
+            "Latency rose at +00:12 in `browse/pay`, at a load of 125 iterations/s: p95 of successful requests \
+             went from 10.0 ms to 500 ms; in `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
+            "These requests took 490 ms longer on average; of that, 100 % was the wait for the response.",
             "In the target's metrics, `waiting` went from 0 to 30, and `free` went from 8 to 1.",
         ]
     );
     let Ramp { holds, fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
     assert_eq!((holds, fails), (Some(114.9), Some(125.0)));
-    assert_eq!(text, "Thresholds held up to 115 iterations/s; above that, latency.p95 failed");
+    assert_eq!(text, "Thresholds passed up to 115 iterations/s; above that, latency.p95 failed");
     result.add_analysis(&result.series.clone(), &[], &Default::default());
     assert!(!result.summary.findings[0].contains("/s"), "a result has one limit");
 }
@@ -245,7 +262,7 @@ fn a_single_slow_second_is_no_rise_and_ends_no_ramp() {
     let text = Ramp::of(&result, &result.series).unwrap().text;
     assert_eq!(
         text,
-        "Thresholds held up to 195 iterations/s, the end of the ramp, except briefly at 75.0 iterations/s"
+        "Thresholds passed up to 195 iterations/s, the end of the ramp, except briefly at 75.0 iterations/s"
     );
 }
 
@@ -253,7 +270,7 @@ fn a_single_slow_second_is_no_rise_and_ends_no_ramp() {
 fn a_run_that_is_slow_from_the_start_names_the_large_part() {
     let result = run(|_| 490);
 
-    let sentence = "A request of `browse/pay` took 500 ms on average; `Server-Timing` states 490 ms for `pool`.";
+    let sentence = "A request of `browse/pay` took 500 ms on average; `Server-Timing` reports 490 ms for `pool`.";
     assert_eq!(findings(&result), [sentence]);
     assert_eq!(Ramp::of(&result, &result.series).unwrap().holds, None);
 }
@@ -261,12 +278,17 @@ fn a_run_that_is_slow_from_the_start_names_the_large_part() {
 #[test]
 fn a_busy_generator_is_not_taken_for_the_target() {
     let mut result = run(|second| if second < 12 { 0 } else { 490 });
-    result.series[12..].iter_mut().for_each(|point| point.busiest_core = 1_000);
+    add_lag(&mut result.series[12..], 400);
 
     let Ramp { fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
 
-    assert!(fails.is_none() && text.contains("above that, the generator was the limit"), "{text}");
-    assert!(findings(&result)[1].starts_with("The generator was at its limit"));
+    assert!(
+        fails.is_none() && text.contains("above that, the load generator was the limit"),
+        "{text}"
+    );
+    assert!(
+        findings(&result)[1].starts_with("These latencies include delays of the load generator")
+    );
 }
 
 #[test]
@@ -359,7 +381,7 @@ fn a_ramp_that_waited_is_judged_in_the_time_of_its_test() {
 
 #[test]
 fn no_average_is_reported_if_many_requests_hung() {
-    let mut result = run(|second| u64::from(second >= 12));
+    let mut result = run(|second| 100 * u64::from(second >= 12));
     for point in &mut result.series[12..] {
         let (mut hung, step) = (hyperscale_metrics::Histogram::new(), &mut point.stats.steps[1].1);
         (0..50).for_each(|_| hung.record(Duration::from_secs(3)));

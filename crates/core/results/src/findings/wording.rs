@@ -1,4 +1,4 @@
-//! Puts rises of latency or failures into sentences.
+//! Puts outages, and rises of latency or failures, into sentences.
 //!
 //! A `group` is a nonempty list of similar rises that began together in different steps. The
 //! sentences describe its first rise, which is the largest, and only name the others.
@@ -10,26 +10,33 @@
 use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::{Outcome, OutcomeCounts};
 
+use super::outages::{Outage, OutageKind};
+use super::plateau::Plateau;
 use super::rises::{LATENCY_FACTOR, Rise, Subject};
 use super::target_metrics::{MetricChange, changed_metrics};
 use crate::breakdown::{NAMED_FROM, NAMED_MAX, TimingGrowth, mean_request_us, phases_us};
-use crate::format::{job_time, length, pluralize, share, us};
-use crate::period::PeriodStats;
+use crate::format::{job_time, length, pluralize, rate, share, us};
+use crate::period::{PeriodStats, known_success_latency};
 use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
+use crate::saturation::is_lag_significant;
 use crate::totals::Latency;
 
 /// The description of each request phase, in the order of `Phases::all`.
 const PHASES: [&str; 5] = [
-    "passed before it was sent, as lag or in earlier tries",
-    "went into connecting",
-    "went into the TLS handshake",
+    "was generator lag or earlier attempts",
+    "was spent connecting",
+    "was spent in the TLS handshake",
     "was the wait for the response",
-    "went into receiving the response",
+    "was spent receiving the response",
 ];
 
 /// A script with this many request names may never repeat one, and then has no steps to compare.
 const TOO_MANY_NAMES: usize = 20;
+/// An event this close to the first or the last request counts as being at the start or the end.
+const EDGE_MS: u64 = 2_000;
+/// A lower estimate of the requests in service points to throttling, not to a limit of workers.
+const CONCURRENCY_MIN: f64 = 0.75;
 
 /// Writes the findings of one job.
 pub(super) struct Wording<'a> {
@@ -38,6 +45,73 @@ pub(super) struct Wording<'a> {
 }
 
 impl Wording<'_> {
+    /// Describes the outages that several steps had together, with the times of the first one.
+    pub(super) fn outage(&self, group: &[&Outage]) -> String {
+        let outage = group[0];
+        let names = self.subject_names(group.iter().map(|outage| &outage.subject));
+        let at = job_time(outage.time_ms.start);
+
+        let event = match outage.kind {
+            OutageKind::Errors => {
+                let mut requests = StepStats::<Histogram>::default();
+                for outage in group {
+                    requests.merge(&outage.requests.to_sparse());
+                }
+                let how = main_failure_clause(&requests);
+                format!("Outage at {at}: requests of {names} failed, {how}.")
+            }
+            OutageKind::NoResponse => {
+                format!("Outage at {at}: the target stopped responding to {names}.")
+            }
+            OutageKind::Overload => {
+                format!("Overload at {at}: requests of {names} no longer finished in time.")
+            }
+        };
+
+        let last_request = self.series.iter().rfind(|point| point.stats.requests() > 0);
+        let test_end_ms = last_request.map_or(0, |point| point.at_ms);
+        match outage.recovered_ms {
+            Some(end_ms) if outage.kind == OutageKind::Overload => {
+                format!("{event} Requests succeeded again at {}.", job_time(end_ms))
+            }
+            Some(end_ms) => format!("{event} The target recovered at {}.", job_time(end_ms)),
+            None if group.iter().any(|outage| outage.time_ms.end + EDGE_MS >= test_end_ms) => {
+                format!("{event} The target did not recover before the test ended.")
+            }
+            // The steps were not tried until the end, so the target may have recovered unseen.
+            None => format!("{event} None of these requests succeeded afterwards."),
+        }
+    }
+
+    /// Says where the throughput leveled off during a rise. Steps that queue at the same time
+    /// probably share the target's workers, so they are added up.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is positive")]
+    pub(super) fn plateau(&self, largest: &Rise, rises: &[Rise]) -> Option<String> {
+        let mut queueing: Vec<&Rise> = Vec::new();
+        let mut throughput = 0.0_f64;
+        let mut concurrency = 0.0_f64;
+        for rise in rises.iter().filter(|rise| rise.is_lasting() && !rise.is_of_failures()) {
+            if rise.overlaps(largest)
+                && queueing.iter().all(|known| known.subject != rise.subject)
+                && let Some(plateau) = Plateau::during(self.result, rise)
+            {
+                queueing.push(rise);
+                throughput += plateau.throughput;
+                concurrency += plateau.concurrency;
+            }
+        }
+
+        (concurrency >= CONCURRENCY_MIN).then(|| {
+            format!(
+                "The throughput of {} leveled off at {} while the load grew, which suggests that \
+                 the target served about {} at once.",
+                self.names(&queueing),
+                rate(throughput),
+                pluralize(concurrency.round() as u64, "request")
+            )
+        })
+    }
+
     /// Describes a lasting rise. The first sentence has the step, and the best clue to the cause.
     /// Only the largest rise of a job gets details about its phases and failures.
     pub(super) fn lasting_rise(&self, group: &[&Rise], is_largest: bool) -> Vec<String> {
@@ -46,7 +120,7 @@ impl Wording<'_> {
         // The overall latency also rises if slow steps merely make up more of the requests. The
         // target has not changed then, so clues to a cause would mislead.
         if rise.subject == Subject::All && !rise.is_of_failures() && self.is_caused_by_mix(rise) {
-            let mix = "The mix of requests changed then; the steps themselves got little slower.";
+            let mix = "The mix of requests changed at that time, which explains most of the rise.";
             return vec![headline + ".", mix.to_owned()];
         }
 
@@ -58,13 +132,11 @@ impl Wording<'_> {
         }];
 
         if group.len() > 1 {
-            sentences.push(format!("The same happened in {} then.", self.names(&group[1..])));
+            let metric = if rise.is_of_failures() { "The error rate" } else { "Latency" };
+            let others = self.names(&group[1..]);
+            sentences.push(format!("{metric} also rose in {others} at about that time."));
         }
-        if let Some(why) = self.period_of(rise).generator_limit() {
-            sentences.push(format!(
-                "The generator was at its limit then, so its own delays are part of that: {why}."
-            ));
-        }
+        sentences.extend(self.generator_sentence(rise));
         if is_largest && !rise.is_of_failures() {
             sentences.extend(phases_sentence(rise));
             sentences.extend(failures_sentence(rise));
@@ -76,45 +148,60 @@ impl Wording<'_> {
     /// Describes a short rise, which happened `repetitions` more times.
     pub(super) fn blip(&self, group: &[&Rise], repetitions: u64) -> String {
         let rise = group[0];
-        let names = self.names(group);
-        let Levels { statistic, normal, high } = Levels::of(rise);
-        let at = job_time(rise.onset_ms.start);
-        let time = length(rise.length_ms);
-        let end =
-            if rise.recovered_ms.is_some() { "and then recovered" } else { "as the test ended" };
-
-        let mut text = format!("A blip at {at}: ");
-        if rise.is_of_failures() {
-            let how = main_failure_clause(&rise.high);
-            text += &format!("{high} of the requests of {names} failed for {time}, {how}, {end}");
-        } else {
-            text += &format!(
-                "{names} had a {statistic} of {high} instead of {normal} for {time}, {end}"
-            );
-            if let Some(clue) = TimingGrowth::clause(&rise.grown_timings()) {
-                text += &format!("; in {clue}");
-            }
+        let mut text = self.headline(rise);
+        if let Some(clue) = TimingGrowth::clause(&rise.grown_timings()) {
+            text += &format!("; in {clue}");
         }
         text.push('.');
 
+        if group.len() > 1 {
+            text += &format!(" The spike also affected {}.", self.names(&group[1..]));
+        }
+        if let Some(sentence) = self.generator_sentence(rise) {
+            text += &format!(" {sentence}");
+        }
         if repetitions > 0 {
-            text += &format!(" It happened {}.", pluralize(repetitions, "more time"));
+            text += &format!(" The test had {}.", pluralize(repetitions, "similar spike"));
         }
         text
+    }
+
+    /// Warns if the generator's delays are a significant part of a rise of latency.
+    fn generator_sentence(&self, rise: &Rise) -> Option<String> {
+        if rise.is_of_failures() {
+            return None;
+        }
+
+        let period = self.period_of(rise);
+        let reason = period.generator_bottleneck(&self.result.plan)?;
+
+        // Fast steps can make the lag significant for the job, although it is not for this step.
+        let lag = &period.stats.lag;
+        (lag.is_empty() || is_lag_significant(lag, &rise.high.latency))
+            .then(|| format!("These latencies include delays of the load generator: {reason}."))
     }
 
     /// Describes a slow start, and suggests a warm-up that covers it.
     pub(super) fn cold_start(&self, group: &[&Rise]) -> String {
         let rise = group[0];
-        let names = self.names(group);
+        let name = self.name(&rise.subject);
         let Levels { statistic, normal, high } = Levels::of(rise);
         let warmup = self.result.plan.run.warmup.as_secs() + rise.length_ms.div_ceil(1_000);
 
-        format!(
-            "The start was slow for {names}: {statistic} was {high} for {}, and then {normal}. \
-             `warmup: {warmup}s` leaves that out.",
+        let mut text = format!(
+            "The start was slow for {name}: {statistic} was {high} for {}, and then {normal}.",
             length(rise.length_ms)
-        )
+        );
+        if group.len() > 1 {
+            text += &format!(" It was also slow for {}.", self.names(&group[1..]));
+        }
+
+        // A warm-up does not cover a step that begins later in the test.
+        let first_request = self.series.iter().find(|point| point.stats.requests() > 0);
+        if first_request.is_some_and(|point| rise.onset_ms.start <= point.at_ms + EDGE_MS) {
+            text += &format!(" Set `warmup: {warmup}s` to exclude that time.");
+        }
+        text
     }
 
     /// For a run in which nothing changed: describes the step with the most wait time among those
@@ -125,7 +212,8 @@ impl Wording<'_> {
             let mean_us = mean_request_us(&step.spent)?;
             let timings =
                 TimingGrowth::explaining(mean_us, TimingGrowth::all(&step.spent, |_| 0.0));
-            if timings.is_empty() {
+            // The means include failed requests, so there must be few of those.
+            if timings.is_empty() || step.outcomes.failed() * 100 > step.outcomes.ended() {
                 return None;
             }
 
@@ -134,7 +222,7 @@ impl Wording<'_> {
                 .map(|timing| format!("{} for `{}`", us(timing.to), timing.name))
                 .collect();
             let sentence = format!(
-                "A request of `{}` took {} on average; `Server-Timing` states {}.",
+                "A request of `{}` took {} on average; `Server-Timing` reports {}.",
                 self.result.plan.names().step_or_part(index, part),
                 us(mean_us),
                 stated.join(", ")
@@ -146,25 +234,27 @@ impl Wording<'_> {
 
     /// Says what rose, when, where, and by how much. It has no final period.
     fn headline(&self, rise: &Rise) -> String {
-        let name = self.name(rise);
+        let name = self.name(&rise.subject);
         let at = job_time(rise.onset_ms.start);
         let load = self.ramp_load_clause(rise).unwrap_or_default();
 
         let Levels { statistic, normal, high } = Levels::of(rise);
         let until =
             rise.recovered_ms.map(|at| format!(" until {}", job_time(at))).unwrap_or_default();
-        let change = format!("{normal} before, and {high} from then on{until}");
+        let verb = if rise.is_lasting() { "rose" } else { "spiked" };
+        let event = format!("{verb} at {at} in {name}{load}");
+        let change = format!("went from {normal} to {high}{until}");
 
         if rise.is_of_failures() {
             let how = main_failure_clause(&rise.high);
-            format!("Failures rose at {at} in {name}{load}: {change}, {how}")
+            format!("Errors {event}: the {statistic} {change}, {how}")
         } else {
-            format!("Latency rose at {at} in {name}{load}: {statistic} was {change}")
+            format!("Latency {event}: {statistic} of successful requests {change}")
         }
     }
 
-    fn name(&self, rise: &Rise) -> String {
-        match &rise.subject {
+    fn name(&self, subject: &Subject) -> String {
+        match subject {
             Subject::Step(index, part) => {
                 format!("`{}`", self.result.plan.names().step_or_part(*index, part.as_deref()))
             }
@@ -174,9 +264,15 @@ impl Wording<'_> {
 
     /// Lists the steps of some rises, as in "`a`, `b`, `c` and 2 more steps".
     fn names(&self, rises: &[&Rise]) -> String {
-        let mut names: Vec<_> = rises.iter().take(NAMED_MAX).map(|rise| self.name(rise)).collect();
-        if rises.len() > NAMED_MAX {
-            names.push(pluralize((rises.len() - NAMED_MAX) as u64, "more step"));
+        self.subject_names(rises.iter().map(|rise| &rise.subject))
+    }
+
+    fn subject_names<'s>(&self, subjects: impl ExactSizeIterator<Item = &'s Subject>) -> String {
+        let count = subjects.len();
+        let mut names: Vec<_> =
+            subjects.take(NAMED_MAX).map(|subject| self.name(subject)).collect();
+        if count > NAMED_MAX {
+            names.push(pluralize((count - NAMED_MAX) as u64, "more step"));
         }
 
         match names.split_last() {
@@ -185,13 +281,14 @@ impl Wording<'_> {
         }
     }
 
-    /// The load of a ramp at the start of a rise, unless the summary already names a failing load.
+    /// The load of the affected workflow at the start of a rise, if that workflow is a ramp and the
+    /// summary does not already name a failing load.
     fn ramp_load_clause(&self, rise: &Rise) -> Option<String> {
         if self.result.summary.ramp.as_ref().is_some_and(|ramp| ramp.fails.is_some()) {
             return None;
         }
 
-        let curve = LoadCurve::of(self.result)?;
+        let curve = LoadCurve::of_workflow(self.result, rise.subject.workflow(&self.result.plan))?;
         let onset = PeriodStats::in_range(self.series, rise.onset_ms.start, rise.onset_ms.end);
         let load = curve.mean_load(&onset, 0);
         (load > 0.0).then(|| format!(", at a load of {}", curve.format_load(load)))
@@ -223,11 +320,12 @@ impl Wording<'_> {
 
         let during = self.period_of(rise);
         let added_by_steps = during.stats.steps_and_parts().filter_map(|(index, part, step)| {
-            let earlier = before.measured_step(index, part)?;
-            let longer = step.latency.mean().saturating_sub(earlier.latency.mean());
-            Some(longer.as_secs_f64() * step.latency.len() as f64)
+            let earlier = known_success_latency(before.measured_step(index, part)?);
+            let latency = known_success_latency(step);
+            let longer = latency.mean().saturating_sub(earlier.mean());
+            (!earlier.is_empty()).then(|| longer.as_secs_f64() * latency.len() as f64)
         });
-        let added_in_total = rise.size() * during.latency.len() as f64;
+        let added_in_total = rise.size() * during.stats.outcomes()[Outcome::Ok] as f64;
         added_by_steps.sum::<f64>() < added_in_total / 2.0
     }
 }
@@ -243,7 +341,7 @@ impl Levels {
     fn of(rise: &Rise) -> Self {
         if rise.is_of_failures() {
             return Self {
-                statistic: "failed",
+                statistic: "error rate",
                 normal: error_rate(&rise.normal.outcomes),
                 high: error_rate(&rise.high.outcomes),
             };
@@ -275,16 +373,39 @@ pub(crate) fn main_failure_clause(step: &StepStats<Histogram>) -> String {
     });
     let (how, count) = match statuses.max_by_key(|(_, count)| *count) {
         Some((status, count)) => (format!("status {status}"), outcome_count.min(*count)),
-        None => (format!("the outcome {}", outcome.as_str()), outcome_count),
+        None => (failure_name(outcome).to_owned(), outcome_count),
     };
 
     let extent = if count == step.outcomes.failed() { "all" } else { "mostly" };
     format!("{extent} with {how}")
 }
 
+/// What people call the failures with an outcome.
+const fn failure_name(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::CheckFailed => "failed checks",
+        Outcome::Http4xx => "a 4xx status",
+        Outcome::Http5xx => "a 5xx status",
+        Outcome::HttpOther => "an unexpected status",
+        Outcome::Timeout => "timeouts",
+        Outcome::Connect => "connection errors",
+        Outcome::Dns => "DNS errors",
+        Outcome::Tls => "TLS errors",
+        Outcome::Reset => "closed connections",
+        Outcome::Protocol => "protocol errors",
+        Outcome::Rejected => "error responses",
+        Outcome::Ok | Outcome::Cancelled => "no error",
+    }
+}
+
 /// Says in which phases of the requests the added time was spent.
 fn phases_sentence(rise: &Rise) -> Option<String> {
     let added_us = rise.added_us()?;
+    // Phases include failed requests, so they are quoted only if those hardly change the mean.
+    if (added_us - rise.size() * 1e6).abs() > added_us / 10.0 {
+        return None;
+    }
+
     let normal = phases_us(&rise.normal.spent)?.all();
     let high = phases_us(&rise.high.spent)?.all();
 
@@ -299,7 +420,7 @@ fn phases_sentence(rise: &Rise) -> Option<String> {
 
     let is_unexplained = !rise.high.spent.server.is_empty() && rise.grown_timings().is_empty();
     Some(format!(
-        "Its requests took {} longer on average; of that, {}.{}",
+        "These requests took {} longer on average; of that, {}.{}",
         us(added_us),
         clauses.join(", and "),
         if is_unexplained { " No part of `Server-Timing` explains it." } else { "" }
@@ -317,9 +438,5 @@ fn failures_sentence(rise: &Rise) -> Option<String> {
     }
 
     let how = main_failure_clause(&rise.high);
-    Some(format!(
-        "Failed requests went from {} to {}, {how}.",
-        error_rate(normal),
-        error_rate(high)
-    ))
+    Some(format!("The error rate went from {} to {}, {how}.", error_rate(normal), error_rate(high)))
 }

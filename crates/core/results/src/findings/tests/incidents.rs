@@ -1,0 +1,133 @@
+//! Tests of outages, fast failures, worker limits, and a busy generator.
+
+use hyperscale_metrics::Account;
+
+use super::{add_lag, findings, run, series_of, steady};
+use crate::findings::target_metrics::MetricChange;
+use crate::{AccountView, JobResult, Ramp, StallView};
+
+/// A run of one step at 20/s. `response` gives the kind and the milliseconds for each second.
+fn responding(response: impl Fn(u64) -> (&'static str, u64)) -> JobResult {
+    steady(|second| vec![(0, 20, vec![response(second)])])
+}
+
+#[test]
+fn a_restart_is_an_outage_and_no_change_of_latency() {
+    let result = responding(|second| match second {
+        7..12 => ("unavailable", 2),
+        _ => ("", 300),
+    });
+
+    let expected = "Outage at +00:07: requests of `browse/list` failed, all with status 503. \
+                    The target recovered at +00:12.";
+    assert_eq!(findings(&result), [expected]);
+}
+
+#[test]
+fn a_rate_limit_is_no_outage_and_no_change_of_latency() {
+    let found = findings(&responding(|second| match second {
+        7..12 => ("refused", 2),
+        _ => ("", 300),
+    }));
+
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(found[0].starts_with("Errors spiked at +00:07"), "{found:?}");
+}
+
+#[test]
+fn timeouts_until_the_end_are_an_outage_without_recovery() {
+    let result = responding(|second| if second < 15 { ("", 50) } else { ("timeout", 10_000) });
+
+    let expected = "Outage at +00:15: the target stopped responding to `browse/list`. \
+                    The target did not recover before the test ended.";
+    assert_eq!(findings(&result), [expected]);
+}
+
+const HANG: &str = "Outage at +00:10: the target stopped responding to `browse/list`. \
+                    The target recovered at +00:18.";
+
+#[test]
+fn a_hang_ends_when_its_responses_arrive() {
+    for first_answered in [10, 14] {
+        let result = responding(|second| match second {
+            10..18 if second < first_answered => ("timeout", 4_500),
+            10..18 => ("", (18 - second) * 1_000),
+            _ => ("", 50),
+        });
+
+        assert_eq!(findings(&result), [HANG]);
+    }
+}
+
+#[test]
+fn a_stall_of_looping_vus_is_an_outage() {
+    let mut result = steady(|second| match second {
+        10 => vec![(0, 10, vec![("", 50)]), (0, 2, vec![("", 7_500)])],
+        11..18 => Vec::new(),
+        _ => vec![(0, 40, vec![("", 50)])],
+    });
+    let mut account =
+        AccountView::new(&result.plan, &result.plan.workflows[0], &Account::default());
+    account.stalls = vec![StallView { from_ms: 10_500, to_ms: 18_000 }];
+    result.summary.account = vec![account];
+
+    assert_eq!(findings(&result), [HANG]);
+}
+
+#[test]
+fn a_sudden_slowdown_is_no_outage() {
+    let found = findings(&responding(|second| ("", if second < 15 { 50 } else { 5_000 })));
+
+    assert!(found[0].starts_with("Latency rose at +00:15"), "{found:?}");
+}
+
+#[test]
+fn a_worker_limit_is_estimated_only_if_the_throughput_levels_off() {
+    for limit in [80, 1_000] {
+        let mut result = run(|_| 0);
+        result.series = series_of(20, |second| {
+            let served = usize::try_from(10 * second + 5).unwrap().min(limit);
+            vec![(0, served, vec![("", 50 + 200 * second.saturating_sub(7))])]
+        });
+
+        let text = findings(&result).join(" ");
+
+        assert_eq!(text.contains("leveled off"), limit == 80, "{text}");
+        assert_eq!(text.contains("about 4 requests at once"), limit == 80, "{text}");
+    }
+}
+
+#[test]
+fn a_small_lag_does_not_explain_a_large_latency() {
+    let mut result = run(|second| if second < 12 { 0 } else { 9_000 });
+    add_lag(&mut result.series, 44);
+
+    let ramp = Ramp::of(&result, &result.series).unwrap();
+
+    assert_eq!(ramp.fails, Some(125.0), "{}", ramp.text);
+    assert!(!findings(&result).join(" ").contains("generator"));
+}
+
+#[test]
+fn a_ramp_that_was_sent_a_little_late_passes() {
+    let mut result = run(|_| 0);
+    add_lag(&mut result.series, 50);
+
+    let ramp = Ramp::of(&result, &result.series).unwrap();
+
+    assert_eq!(ramp.text, "Thresholds passed up to 195 iterations/s, the end of the ramp");
+}
+
+#[test]
+fn more_locks_are_named_first_and_fewer_locks_not_at_all() {
+    let changes = vec![
+        MetricChange { name: "go_goroutines", from: 1.0, to: 90.0 },
+        MetricChange { name: "pg_locks_count{mode=\"exclusivelock\"}", from: 1.0, to: 0.0 },
+        MetricChange { name: "pg_locks_count{mode=\"sharelock\"}", from: 1.0, to: 4.0 },
+    ];
+
+    let clause = MetricChange::clause(changes).unwrap();
+
+    assert!(clause.starts_with("the target's metrics, `pg_locks_count{mode=\"sharelock\"}`"));
+    assert!(!clause.contains("exclusivelock"), "{clause}");
+}
