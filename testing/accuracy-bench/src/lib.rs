@@ -1,4 +1,4 @@
-//! A bench for three answers: the comparison with a baseline, the capacity, and the cause.
+//! A bench for four answers: the comparison with a baseline, the capacity, the cause, and findings.
 //!
 //! A seed draws a target, which runs in virtual time. The product gets the metrics that a gate
 //! would have, and its answer is scored against what the model knows.
@@ -13,7 +13,9 @@
 mod baseline;
 mod capacity;
 mod cause;
+mod claims;
 mod draw;
+mod incidents;
 mod report;
 mod run;
 mod target;
@@ -45,10 +47,12 @@ pub struct Score {
     pub goal: Goal,
     /// Each seed, with its truth and its answer.
     pub misses: Vec<(u64, String)>,
+    /// The number of runs or sentences that were scored.
+    pub total: u64,
 }
 
 /// The names of the answers that [`score`] takes.
-pub const ANSWERS: [&str; 3] = ["baseline", "capacity", "cause"];
+pub const ANSWERS: [&str; 4] = ["baseline", "capacity", "cause", "findings"];
 
 /// Scores an answer on these seeds; `None` if it is not one of [`ANSWERS`].
 #[must_use]
@@ -57,6 +61,7 @@ pub fn score(answer: &str, seeds: Range<u64>) -> Option<Vec<Score>> {
         "baseline" => Some(tally(baseline::GOALS, baseline::case, seeds)),
         "capacity" => Some(tally(capacity::GOALS, capacity::case, seeds)),
         "cause" => Some(tally(cause::GOALS, cause::case, seeds)),
+        "findings" => Some(incidents::score(seeds)),
         _ => None,
     }
 }
@@ -66,7 +71,8 @@ fn tally<const GOALS: usize>(
     case: fn(u64) -> Case<GOALS>,
     seeds: Range<u64>,
 ) -> Vec<Score> {
-    let mut scores = Vec::from(goals.map(|goal| Score { goal, misses: Vec::new() }));
+    let total = seeds.end - seeds.start;
+    let mut scores = Vec::from(goals.map(|goal| Score { goal, misses: Vec::new(), total }));
     for seed in seeds {
         let Case { misses, text } = case(seed);
         for (score, _) in scores.iter_mut().zip(misses).filter(|(_, is_missed)| *is_missed) {
@@ -100,5 +106,15 @@ mod tests {
     #[test]
     fn the_first_finding_names_the_cause() {
         assert_goals("cause", 30);
+    }
+
+    #[test]
+    fn incidents_are_reported_and_at_most_one_percent_of_the_sentences_are_false() {
+        let scores = super::score("findings", 0..220).unwrap();
+
+        for score in &scores {
+            let allowed = score.goal.allowed * score.total as f64;
+            assert!(score.total >= 220 && score.misses.len() as f64 <= allowed, "{scores:#?}");
+        }
     }
 }

@@ -23,13 +23,13 @@ fn run(arguments: &[String]) -> Option<bool> {
     };
     let scores: Option<Vec<_>> = answers.into_iter().map(|it| score(it, seeds.clone())).collect();
     let scores: Vec<Score> = scores?.into_iter().flatten().collect();
-    for Score { goal, misses } in &scores {
+    for Score { goal, misses, .. } in &scores {
         misses.iter().for_each(|(seed, text)| println!("seed {seed}, {}: {text}", goal.name));
     }
-    let (all, mut are_met) = (seeds.end - seeds.start, true);
-    for Score { goal, misses } in &scores {
-        let is_met = misses.len() as f64 <= goal.allowed * all as f64;
-        println!("{} {}: {} of {all}", if is_met { "✓" } else { "✗" }, goal.name, misses.len());
+    let mut are_met = true;
+    for Score { goal, misses, total } in &scores {
+        let is_met = misses.len() as f64 <= goal.allowed * *total as f64;
+        println!("{} {}: {} of {total}", if is_met { "✓" } else { "✗" }, goal.name, misses.len());
         are_met &= is_met;
     }
     Some(are_met)

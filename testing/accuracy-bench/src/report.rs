@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Account, CheckIndex, DatacenterMetrics, FlowMetric, Histogram, MetricKind, Phases, Recorder,
-    Sample, SeriesKey, Stats, StepIndex, Unit, evaluate,
+    Account, CheckIndex, DatacenterMetrics, FlowMetric, Histogram, MetricKind, Phases, Point,
+    Recorder, Sample, SeriesKey, Stats, StepIndex, Unit, evaluate,
 };
 use hyperscale_model::{EndStatus, JobId, Outcome, Verdict, WorkflowIndex};
 use hyperscale_plan::{
@@ -12,12 +12,12 @@ use hyperscale_plan::{
     StepName, Threshold, Workflow,
 };
 use hyperscale_results::{
-    AccountView, EventRecord, JobResult, RESULT_FORMAT, SeriesPoint, Summary, SummaryInput,
-    ThresholdView,
+    AccountView, EventRecord, GeneratorSaturation, JobResult, RESULT_FORMAT, SeriesPoint, Summary,
+    SummaryInput, ThresholdView,
 };
 
 use crate::run::{Iteration, Log, Request, TIMEOUT};
-use crate::target::Target;
+use crate::target::{REFUSED, Target};
 
 /// The name of the metric that each iteration records.
 pub(crate) const CUSTOM: &str = "items_scanned";
@@ -86,18 +86,26 @@ enum Counted<'a> {
 fn count(recorder: &mut Recorder, target: &Target, counted: &Counted<'_>) {
     let time = Duration::from_secs_f64;
     match counted {
-        Counted::Start(request) => recorder.start(StepIndex(request.step as u16), None),
+        Counted::Start(request) => {
+            recorder.start(StepIndex(request.step as u16), None);
+            if target.generator_lag.is_some() {
+                recorder.lag(time(request.response.lag));
+            }
+        }
         Counted::End(request @ Request { step, response, .. }) => {
             let (index, latency) = (StepIndex(*step as u16), time(request.seconds()));
             let status = (response.seconds <= TIMEOUT).then_some(response.status);
             let outcome = match status {
                 None => Outcome::Timeout,
                 Some(200) => Outcome::Ok,
+                Some(REFUSED) => Outcome::Connect,
                 Some(429) => Outcome::Http4xx,
                 Some(_) => Outcome::Http5xx,
             };
+            let status = status.filter(|status| *status != REFUSED);
+            let delay = time(response.lag);
             let (first_byte, connect, tls) = (None, None, None);
-            let (service_time, bytes_in, bytes_out) = (latency, 1_000, 100);
+            let (service_time, bytes_in, bytes_out) = (latency.saturating_sub(delay), 1_000, 100);
             let sample = Sample {
                 outcome,
                 status,
@@ -113,7 +121,10 @@ fn count(recorder: &mut Recorder, target: &Target, counted: &Counted<'_>) {
             recorder.check(CheckIndex(index.0), !response.is_wrong);
             let timings = status.map(|_| target.timings(response)).unwrap_or_default();
             recorder.update_phases(index, None, |spent| {
-                spent.record(&Phases { wait: latency, ..Phases::default() }, status.is_some());
+                spent.record(
+                    &Phases { delay, wait: service_time, ..Phases::default() },
+                    status.is_some(),
+                );
                 timings.iter().for_each(|(name, it)| spent.record_server(name, time(it.max(0.0))));
             });
         }
@@ -165,6 +176,17 @@ fn series(target: &Target, log: &Log, is_by_start: bool) -> Vec<SeriesPoint> {
     points
 }
 
+fn saturation(series: &[SeriesPoint]) -> GeneratorSaturation {
+    let mut windows = Vec::new();
+    for stored in series {
+        let stats = Stats { lag: stored.stats.lag.clone(), ..Stats::default() };
+        let SeriesPoint { vus, busiest_core, strain, length_ms, .. } = *stored;
+        let point = Point { stats, shift: None, vus, busiest_core, strain };
+        windows.push((Duration::from_millis(length_ms), point));
+    }
+    GeneratorSaturation::of(windows.iter().map(|(length, point)| (*length, point)))
+}
+
 /// The result of a job, with its conclusions.
 pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobResult {
     let by_end = series(target, log, false);
@@ -209,7 +231,7 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         stats: &figures,
         datacenters: &[],
         busiest_core: 100,
-        limited: Default::default(),
+        limited: saturation(&by_end),
     });
     let stop = log.stopped.map(|at| EventRecord {
         id: 1,
