@@ -93,6 +93,10 @@ pub struct PlannedLoad {
     /// Job times in milliseconds, each with VUs or iterations per second. The load is linear in
     /// between.
     pub points: Vec<(u64, f64)>,
+    /// Set if the plan's unit is VUs, but the VUs of this workflow depend on the target's speed.
+    /// The planned load of the job then cannot be compared with its active VUs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unpredictable: bool,
     /// Tags of all its requests and metrics, if it is a scenario of a script.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
@@ -239,7 +243,7 @@ mod tests {
 
     use hyperscale_metrics::ChartPoint;
     use hyperscale_model::WorkflowIndex;
-    use hyperscale_plan::Pauses;
+    use hyperscale_plan::{Load, Pauses};
 
     use super::schedule::Schedule;
     use super::*;
@@ -274,5 +278,21 @@ mod tests {
         let points = [(0, 0.0), (0, 0.0), (0, 40.0), (4_000, 40.0), (4_000, 0.0)];
         assert_eq!(plan.workflows[0].points, points);
         assert_eq!([load(0), load(2), load(4)], ["80", "40", "0"], "two requests an iteration");
+    }
+
+    #[test]
+    fn a_rate_workflow_is_unpredictable_beside_a_vu_workflow() {
+        let result = sample::result();
+        let mut mixed = result.plan.clone();
+        let mut looping = mixed.workflows[0].clone();
+        looping.load = Load::ConstantVus { vus: 20, duration: Duration::from_secs(4) };
+        mixed.workflows.push(looping);
+
+        let only_rate = ChartPlan::of(result.summary.job, &result.plan, None, Vec::new());
+        let mixed = ChartPlan::of(result.summary.job, &mixed, None, Vec::new());
+
+        assert!(!only_rate.workflows[0].is_unpredictable);
+        assert!(mixed.workflows[0].is_unpredictable);
+        assert!(!mixed.workflows.last().unwrap().is_unpredictable);
     }
 }

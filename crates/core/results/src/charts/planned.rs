@@ -67,7 +67,16 @@ impl PlannedLoad {
         } else {
             Vec::new()
         };
-        Self { name: workflow.name.clone(), points, tags: owned_tags(script_tags(workflow)) }
+
+        // An arrival rate takes as many VUs as it needs, and a VU with a fixed number of iterations
+        // stops when it has finished them.
+        let has_planned_vus = has_timed_load(workflow) && workflow.load.arrivals().is_none();
+        Self {
+            name: workflow.name.clone(),
+            points,
+            is_unpredictable: unit == LoadUnit::Users && is_load(workflow) && !has_planned_vus,
+            tags: owned_tags(script_tags(workflow)),
+        }
     }
 }
 
