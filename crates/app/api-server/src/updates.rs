@@ -11,6 +11,8 @@ use hyperscale_api::Problem;
 use hyperscale_gate::{ChartCursor, Reply, Request};
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::Component;
+use hyperscale_report::{Table, error_table};
+use hyperscale_results::LiveView;
 use serde::Serialize;
 
 use crate::Api;
@@ -35,6 +37,16 @@ pub(crate) struct Cursor {
     pub(crate) job: JobId,
     pub(crate) after: u64,
     pub(crate) charts: Option<ChartCursor>,
+}
+
+/// A live view as a client receives it.
+#[derive(Serialize)]
+struct ViewEvent<'a> {
+    #[serde(flatten)]
+    view: &'a LiveView,
+    /// The errors in the form of the final report, for clients that request the charts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error_table: Option<Table>,
 }
 
 type UpdateResult = Result<Arc<JobUpdate>, Problem>;
@@ -101,7 +113,10 @@ impl Api {
             update.last = Some(event.id);
             encoded.push(self.sse_event(job, "event", &event).id(event.id.to_string()));
         }
-        encoded.extend(view.iter().map(|view| self.sse_event(job, "view", view)));
+        if let Some(view) = view.as_deref() {
+            let error_table = charts.is_some().then(|| error_table(&view.errors));
+            encoded.push(self.sse_event(job, "view", &ViewEvent { view, error_table }));
+        }
         Ok(update)
     }
 
