@@ -91,7 +91,7 @@ function draw({ headline, conditions: known, mismatches = [], changes, tolerance
   show("verdict", h("span", { class: tone }, word), coded(": " + text));
   const said = run => (run.climbsAt ? `at ${saidLoad(run.plan, run.climbsAt)}` : "nowhere"),
     [before, now] = runs.map(said);
-  show("because", before !== now && `Latency climbs ${now} in the second run, ${before} in the first.`);
+  show("because", before !== now && !runs.some(({ plan }) => plan.isPartial) && `Latency climbs ${now} in the second run, ${before} in the first.`);
   show("conditions-say", conditions.length ? "These differences may explain the changes." : "No known differences.");
   show("conditions", conditions.map(text => h("li", coded(text))));
   drawChanges(changes, !changes.some(({ isReal }) => isReal), tolerance);
@@ -219,7 +219,7 @@ function drawCharts(runs, step) {
     });
     charts.loadCursor.show(point ? point.load / point.seconds : null);
   }
-  $("charts").classList.toggle("steady", runs.every(({ plan }) => isSteady(plan)));
+  $("charts").classList.toggle("steady", runs.every(({ plan }) => isSteady(plan)) || runs.some(({ plan }) => plan.isPartial));
   read();
   lanes();
   addEventListener("resize", lanes);

@@ -3,7 +3,7 @@
 import { loadAt, plannedRate, saidLoad } from "./model.js";
 
 /** @typedef {{ counts: string, workflows: { load: [number, number][] }[] }} LoadPlan */
-/** @typedef {{ ramp?: { holds: number | null, fails: number | null }, findings?: string[], capacity?: unknown }} Concluded */
+/** @typedef {{ ramp?: { holds: number | null, fails: number | null }, report?: unknown }} Concluded */
 
 /**
  * The load of the charts, which may count requests, when a ramp first reaches these iterations or VUs.
@@ -20,18 +20,18 @@ function loadOfRamp(plan, starts) {
 }
 
 /**
- * The result's own limit if it has one, which its first lines state. Until then, the load from which latency rises.
+ * The result's own limit if it has one, which its findings state. While the job runs, the load from which latency rises.
  * @param {LoadPlan} plan
  * @param {Concluded} view
  * @param {number | null} climbs
  * @returns {{ at: number, text: string, title: string } | null}
  */
-export function limitMark(plan, { ramp, findings = [], capacity }, climbs) {
+export function limitMark(plan, { ramp, report }, climbs) {
   if (ramp?.fails != null) {
     const at = ramp.holds && loadOfRamp(plan, ramp.holds);
-    return at ? { at, text: "thresholds held up to here", title: "The limit at the top of this page" } : null;
+    return at ? { at, text: "thresholds passed up to here", title: "The highest load at which all thresholds passed" } : null;
   }
-  if (!climbs || ramp || capacity || findings.length) return null;
-  const title = `From ${saidLoad(plan, climbs)} on, p95 is more than 1.5 times its median at lower loads`;
+  if (!climbs || report) return null;
+  const title = `Above ${saidLoad(plan, climbs)}, p95 is more than 1.5 times its median at lower loads`;
   return { at: climbs, text: "latency rises from here", title };
 }

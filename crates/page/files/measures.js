@@ -6,13 +6,14 @@ import { amount, count, duration, share } from "./format.js";
 import { isCounted, peakRate } from "./model.js";
 import { ALL } from "./windows.js";
 
-/** Causes of failure as steps of one color. Four can be told apart, so the fourth is all others. */
-function stacked(causes) {
+/** The error types that occurred, as steps of one color. Four can be told apart, so the fourth is all others. */
+function stacked(all, total) {
+  const causes = all.map(({ name }, index) => ({ name, index })).filter(({ index }) => total.failed[index] > 0);
   const isLast = i => i === 3 && causes.length > 4,
     sum = list => list.reduce((a, b) => a + b, 0);
   return [1, 0.72, 0.46, 0.24].slice(0, causes.length).map((alpha, i) => ({
     name: isLast(i) ? "other" : causes[i].name,
-    value: m => sum(m.failed.slice(i, isLast(i) ? undefined : i + 1)) / m.seconds,
+    value: m => sum(causes.slice(i, isLast(i) ? undefined : i + 1).map(({ index }) => m.failed[index])) / m.seconds,
     tone: "bad",
     alpha,
   }));
@@ -24,12 +25,13 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
   const planned = m => (step === ALL && datacenter === ALL ? m.load : m.planned),
     limit = step === ALL && total.failures > 0 && view.thresholds.find(t => t.figure === "failed" && t.step == null)?.limit,
     most = value => points => Math.max(1, ...points.map(point => value(point) || 0)),
-    black = width => ({ tone: "ink", width }),
+    // Planned VUs are known only for the whole test, so they cannot be compared with the active VUs of a part.
+    hasPlannedVus = plan.counts === "users" && !plan.isPartial && step === ALL && (datacenter === ALL || plan.datacenters.length === 1),
     dashed = { tone: "quiet", width: 1.25, dash: [4, 3] };
   const allowed = {
-    name: `limit, ${+(limit * 100).toFixed(3)} %`,
+    name: `${+(limit * 100).toFixed(3)} % threshold`,
     value: m => (m.sent / m.seconds) * limit,
-    tone: "bad",
+    tone: "ink",
     width: 1,
     dash: [2, 3],
   };
@@ -41,40 +43,40 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
       marks: [
         ...(isCounted(plan) ? [{ name: "planned", value: m => planned(m) / m.seconds, ...dashed }] : []),
         { name: "sent", value: m => m.sent / m.seconds, tone: "data", width: 1.75 },
-        { name: "answered", value: m => m.answered / m.seconds, tone: "data", alpha: 0.13 },
+        { name: "responses", value: m => m.answered / m.seconds, tone: "data", alpha: 0.13 },
       ],
     },
     {
       title: "Latency",
       height: 216, isLog: true, show: duration,
       marks: [
-        { name: "max", value: m => m.percentile(1), ...black(1), dash: [1, 3] },
+        { name: "max", value: m => m.percentile(1), tone: "quiet", width: 1, dash: [1, 3] },
         { name: "p99.9", value: m => m.percentile(0.999) },
-        { name: "p99", value: m => m.percentile(0.99), ...black(1.25), dash: [6, 2] },
-        { name: "p95", value: m => m.percentile(0.95), ...black(1.25) },
-        { name: "p50", value: m => m.percentile(0.5), ...black(1.75) },
+        { name: "p99", value: m => m.percentile(0.99), tone: "p99", width: 1.75, dash: [6, 2] },
+        { name: "p95", value: m => m.percentile(0.95), tone: "p95", width: 2 },
+        { name: "p50", value: m => m.percentile(0.5), tone: "p50", width: 2 },
       ],
     },
     {
-      title: "Failures per second",
+      title: "Errors per second",
       height: 84, parts: 2, show: amount,
       top: most(m => m.failures / m.seconds),
-      marks: [...stacked(plan.causes).reverse(), ...(limit ? [allowed] : [])],
+      marks: [...stacked(plan.causes, total).reverse(), ...(limit ? [allowed] : [])],
     },
     {
       title: "VUs",
       height: 56, parts: 1, show: count, top: points => Math.ceil(most(m => m.users)(points)),
       marks: [
         { name: "active", value: m => m.users, tone: "data", width: 1.5 },
-        ...(plan.counts === "users" ? [{ name: "planned", value: m => m.load / m.seconds, ...dashed }] : []),
-        { name: "at most", value: () => plan.users },
+        ...(hasPlannedVus ? [{ name: "planned", value: m => m.load / m.seconds, ...dashed }] : []),
+        { name: "limit", value: () => plan.users },
       ],
     },
     {
-      title: "Generator",
+      title: "Load generator",
       height: 56, show: share, top: () => 1, ticks: [0, 0.8], label: () => "80 %",
       marks: [
-        { name: "busiest core", value: m => m.busy, tone: "data", width: 1.5 },
+        { name: "peak CPU", value: m => m.busy, tone: "data", width: 1.5 },
         { name: "lag p99", value: m => m, show: m => (m.isLagExact || !m.lag ? "" : "≤ ") + duration(m.lag) },
       ],
     },

@@ -27,7 +27,7 @@ const cancel = (run, source) =>
   ask("Cancel this run?", "No load has been sent yet.", ["Cancel the run", () => act(run, source, "cancel")]);
 
 const stop = (run, source) => ask(`Stop ${run.plan.name}?`,
-  "No new iterations start, and running ones can finish. Stop now interrupts them; they count as cancelled.",
+  "No new iterations start, and running iterations can finish. “Stop now” interrupts them, and their requests count as cancelled.",
   ["Stop", () => act(run, source, "cancel")], ["Stop now", () => act(run, source, "cancel", { now: true })]);
 
 export function note(run, source, at) {
@@ -64,7 +64,7 @@ function keep(run, source) {
     file = (name, kind, download, says) => choice(h("a", { href: source.file(id, kind), download }, h("b", name)), says);
   ask("Share or save", h("ul.choices",
     button("Copy the link", () => copy(location.href), "with the current range and filters"),
-    isOver(view) && file("HTML file", "report", id + ".html", "this page as a file, without a server"),
+    isOver(view) && file("HTML file", "report", id + ".html", "this report as one file that works offline"),
     isOver(view) && file("JSON", "results", id + ".json", "all results"),
     isOver(view) && button("Set as baseline", () => act(run, source, "baseline"), "compare later runs of this test with this one"),
   ));

@@ -25,7 +25,7 @@ function changeTable(changes) {
   /** @param {Change} change */
   const verdictOf = ({ is_real: isReal, is_worse: isWorse, is_uncertain: isUncertain }) =>
     isReal ? h(isWorse ? "span.bad" : "span.data", isWorse ? "✗ worse" : "✓ better")
-    : h("span.quiet", isUncertain ? "? cannot tell" : "no change");
+    : h("span.quiet", isUncertain ? "? inconclusive" : "no change");
   return changes.length > 0 && table([
     ["metric", "", (/** @type {Change} */ { name }) => rowHead(coded(name))],
     ["baseline", "n", (/** @type {Change} */ { unit, before }) => changeValue(unit, before)],

@@ -3,7 +3,7 @@
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { count, duration, rate, share } from "./format.js";
-import { coded, latency, rowHead, table } from "./parts.js";
+import { latency, rowHead, table } from "./parts.js";
 import { logRange, logTicks, wholeTicks } from "./scale.js";
 
 /**
@@ -11,15 +11,15 @@ import { logRange, logTicks, wholeTicks } from "./scale.js";
  *   failed: number, p50_us: number, p95_us: number, p99_us: number, took_s?: number }} Trial
  */
 /**
- * @typedef {{ holds: number | null, fails: number | null, ended: string | null, text: string, broke?: string[],
+ * @typedef {{ holds: number | null, fails: number | null, ended: string | null, text: string,
  *   failing_job?: string, trials: Trial[] }} Capacity
  */
 /** @typedef {{ failingTrial: (job: string) => string | null, search?: string | false }} TrialLinks */
 /** @typedef {{ figure: string, limit: number | null, step: number | null }} Goal */
 
 /** @type {Record<string, string>} */
-const TRIAL_KINDS = { short: "search", long: "confirm", recovery: "recover" };
-const CURVES = /** @type {const} */ ([["p50_us", "quiet"], ["p95_us", "data"], ["p99_us", "ink"]]);
+const TRIAL_KINDS = { short: "search", long: "confirmation", recovery: "recovery" };
+const CURVES = /** @type {const} */ ([["p50_us", "p50"], ["p95_us", "p95"], ["p99_us", "p99"]]);
 
 /** @type {Chart | null} */
 let capacityChart = null;
@@ -28,23 +28,21 @@ let capacityChart = null;
 export function drawCapacity({ plan, view: { capacity, thresholds } }, source) {
   $("capacity-part")?.toggleAttribute("hidden", !capacity);
   if (!capacity) return;
-  const { trials, ended, broke = [], failing_job: failing } = capacity,
+  const { trials, failing_job: failing } = capacity,
     href = failing && failing !== plan.id && source.failingTrial(failing);
-  show("broke",
-    ended && broke.map(text => h("li", coded(text))),
-    href && h("li", h("a.data", { href }, `Open the trial at ${rate(capacity.fails)}`)),
-    source.search && h("li", h("a.data", { href: source.search }, "Back to the whole search")));
-  show("capacity-say", "Latency of each trial over its rate, in iterations per second. ",
-    h("b", `The thresholds and all below are of the trial at ${rate(trials.at(-1)?.rate)}.`));
+  show("trial-links",
+    href && h("li", h("a.data", { href }, `Open the failed trial at ${rate(capacity.fails)}`)),
+    source.search && h("li", h("a.data", { href: source.search }, "Back to the capacity search")));
+  show("capacity-say", "The latency of each trial by its rate, in iterations per second.");
   show("trials-say", `All ${trials.length} trials`);
   show("trials", table([
     ["rate", "", (/** @type {Trial} */ trial) => rowHead(rate(trial.rate))],
-    ["to", "w2", (/** @type {Trial} */ { kind }) => TRIAL_KINDS[kind]],
-    ["measured", "n w2", (/** @type {Trial} */ trial) => count(trial.measured_s) + " s"],
+    ["purpose", "w2", (/** @type {Trial} */ { kind }) => TRIAL_KINDS[kind]],
+    ["duration", "n w2", (/** @type {Trial} */ trial) => count(trial.measured_s) + " s"],
     ["p95", "n", (/** @type {Trial} */ trial) => latency(trial.p95_us / 1000)],
-    ["failed", "n w2", (/** @type {Trial} */ { failed, requests }) => share(failed / requests)],
-    ["result", "", (/** @type {Trial} */ { outcome, reason }) =>
-      outcome === "holds" ? "✓ holds" : outcome === "fails" ? h("span.bad", "✗ " + reason) : h("span.ours", "! " + reason)],
+    ["error rate", "n w2", (/** @type {Trial} */ { failed, requests }) => share(failed / requests)],
+    ["result", "wraps", (/** @type {Trial} */ { outcome, reason }) =>
+      outcome === "holds" ? "✓ passed" : outcome === "fails" ? h("span.bad", "✗ " + reason) : h("span.ours", "! " + reason)],
   ], trials));
   const counted = trials.filter(({ kind, outcome, p50_us: p50 }) => kind !== "recovery" && ["holds", "fails"].includes(outcome) && p50 > 0),
     goal = thresholds.find(({ figure, step }) => figure.startsWith("latency.") && step == null);
@@ -63,11 +61,11 @@ function curveOf({ holds }, trials, goal) {
     c.axis(wholeTicks(peak), rate, "center");
     if (goal?.limit && goal.limit < range[1] && goal.limit > range[0]) {
       c.across(goal.limit, { tone: "bad", dash: [2, 3] });
-      c.text("limit of " + goal.figure.slice("latency.".length), 4, c.y(goal.limit) - 8, { tone: "bad" });
+      c.text(goal.figure.slice("latency.".length) + " threshold", 4, c.y(goal.limit) - 8, { tone: "bad" });
     }
     if (holds) {
       c.upright(holds, { tone: "ink", dash: [3, 2] });
-      c.text("holds at " + rate(holds), c.x(holds) - 6, 8, { tone: "ink", align: "right", weight: 600 });
+      c.text("passed at " + rate(holds), c.x(holds) - 6, 8, { tone: "ink", align: "right", weight: 600 });
     }
     CURVES.forEach(([name, tone], i) => {
       c.line(points, (/** @type {Trial} */ trial) => trial[name] / 1000, { tone, width: name === "p95_us" ? 2 : 1 });

@@ -1,10 +1,11 @@
-// Why a run was slow: sentences, the parts of each step's time, its slowest requests, and the target's own metrics.
+// Why a run was slow: the parts of each step's time, its slowest requests, and the target's own metrics.
 
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { digits, duration, moment, share } from "./format.js";
-import { coded, latency, longCell, longHead, rowHead, svg, table } from "./parts.js";
+import { latency, rowHead, svg, table } from "./parts.js";
 import { roundUp, timeTicks } from "./scale.js";
+import { rankedSeries } from "./target-rank.js";
 import { shadeWarmup } from "./warmup.js";
 
 /** @typedef {Record<string, number>} Phases In microseconds. */
@@ -46,11 +47,9 @@ function phaseBar(phases, longest) {
 
 /** @param {Explained} run */
 export function drawCauses(run) {
-  const { findings = [], times = [] } = run.view,
+  const { times = [] } = run.view,
     chosen = run.plan.steps[run.step]?.name,
     steps = times.filter(({ name }) => !chosen || name === chosen);
-  $("findings-part")?.toggleAttribute("hidden", !findings.length);
-  show("findings", findings.map(text => h("li", coded(text))));
   drawPhases(steps.flatMap(({ name, phases_us: phases, server_timing: server = [] }) => (phases ? [{ name, phases, server }] : [])));
   drawSlowest(run, steps.flatMap(({ name, slowest = [] }) => slowest.map(slow => ({ name, ...slow }))));
 }
@@ -68,14 +67,14 @@ function drawPhases(steps) {
   ]);
   $("phases-part")?.toggleAttribute("hidden", !steps.length);
   show("phases", table([
-    ["step", "", (/** @type {Row} */ { name }) => longHead(name)],
+    ["step", "", (/** @type {Row} */ { name }) => rowHead(name)],
     ...columns,
     ["mean", "n", (/** @type {Row} */ { phases }) => timeCell(wholeOf(phases))],
-    ["parts", "w1", (/** @type {Row} */ { phases }) => phaseBar(phases, longest)],
+    ["breakdown", "w1", (/** @type {Row} */ { phases }) => phaseBar(phases, longest)],
   ], steps));
   show("server-timing", parts.length > 0 && table([
     ["Server-Timing", "", (/** @type {Part} */ { name }) => rowHead(h("code", name))],
-    ["step", "", (/** @type {Part} */ { step }) => longCell(step)],
+    ["step", "wraps", (/** @type {Part} */ { step }) => step],
     ["per response", "n", (/** @type {Part} */ part) => timeCell(part.mean_us)],
     ["of the latency", "n w2", (/** @type {Part} */ part) => share(part.mean_us / part.whole)],
     ["max", "n w2", (/** @type {Part} */ part) => timeCell(part.max_us)],
@@ -101,8 +100,8 @@ function drawSlowest(run, all) {
     ["request", "", (/** @type {Row} */ { name, request }) => h("td.request", { title: request }, name, h("span.quiet", " ", request.replace(/ \w+:\/\/[^/]*/, " ")))],
     ["latency", "n", (/** @type {Row} */ row) => timeCell(row.latency_us)],
     ["result", "w2", (/** @type {Row} */ { outcome, status }) => h("span", { class: outcome !== "ok" && "bad" }, status ?? outcome)],
-    ["largest parts", "w2", mostly],
-    ...(rows.some(row => row.trace_id) ? [["trace", "w2", trace]] : []),
+    ["longest phase", "w2 wraps", mostly],
+    ...(rows.some(row => row.trace_id) ? [["trace", "w2 wraps", trace]] : []),
   ], rows));
 }
 
@@ -141,11 +140,10 @@ export class TargetCharts {
     const { [this.part]: target, findings = [] } = this.run.view;
     $(this.part + "-part")?.toggleAttribute("hidden", !target);
     if (!target) return;
-    const isNamed = (/** @type {string} */ name) => +findings.some(text => text.includes("`" + name + "`")),
-      names = Object.keys(target.series).sort((a, b) => isNamed(b) - isNamed(a)),
+    const names = rankedSeries(target.series, findings),
       more = this.#isAll ? 0 : names.length - TARGETS_SHOWN;
     const wanted = more > 0 ? names.slice(0, TARGETS_SHOWN) : names;
-    // The findings come at the end, and can name other series than the first.
+    // The ranking changes when a series starts to vary, and when the findings arrive.
     if ([...this.#rows.keys()].some((name, i) => name !== wanted[i])) {
       this.#rows.clear();
       $(this.part)?.replaceChildren();

@@ -122,9 +122,9 @@ export class RunCharts {
   #drawLimit(c) {
     const { view, step, datacenter } = this.run,
       limit = view.thresholds.find(t => t.figure.startsWith("latency.") && (t.step ?? ALL) === step);
-    if (!limit || datacenter !== ALL) return;
+    if (!limit || datacenter !== ALL || limit.limit > c.range()[1]) return;
     c.across(limit.limit, { tone: "bad", dash: [2, 3] });
-    c.text("limit of " + limit.figure.split(".")[1], 4, c.y(limit.limit) - 8, { tone: "bad" });
+    c.text(limit.figure.slice("latency.".length) + " threshold", 4, c.y(limit.limit) - 8, { tone: "bad" });
   }
 
   /** Names behind the lines' ends, if there is room. The margin has them in any case. */
@@ -154,8 +154,8 @@ export class RunCharts {
       second = point ? point.from : last.end;
     const figures = point || windows.merge(...(isLive ? [last.at, last.end] : shown), step, datacenter);
     show("when",
-      h("b", point ? moment(second) : isLive ? "Last second" : range ? "This range" : "Whole run"), h("br"),
-      h("span.quiet", point || isLive ? clock(plan.started + second * 1000) + " UTC" : "merged, not averaged"));
+      h("b", point ? moment(second) : isLive ? "Last second" : range ? "Selected range" : "Whole run"), h("br"),
+      h("span.quiet", point || isLive ? clock(plan.started + second * 1000) + " UTC" : view.warmup && shown[0] < view.warmup[1] && "including the warm-up"));
     $("when").ariaLive = point ? "polite" : "off"; // Read aloud what the cursor finds, but not each second.
     rows.margins.forEach((margin, row) => {
       const { title, marks, show: shown } = this.measures[row];

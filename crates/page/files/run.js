@@ -5,26 +5,29 @@ import { $, h, show } from "./dom.js";
 import { failed, onKeys, query, remember, report } from "./frame.js";
 import { chapters, inJob, testTime } from "./idle.js";
 import { drawLanes } from "./lanes.js";
-import { isOver, isSteady, knee, peakRate, plannedRate } from "./model.js";
+import { liveReport } from "./live-report.js";
+import { hasLoadAxis, isOver, peakRate, plannedRate } from "./model.js";
 import { facts } from "./parts.js";
 import { drawActions, note, pause } from "./run-actions.js";
 import { drawBaseline } from "./run-baseline.js";
 import { drawCapacity } from "./run-capacity.js";
 import { TargetCharts, drawCauses } from "./run-causes.js";
 import { RunCharts } from "./run-charts.js";
-import { drawHead, drawScope, drawThresholds, drawTrust } from "./run-head.js";
-import { drawChecks, drawDatacenters, drawEvents, drawFailures, drawSteps, drawWords } from "./run-tables.js";
+import { drawHead, drawScope } from "./run-head.js";
+import { RunSummary } from "./run-summary.js";
+import { SelectionTables, drawEvents } from "./run-tables.js";
 import { roundTime } from "./scale.js";
 import { short } from "./shaper.js";
 import { strip } from "./strip.js";
 import { ALL, Windows, byLoad } from "./windows.js";
 
-const PARTS = ".judge, .scope, .charts, .part";
+const PARTS = ".block, #timeline, .part";
 
 /** What the page knows of a run, and what it shows of it: a range, a step, a datacenter. */
 class Run {
   events = [];
   view = null;
+  peakVus = 0;
   lost = null; // The last connection, while there is none.
   #known = {}; // What several parts of the page ask for, since the last change.
 
@@ -36,7 +39,10 @@ class Run {
     this.range = query.has("from") ? [+query.get("from"), +query.get("to")] : null;
   }
   take(kind, data) {
-    if (kind === "window") this.windows.add(data);
+    if (kind === "window") {
+      this.windows.add(data);
+      this.peakVus = Math.max(this.peakVus, data.users.reduce((sum, vus) => sum + vus, 0));
+    }
     if (kind === "view") {
       this.view = data;
       if (isOver(data)) paintUnseen();
@@ -55,10 +61,10 @@ class Run {
     this.redraw();
   }
 
-  /** What can be shown: nothing yet, the plan of a run that waits, or its figures. */
+  /** What can be shown: nothing yet, the plan of a run that waits, a summary without charts, or all metrics. */
   get phase() {
     if (this.view?.state === "waiting") return "plan";
-    if (this.view && isOver(this.view) && !this.windows.end) return "plan"; // Nothing was sent.
+    if (this.view && isOver(this.view) && !this.windows.end) return "summary";
     return this.view && this.windows.end ? "figures" : null;
   }
   get link() {
@@ -88,23 +94,19 @@ class Run {
   get total() {
     return (this.#known.total ??= this.windows.merge(0, this.windows.end));
   }
-  /** Each step in what is shown. */
-  get bySteps() {
-    const merged = (_, step) => this.windows.merge(...this.shown, step, this.datacenter);
-    return (this.#known.bySteps ??= this.plan.steps.map(merged));
+  /** The view model: that of the result, or a provisional one until the run ends. */
+  get report() {
+    return this.view.report ?? (this.#known.report ??= liveReport(this));
   }
   /** Figures by planned load: always those of the whole run, a range is only marked in them. */
   byLoad(step, datacenter) {
     const size = roundTime([0, this.windows.end], 600),
-      parts = () => this.windows.parts(0, this.end, size, step, datacenter);
+      warmupEnd = this.view.warmup?.[1] ?? 0, // A cold target would look like one that is slow at low load.
+      parts = () => this.windows.parts(0, this.end, size, step, datacenter).filter(({ x }) => x > warmupEnd);
     return (this.#known[`${step} ${datacenter}`] ??= byLoad(parts(), this.peak / 30));
   }
-  /** Where latency climbs, over all steps. */
-  get climbsAt() {
-    return knee(this.byLoad(ALL, ALL));
-  }
 
-  /** Narrows everything below the bar to a range, or to none. */
+  /** Narrows the charts to a range, or to none. */
   narrow(range) {
     const [from, to] = range ? [Math.max(0, Math.floor(range[0])), Math.min(this.end, Math.ceil(range[1]))] : [];
     if (range && to - from < 3) return;
@@ -114,6 +116,7 @@ class Run {
   }
   around(at) {
     this.narrow([at - 20, at + 40]);
+    $("charts").scrollIntoView({ block: "nearest" });
   }
   /** Selects a step or a datacenter, or all again if it is selected already. */
   select(what, index) {
@@ -161,7 +164,7 @@ function partsOf(run, source) {
     isWaiting = run.phase === "plan";
   document.title = `${name} · Hyperscale`;
   show("name", name);
-  const lines = (file ?? "This run came from a script or a URL. Only test files are kept with the results.").trimEnd().split("\n");
+  const lines = (file ?? "This run came from a script or a URL. Only YAML test files are stored with the results.").trimEnd().split("\n");
   show("file", lines.map((line, i) => h("span", { id: "line-" + (i + 1) }, line + "\n")));
   show("tested", facts(rows));
   for (const part of document.querySelectorAll(PARTS))
@@ -172,7 +175,20 @@ function partsOf(run, source) {
   });
   if (isWaiting) return [head];
 
+  const summary = new RunSummary(run),
+    withoutCharts = [
+      head,
+      painter(document.body, () => summary.update()),
+      () => drawCapacity(run, source),
+      () => drawBaseline(run),
+      () => drawCauses(run),
+      painter($("events"), () => drawEvents(run)),
+    ];
+  $("timeline").hidden = run.phase === "summary";
+  if (run.phase === "summary") return withoutCharts;
+
   const charts = new RunCharts(run),
+    selection = new SelectionTables(run),
     { cursor } = charts.rows,
     others = ["own", "target"].map(part => new TargetCharts(run, cursor, part)),
     canAct = () => source.act && !isOver(run.view);
@@ -182,7 +198,7 @@ function partsOf(run, source) {
     drawLanes(run, charts);
   };
   chooseColumn(charts, "time");
-  for (const id of ["charts", "own", "target"]) $(id).classList.toggle("steady", isSteady(run.plan));
+  for (const id of ["charts", "own", "target"]) $(id).classList.toggle("steady", !hasLoadAxis(run.plan));
   onKeys({
     Escape() {
       cursor.show(null);
@@ -193,22 +209,12 @@ function partsOf(run, source) {
   });
   addEventListener("resize", () => run.changed());
   return [
-    head,
+    ...withoutCharts,
     strip(run).redraw,
-    painter($("thresholds"), () => drawThresholds(run)),
-    painter($("trust"), () => drawTrust(run)),
     painter($("scope"), () => drawScope(run)),
     painter($("charts"), drawCharts),
-    painter($("steps"), () => drawSteps(run)),
-    painter($("failures"), () => drawFailures(run)),
-    () => drawCapacity(run, source),
-    () => drawBaseline(run),
-    () => drawCauses(run),
+    painter($("selection"), () => selection.update()),
     () => others.forEach(part => part.update()),
-    () => drawChecks(run),
-    () => drawWords(run),
-    painter($("datacenters"), () => drawDatacenters(run)),
-    painter($("events"), () => drawEvents(run)),
   ];
 }
 

@@ -24,6 +24,7 @@ export class Shaper {
       workflows: d.workflows.map(({ name, points }) => ({ name, load: points.map(([at, n]) => [seconds(at), n]) })),
       steps: d.steps.map(({ name, workflow, requests }) => ({ name, workflow, each: requests })),
       causes: d.outcomes.map(name => ({ name, isAnswered: !UNANSWERED.includes(name) })),
+      isPartial: d.workflows.some(workflow => workflow.is_unpredictable), // The planned load lacks a workflow.
       buckets: BUCKETS,
       facts: [["Job", id], ["Seed", String(seed)], ...Object.entries(labels), ...again(file, seed)],
     };
@@ -38,7 +39,7 @@ export class Shaper {
       line = (this.known.file ?? "").split("\n").findIndex(line => line.includes(expect)) + 1,
       // Thresholds of scripts: `http_req_duration: p(95)<200`.
       plain = expect.split(/\s*[<>=](?![^{]*})/)[0].replace("latency.", ""),
-      name = { failed: "the failure rate", "requests.rate": "the request rate" }[figure] ?? plain,
+      name = { failed: "the error rate", "requests.rate": "the request rate" }[figure] ?? plain,
       shown = unit === "seconds" ? "ms" : unit === "share" ? "share" : "number";
     return {
       expect, where, figure, line, isLeast,
@@ -106,7 +107,7 @@ export class Shaper {
   #gaps(gaps) {
     return gaps.map(({ from_ms: from, to_ms: to, workflow, worker, datacenter, cause, text: sentence }, i) => {
       const words = sentence || cause.replaceAll("_", " ");
-      const text = `Load of ${workflow} was interrupted: ${words}${worker && ` (${worker})`}`;
+      const text = `The load of ${workflow} was interrupted: ${words}${worker && ` (${worker})`}`;
       const gap = { datacenter, cause: words };
       return ["event", { id: "gap " + i, at: seconds(from), to: seconds(to), fault: "ours", text, short: short(words, "gap"), more: "", gap }];
     });
@@ -137,7 +138,8 @@ export class Shaper {
       target: this.scraped,
       scales,
       scale: Object.fromEntries(scale),
-      examples: d.examples.map(({ step, outcome, at_ms, error }) => this.#example(step, outcome, at_ms, { error })),
+      errors: d.error_table,
+      examples: d.examples.map(({ step, outcome, at_ms, error }) => ({ step, outcome, at: seconds(at_ms), error })),
     }]];
   }
   /** How much of its planned load a workflow sends. `most` can be above the plan. */
@@ -154,9 +156,11 @@ export class Shaper {
       return { workers, silent: silent == null ? null : seconds(Math.max(0, elapsed - silent)) };
     });
   }
-  #example(step, outcome, at, texts) {
-    const cause = this.known.causes.findIndex(({ name }) => name === outcome);
-    return { cause, step: this.steps.get(step) ?? 0, at: seconds(at), ...texts };
+  /** The name of a step in the tables. A script names its requests itself, as parts of its step. */
+  #stepName(index, part) {
+    const step = this.known.steps[index];
+    if (!step) return String(index);
+    return part ? `${this.known.workflows[step.workflow].name}/${part}` : step.name;
   }
 
   /** The target's metrics so far, which the next view shows. */
@@ -164,40 +168,25 @@ export class Shaper {
     this.scraped = d;
     return [];
   }
-  /** What is said in words: own metrics, and what limits how far the figures can be trusted. */
+  /** The report's view model, and the series of custom and target metrics. */
   texts(d) {
     this.words = d;
     return [];
   }
   exchanges(list) {
-    const time = ({ secs, nanos }) => secs * 1000 + nanos / 1e6,
-      name = step => this.known.steps[step]?.name;
-    this.examples = list.map(({ step, outcome, at, request, answer, error, screenshot }) =>
-      this.#example(name(step), outcome, time(at), { request, answer, error, screenshot }));
+    this.examples = list.map(({ step, part, at, ...texts }) => ({ ...texts, step: this.#stepName(step, part), at: at.secs + at.nanos / 1e9 }));
     return [];
   }
   /** What is left of a run that has ended, in the form of a view. */
   summary(d) {
     const steps = [];
     for (const { name, latency_us } of d.steps) if (this.steps.has(name)) steps[this.steps.get(name)] = exact(latency_us);
-    const missing = d.datacenters.filter(place => place.missing).map(({ name }) => name),
-      isIncomplete = d.partial && !d.gaps.length;
     const place = ({ name }) => exact(d.datacenters.find(place => place.name === name)?.latency_us);
     this.last = {
       state: d.tool_exit ? "finished" : { completed: "finished", cancelled: "stopped" }[d.status] ?? "failed",
       starts: null,
       waits: null,
-      cause: d.cause,
-      inconclusive: d.inconclusive,
-      acceptedBy: d.tool_exit?.code === 0 && d.tool_exit.tool,
-      account: d.account,
       thresholds: this.#thresholds(d.thresholds),
-      late: d.generator.limited ? { why: d.generator.reason } : null,
-      missed: d.generator.missed,
-      unmeasured: d.generator.unmeasured,
-      unanswered: d.totals.unanswered,
-      unjudged: d.unjudged_failures,
-      lacks: missing.length ? `no results from ${missing.join(" and ")}` : isIncomplete ? "some metrics are missing" : null,
       lag: d.lag_us.p99 / 1000,
       elapsed: seconds((d.waited_ms ?? 0) + d.duration_ms + (d.paused_ms ?? 0)),
       whole: {
@@ -213,7 +202,7 @@ export class Shaper {
       datacenters: this.#datacenters(d.datacenters, d.duration_ms),
       scale: {},
       examples: this.examples ?? [],
-      checks: d.checks,
+      checks: (d.after_warmup ?? d).checks,
       capacity: d.capacity,
       comparison: d.comparison,
       warmup: d.after_warmup?.during_ms.map(seconds),

@@ -6,7 +6,7 @@ import { clamp } from "./scale.js";
 
 export function strip(run) {
   const { peak } = run,
-    point = x => ({ x, rate: run.plannedAt(x) });
+    point = x => ({ x, rate: run.plan.isPartial ? peak / 2 : run.plannedAt(x) }); // A partial shape would mislead.
   const fill = (c, from, to, style) => {
     const { end } = run,
       within = Array.from({ length: 241 }, (_, i) => point((i / 240) * end)).filter(({ x }) => x > from && x < to);

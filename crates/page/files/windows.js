@@ -206,7 +206,8 @@ export class Windows {
     const { seconds, isCut, lag, all, steps, datacenters } = this.#whole,
       isEverywhere = datacenter === ALL || datacenters.length === 1,
       part = seconds / sum.seconds;
-    for (const name of ["seconds", "userSeconds"]) sum[name] *= part;
+    sum.seconds *= part;
+    if (step === ALL) sum.userSeconds *= part; // That of a step is the sum of its latencies, which is already exact.
     // Planned VUs are those at the start of a window. And a plan goes on when its run is stopped.
     if (isCut || this.plan.counts === "users") sum.load *= part;
     if (isCut) sum.planned *= part;

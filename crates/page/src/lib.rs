@@ -21,11 +21,12 @@ pub const FILES: &[(&str, &str)] = files!(
     "format.js" "frame.js" "histogram.js" "idle.js" "lanes.js" "measures.js" "model.js" "new.js" "parts.js"
     "run-actions.js" "run-baseline.js" "run-capacity.js" "run-causes.js" "run-charts.js" "run-head.js" "run-tables.js" "run.js" "runs.js" "scale.js" "shaper.js"
     "source.js" "strip.js" "limit.js" "runs-trend.js" "warmup.js" "uploads.js" "windows.js"
+    "data-table.js" "live-report.js" "range-tables.js" "run-errors.js" "run-summary.js" "target-rank.js"
 );
 
 /// The modules of a run's page, each after its dependencies. A report joins them into one script,
 /// so their top-level names must be unique.
-const MODULES: [&str; 27] = [
+const MODULES: [&str; 33] = [
     "format.js",
     "scale.js",
     "histogram.js",
@@ -43,6 +44,12 @@ const MODULES: [&str; 27] = [
     "lanes.js",
     "strip.js",
     "frame.js",
+    "data-table.js",
+    "range-tables.js",
+    "live-report.js",
+    "target-rank.js",
+    "run-errors.js",
+    "run-summary.js",
     "run-charts.js",
     "run-head.js",
     "run-tables.js",
@@ -105,7 +112,7 @@ pub fn html(result: &JobResult) -> String {
         } else if line.starts_with("<main") {
             let text = Escaping::Html.escape(&summary_text(result));
             page.push_str(&format!(
-                "{line}\n<noscript><p>The charts need JavaScript. The figures without it:</p><pre>{text}</pre></noscript>\n"
+                "{line}\n<noscript><p>Enable JavaScript to see the charts. This is the text summary:</p><pre>{text}</pre></noscript>\n"
             ));
         } else if !is_external {
             page.push_str(line);

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { because, distance, isSteady, thresholdsSay, trust, verdict } from "../files/model.js";
+import { liveReport } from "../files/live-report.js";
+import { measuresOf } from "../files/measures.js";
+import { because, distance, hasLoadAxis, isSteady, verdict } from "../files/model.js";
 import { Shaper } from "../files/shaper.js";
-import { Windows } from "../files/windows.js";
+import { ALL, Windows } from "../files/windows.js";
 
 const latency = p95 => ({ count: 200, p50: 900, p90: 2000, p95, p99: 3000, p99_9: 4000, max: 5000 });
 const limit = (expression, value, unit) => ({ expression, scope: "", value, unit, is_least: false });
@@ -26,48 +28,86 @@ function ended(changes) {
   const shaper = new Shaper(),
     [[, plan]] = shaper.plan(PLAN),
     [, data] = shaper.summary({ ...SUMMARY, ...changes }).at(-1);
-  return { shaper, plan, data, says: verdict(data), because: because(plan, data, null) };
+  return { shaper, plan, data };
+}
+
+function running(changes) {
+  const shaper = new Shaper();
+  const [[, plan]] = shaper.plan(PLAN);
+  const live = { state: { state: "running" }, scales: [], gaps: [], thresholds: [], datacenters: [], examples: [] };
+  const [, data] = shaper.view({ ...live, ...changes }).at(-1);
+  const run = { plan, view: data, windows: new Windows(plan), events: [], total: { busy: 0 } };
+  return { shaper, run, says: verdict(data), because: because(data) };
 }
 
 test("a failure that is not in the plan is shown as a sentence", () => {
   const thresholds = [...SUMMARY.thresholds, view("workflow b sent no requests", false)],
-    { says, because, data } = ended({ thresholds });
-  assert.deepEqual([says.word, says.text], ["✗ Failed", "workflow b sent no requests"]);
-  assert.equal(thresholdsSay(data), "1 of 3 failed");
-  assert.equal(because, "Closest to its limit: p95 at 2.79 ms of 3.00 ms.");
+    { says, because } = running({ thresholds });
+  assert.deepEqual([says.word, says.text], ["✗ Failing", "workflow b sent no requests"]);
+  assert.equal(because, "Closest to its limit: p95 is 2.79 ms (limit 3.00 ms).");
 });
 
 test("thresholds belong to their limits whatever their order", () => {
-  const { says } = ended({ thresholds: [view("cart.last < 5", true, 2), view("latency.p95 < 3ms", false, 0.0041)] });
-  assert.equal(says.text, "p95 was 4.10 ms (limit 3.00 ms)");
+  const { says } = running({ thresholds: [view("cart.last < 5", true, 2), view("latency.p95 < 3ms", false, 0.0041)] });
+  assert.equal(says.text, "p95 is 4.10 ms (limit 3.00 ms)");
 });
 
 test("a threshold without data fails, and the page still shows it", () => {
-  const { says, because } = ended({ thresholds: [SUMMARY.thresholds[0], view("cart.last < 5", false)] });
+  const { says, because } = running({ thresholds: [SUMMARY.thresholds[0], view("cart.last < 5", false)] });
   assert.equal(says.text, "no data for cart.last");
-  assert.equal(because, "Failed since +00:00; the other threshold passed.");
+  assert.equal(because, "Failing since +00:00.");
 });
 
-test("a run that was stopped says so", () => {
-  const { says } = ended({ status: "cancelled", cause: "stopped by the user", thresholds: [] });
-  assert.equal(says.word, "■ Stopped by the user");
-  const lost = ended({ status: "failed", cause: "the datacenter eu was lost", thresholds: [] });
-  assert.deepEqual([lost.says.word, lost.says.text], ["✗ Failed", "the datacenter eu was lost"]);
+test("a finished run has the headline of its report, whatever its thresholds are", () => {
+  for (const [headline, word, text] of [
+    ["PASSED: all 2 thresholds passed, but no iteration finished", "✓ Passed", "all 2 thresholds passed, but no iteration finished"],
+    ["FAILED: the datacenter eu was lost", "✗ Failed", "the datacenter eu was lost"],
+    ["INCONCLUSIVE: load is missing: all VUs were busy", "! Inconclusive", "load is missing: all VUs were busy"],
+    ["DONE: the exit code is 0, as in Locust", "Done", "the exit code is 0, as in Locust"],
+    ["CANCELLED: stopped by the user", "■ Cancelled", "stopped by the user"],
+    ["TIMED OUT", "■ Timed out", undefined],
+    ["Capacity: 150/s", "Capacity: 150/s", undefined],
+  ]) {
+    const { shaper } = ended({});
+    shaper.texts({ report: { headline } });
+
+    const says = verdict(shaper.summary(SUMMARY).at(-1)[1]);
+
+    assert.deepEqual([says.word, says.text], [word, text]);
+  }
 });
 
-test("a datacenter that was lost is named, even if it was the only one", () => {
-  const dataOf = changes => {
-      const { plan, data } = ended(changes),
-        total = { sent: 1, planned: 1, busy: 0 },
-        { rows, says } = trust({ plan, view: data, link: null, events: [], total, windows: { end: 2 } });
-      return [says, JSON.stringify(rows.find(([name]) => name === "Data")[1])];
-    },
-    [eu] = SUMMARY.datacenters,
-    [says, text] = dataOf({ datacenters: [{ ...eu, missing: true }], partial: true });
-  assert.equal(says, "no results from eu");
-  assert(text.includes("! no results from eu"), text);
-  assert.deepEqual(dataOf({}), ["good", '"✓ complete, from eu"']);
-  assert.equal(dataOf({ partial: true })[0], "some metrics are missing");
+test("a silent datacenter is named, even if it is the only one", () => {
+  const { run } = running({ elapsed_ms: 9000, datacenters: [{ name: "eu", silent_for_ms: 4000 }] });
+
+  assert.deepEqual(liveReport(run).warnings, ["The datacenter eu has sent no metrics since +00:05."]);
+  assert.deepEqual(liveReport(running({}).run).warnings, []);
+});
+
+test("the step table of a running job excludes the warm-up", () => {
+  const { shaper, run } = running({ warmup_ms: [0, 1000] });
+  for (const [at_ms, time_ms] of [[0, 8000], [1000, 80]]) {
+    const cell = { step: "a/get", datacenter: 0, requests: 40, time_ms, longest_ms: 5, failed: [0, 4], latency: [220, 40] };
+    run.windows.add(shaper.window({ at_ms, length_ms: 1000, load: 40, datacenters: [null], cells: [cell] })[0][1]);
+  }
+
+  const [[, requests, errors, , mean]] = liveReport(run).steps.rows;
+
+  assert.deepEqual([requests.text, errors.text, mean.text], ["40", "10.0 %", "2.00 ms"]);
+});
+
+test("planned VUs are drawn only if they cover the same workflows as the active VUs", () => {
+  const ramp = { name: "browse", points: [[0, 0], [1000, 10], [2000, 20]] };
+  const rate = { name: "buy", points: [], is_unpredictable: true };
+  const charts = (workflows, step) => {
+    const [[, plan]] = new Shaper().plan({ ...PLAN, load: "users", workflows });
+    const marks = measuresOf({ plan, total: { failed: [] }, step, datacenter: ALL }).flatMap(measure => measure.marks);
+    return { planned: marks.some(({ name }) => name === "planned"), byLoad: hasLoadAxis(plan) };
+  };
+
+  assert.deepEqual(charts([ramp], ALL), { planned: true, byLoad: true });
+  assert.deepEqual(charts([ramp], 0), { planned: false, byLoad: true });
+  assert.deepEqual(charts([ramp, rate], ALL), { planned: false, byLoad: false });
 });
 
 test("percentiles of a whole run are the exact ones of its summary", () => {
@@ -120,7 +160,7 @@ test("a job that waits between its workflows keeps its figures", () => {
 
 test("a failed threshold has nothing left", () => {
   const failed = [["failed.count < 1", 1], ["failed.count == 6", 6]].map(([expect, limit]) => ({ expect, limit, value: 1, since: 3 }));
-  assert.deepEqual(failed.map(distance), ["not met ", "not met "]);
+  assert.deepEqual(failed.map(distance), ["failing", "failing"]);
 });
 
 test("a threshold with a filter keeps its name, and is no limit of all requests", () => {
@@ -133,18 +173,15 @@ test("a threshold with a filter keeps its name, and is no limit of all requests"
 });
 
 test("an implicit threshold does not make a pass", () => {
-  const { says } = ended({ thresholds: [{ ...view("failed_iterations.count == 0", true, 0), is_implicit: true }] });
-  assert.deepEqual([says.word, says.text], ["Finished", "the test has no thresholds"]);
+  const { says } = running({ thresholds: [{ ...view("failed_iterations.count == 0", true, 0), is_implicit: true }] });
+  assert.deepEqual([says.word, says.text], ["Running", "the test has no thresholds"]);
 });
 
-test("a pass is followed by its caveats", () => {
+test("an example of a script belongs to the request that the script named", () => {
   const { shaper } = ended({});
-  shaper.texts({ caveats: ["no iteration finished"] });
-  const [, data] = shaper.summary(SUMMARY).at(-1);
-  assert.equal(verdict(data).text, "all 2 thresholds passed, but no iteration finished");
-});
+  const exchange = { step: 0, at: { secs: 1, nanos: 0 } };
 
-test("a run that Locust accepts is not shown as failed", () => {
-  const { says } = ended({ status: "failed", inconclusive: "load is missing", tool_exit: { tool: "Locust", code: 0 } });
-  assert.deepEqual([says.word, says.text], ["! Finished", "the exit code is 0, as in Locust, but load is missing"]);
+  shaper.exchanges([exchange, { ...exchange, part: "GET /cart" }]);
+
+  assert.deepEqual(shaper.examples.map(({ step }) => step), ["a/get", "a/GET /cart"]);
 });

@@ -96,6 +96,7 @@ workflows:
   await page.waitForURL(/run\.html\?run=/);
   const first = new URL(page.url()).searchParams.get("run");
   await says("#steps", "main/cart");
+  await says("#key-metrics", "Throughput");
   await says("#progress", /^\+(?!00:0[0-7])/);
 
   // Keys select a range, and show everything again.
@@ -105,6 +106,7 @@ workflows:
   await press("Enter");
   await page.waitForURL(/from=/);
   const link = page.url();
+  await says("#selected-steps", "main/cart");
   await press("Escape");
   await page.waitForURL(address => !address.search.includes("from="));
 
@@ -142,7 +144,7 @@ workflows:
   await click("Stop");
   await page.locator("#actions a", { hasText: "Compare" }).waitFor();
   await audit("a test that has ended");
-  await says("#trust", "no earlier run of this test has completed");
+  await says("#because", "no earlier run of this test has completed");
 
   // What is below the window has the final figures too.
   const { summary } = await (await fetch(`http://${gate}/api/v1/jobs/${first}/results`)).json(),

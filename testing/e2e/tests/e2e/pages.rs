@@ -44,8 +44,7 @@ fn a_browser_shows_how_a_run_went() {
     let report = ["results", job, "--gate", &control.api, "--out", "html=report.html"];
     world.run(report).expect(0);
 
-    let run =
-        ["✓ Passed", "all 2 thresholds passed", "main/home", "100 of 100 requests", "<canvas"];
+    let run = ["✓ Passed", "all 2 thresholds passed", "main/home", "<dd>100</dd>", "<canvas"];
     let link = format!("run.html?run={job}");
     let pages: [(String, &[&str]); 5] = [
         (String::new(), &[&link, "✓", "browsed", "0 of 2 runs failed"]),
@@ -63,6 +62,58 @@ fn a_browser_shows_how_a_run_went() {
         };
         expect_shown(&world, &address, parts);
     }
+}
+
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
+#[test]
+fn a_report_sorts_its_steps_expands_its_errors_and_clips_nothing() {
+    let world = World::new();
+    let target = world.target();
+    let url = target.url("");
+    let long_name = "personalized_recommendations_".repeat(2) + "list";
+    let text = format!(
+        "name: {long_name}
+target: {url}
+thresholds: [ 'failed{{step=shop/{long_name}}} < 1%' ]
+workflows:
+  shop:
+    load: {{ vus: 1, iterations: 3 }}
+    steps:
+      - repeat: {{ times: 4, steps: [ {{ name: search, get: / }} ] }}
+      - repeat: {{ times: 2, steps: [ {{ name: home, get: / }} ] }}
+      - {{ name: {long_name}, get: /missing }}
+"
+    );
+    world.write("long.yaml", text);
+    world.run(["run", "long.yaml", "--out", "html=report.html"]).expect(99);
+
+    let mut command = node(&world);
+    command.arg(script("report.cjs")).arg(chromium()).arg(world.path("report.html"));
+
+    play(&mut command);
+}
+
+#[needs("chromium", "node", "npm:playwright-core")]
+#[test]
+fn the_page_of_a_running_job_has_its_errors() {
+    let world = World::new();
+    let target = world.target();
+    let (control, _workers) = world.system(1);
+    let text = format!(
+        "target: {}
+workflows:
+  main:
+    load: {{ rate: 5/s, duration: 10m }}
+    steps: [ get: /, get: /missing ]
+",
+        target.url("")
+    );
+
+    let job = world.submit(&control, &world.write("errors.yaml", text));
+
+    let page = format!("http://{}/run.html?run={job}", control.api);
+    expect_shown(&world, &page, &["● running", "data-title=\"Error\">HTTP 404"]);
+    world.run(["cancel", &job, "--gate", &control.api]).expect(0);
 }
 
 /// Runs a script of Playwright, whose log names the step that fails or hangs.
@@ -101,7 +152,7 @@ fn fail_without_thresholds(world: &World, check: impl Fn(&[&str])) {
 
     run(
         "  main: { load: { vus: 1, iterations: 3 }, steps: [ { get: /missing } ] }\n",
-        &["FAILED: all 3 requests failed", "✗ Failed", ": all requests failed", "<canvas"],
+        &["FAILED: all 3 requests failed", "✗ Failed", "</span>: all 3 requests failed", "<canvas"],
     );
     run(
         &format!("{idle}{health}"),

@@ -1,0 +1,109 @@
+// Describes a running job in the form of the final report, so that the page has one layout for both.
+
+import { count, duration, many, moment, rate, share, span } from "./format.js";
+import { distance, isBroken, isSentence, isSilent, shown } from "./model.js";
+import { datacenterTable, stepTable } from "./range-tables.js";
+import { ALL } from "./windows.js";
+
+/** @import { Table } from "./data-table.js" */
+/** @import { MeasuredRun } from "./range-tables.js" */
+/** @import { Report, Threshold, ThresholdRow } from "./run-summary.js" */
+/** @import { Figures } from "./windows.js" */
+/**
+ * @typedef {object} LiveView
+ * @property {Threshold[]} thresholds
+ * @property {Table} [errors]
+ * @property {[number, number]} [warmup]
+ * @property {{ silent: number | null }[]} datacenters
+ * @property {{ requests: number, oldest: number } | null} inFlight
+ * @property {object | null} late Set while the load generator is the bottleneck.
+ * @property {number} lag
+ * @property {number} iterations
+ * @property {number} dropped
+ */
+/**
+ * @typedef {MeasuredRun & { view: LiveView, total: Figures, peakVus: number, link: { age: number, text: string } | null,
+ *   events: { at: number, text: string, gap: object | null }[] }} LiveRun
+ */
+
+/** @type {Table} */
+const EMPTY_TABLE = { caption: "", columns: [], rows: [] };
+
+/** @param {LiveRun} run @returns {Report} */
+export function liveReport(run) {
+  const { view, windows } = run;
+  const warmupEnd = view.warmup?.[1] ?? 0;
+  const isWarmingUp = windows.end <= Math.ceil(warmupEnd);
+  const selection = { from: isWarmingUp ? 0 : warmupEnd, to: windows.end, step: ALL, datacenter: ALL };
+  const metrics = windows.merge(selection.from, selection.to);
+
+  const warmupScope = isWarmingUp
+    ? "The test is warming up. The final statistics will exclude these requests."
+    : "Statistics exclude the warm-up. The errors table includes it until the test ends.";
+  return {
+    scope: view.warmup ? warmupScope : null,
+    key_metrics: [
+      { label: "Requests", value: count(metrics.sent) },
+      { label: "Throughput", value: rate(metrics.sent / metrics.seconds) },
+      { label: "Error rate", value: share(metrics.failures / metrics.ended) },
+      { label: "p95 latency", value: duration(metrics.percentile(0.95)) },
+      { label: "Peak VUs", value: count(run.peakVus) },
+      { label: "Duration", value: span(windows.end) },
+    ],
+    totals: liveTotals(run),
+    thresholds: view.thresholds.map(liveThreshold),
+    steps: stepTable(run, selection),
+    errors: view.errors ?? EMPTY_TABLE,
+    iteration_errors: EMPTY_TABLE,
+    checks: EMPTY_TABLE,
+    datacenters: datacenterTable(run, selection),
+    workers: EMPTY_TABLE,
+    metrics: [],
+    warnings: liveWarnings(run),
+    findings: [],
+    notes: [],
+  };
+}
+
+/** @param {LiveRun} run */
+function liveTotals({ view: { iterations, dropped, inFlight, lag }, total }) {
+  const totals = [
+    { label: "Iterations", value: `${count(iterations)} completed, ${count(dropped)} dropped` },
+    { label: "Generator", value: `lag p99 ${duration(lag)}, peak CPU ${share(total.busy)}` },
+  ];
+  if (inFlight?.requests) {
+    totals.push({ label: "In flight", value: `${many(inFlight.requests, "request")}, the oldest for ${duration(inFlight.oldest)}` });
+  }
+  return totals;
+}
+
+/** @param {Threshold} threshold @returns {ThresholdRow} */
+function liveThreshold(threshold) {
+  const { expect, where, isImplicit, notJudged } = threshold;
+  const label = expect + (where && ` (${where})`) + (isImplicit ? " (implicit)" : "");
+
+  /** @type {ThresholdRow["state"]} */
+  let state = "passed";
+  if (isBroken(threshold)) state = "failed";
+  else if (notJudged || isSilent(threshold)) state = "inconclusive";
+
+  if (isSentence(threshold)) return { state, label, value: "", remark: "" };
+  return { state, label, value: shown(threshold), remark: distance(threshold) };
+}
+
+/** @param {LiveRun} run */
+function liveWarnings({ plan, view, link, events }) {
+  const warnings = [];
+  if (link) warnings.push(`These metrics are ${link.age} s old: ${link.text}. The page is reconnecting.`);
+  if (view.late) warnings.push(`Latencies include the load generator's lag (p99 ${duration(view.lag)}). Add cores or workers.`);
+  if (view.dropped) warnings.push(`The test has dropped ${many(view.dropped, "planned iteration")}.`);
+
+  plan.datacenters.forEach(({ name }, index) => {
+    const { silent } = view.datacenters[index];
+    if (silent != null) warnings.push(`The datacenter ${name} has sent no metrics since ${moment(silent)}.`);
+  });
+  for (const { gap, at, text } of events) {
+    if (gap) warnings.push(`${moment(at)} ${text}.`);
+  }
+  return warnings;
+}
