@@ -121,35 +121,31 @@ impl LoadCause {
         use Side::{Cluster, Generator, Target, Test, User};
 
         let (side, sentence, advice) = match self {
-            Self::NoFreeVu => {
-                (Target, "all VUs were busy", "raise `max_vus`, or the target is too slow")
+            Self::NoFreeVu => (Target, "all VUs were busy", "raise `max_vus`"),
+            Self::MaxDuration => {
+                (Target, "the load reached its `max_duration`", "raise `max_duration`, or add VUs")
             }
-            Self::MaxDuration => (
-                Target,
-                "the load reached its `max_duration`",
-                "raise `max_duration`, or the target is too slow",
-            ),
             Self::VuFailed => {
-                (Target, "VUs failed in their setup, or ended after an error", "see the failures")
+                (Target, "VUs failed in their setup, or ended after an error", "see the errors")
             }
             Self::SetupUnfinished => (
                 Target,
-                "the setup of VUs failed or did not finish",
+                "the VU setup failed or did not finish",
                 "see the steps of `each_vu.setup`",
             ),
             Self::Stalled => (
                 Target,
-                "the target stopped answering",
+                "the target stopped responding",
                 "see the slowest requests; if they are meant to be slow, run for longer",
             ),
             Self::TaskStuck => {
-                (Target, "tasks of a locustfile were stuck", "see what they wait for")
+                (Target, "tasks of a locustfile were stuck", "check what the tasks are waiting for")
             }
 
             Self::TaskSkipped => (
                 Test,
                 "users stopped before their task sent a request",
-                "see whether they ran out of data",
+                "check whether they ran out of data",
             ),
             Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
             Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
@@ -161,13 +157,15 @@ impl LoadCause {
             Self::WorkflowSkipped => (Test, "a workflow that it depends on did not complete", ""),
             Self::TooFewVus => (
                 Test,
-                "a datacenter had a share of the iterations, but no VU",
+                "a datacenter was assigned iterations, but no VUs",
                 "give the workflow more VUs, or use fewer datacenters",
             ),
 
-            Self::GeneratorLate => {
-                (Generator, "the generator was too late", "give it more CPU, or add workers")
-            }
+            Self::GeneratorLate => (
+                Generator,
+                "the generator fell behind schedule",
+                "give it more CPU, or add workers",
+            ),
             Self::CoreLost => (Generator, "a load thread failed or hung", "see the worker's log"),
             Self::Memory => {
                 (Generator, "a worker ran out of memory", "give it more memory, or add workers")
@@ -175,7 +173,7 @@ impl LoadCause {
             Self::NoDescriptors => (
                 Generator,
                 "the generator had no file descriptors left",
-                "raise its limit of open files, or add workers",
+                "raise its open file limit, or add workers",
             ),
             Self::NoPorts => (
                 Generator,
@@ -188,7 +186,7 @@ impl LoadCause {
                 "see its `--deny-target` and `--allow-target`",
             ),
 
-            Self::WorkerLost => (Cluster, "a worker was lost", "see the events of the job"),
+            Self::WorkerLost => (Cluster, "a worker was lost", "see the job's events"),
             Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
             Self::WorkerDrained => {
                 (Cluster, "a worker was drained", "keep a core free for the handover")
@@ -196,19 +194,17 @@ impl LoadCause {
             Self::Moved => (
                 Cluster,
                 "the load moved to other cores",
-                "give it enough cores from the start with `--cores`",
+                "give the job enough cores from the start with `--cores`",
             ),
             Self::NoProgress => {
                 (Generator, "a worker made no progress with the load", "see the worker's log")
             }
             Self::NoLeader => (
                 Cluster,
-                "the workers reached no leading manager",
+                "the workers could not reach the leading manager",
                 "check the managers and the network",
             ),
-            Self::LateStart => {
-                (Cluster, "a worker received its start too late", "check the network")
-            }
+            Self::LateStart => (Cluster, "a worker started late", "check the network"),
             Self::RowsLate => (
                 Cluster,
                 "unique rows or shared iterations arrived too late",
@@ -224,11 +220,11 @@ impl LoadCause {
                 "see `hyperscale cluster status`, or allow that with `best_effort`",
             ),
             Self::MetricsLost => {
-                (Cluster, "its metrics did not reach the gate", "see the events of the job")
+                (Cluster, "metrics did not reach the gate", "see the job's events")
             }
             Self::EarlierRelease => (
                 Cluster,
-                "a node of an earlier release did not account for it",
+                "a node of an earlier release did not report its load",
                 "finish the upgrade",
             ),
 
@@ -311,7 +307,7 @@ impl OwnLimit {
             }
             Self::BodySize => (
                 "a response was too large to be read",
-                "check or capture a header, or request less",
+                "check or capture a header, or request a smaller response",
             ),
             Self::WorkerMemory => (
                 "the worker had no memory left for responses",

@@ -1,10 +1,10 @@
 //! The load account of each workflow: its planned and actual load, prepared for display.
 
 use hyperscale_metrics::{Account, CauseDescription, LoadCause, OwnLimit, Side};
-use hyperscale_plan::{Load, LoadKind, Plan, Workflow};
+use hyperscale_plan::{Load, LoadKind, Plan, ThinkTime, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::format::{count, decimal, plain, pluralize, share};
+use crate::format::{count, decimal, plain, pluralize, share, us};
 use crate::number::{millis, whole_number};
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
@@ -112,13 +112,18 @@ pub struct MissingView {
 impl MissingView {
     fn new(plan: &Plan, workflow: &Workflow, cause: LoadCause, amount: f64) -> Self {
         let description = describe_cause(workflow, cause);
+        let advice = match (cause, explain_vu_shortage(workflow)) {
+            (LoadCause::NoFreeVu, Some(reason)) => format!("{}: {reason}", description.advice),
+            _ => description.advice.to_owned(),
+        };
+
         Self {
             cause,
             amount,
             side: description.side,
             counts: counts_as_missing(plan, cause),
             text: description.sentence.to_owned(),
-            advice: description.advice.to_owned(),
+            advice,
         }
     }
 }
@@ -257,27 +262,31 @@ impl AccountView {
         format!("{number} {singular}{}", if number == "1" { "" } else { "s" })
     }
 
-    /// The sum as text; `None` if all planned load was done.
+    /// Compares the actual load with the planned load; `None` if all planned load was done.
     #[must_use]
     pub fn sum_text(&self) -> Option<String> {
-        // If one decimal would hide an amount, show more for all of them, so that they add up.
-        let has_tiny_amount =
-            [self.done, self.missing].iter().any(|amount| (0.001..0.1).contains(amount));
-        let format_amount = if has_tiny_amount { decimal } else { rounded };
-
-        let mut not_done = String::new();
-        for (amount, label) in [(self.cut, "cut"), (self.missing, "missing")] {
-            if amount > 0.0 {
-                not_done += &format!(" + {} {label}", format_amount(amount));
-            }
-        }
-        if not_done.is_empty() {
+        if self.cut + self.missing <= 0.0 {
             return None;
         }
 
         let name = plain(&self.workflow);
+        // One decimal would hide a tiny difference from the planned amount.
+        let done = if self.missing < 0.1 { decimal(self.done) } else { rounded(self.done) };
         let planned = self.amount_text(self.planned);
-        Some(format!("{name}: {planned} planned = {} done{not_done}", format_amount(self.done)))
+        if self.unit == AccountUnit::VuSeconds {
+            let percentage = percent(self.done, self.planned);
+            return Some(format!(
+                "{name}: VUs were active for {percentage} of the planned time ({done} of {planned})"
+            ));
+        }
+
+        let mut text = format!("{name}: {planned} planned, {done} completed");
+        for (amount, label) in [(self.cut, "interrupted"), (self.missing, "missing")] {
+            if amount > 0.0 {
+                text += &format!(", {} {label}", rounded(amount));
+            }
+        }
+        Some(text)
     }
 
     /// One remark for each cause of missing load, each limit, and repeated load.
@@ -296,7 +305,7 @@ impl AccountView {
 
         let limits = self.limits.iter().map(|limit| AccountRemark {
             what: format!(
-                "{} of {} of {name} reached a limit",
+                "{} of {} of {name} reached a resource limit",
                 count(limit.iterations),
                 pluralize(self.iterations, "iteration")
             ),
@@ -307,8 +316,8 @@ impl AccountView {
 
         let repeated = (self.repeated > 0.0).then(|| AccountRemark {
             what: format!("{} of {name} ran again", self.amount_text(self.repeated)),
-            why: "a worker had begun it, and did not finish".to_owned(),
-            advice: "the target may have received its requests twice".to_owned(),
+            why: "the first worker was interrupted".to_owned(),
+            advice: "the target may have received some requests twice".to_owned(),
             is_warning: true,
         });
 
@@ -326,21 +335,44 @@ fn describe_cause(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
     match cause {
         LoadCause::VuFailed => CauseDescription {
             sentence: "users failed, or stopped after a failed request or without their data",
-            advice: "see the failures, and whether they ran out of data",
+            advice: "see the errors, and check whether they ran out of data",
             ..words
         },
         LoadCause::CoreLost => {
             CauseDescription { sentence: "a Python process or its load thread was lost", ..words }
         }
-        LoadCause::NoFreeVu => {
-            CauseDescription { advice: "allow more users, or the target is too slow", ..words }
-        }
+        LoadCause::NoFreeVu => CauseDescription { advice: "allow more users", ..words },
         LoadCause::SetupUnfinished => CauseDescription { advice: "see `on_start`", ..words },
         LoadCause::VuStopped => {
             CauseDescription { sentence: "users ended with `StopUser` or `stop()`", ..words }
         }
         _ => words,
     }
+}
+
+/// Relates a workflow's arrival rate to its VU limit. By Little's law, the number of busy VUs is
+/// the rate times the duration of an iteration.
+fn explain_vu_shortage(workflow: &Workflow) -> Option<String> {
+    let load = &workflow.load;
+    // A recorded session also keeps its VU between iterations, so the law does not apply.
+    let peak = load.peak_rate().filter(|peak| *peak > 0.0 && load.recording().is_none())?;
+    let rate = decimal(peak);
+    let limit = load.vus_max();
+
+    let pause_s = ThinkTime::of(&workflow.steps).mean_min.as_secs_f64();
+    let pausing_vus = peak * pause_s;
+    if pausing_vus >= f64::from(limit) {
+        return Some(format!(
+            "iterations pause for {}, so a steady {rate}/s needs at least {} VUs, but the limit is {}",
+            us(pause_s * 1e6),
+            decimal(pausing_vus.floor() + 1.0),
+            count(limit.into())
+        ));
+    }
+
+    let vus = pluralize(limit.into(), "VU");
+    let longest = us(f64::from(limit) / peak * 1e6);
+    Some(format!("{vus} can sustain {rate}/s only if iterations take less than {longest}"))
 }
 
 /// Whether load that is missing for a cause counts toward `max_missing`.
@@ -373,3 +405,6 @@ fn rounded(amount: f64) -> String {
 pub(crate) fn percent(part: f64, all: f64) -> String {
     share((part * 1e6).round() as u64, (all * 1e6).round() as u64)
 }
+
+#[cfg(test)]
+mod tests;

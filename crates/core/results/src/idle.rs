@@ -67,7 +67,7 @@ impl fmt::Display for DatacenterSkew {
         let by = duration(*by);
         write!(
             f,
-            "{share} of {workflow} did not run in all datacenters at once: {datacenter} was {by} late"
+            "{share} of {workflow} did not run in all datacenters at the same time: {datacenter} was {by} late"
         )
     }
 }

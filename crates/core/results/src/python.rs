@@ -36,7 +36,7 @@ pub(crate) fn timed_in_python(stats: &Stats<Histogram>) -> Option<String> {
     };
 
     Some(format!(
-        "{} of the requests were timed in Python, so their latencies include its delays: {}{more}",
+        "{} of the requests were timed in Python, so their latencies include Python's overhead: {}{more}",
         share(total, stats.requests()),
         names.join(", ")
     ))

@@ -141,7 +141,7 @@ pub(crate) fn metric_label(threshold: &Threshold) -> String {
     let metric = written[..end.unwrap_or(written.len())].trim();
 
     // "failed fails" would read badly.
-    let metric = if metric == "failed" { "the threshold on failures" } else { metric };
+    let metric = if metric == "failed" { "the error rate threshold" } else { metric };
     match threshold_scope(threshold) {
         scope if scope.is_empty() => metric.to_owned(),
         scope if scope.starts_with("from +") || scope.starts_with("after +") => {

@@ -48,7 +48,7 @@ pub fn verdict(
 
     for threshold in thresholds {
         if let Some(why) = &threshold.not_judged {
-            let reason = format!("`{}` is not judged: {why}", threshold.label());
+            let reason = format!("`{}` is inconclusive: {why}", threshold.label());
             return (Verdict::Inconclusive, Some(reason));
         }
     }
@@ -110,10 +110,12 @@ fn missing_load(account: &AccountView, of_workflow: &str) -> Option<LoadProblem>
     let expected = account.planned - skipped.map(|missing| missing.amount).sum::<f64>();
 
     let percentage = percent(lost, expected);
-    let mostly = if losses().count() > 1 { "mostly, " } else { "" };
+    let connective = if losses().count() > 1 { ", mainly because" } else { ":" };
     Some(LoadProblem {
         fraction: lost / expected,
-        reason: format!("{percentage} of the load{of_workflow} is missing: {mostly}{main_cause}"),
+        reason: format!(
+            "{percentage} of the load{of_workflow} is missing{connective} {main_cause}"
+        ),
     })
 }
 
@@ -136,7 +138,9 @@ fn stuck_in_setup(account: &AccountView, of_workflow: &str) -> Option<LoadProble
         && account.causes.iter().all(|missing| missing.counts);
     is_stuck.then(|| LoadProblem {
         fraction: 1.0,
-        reason: format!("no iteration{of_workflow} began: `each_vu.setup` took all the time"),
+        reason: format!(
+            "no iteration{of_workflow} started: `each_vu.setup` took the whole duration"
+        ),
     })
 }
 
@@ -150,7 +154,7 @@ fn limited_iterations(account: &AccountView, of_workflow: &str) -> Option<LoadPr
     Some(LoadProblem {
         fraction: limited as f64 / account.iterations as f64,
         reason: format!(
-            "{percentage} of the iterations{of_workflow} reached a limit: {main_limit}"
+            "{percentage} of the iterations{of_workflow} reached a resource limit: {main_limit}"
         ),
     })
 }

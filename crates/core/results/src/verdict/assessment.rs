@@ -60,24 +60,27 @@ impl fmt::Display for Doubt {
             Self::Unsent(share) => {
                 write!(f, "the generator could not send {} of its requests", percentage(share))
             }
-            Self::NoRequests => f.write_str("no request was sent in its time"),
+            Self::NoRequests => f.write_str("no request was sent in its time range"),
             Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
             Self::Delayed(datacenter) => {
-                write!(f, "{datacenter} started late, which alone could break it")
+                write!(
+                    f,
+                    "{datacenter} started late, which may be the only reason that the limit was missed"
+                )
             }
             Self::Unanswered(count) => {
-                write!(f, "{} could break it", pluralize(*count, "unanswered request"))
+                write!(f, "{} could make it fail", pluralize(*count, "unanswered request"))
             }
             Self::Unfinished(count) => {
-                write!(f, "{} could break it", pluralize(*count, "unfinished iteration"))
+                write!(f, "{} could make it fail", pluralize(*count, "unfinished iteration"))
             }
             Self::Undelivered(count) => {
-                write!(f, "{} could break it", pluralize(*count, "undelivered message"))
+                write!(f, "{} could make it fail", pluralize(*count, "undelivered message"))
             }
             Self::Unreported(count) => {
                 write!(
                     f,
-                    "up to {} of unknown outcome could break it: their metrics were lost",
+                    "up to {} whose metrics were lost could make it fail",
                     pluralize(*count, "request")
                 )
             }

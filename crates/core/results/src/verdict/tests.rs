@@ -70,7 +70,7 @@ fn the_reason_has_the_share_and_the_largest_cause() {
 
     let (_, reason) = verdict(&[], &accounts, None, 0.1);
 
-    assert_eq!(reason.unwrap(), "95.5 % of the load is missing: mostly, a worker was lost");
+    assert_eq!(reason.unwrap(), "95.5 % of the load is missing, mainly because a worker was lost");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_threshold_that_is_not_judged_makes_a_job_inconclusive_unless_another_failed
     let open = verdict(&views, &[], None, 0.1);
     views[0].passed = false;
 
-    assert_eq!(open, (Inconclusive, Some("`failed < 1%` is not judged: why".to_owned())));
+    assert_eq!(open, (Inconclusive, Some("`failed < 1%` is inconclusive: why".to_owned())));
     assert_eq!(verdict(&views, &[], None, 0.1), (Failed, None));
 }
 

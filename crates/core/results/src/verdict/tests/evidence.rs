@@ -1,4 +1,4 @@
-//! The rules by which a threshold passes, fails, or is not judged.
+//! The rules by which a threshold passes, fails, or is inconclusive.
 
 use std::time::Duration;
 
@@ -182,7 +182,7 @@ workflows:
         evidence.assess(&self.plan.thresholds[0], &scopes(&parts), seconds(100.0))
     }
 
-    /// `held`, `failed`, or the reason why it is not judged.
+    /// `held`, `failed`, or the reason why it is inconclusive.
     fn state(self) -> String {
         match self.assess() {
             Assessment { doubt: Some(doubt), .. } => doubt.to_string(),
@@ -311,7 +311,7 @@ fn a_threshold_needs_only_the_load_of_its_workflows() {
         let job = Job::healthy(STEADY, threshold, "").recorded("size", MetricKind::Distribution, 0);
         job.missing(1, (0.0, 50.0), GeneratorLate, 20).missing(1, (0.0, 50.0), NoFreeVu, 5).state()
     };
-    let missing = "25.0 % of its load is missing: the generator was too late";
+    let missing = "25.0 % of its load is missing: the generator fell behind schedule";
 
     for threshold in [P95, "iterations.count < 9999", "errors.count < 1"] {
         assert_eq!(state(threshold), missing, "{threshold}");
@@ -374,7 +374,10 @@ fn a_rate_does_not_fail_for_the_delay_of_a_datacenter_alone() {
         job.state()
     };
 
-    assert_eq!(state("requests.rate > 12/s", 20.0), "us started late, which alone could break it");
+    assert_eq!(
+        state("requests.rate > 12/s", 20.0),
+        "us started late, which may be the only reason that the limit was missed"
+    );
     assert_eq!(state("requests.rate > 12/s", 0.0), "failed");
     assert_eq!(state("requests.rate > 13/s", 20.0), "failed");
     assert_eq!(state("requests.rate < 9/s", 20.0), "failed");
@@ -392,9 +395,8 @@ fn a_workflow_that_starts_late_is_missing_where_it_was_planned() {
         }
         job.state()
     };
-    let missing = |share: &str, of: &str| {
-        format!("{share} % of its {of} is missing: a worker received its start too late")
-    };
+    let missing =
+        |share: &str, of: &str| format!("{share} % of its {of} is missing: a worker started late");
     let of = |step: &str, more: &str| format!("{{ expect: failed < 1%, step: {step}, {more} }}");
 
     assert_eq!(state(&of("w/a", "during: 60s..70s"), 0.0), "held");
@@ -418,7 +420,7 @@ fn missing_load_excuses_no_failure_but_explains_a_lack_of_data() {
 
 #[test]
 fn unanswered_requests_count_as_failed_and_as_the_slowest() {
-    let open = |count: u64| format!("{count} unanswered requests could break it");
+    let open = |count: u64| format!("{count} unanswered requests could make it fail");
     let rows = [
         ("failed < 1%", 10, "held".to_owned()),
         ("failed < 1%", 11, open(11)),
@@ -461,7 +463,7 @@ fn a_request_with_retries_can_take_all_its_tries_and_waits() {
 
     assert_eq!(
         [state("5900ms"), state("6100ms")],
-        ["3 unanswered requests could break it", "held"]
+        ["3 unanswered requests could make it fail", "held"]
     );
 }
 
@@ -469,7 +471,7 @@ fn a_request_with_retries_can_take_all_its_tries_and_waits() {
 fn a_stream_that_still_delivers_has_not_failed() {
     let state =
         |threshold, progress| Job::healthy(STEADY, threshold, "").cut(0, progress, 100).state();
-    let open = "100 unanswered requests could break it";
+    let open = "100 unanswered requests could make it fail";
 
     assert_eq!(state("failed < 1%", RequestProgress::Held), "held");
     assert_eq!(state("failed < 1%", RequestProgress::Begun), open);
@@ -492,16 +494,18 @@ fn a_step_that_never_answers_is_not_judged_unless_the_test_allows_anything() {
         job.ended(0, 1, Outcome::Cancelled, 5).state()
     };
 
-    assert_eq!(job("'failed{step=w/b} <= 100%'", ""), "5 unanswered requests could break it");
-    assert_eq!(job("failed < 1%", "max_missing: 99%"), "105 unanswered requests could break it");
+    assert_eq!(job("'failed{step=w/b} <= 100%'", ""), "5 unanswered requests could make it fail");
+    assert_eq!(
+        job("failed < 1%", "max_missing: 99%"),
+        "105 unanswered requests could make it fail"
+    );
     assert_eq!(job("failed < 1%", "max_missing: 100%"), "held");
 }
 
 #[test]
 fn requests_that_a_lost_worker_may_have_sent_count_as_failed_and_as_the_slowest() {
-    let open = |count: u64| {
-        format!("up to {count} requests of unknown outcome could break it: their metrics were lost")
-    };
+    let open =
+        |count: u64| format!("up to {count} requests whose metrics were lost could make it fail");
     let rows = [
         ("failed < 1%", 10, "held".to_owned()),
         ("failed < 1%", 11, open(11)),
@@ -551,7 +555,7 @@ fn unreported_requests_count_in_their_own_time_and_workflow() {
 #[test]
 fn values_that_failed_requests_have_prevented_are_unknown() {
     use MetricKind::{Counter, Distribution, Rate};
-    let open = |count: u64| format!("{count} unfinished iterations could break it");
+    let open = |count: u64| format!("{count} unfinished iterations could make it fail");
     let rows = [
         ("good > 98%", "good", Rate, 2, "held".to_owned()),
         ("good > 98%", "good", Rate, 3, open(3)),
@@ -584,7 +588,7 @@ fn an_unknown_sample_adds_the_usual_increment_to_a_counter() {
         job.state()
     };
 
-    assert_eq!(state("errors.count < 5150"), "3 unfinished iterations could break it");
+    assert_eq!(state("errors.count < 5150"), "3 unfinished iterations could make it fail");
     assert_eq!(state("errors.count < 5151"), "held");
 }
 
@@ -622,7 +626,7 @@ fn an_iteration_that_hangs_in_a_request_is_unknown_once() {
     };
 
     assert_eq!([state(5, 5), state(4, 5)], ["held"; 2]);
-    assert_eq!([state(6, 0), state(3, 6)], ["6 unfinished iterations could break it"; 2]);
+    assert_eq!([state(6, 0), state(3, 6)], ["6 unfinished iterations could make it fail"; 2]);
 }
 
 #[test]
@@ -634,7 +638,10 @@ fn the_metric_of_a_protocol_lacks_only_the_requests_of_its_step() {
         job.cut(0, RequestProgress::Silent, 10).state()
     };
 
-    assert_eq!([state("w/a"), state("w/b")], ["10 unfinished iterations could break it", "held"]);
+    assert_eq!(
+        [state("w/a"), state("w/b")],
+        ["10 unfinished iterations could make it fail", "held"]
+    );
 }
 
 #[test]
@@ -651,7 +658,7 @@ fn iterations_that_never_end_could_have_failed() {
         job.recorders[0].record(of_x, Duration::ZERO, 1.0);
         job.recorded("good", MetricKind::Rate, 0).state()
     };
-    let open = "3 unfinished iterations could break it";
+    let open = "3 unfinished iterations could make it fail";
 
     assert_eq!([state("good > 98%", 2), state("good > 98%", 3)], ["held", open]);
     assert_eq!(state("errors.count < 1", 3), open);
@@ -689,7 +696,7 @@ fn connections_that_never_open_could_have_been_the_slowest() {
 
     for threshold in ["connect.p95 < 1s", "tls.p95 < 1s"] {
         assert_eq!(state(threshold, (5, 5), true), "held");
-        assert_eq!(state(threshold, (5, 6), true), "11 unanswered requests could break it");
+        assert_eq!(state(threshold, (5, 6), true), "11 unanswered requests could make it fail");
         assert_eq!(state(threshold, (50, 6), false), "held", "a step that only listens");
     }
 }
@@ -712,7 +719,7 @@ fn a_step_that_never_connects_is_not_taken_for_one_that_listens() {
     let unopened = Sample { outcome: Outcome::Timeout, connect: None, ..opened };
     job.recorders[0].request(StepIndex(1), &unopened);
 
-    assert!(job.state().ends_with("could break it"));
+    assert!(job.state().ends_with("could make it fail"));
 }
 
 #[test]
@@ -727,7 +734,7 @@ fn a_request_of_a_script_can_take_a_minute() {
         job.cut(0, RequestProgress::Silent, 3).cut(2, RequestProgress::Silent, 3).state()
     };
 
-    assert_eq!(state("'latency.max{step=x/c} < 59s'"), "3 unanswered requests could break it");
+    assert_eq!(state("'latency.max{step=x/c} < 59s'"), "3 unanswered requests could make it fail");
     assert_eq!(state("'latency.max{step=x/c} < 61s'"), "held");
     assert_eq!(state("'latency.max{step=w/a} < 11s'"), "held");
 }
@@ -755,7 +762,10 @@ fn a_zero_count_is_not_judged_in_a_period_without_requests() {
         job(STEADY, &format!("{{ expect: {expect}, during: {range} }}"), "").state()
     };
 
-    assert_eq!(state(Job::new, "failed.count == 0", "2s..4s"), "no request was sent in its time");
+    assert_eq!(
+        state(Job::new, "failed.count == 0", "2s..4s"),
+        "no request was sent in its time range"
+    );
     assert_eq!(state(Job::healthy, "failed.count == 0", "2s..4s"), "held");
     assert_eq!(state(Job::new, "failed.count == 0", "100s..110s"), "held");
     assert_eq!(state(Job::new, "dropped.count == 0", "2s..4s"), "held");
@@ -866,7 +876,7 @@ fn a_script_overlooks_what_k6_overlooks_but_not_a_lost_worker() {
     assert!([&hanging, &empty].iter().all(|it| it.result.passes && it.doubt.is_none()));
     assert_eq!(
         hanging.warning.unwrap(),
-        "5 unanswered requests could break it, but it passes as in k6"
+        "5 unanswered requests could make it fail, but it passes as in k6"
     );
     assert_eq!(empty.warning.unwrap(), "it has no data, and passes as in k6");
     assert_eq!(healthy.warning, None);
