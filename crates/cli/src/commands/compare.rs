@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use hyperscale_api::{Page, Query, Run};
 use hyperscale_model::JobId;
 use hyperscale_results::compare::{Comparison, Tolerance};
-use hyperscale_results::plain;
+use hyperscale_results::{RunOutcome, plain};
 
 use crate::console::print::{print, print_json};
 use crate::exit::{Exit, Failure};
@@ -16,6 +17,9 @@ use crate::input::result_file;
 use crate::input::result_file::StoredRun;
 use crate::outputs::baseline::NO_EARLIER_RUN;
 use crate::outputs::history;
+
+/// Maximum number of skipped runs that an error message lists.
+const SKIPPED_RUNS_MAX: usize = 5;
 
 /// Flags of `compare`.
 #[derive(Debug, clap::Args)]
@@ -54,13 +58,20 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
                 (stored(before, &args.gate).await?, stored(after, &args.gate).await?);
             hyperscale_results::compare::compare(before.side(), after.side(), args.tolerance, &[])
         }
-        None => of_jobs(before, after, &args).await?.ok_or_else(|| match before {
-            None if is_strict => Failure::new(Exit::Inconclusive, NO_EARLIER_RUN),
-            _ => Failure::new(
-                Exit::Invalid,
-                "there are no two runs of the same test; specify job IDs",
-            ),
-        })?,
+        None => match (of_jobs(before, after, &args).await?, before) {
+            (Some(comparison), _) => comparison,
+            (None, Some(before)) => {
+                let message = format!(
+                    "the runs `{before}` and `{after}` are not both in the same history; \
+                     `hyperscale history` lists the stored runs"
+                );
+                return Err(Failure::new(Exit::Invalid, message));
+            }
+            (None, None) => {
+                let exit = if is_strict { Exit::Inconclusive } else { Exit::Invalid };
+                return Err(Failure::new(exit, explain_missing_baseline(after, &args.gate).await?));
+            }
+        },
     };
     hyperscale_results::compare::accept(&mut comparison, &args.accept.accept);
     if args.output == "json" {
@@ -113,5 +124,53 @@ async fn of_jobs(
             let compared = gate::api(&args.gate).compare(before, after, args.tolerance).await;
             compared.map_err(|error| refused(&error))
         }
+    }
+}
+
+/// Says why the history has no run to compare the run `after` with.
+async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String, Failure> {
+    let job = history::named(after, gate).await?;
+    let by_id = Query { find: Some(job.to_string()), ..Query::default() };
+    let found = list_runs(job, &by_id, gate).await?;
+    let Some(run) = found.runs.iter().find(|run| run.job == job) else {
+        return Ok(format!("{job} is not in the history"));
+    };
+
+    let earlier = Query {
+        test: Some(run.name.clone()),
+        before: Some(job),
+        limit: Some(SKIPPED_RUNS_MAX),
+        ..Query::default()
+    };
+    let skipped = list_runs(job, &earlier, gate).await?;
+    let Some(latest) = skipped.runs.first() else {
+        return Ok(format!(
+            "there is no earlier run of the test `{}`; run it again, or specify two job IDs",
+            plain(&run.name)
+        ));
+    };
+
+    let mut lines = vec![NO_EARLIER_RUN.to_owned()];
+    for run in &skipped.runs {
+        lines.push(format!("skipped {}: {}", run.job, skip_reason(run)));
+    }
+    lines.push(format!("to compare anyway, specify both job IDs: {} {job}", latest.job));
+    Ok(lines.join("\n  "))
+}
+
+/// Queries the history that stores `job`: that of this machine, or else that of the gate.
+async fn list_runs(job: JobId, query: &Query, gate: &GateArgs) -> Result<Page, Failure> {
+    match history::with_run(job)? {
+        Some(history) => history.list(query).map_err(|error| history::unreadable(&error)),
+        None => gate::api(gate).history(query).await.map_err(|error| refused(&error)),
+    }
+}
+
+fn skip_reason(run: &Run) -> String {
+    match (&run.cause, run.outcome) {
+        (Some(cause), _) => format!("it did not complete ({})", plain(cause)),
+        (None, RunOutcome::Stopped) => "it was cancelled".to_owned(),
+        (None, RunOutcome::Inconclusive) => "it was inconclusive".to_owned(),
+        (None, _) => "it did not run as planned".to_owned(),
     }
 }

@@ -32,7 +32,13 @@ impl ScriptIo for LocalHost {
 
 /// Shows k6's summary, and writes the files that the script makes. As in k6, one of them that
 /// cannot be written is reported and does not change the exit code.
-pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> Result<(), Failure> {
+///
+/// Returns the text of the built-in summary, unless the script has replaced or disabled it.
+pub(crate) fn show(
+    script: &Script,
+    result: &JobResult,
+    is_colorless: bool,
+) -> Result<Option<String>, Failure> {
     let failed = |why: String| Failure::new(Exit::ScriptFailed, why);
     let settings = &script.settings;
     let mode = settings.text("summaryMode");
@@ -49,7 +55,7 @@ pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> R
         }
     }
     if is_off {
-        return Ok(());
+        return Ok(None);
     }
     let host = LocalHost { is_insecure: script.is_insecure() };
     let handled = hyperscale_k6::handle_summary(script, result, Rc::new(host));
@@ -62,7 +68,7 @@ pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> R
         let has_colors = !is_colorless && std::io::stdout().is_terminal();
         let options = SummaryOptions { is_full: mode == Some("full"), has_colors };
         let text = hyperscale_k6::text_summary(result, Some(script), &options).map_err(failed)?;
-        return print_bytes(format!("\n{text}").as_bytes());
+        return print_bytes(format!("\n{text}").as_bytes()).map(|()| Some(text));
     };
     for (path, bytes) in &files {
         match path.as_str() {
@@ -71,7 +77,7 @@ pub(crate) fn show(script: &Script, result: &JobResult, is_colorless: bool) -> R
             path => write(path, bytes).unwrap_or_else(|failure| say(&format!("error: {failure}"))),
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Prints each distinct exception of a script once, and the reasons why it marked the test as

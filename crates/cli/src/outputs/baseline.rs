@@ -17,7 +17,8 @@ use crate::input::result_file;
 use crate::input::result_file::StoredRun;
 use crate::outputs::history;
 
-pub(crate) const NO_EARLIER_RUN: &str = "there is no earlier run of this test that completed";
+pub(crate) const NO_EARLIER_RUN: &str =
+    "there is no earlier run of this test that completed and was conclusive";
 
 /// A gate refuses longer notes.
 const NOTE_CHARS_MAX: usize = 500;
@@ -209,7 +210,7 @@ impl BaselineOutcome {
         }
         if comparison.is_worse && !self.is_of_file {
             say(&format!(
-                "if this is how it is to be from now on: hyperscale baseline {}",
+                "to accept this run as the new baseline: hyperscale baseline {}",
                 comparison.after
             ));
         }

@@ -47,9 +47,9 @@ pub(crate) fn show(
         }
     };
     let is_marked = !k6::report_errors(result).fails.is_empty();
-    k6::show_summary(script, result, viewing.is_colorless)?;
+    let k6_summary = k6::show_summary(script, result, viewing.is_colorless)?;
     if dialect == Dialect::K6 {
-        log_caveats(result, exit, script.settings.is_local);
+        log_caveats(result, exit, script.settings.is_local, &k6_summary.unwrap_or_default());
     }
     Ok(match (exit, dialect, summary.status.as_str()) {
         // k6 evaluates thresholds last, so any other cause takes precedence.
@@ -60,17 +60,33 @@ pub(crate) fn show(
 }
 
 /// Logs what k6's summary lacks: why the metrics may mislead, and why the test did not pass.
-fn log_caveats(result: &JobResult, exit: Exit, is_local: bool) {
-    // A script that ran here has already logged its own.
-    let is_shown = |it: &String| is_local && result.summary.script_warnings.contains(it);
-    for warning in summary_warnings(result).into_iter().filter(|it| !is_shown(it)) {
-        say(&format!("warning: {warning}"));
-    }
-    for threshold in &result.summary.thresholds {
-        if let Some(why) = &threshold.not_judged {
-            say(&plain(&format!("warning: `{}` is not judged: {why}", threshold.label())));
+fn log_caveats(result: &JobResult, exit: Exit, is_local: bool, k6_summary: &str) {
+    let conclusion = conclusion(result, exit);
+    let is_in_conclusion = |text: &str| conclusion.as_ref().is_some_and(|line| line.contains(text));
+
+    for warning in summary_warnings(result) {
+        // A script that ran here has already logged its own warnings.
+        let is_logged = is_local && result.summary.script_warnings.contains(&warning);
+        if !is_logged && !is_in_conclusion(&warning) {
+            say(&format!("warning: {warning}"));
         }
     }
+
+    for threshold in &result.summary.thresholds {
+        let Some(reason) = &threshold.not_judged else { continue };
+        let warning = plain(&format!("`{}` is inconclusive: {reason}", threshold.label()));
+        if !k6_summary.contains(reason.as_str()) && !is_in_conclusion(&warning) {
+            say(&format!("warning: {warning}"));
+        }
+    }
+
+    if let Some(line) = &conclusion {
+        say(line);
+    }
+}
+
+/// The last line of a k6 script's log, which says why the test did not pass.
+fn conclusion(result: &JobResult, exit: Exit) -> Option<String> {
     let failed = result.summary.thresholds.iter().filter(|threshold| threshold.has_failed());
     let failed = failed.filter_map(|it| Some(it.expression.rsplit_once(": ")?.0));
     let mut metrics: Vec<&str> = failed.collect();
@@ -78,17 +94,14 @@ fn log_caveats(result: &JobResult, exit: Exit, is_local: bool) {
     metrics.dedup();
     match exit {
         Exit::Passed if result.summary.accepted_by().is_some() => {
-            say(&format!("warning: {}", headline(&result.summary)));
+            Some(format!("warning: {}", headline(&result.summary)))
         }
         // A script that marks its test as failed has already logged the reason.
-        Exit::Passed | Exit::MarkedFailed => {}
+        Exit::Passed | Exit::MarkedFailed => None,
         // Pipelines search logs for these words.
         Exit::ThresholdFailed if !metrics.is_empty() => {
-            say(&format!(
-                "error: thresholds on metrics '{}' have been crossed",
-                metrics.join(", ")
-            ));
+            Some(format!("error: thresholds on metrics '{}' have been crossed", metrics.join(", ")))
         }
-        _ => say(&format!("error: {}", headline(&result.summary))),
+        _ => Some(format!("error: {}", headline(&result.summary))),
     }
 }
