@@ -8,7 +8,7 @@ use hyperscale_model::JobId;
 use hyperscale_results::{
     EventRecord, LiveView, count, duration, in_flight, job_time, live_rate, plain, share,
 };
-use hyperscale_terminal::{Command, Interrupt, Screen, State, TerminalInput};
+use hyperscale_terminal::{Command, Interrupt, RunContext, Screen, State, TerminalInput};
 
 use crate::console::print::{Display, say};
 use crate::exit::Failure;
@@ -38,9 +38,11 @@ pub(crate) async fn follow(
     display: Display,
     unknown_grace: Duration,
     interrupt: Interrupt,
+    context: &RunContext,
 ) -> Result<FollowOutcome, Failure> {
     let mut signals = Signals::new()?;
-    let mut output = ProgressDisplay::open(display, interrupt);
+    let mut output = ProgressDisplay::open(display, interrupt, context);
+    let mut filter = EventFilter { is_local: context.is_local, has_ended: false };
     let mut redraw = tokio::time::interval(DRAW_EVERY);
     redraw.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut follower = Follower::start(api.clone(), job, unknown_grace);
@@ -48,7 +50,11 @@ pub(crate) async fn follow(
         let command = tokio::select! {
             progress = follower.next() => {
                 match progress {
-                    Progress::Event(event) => output.event(event),
+                    Progress::Event(event) => {
+                        if filter.admits(&event) {
+                            output.event(event);
+                        }
+                    }
                     Progress::View(view) => output.view(*view),
                     Progress::Trouble(error) => output.trouble(&error.to_string()),
                     Progress::Waiting(left) => output.warn(&format!(
@@ -103,19 +109,40 @@ async fn steer(api: &Api, job: JobId, steering: Steering) -> Result<(), String> 
     response.map(drop).map_err(|error| format!("cannot change the load: {error}"))
 }
 
+/// Selects the events that are shown as progress. The result and the API keep all events.
+struct EventFilter {
+    is_local: bool,
+    has_ended: bool,
+}
+
+impl EventFilter {
+    fn admits(&mut self, event: &EventRecord) -> bool {
+        self.has_ended |= event.kind == "ended";
+
+        match event.kind.as_str() {
+            // The summary follows at once, and has the final result of each threshold.
+            "threshold" => !self.has_ended,
+            "accepted" | "part_accepted" | "part_ended" | "ended" => !self.is_local,
+            // Every workflow passes through the queue. Only a real wait needs an explanation.
+            "workflow_queued" => !(self.is_local && event.text.ends_with("is ready to start")),
+            _ => true,
+        }
+    }
+}
+
 enum ProgressDisplay {
     Lines(Lines),
     Screen { screen: Box<Screen>, state: Box<State>, is_dirty: bool },
 }
 
 impl ProgressDisplay {
-    fn open(display: Display, interrupt: Interrupt) -> Self {
+    fn open(display: Display, interrupt: Interrupt, context: &RunContext) -> Self {
         let is_quiet = display == Display::Quiet;
         let lines = Self::Lines(Lines::new(is_quiet, interrupt));
         let Display::Screen { has_colors } = display else { return lines };
         match Screen::open(has_colors) {
             Ok(screen) => {
-                let state = Box::new(State::new(interrupt));
+                let state = Box::new(State::new(interrupt, context.clone()));
                 Self::Screen { screen: Box::new(screen), state, is_dirty: true }
             }
             Err(error) => {
@@ -269,4 +296,49 @@ fn progress(view: &LiveView) -> String {
         us(view.latency_us.p95),
         us(view.latency_us.p99),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EVENTS: [(&str, &str); 9] = [
+        ("accepted", "accepted for local"),
+        ("part_accepted", "local accepted its part"),
+        ("workflow_queued", "shop is ready to start"),
+        ("workflow_queued", "shop is waiting for cores"),
+        ("workflow_started", "shop started"),
+        ("threshold", "threshold `failed < 1%` failed"),
+        ("part_ended", "local finished its part: completed"),
+        ("ended", "the job ended: completed"),
+        ("threshold", "threshold `checks > 99%` failed"),
+    ];
+
+    fn shown_events(mut filter: EventFilter) -> Vec<String> {
+        let events = EVENTS.into_iter().map(|(kind, text)| EventRecord {
+            id: 0,
+            at_ms: 0,
+            kind: kind.to_owned(),
+            text: text.to_owned(),
+        });
+        events.filter(|event| filter.admits(event)).map(|event| event.text).collect()
+    }
+
+    #[test]
+    fn a_local_run_shows_no_cluster_events() {
+        let shown = shown_events(EventFilter { is_local: true, has_ended: false });
+
+        assert_eq!(
+            shown,
+            ["shop is waiting for cores", "shop started", "threshold `failed < 1%` failed"]
+        );
+    }
+
+    #[test]
+    fn a_cluster_run_shows_all_events_until_its_end() {
+        let shown = shown_events(EventFilter { is_local: false, has_ended: false });
+
+        assert_eq!(shown.len(), EVENTS.len() - 1);
+        assert_eq!(shown.last().unwrap(), "the job ended: completed");
+    }
 }

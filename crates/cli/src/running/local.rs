@@ -14,7 +14,7 @@ use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{GateHandle, Node, NodeConfig, Sampling};
 use hyperscale_plan::Transcript;
 use hyperscale_results::JobResult;
-use hyperscale_terminal::Interrupt;
+use hyperscale_terminal::{Interrupt, RunContext};
 use hyperscale_yaml::Compiled;
 use tokio::net::TcpListener;
 
@@ -96,11 +96,11 @@ impl Local {
         let job = self.submit(compiled).await?;
         relay.iter().for_each(|relay| relay.connect(&self.api, job));
         let streaming = Streaming::without_samples(outs, &self.api, job)?;
-        if opens {
-            self.open(&format!("run.html?run={job}"));
-        }
+        let web_address = opens.then(|| self.open(&format!("run.html?run={job}")));
+        let context = RunContext { is_local: true, web_address };
         let interrupt = Interrupt::Stops;
-        let followed = follow::follow(&self.api, job, display, Duration::ZERO, interrupt).await?;
+        let followed =
+            follow::follow(&self.api, job, display, Duration::ZERO, interrupt, &context).await?;
         if let FollowOutcome::Lost(failure) = followed {
             return Err(failure);
         }
@@ -141,9 +141,9 @@ impl Local {
         &self.api
     }
 
-    /// Opens a page in the browser.
-    pub(crate) fn open(&self, page: &str) {
-        browser::open(&self.api.origin(), page, &self.secret);
+    /// Opens a page in the browser, and returns its address.
+    pub(crate) fn open(&self, page: &str) -> String {
+        browser::open(&self.api.origin(), page, &self.secret)
     }
 
     pub(crate) fn stop(self) -> Result<(), Failure> {

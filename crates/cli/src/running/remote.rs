@@ -9,7 +9,7 @@ use hyperscale_client::{Api, PROPAGATION_TIMEOUT};
 use hyperscale_model::JobId;
 use hyperscale_provision::{ClusterSpec, Platform, until_lost, until_ready};
 use hyperscale_results::{JobResult, duration, pluralize};
-use hyperscale_terminal::{Interrupt, Log};
+use hyperscale_terminal::{Interrupt, Log, RunContext};
 use hyperscale_wire::SOFTWARE;
 use hyperscale_yaml::Compiled;
 use serde_json::Value;
@@ -67,10 +67,10 @@ impl<P: Platform> Remote<P> {
         let (api, job) = unless_interrupted(start, &mut signals).await?;
         relay.iter().for_each(|relay| relay.connect(&api, job));
         let streaming = Streaming::start(outs, &api, job)?;
-        if opens {
-            browser::open(&api.origin(), &format!("run.html?run={job}"), &self.token);
-        }
-        let ended = until_ended(&api, job, display, self.client_timeout, &mut signals);
+        let page = format!("run.html?run={job}");
+        let web_address = opens.then(|| browser::open(&api.origin(), &page, &self.token));
+        let context = RunContext { is_local: false, web_address };
+        let ended = until_ended(&api, job, display, &context, self.client_timeout, &mut signals);
         let mut so_far = None;
         let result = tokio::select! {
             result = self.until_result(ended) => result,
@@ -232,13 +232,15 @@ async fn until_ended(
     api: &Api,
     job: JobId,
     display: Display,
+    context: &RunContext,
     retry_for: Duration,
     signals: &mut Signals,
 ) -> Result<JobResult, Failure> {
     loop {
-        let lost = match follow::follow(api, job, display, PROPAGATION_TIMEOUT, Interrupt::Stops)
-            .await?
-        {
+        let followed =
+            follow::follow(api, job, display, PROPAGATION_TIMEOUT, Interrupt::Stops, context)
+                .await?;
+        let lost = match followed {
             FollowOutcome::Lost(failure) => failure,
             FollowOutcome::Ended | FollowOutcome::Detached => match api.results_of_ended(job).await
             {

@@ -7,7 +7,7 @@ use hyperscale_k6::{Dialect, Script};
 use hyperscale_locust::Locustfile;
 use hyperscale_model::JobId;
 use hyperscale_results::JobResult;
-use hyperscale_terminal::Interrupt;
+use hyperscale_terminal::{Interrupt, RunContext};
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
@@ -75,7 +75,9 @@ async fn until_ended(
     interrupt: Interrupt,
 ) -> Result<Option<JobResult>, Failure> {
     let streaming = Streaming::start(outs, api, job)?;
-    let followed = follow::follow(api, job, viewing.display, unknown_grace, interrupt).await?;
+    let context = RunContext::default();
+    let followed =
+        follow::follow(api, job, viewing.display, unknown_grace, interrupt, &context).await?;
     let gate = api.as_flag();
     let hints = format!(
         "  to watch it again: hyperscale watch {job}{gate}\n  to cancel it:      hyperscale \

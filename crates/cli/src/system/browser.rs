@@ -22,11 +22,12 @@ pub(crate) fn installed() -> Option<PathBuf> {
     BROWSERS.into_iter().flat_map(candidates).find(|program| program.is_file())
 }
 
-/// Opens a page, and also prints its address, in case there is no browser.
-pub(crate) fn open(origin: &str, page: &str, token: &str) {
+/// Opens a page, and also prints its address, in case there is no browser. Returns the address.
+pub(crate) fn open(origin: &str, page: &str, token: &str) -> String {
     let address = format!("{origin}/{page}#token={token}");
     say(&format!("live page: {address}"));
-    show(address);
+    show(address.clone());
+    address
 }
 
 /// Opens an address, if there is a browser.

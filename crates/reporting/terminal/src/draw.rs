@@ -3,6 +3,9 @@
 //! 80 columns and 24 rows show everything important; a larger terminal shows more, never less.
 //! Color only repeats what a symbol or a word already shows.
 
+mod errors;
+mod layout;
+
 use std::time::Duration;
 
 use hyperscale_model::JobState;
@@ -15,13 +18,18 @@ use ratatui_core::style::{Color, Modifier, Style};
 use ratatui_core::terminal::Frame;
 use ratatui_core::text::{Line, Span};
 
+use self::errors::error_panel;
+use self::layout::{paragraph, side_by_side, text_width, wrap};
 use super::state::{ChartSample, Interrupt, Panel, State, Stopping};
 
-/// Minimum width for showing all percentiles, and the failures next to each step.
+/// Minimum width for showing all percentiles.
 const WIDE: usize = 120;
 
 /// Minimum number of free lines for showing charts of the whole test.
 const CHART_ROOM: usize = 14;
+
+/// Maximum number of additional spaces between the columns of the step table.
+const COLUMN_PADDING_MAX: usize = 3;
 
 const GOOD: Style = Style::new().fg(Color::Green);
 const BAD: Style = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
@@ -35,28 +43,34 @@ pub(crate) fn draw(frame: &mut Frame<'_>, state: &State) {
     let (width, height) = (usize::from(area.width), usize::from(area.height));
     let lines = match &state.view {
         Some(view) => lines(view, state, width, height),
-        None => waiting(state, height),
+        None => waiting(state, width, height),
     };
     for (row, line) in (area.y..area.bottom()).zip(&lines) {
         frame.buffer_mut().set_line(area.x, row, line, area.width);
     }
 }
 
-fn waiting(state: &State, height: usize) -> Vec<Line<'static>> {
-    let mut lines = vec![text(" waiting for workers", STRONG), Line::default()];
-    lines.extend(latest_events(state, height.saturating_sub(4)));
+fn waiting(state: &State, width: usize, height: usize) -> Vec<Line<'static>> {
+    let title = if state.context.is_local { " starting" } else { " waiting for workers" };
+    let mut lines = vec![text(title, STRONG), Line::default()];
+    lines.extend(web_address(state, width));
+    lines.extend(latest_events(state, width, height.saturating_sub(lines.len() + 2)));
     lines.resize(height.saturating_sub(1), Line::default());
     lines.push(keys(state));
     lines
 }
 
 fn lines(view: &LiveView, state: &State, width: usize, height: usize) -> Vec<Line<'static>> {
-    let mut lines = vec![headline(view, state, width), load(view, width), latency(view, width)];
+    let mut lines = vec![headline(view, state, width)];
+    lines.extend(load(view, width));
+    lines.push(latency(view, width));
     // A stalled target shows here long before it shows in the percentiles.
     let style = if view.oldest_request_ms >= 1_000 { WARN } else { SOFT };
     let waiting = in_flight(view).map(|text| format!(" {text}"));
     lines.push(text(&waiting.unwrap_or_default(), style));
-    let bottom = bottom(view, state, width);
+
+    // In a very low terminal, the last line has priority, because it may be a prompt.
+    let bottom = last(&bottom(view, state, width), height).to_vec();
     let room = height.saturating_sub(lines.len() + bottom.len());
     match state.panel {
         Panel::Steps => {
@@ -74,21 +88,21 @@ fn lines(view: &LiveView, state: &State, width: usize, height: usize) -> Vec<Lin
             let room = height.saturating_sub(lines.len() + bottom.len());
             if room > 1 {
                 lines.push(Line::default());
-                lines.extend(latest_events(state, room - 1));
+                lines.extend(latest_events(state, width, room - 1));
             }
         }
         Panel::Details => {
             lines.push(Line::default());
-            lines.extend(details(view, room.saturating_sub(1)));
+            lines.extend(details(view, state, width, room.saturating_sub(1)));
             let room = height.saturating_sub(lines.len() + bottom.len());
             if room > 1 {
                 lines.push(text(" events", STRONG));
-                lines.extend(latest_events(state, room - 1));
+                lines.extend(latest_events(state, width, room - 1));
             }
         }
         Panel::Errors => {
             lines.push(Line::default());
-            lines.extend(errors(view, width, room.saturating_sub(1)));
+            lines.extend(error_panel(view, width, room.saturating_sub(1)));
         }
         Panel::Help => {
             lines.push(Line::default());
@@ -116,9 +130,11 @@ fn headline(view: &LiveView, state: &State, width: usize) -> Line<'static> {
         None => job_time(view.elapsed_ms),
     };
     let sign = if has_started { "●" } else { "…" };
-    let word = shortened(&word, width / 3);
+    // The notice of a paused display takes its room from the name and the state.
+    let label_width = if state.is_paused { width / 5 } else { width / 3 };
+    let word = shortened(&word, label_width);
     let mut spans = vec![
-        Span::styled(format!(" {}", shortened(&plain(&view.name), width / 3)), STRONG),
+        Span::styled(format!(" {}", shortened(&plain(&view.name), label_width)), STRONG),
         Span::styled(format!("  {sign} {word}  "), style),
         Span::raw(time),
     ];
@@ -166,52 +182,49 @@ fn progress(view: &LiveView, width: usize) -> Option<String> {
     Some(format!("▕{}{}▏", "█".repeat(done), "░".repeat(width - done)))
 }
 
-fn load(view: &LiveView, width: usize) -> Line<'static> {
-    let starts = if view.planned_rate > 0.0 {
-        format!(
-            "iterations {} (planned {})",
-            live_rate(view, view.iteration_rate),
-            rate(view.planned_rate)
-        )
-    } else {
-        format!("iterations {}", live_rate(view, view.iteration_rate))
-    };
-    let starts = match view.planned_iterations {
-        Some(planned) => {
-            format!("{starts} ({} of {})", count(view.iterations), count(planned))
-        }
-        None => starts,
-    };
-    let separator = if width < WIDE { "  " } else { "   " };
-    let mut spans = vec![
-        Span::raw(format!(" VUs {}/{}{separator}", view.vus, view.vus_max)),
-        Span::raw(format!("{starts}{separator}")),
-        Span::raw(format!("requests {}{separator}", live_rate(view, view.request_rate))),
-        failed(view.failed, view.requests),
-    ];
+fn load(view: &LiveView, width: usize) -> Vec<Line<'static>> {
+    let mut items = vec![Span::raw(format!("VUs {}/{}", view.vus, view.vus_max))];
+    items.extend(iteration_rates(view).into_iter().map(Span::raw));
     if view.dropped > 0 {
-        spans.push(Span::styled(format!("{separator}! dropped {}", count(view.dropped)), WARN));
-        let is_cut = |spans: &[Span<'_>]| spans.iter().map(Span::width).sum::<usize>() > width;
-        // Failures are never truncated: drop the planned rate first, then the iterations.
-        if is_cut(&spans) {
-            spans[1] = Span::raw(format!(
-                "iterations {}{separator}",
-                live_rate(view, view.iteration_rate)
-            ));
-        }
-        if is_cut(&spans) {
-            spans.remove(1);
-        }
+        items.push(Span::styled(format!("! dropped {}", count(view.dropped)), WARN));
     }
-    let used: usize = spans.iter().map(Span::width).sum();
+    items.push(Span::raw(format!("requests {}", live_rate(view, view.request_rate))));
+    items.push(failed(view.failed, view.requests));
+    let mut lines = side_by_side(items, if width < WIDE { 2 } else { 3 }, width);
+
+    let Some(line) = lines.last_mut() else { return lines };
+    let used = line.width();
     let recent = last(&view.recent, width.saturating_sub(used + 2).min(60));
     if recent.iter().any(|(_, failed, _)| *failed > 0) {
         #[expect(clippy::cast_precision_loss, reason = "a picture of eight heights")]
         let values: Vec<f64> =
             (recent.iter()).map(|(all, failed, _)| *failed as f64 / (*all).max(1) as f64).collect();
-        spans.push(Span::styled(format!(" {}", sparkline(&values)), BAD));
+        line.push_span(Span::styled(format!(" {}", sparkline(&values)), BAD));
     }
-    Line::from(spans)
+    lines
+}
+
+/// The actual and planned iteration rates. Only arrival rates have a plan, so the planned rate is
+/// never shown next to a rate that includes other workflows.
+fn iteration_rates(view: &LiveView) -> Vec<String> {
+    let mut total = format!("iterations {}", live_rate(view, view.iteration_rate));
+    if let Some(planned) = view.planned_iterations {
+        total.push_str(&format!(" ({} of {})", count(view.iterations), count(planned)));
+    }
+    if view.planned_rate <= 0.0 {
+        return vec![total];
+    }
+
+    let planned = format!("(planned {})", rate(view.planned_rate));
+    let running = view.workflows.iter().filter(|(_, state)| state == "running").count();
+    match view.arrival_iteration_rate {
+        Some(actual) if running > 1 || actual < view.iteration_rate => {
+            vec![total, format!("rate workflows {} {planned}", live_rate(view, actual))]
+        }
+        // A gate of an earlier release does not say which workflows the iterations belong to.
+        None if running > 1 => vec![total],
+        Some(_) | None => vec![format!("{total} {planned}")],
+    }
 }
 
 fn failed(failed: u64, all: u64) -> Span<'static> {
@@ -337,12 +350,15 @@ fn thresholds(views: &[ThresholdView], width: usize, room: usize) -> Vec<Line<'s
             (true, Some(_)) => ("✓", GOOD),
         };
         let since = match view.broken_since_ms {
-            _ if view.not_judged.is_some() => "  not judged".to_owned(),
+            _ if view.not_judged.is_some() => "  inconclusive".to_owned(),
             Some(at) if !view.passed => format!("  since {}", job_time(at)),
             _ => String::new(),
         };
-        let label = plain(&view.label());
-        (format!(" {sign} {label}   {}{since}", threshold_value(view)), style)
+        // A long label gives way, so that the value is always visible.
+        let value = format!("   {}{since}", threshold_value(view));
+        let label_width = width.saturating_sub(text_width(&value) + 3);
+        let label = hyperscale_results::shortened_name(&plain(&view.label()), label_width);
+        (format!(" {sign} {label}{value}"), style)
     };
     let cells: Vec<(String, Style)> = ordered.into_iter().map(cell).collect();
     let widest = cells.iter().map(|(cell, _)| cell.chars().count() + 2).max().unwrap_or(0);
@@ -372,56 +388,49 @@ fn steps(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
     // One column is reserved for the `*` that marks few samples.
     let metrics = if is_wide { 12 + 12 + 9 + 6 * 8 + 1 } else { 12 + 9 + 3 * 8 + 1 };
     let longest = steps.iter().map(|step| step.name.chars().count()).max().unwrap_or(4).max(4);
-    // The rest of the line is for failures.
-    let name = longest.min(width.saturating_sub(metrics + 1).min(60)).max(12);
-    let mut headings = format!(" {:name$} {:>11}", "step", "requests/s");
+    let name = longest.min(width.saturating_sub(metrics + 1)).max(12);
+
+    let spare = width.saturating_sub(1 + name + metrics);
+    let columns = if is_wide { 9 } else { 5 };
+    let gap = " ".repeat(1 + (spare / columns).min(COLUMN_PADDING_MAX));
+
+    let mut headings = format!(" {:name$}{gap}{:>11}", "step", "requests/s");
     if is_wide {
-        headings.push_str(&format!(" {:>11}", "requests"));
+        headings.push_str(&format!("{gap}{:>11}", "requests"));
     }
-    headings.push_str(&format!(" {:>8}", "failed"));
+    headings.push_str(&format!("{gap}{:>8}", "failed"));
     let percentiles: &[&str] = if is_wide {
         &["p50", "p90", "p95", "p99", "p99.9", "max"]
     } else {
         &["p50", "p95", "p99"]
     };
     for percentile in percentiles {
-        headings.push_str(&format!(" {percentile:>7}"));
+        headings.push_str(&format!("{gap}{percentile:>7}"));
     }
     let mut lines = vec![text(&headings, SOFT)];
     let shown = if steps.len() < room { steps.len() } else { room - 2 };
     for step in &steps[..shown] {
         let mut row = format!(
-            " {:name$} {:>11}",
+            " {:name$}{gap}{:>11}",
             hyperscale_results::shortened_name(&plain(&step.name), name),
             if view.no_data { "no data".to_owned() } else { bare_rate(step.rate) }
         );
         if is_wide {
-            row.push_str(&format!(" {:>11}", count(step.requests)));
+            row.push_str(&format!("{gap}{:>11}", count(step.requests)));
         }
         let style = if step.failed > 0 { BAD } else { PLAIN };
-        let failed = Span::styled(format!(" {:>8}", share(step.failed, step.requests)), style);
+        let failed = Span::styled(format!("{gap}{:>8}", share(step.failed, step.requests)), style);
         let Latency { p50, p90, p95, p99, p99_9, max, count: samples, .. } = step.latency_us;
         let all = [p50, p90, p95, p99, p99_9, max];
         let values: &[f64] = if is_wide { &all } else { &[p50, p95, p99] };
-        // Pad with spaces if there are no samples.
-        let time =
-            |us: &f64| if samples == 0 { " ".repeat(8) } else { format!(" {}", aligned(*us)) };
-        let mut times: String = values.iter().map(time).collect();
+        let mut times = String::new();
+        for value in values.iter().filter(|_| samples > 0) {
+            times.push_str(&format!("{gap}{}", aligned(*value)));
+        }
         if (1..100).contains(&samples) {
             times.push('*');
         }
-        let used = row.chars().count() + failed.width() + times.chars().count() + 2;
-        let causes = if is_wide {
-            shortened(&causes_of(step), width.saturating_sub(used))
-        } else {
-            String::new()
-        };
-        lines.push(Line::from(vec![
-            Span::raw(row),
-            failed,
-            Span::raw(times),
-            Span::styled(format!("  {causes}"), BAD),
-        ]));
+        lines.push(Line::from(vec![Span::raw(row), failed, Span::raw(times)]));
     }
     if shown < steps.len() {
         lines.push(hidden(steps.len() - shown, "step"));
@@ -439,20 +448,23 @@ fn more(number: usize, what: &str) -> String {
     pluralize(number as u64, &format!("more {what}"))
 }
 
-fn causes_of(step: &LiveStep) -> String {
-    let causes = step.failures.iter().map(|(name, number)| format!("{name} {}", count(*number)));
-    causes.collect::<Vec<_>>().join(", ")
+/// A step's errors with their counts: by cause if the gate reports that, or else by outcome.
+fn causes_of(view: &LiveView, step: &LiveStep) -> String {
+    let describe = |cause: &str, failed: u64| format!("{} ({})", plain(cause), count(failed));
+    let errors = view.errors.iter().filter(|error| error.step == step.name);
+    let mut causes: Vec<String> = errors.map(|error| describe(&error.cause, error.count)).collect();
+    if causes.is_empty() {
+        causes.extend(step.failures.iter().map(|(outcome, failed)| describe(outcome, *failed)));
+    }
+    causes.join(", ")
 }
 
-/// Lists failures below the steps, if they do not fit next to them.
+/// Summarizes the errors below the steps, in about two lines each. The errors panel has them all.
 fn causes(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
-    if width >= WIDE {
-        return Vec::new();
-    }
     (view.steps.iter())
         .filter(|step| !step.failures.is_empty())
-        .map(|step| format!(" ✗ {}: {}", plain(&step.name), causes_of(step)))
-        .map(|line| text(&shortened(&line, width), BAD))
+        .map(|step| format!(" ✗ {}: {}", plain(&step.name), causes_of(view, step)))
+        .flat_map(|line| paragraph(&shortened(&line, width * 3 / 2), BAD, width))
         .take(room)
         .collect()
 }
@@ -463,50 +475,64 @@ fn bare_rate(per_second: f64) -> String {
 }
 
 fn bottom(view: &LiveView, state: &State, width: usize) -> Vec<Line<'static>> {
-    let datacenters: Vec<String> = (view.datacenters.iter())
-        .map(|datacenter| {
-            let DatacenterFigures { name, workers, cores, silent_for_ms, .. } = datacenter;
-            let workers = pluralize(u64::from(*workers), "worker");
-            let cores = if width < WIDE { String::new() } else { format!(", {cores} cores") };
-            let silent = silence(*silent_for_ms);
-            format!("{} {workers}{cores}{silent}", plain(name))
-        })
-        .collect();
-    let mut spans = vec![Span::raw(format!(" {}", datacenters.join("   ")))];
-    if let Some(gap) = view.gaps.last() {
-        let length = Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms));
-        let (gaps, at) = (pluralize(view.gaps.len() as u64, "gap"), job_time(gap.from_ms));
-        let last = format!("   ! {gaps}, last at {at} for {}", duration(length));
-        spans.push(Span::styled(last, WARN));
-    }
-    if let Some(trouble) = &state.trouble {
-        spans.push(Span::styled(format!("   ! {}", plain(trouble)), WARN));
-    }
-    let generator = generator(view);
+    let mut lines = web_address(state, width);
+    lines.extend(side_by_side(status_items(view, state, width), 3, width));
+
+    let mut generator = generator(view);
     let keys = if width < WIDE || state.stopping != Stopping::No {
         keys(state)
     } else {
         text(&format!("q {}  d details  e errors  p pause  ? help ", quit(state)), SOFT)
     };
-    let gap = width.saturating_sub(generator.width() + keys.width());
-    let last = if gap == 0 && state.stopping != Stopping::No {
-        keys
-    } else {
-        let mut last = generator;
-        last.push_span(Span::raw(" ".repeat(gap)));
-        last.spans.extend(keys.spans);
-        last
-    };
-    vec![Line::from(spans), last]
+    if generator.width() + keys.width() >= width {
+        lines.push(std::mem::take(&mut generator));
+    }
+
+    let mut last_line = generator;
+    let gap = width.saturating_sub(last_line.width() + keys.width());
+    last_line.push_span(Span::raw(" ".repeat(gap)));
+    last_line.spans.extend(keys.spans);
+    lines.push(last_line);
+    lines
+}
+
+/// The address of the web UI. It wraps without indentation, so that it can be copied.
+fn web_address(state: &State, width: usize) -> Vec<Line<'static>> {
+    let Some(address) = &state.context.web_address else { return Vec::new() };
+    wrap(&format!(" web UI: {address}"), width).iter().map(|line| text(line, PLAIN)).collect()
+}
+
+/// The datacenters of a cluster, the last gap in the load, and any problem with the connection.
+fn status_items(view: &LiveView, state: &State, width: usize) -> Vec<Span<'static>> {
+    let mut spans = Vec::new();
+    if !state.context.is_local {
+        for DatacenterFigures { name, workers, cores, silent_for_ms, .. } in &view.datacenters {
+            let workers = pluralize(u64::from(*workers), "worker");
+            let cores = if width < WIDE { String::new() } else { format!(", {cores} cores") };
+            let silent = silence(*silent_for_ms);
+            spans.push(Span::raw(format!("{} {workers}{cores}{silent}", plain(name))));
+        }
+    }
+
+    if let Some(gap) = view.gaps.last() {
+        let length = Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms));
+        let (gaps, at) = (pluralize(view.gaps.len() as u64, "gap"), job_time(gap.from_ms));
+        let last = format!("! {gaps}, last at {at} for {}", duration(length));
+        spans.push(Span::styled(last, WARN));
+    }
+    if let Some(trouble) = &state.trouble {
+        spans.push(Span::styled(format!("! {}", plain(trouble)), WARN));
+    }
+    spans
 }
 
 fn generator(view: &LiveView) -> Line<'static> {
     let metrics =
         format!("lag p99 {}, busiest core {:.0} %", us(view.lag_p99_us), view.busy_share * 100.0);
     if view.generator_limited {
-        text(&format!(" ! generator limited: {metrics}"), BAD)
+        text(&format!(" ! generator overloaded: {metrics}"), BAD)
     } else if matches!(view.state, JobState::Accepted | JobState::Queued) {
-        text(if view.requests > 0 { " no load for now" } else { " no load yet" }, SOFT)
+        text(if view.requests > 0 { " load is on hold" } else { " no load yet" }, SOFT)
     } else {
         text(&format!(" generator ok: {metrics}"), PLAIN)
     }
@@ -515,10 +541,10 @@ fn generator(view: &LiveView) -> Line<'static> {
 fn keys(state: &State) -> Line<'static> {
     let is_owner = state.interrupt == Interrupt::Stops;
     match state.stopping {
-        Stopping::No => text(&format!("q {}  d details  ? help ", quit(state)), SOFT),
+        Stopping::No => text(&format!("q {}  d details  e errors  ? help ", quit(state)), SOFT),
         Stopping::Confirming if is_owner => text("stop the test? y stops, n continues ", STRONG),
         Stopping::Confirming => {
-            text("d detach (the job continues)  s stop the job  n neither ", STRONG)
+            text("d detach (the job continues)  s stop the job  n go back ", STRONG)
         }
         Stopping::Gracefully if is_owner => text("stopping; Ctrl-C stops at once ", WARN),
         Stopping::Gracefully => text("stopping; q detaches ", WARN),
@@ -534,24 +560,27 @@ const fn quit(state: &State) -> &'static str {
     }
 }
 
-fn latest_events(state: &State, room: usize) -> Vec<Line<'static>> {
-    let skipped = state.events.len().saturating_sub(room);
-    (state.events.iter().skip(skipped))
-        .map(|(at, event)| text(&format!(" {} {}", job_time(*at), plain(event)), SOFT))
-        .collect()
+/// The latest events that fit completely, the oldest first.
+fn latest_events(state: &State, width: usize, room: usize) -> Vec<Line<'static>> {
+    let mut lines = Vec::new();
+    for (at_ms, event) in state.events.iter().rev() {
+        let entry = paragraph(&format!(" {} {}", job_time(*at_ms), plain(event)), SOFT, width);
+        if lines.len() + entry.len() > room {
+            break;
+        }
+        lines.extend(entry.into_iter().rev());
+    }
+    lines.reverse();
+    lines
 }
 
 /// The suffix for a datacenter that has not reported within the timeout.
 fn silence(millis: Option<u64>) -> String {
-    millis.map_or_else(String::new, |millis| format!(" (silent for {} s)", millis / 1_000))
+    millis.map_or_else(String::new, |millis| format!(" (no data for {} s)", millis / 1_000))
 }
 
-fn details(view: &LiveView, room: usize) -> Vec<Line<'static>> {
-    let mut lines = vec![text(" workflows", STRONG)];
-    for (name, state) in &view.workflows {
-        lines.push(text(&format!("   {:30} {state}", plain(name)), PLAIN));
-    }
-    lines.push(text(" datacenters", STRONG));
+fn datacenter_details(view: &LiveView, width: usize) -> Vec<Line<'static>> {
+    let mut lines = vec![text(" datacenters", STRONG)];
     for datacenter in &view.datacenters {
         let line = format!(
             "   {:8} {:>10} requests  {:>6} failed  p95 {}  workers {}, cores {}  {}{}",
@@ -564,8 +593,20 @@ fn details(view: &LiveView, room: usize) -> Vec<Line<'static>> {
             plain(&datacenter.status_text()),
             silence(datacenter.silent_for_ms),
         );
-        lines.push(text(&line, PLAIN));
+        lines.extend(paragraph(&line, PLAIN, width));
     }
+    lines
+}
+
+fn details(view: &LiveView, state: &State, width: usize, room: usize) -> Vec<Line<'static>> {
+    let mut lines = vec![text(" workflows", STRONG)];
+    for (name, status) in &view.workflows {
+        lines.extend(paragraph(&format!("   {:30} {status}", plain(name)), PLAIN, width));
+    }
+    if !state.context.is_local {
+        lines.extend(datacenter_details(view, width));
+    }
+
     let sums = format!(
         " requests {}   iterations {}   dropped {}",
         count(view.requests),
@@ -573,8 +614,10 @@ fn details(view: &LiveView, room: usize) -> Vec<Line<'static>> {
         count(view.dropped)
     );
     lines.push(text(&sums, PLAIN));
-    let metrics = view.metrics.iter();
-    lines.extend(metrics.map(|metric| text(&format!(" {}", metric_text(metric)), PLAIN)));
+    for metric in &view.metrics {
+        lines.extend(paragraph(&format!(" {}", metric_text(metric)), PLAIN, width));
+    }
+
     if !view.gaps.is_empty() {
         lines.push(text(" gaps: planned load that was not sent", STRONG));
     }
@@ -592,37 +635,10 @@ fn details(view: &LiveView, room: usize) -> Vec<Line<'static>> {
         } else {
             format!(" ({})", plain(&gap.worker))
         };
-        lines.push(text(
-            &format!("   {from} to {to} {workflow} shard {shard}: {amount}, {why}{worker}"),
-            WARN,
-        ));
+        let line = format!("   {from} to {to} {workflow} shard {shard}: {amount}, {why}{worker}");
+        lines.extend(paragraph(&line, WARN, width));
     }
-    if lines.len() > room {
-        let rest = lines.len() - room.saturating_sub(1);
-        lines.truncate(room.saturating_sub(1));
-        lines.push(hidden(rest, "line"));
-    }
-    lines
-}
 
-fn errors(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
-    let mut lines = vec![text(" failures, with the latest example of each", STRONG)];
-    for step in &view.steps {
-        for (outcome, number) in &step.failures {
-            let part = share(*number, step.requests);
-            let name = plain(&step.name);
-            lines.push(text(&format!(" ✗ {name}: {outcome} {} ({part})", count(*number)), BAD));
-            let is_alike =
-                |e: &&hyperscale_results::ExampleView| e.step == step.name && e.outcome == *outcome;
-            if let Some(example) = view.examples.iter().rev().find(is_alike) {
-                let line = format!("     {} {}", job_time(example.at_ms), plain(&example.error));
-                lines.push(text(&shortened(&line, width), PLAIN));
-            }
-        }
-    }
-    if lines.len() == 1 {
-        return vec![text(" no failures", GOOD)];
-    }
     if lines.len() > room {
         let rest = lines.len() - room.saturating_sub(1);
         lines.truncate(room.saturating_sub(1));
@@ -634,22 +650,23 @@ fn errors(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
 fn help(state: &State) -> Vec<Line<'static>> {
     let [quit, interrupt] = match state.interrupt {
         Interrupt::Stops => [
-            " q        stops the test gracefully, after asking",
-            " Ctrl-C   stops gracefully; a second time stops at once",
+            " q        stops the test gracefully, after a confirmation",
+            " Ctrl-C   stops the test gracefully; press it again to stop immediately",
         ],
-        Interrupt::Detaches => {
-            [" q        asks: detach, or stop the job", " Ctrl-C   detaches: the job continues"]
-        }
+        Interrupt::Detaches => [
+            " q        asks whether to detach or to stop the job",
+            " Ctrl-C   detaches: the job continues",
+        ],
     };
     [
         quit,
         interrupt,
-        " d        workflows, datacenters, gaps, events",
-        " e        failures, with an example of each",
+        " d        shows details: workflows, datacenters, metrics, gaps, and events",
+        " e        shows errors by step and cause, with a recent example of each",
         " p        pauses the display; the test continues",
-        " P        pauses the load: no iteration starts; P again resumes",
-        " + -      more or less load, in steps of a tenth of its maximum",
-        " ?        this help; Esc goes back to the steps",
+        " P        pauses or resumes the load",
+        " + -      raises or lowers the load by 10 % of its maximum",
+        " ?        shows this help; Esc goes back to the steps",
         "",
         " Latency counts from the planned start of a request, so it includes waiting for",
         " a free VU or a busy generator. * marks percentiles of fewer than 100 requests.",

@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 
 use draw::draw;
 pub use log::Log;
-pub use state::{Command, Interrupt, State};
+pub use state::{Command, Interrupt, RunContext, State};
 
 /// Interval at which the keyboard thread checks whether to exit, which bounds the time to close.
 const POLL: Duration = Duration::from_millis(50);

@@ -71,11 +71,21 @@ pub(crate) struct ChartSample {
 /// Maximum number of samples; beyond it, every second one is dropped.
 const SAMPLES_MAX: usize = 2_000;
 
+/// What the display knows about a run besides its metrics.
+#[derive(Debug, Clone, Default)]
+pub struct RunContext {
+    /// Whether the test runs within this process, so that the user has no cluster to care about.
+    pub is_local: bool,
+    /// The address of the run in the web UI, if the user asked for it.
+    pub web_address: Option<String>,
+}
+
 /// The state of the live display.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     /// The effect of an interrupt.
     pub interrupt: Interrupt,
+    pub(crate) context: RunContext,
     /// The newest view, or the one at which the display was paused.
     pub(crate) view: Option<LiveView>,
     /// The newest view while the display is paused.
@@ -93,8 +103,8 @@ pub struct State {
 
 impl State {
     /// The state before the first view arrives.
-    pub fn new(interrupt: Interrupt) -> Self {
-        Self { interrupt, ..Self::default() }
+    pub fn new(interrupt: Interrupt, context: RunContext) -> Self {
+        Self { interrupt, context, ..Self::default() }
     }
 
     /// Records a new live view.

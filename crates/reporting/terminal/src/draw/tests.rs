@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use hyperscale_model::{JobId, Outcome};
 use hyperscale_plan::{MetricKind, Unit};
-use hyperscale_results::{ExampleView, GapView, MetricSummary};
+use hyperscale_results::{ErrorSummary, ExampleView, GapView, MetricSummary};
 use ratatui_core::backend::TestBackend;
 use ratatui_core::terminal::Terminal;
 
 use super::*;
+use crate::state::RunContext;
 
 fn latency(count: u64, scale: f64) -> Latency {
     Latency {
@@ -44,6 +45,20 @@ fn datacenter(name: &str, size: (u32, u32), requests: u64) -> DatacenterFigures 
     DatacenterFigures { requests, failed: 598, latency_us: latency(requests, 10.0), ..figures }
 }
 
+fn pay_error(cause: &str, count: u64, example: &str) -> ErrorSummary {
+    ErrorSummary {
+        step: "browse/pay".to_owned(),
+        cause: cause.to_owned(),
+        count,
+        fraction: count as f64 / 29_882.0,
+        first_ms: Some(4_000),
+        last_ms: Some(133_000),
+        first_example: "the first example".to_owned(),
+        recent_example: example.to_owned(),
+        ..ErrorSummary::default()
+    }
+}
+
 fn view() -> LiveView {
     let threshold = |expression: &str, passed, (value, unit), since| ThresholdView {
         expression: expression.to_owned(),
@@ -74,6 +89,12 @@ fn view() -> LiveView {
         planned_rate: 744.0,
         request_rate: 2_231.0,
         iteration_rate: 743.0,
+        arrival_iteration_rate: Some(743.0),
+        errors: vec![
+            pay_error("HTTP 503", 1_159, "HTTP/1.1 503 Service Unavailable"),
+            pay_error("HTTP 502", 5, "HTTP/1.1 502 Bad Gateway"),
+            pay_error("timeout", 1, ""),
+        ],
         requests: 298_954,
         failed: 1_196,
         iterations: 99_562,
@@ -137,7 +158,7 @@ fn state() -> State {
     }
     state.on_event(0, "accepted for eu, us".to_owned());
     state.on_event(100_000, "a worker was lost".to_owned());
-    state.on_event(112_000, "threshold `failed < 0.3%` is broken".to_owned());
+    state.on_event(112_000, "threshold `failed < 0.3%` failed".to_owned());
     state
 }
 
@@ -225,4 +246,88 @@ fn a_job_that_waits_for_cores_does_not_look_as_if_it_ran() {
     assert!(picture.contains("… waiting for cores  +00:12"), "{picture}");
     assert!(!picture.contains("of 00:40") && !picture.contains("▕"), "{picture}");
     assert!(!picture.contains("generator ok"), "{picture}");
+}
+
+/// The words on a screen of 80 by 24, regardless of their alignment and of line breaks.
+fn words(state: &State) -> String {
+    picture(state, 80, 24).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn each_cause_has_its_own_row_and_a_recent_example() {
+    let shown = words(&State { panel: Panel::Errors, ..state() });
+
+    let rows = "browse/pay HTTP 503 1,159 3.9 % +00:04 +02:13 \
+                example: HTTP/1.1 503 Service Unavailable \
+                browse/pay HTTP 502 5 <0.1 % +00:04 +02:13";
+    assert!(shown.contains(rows), "{shown}");
+}
+
+#[test]
+fn errors_from_an_older_gate_are_listed_by_outcome() {
+    let view = LiveView { errors: Vec::new(), ..view() };
+
+    let shown = words(&State { panel: Panel::Errors, view: Some(view), ..state() });
+
+    assert!(shown.contains("browse/pay http_5xx 1,164 3.9 % - - example: HTTP/1.1 503"), "{shown}");
+}
+
+#[test]
+fn errors_that_do_not_fit_are_counted() {
+    let view = LiveView { errors: vec![pay_error("HTTP 500", 1, "oops"); 50], ..view() };
+
+    let shown = words(&State { panel: Panel::Errors, view: Some(view), ..state() });
+
+    let listed = shown.matches("HTTP 500").count();
+    assert!(listed > 0 && shown.contains(&format!("{} more errors", 50 - listed)), "{shown}");
+}
+
+#[test]
+fn the_planned_rate_is_compared_only_with_arrival_rate_workflows() {
+    let mut mixed = LiveView { iteration_rate: 27.0, planned_rate: 17.4, ..view() };
+    mixed.workflows.push(("looping".to_owned(), "running".to_owned()));
+
+    mixed.arrival_iteration_rate = Some(17.0);
+    assert_eq!(
+        iteration_rates(&mixed),
+        ["iterations 27.0/s", "rate workflows 17.0/s (planned 17.4/s)"]
+    );
+
+    mixed.arrival_iteration_rate = None;
+    assert_eq!(iteration_rates(&mixed), ["iterations 27.0/s"]);
+}
+
+#[test]
+fn a_local_run_shows_its_whole_web_address_and_no_datacenters() {
+    let address = format!("http://127.0.0.1:40000/run.html#token={}", "x".repeat(60));
+
+    for panel in [Panel::Steps, Panel::Details, Panel::Errors, Panel::Help] {
+        let context = RunContext { is_local: true, web_address: Some(address.clone()) };
+        let shown = picture(&State { panel, context, ..state() }, 80, 24);
+
+        assert!(shown.replace('\n', "").contains(&address), "{shown}");
+        assert!(!shown.contains("workers"), "{shown}");
+    }
+}
+
+#[test]
+fn no_line_is_wider_than_the_terminal() {
+    let long = "a rather long text ".repeat(8);
+    let mut view =
+        LiveView { name: long.clone(), dropped: 1_234_567, generator_limited: true, ..view() };
+    view.steps[1].name.clone_from(&long);
+    view.thresholds[1].scope.clone_from(&long);
+    view.errors[0] =
+        ErrorSummary { step: long.clone(), ..pay_error(&long, 9_999, &"語".repeat(90)) };
+    let mut state = State { trouble: Some(long.clone()), is_paused: true, ..state() };
+    state.on_event(120_000, long);
+
+    for panel in [Panel::Steps, Panel::Details, Panel::Errors, Panel::Help] {
+        state.panel = panel;
+        for width in [80, 120, 170] {
+            for line in lines(&view, &state, width, 40) {
+                assert!(line.width() <= width, "{panel:?} at {width} columns: {line}");
+            }
+        }
+    }
 }

@@ -1,0 +1,80 @@
+//! Fits text into the width of the terminal, which would otherwise clip it.
+
+use ratatui_core::style::Style;
+use ratatui_core::text::{Line, Span};
+
+/// The additional indentation of all lines of a paragraph but the first.
+const HANGING_INDENT: usize = 2;
+
+/// The number of terminal columns that a text takes.
+pub(super) fn text_width(text: &str) -> usize {
+    Span::raw(text).width()
+}
+
+/// Breaks a text into at least one line. Only a word that is wider than a line is split.
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut line = String::new();
+
+    for word in text.split_inclusive(' ') {
+        let word_width = text_width(word.trim_end());
+        if (1..=width).contains(&word_width) && text_width(&line) + word_width > width {
+            lines.push(line.trim_end().to_owned());
+            line.clear();
+        }
+        if word_width <= width {
+            line.push_str(word);
+            continue;
+        }
+
+        for character in word.chars() {
+            line.push(character);
+            if character != ' ' && text_width(&line) > width {
+                line.pop();
+                lines.push(line.trim_end().to_owned());
+                line = character.to_string();
+            }
+        }
+    }
+
+    lines.push(line.trim_end().to_owned());
+    lines
+}
+
+/// Wraps a text, and keeps its indentation.
+pub(super) fn paragraph(text: &str, style: Style, width: usize) -> Vec<Line<'static>> {
+    if text_width(text) <= width {
+        return vec![Line::from(Span::styled(text.to_owned(), style))];
+    }
+
+    let content = text.trim_start_matches(' ');
+    let first_indent = text.len() - content.len();
+    let later_indent = first_indent + HANGING_INDENT;
+
+    let mut lines = Vec::new();
+    for line in wrap(content, width.saturating_sub(later_indent)) {
+        let indent = " ".repeat(if lines.is_empty() { first_indent } else { later_indent });
+        lines.push(Line::from(Span::styled(format!("{indent}{line}"), style)));
+    }
+    lines
+}
+
+/// Puts items side by side, `gap` columns apart. An item that does not fit starts a new line.
+pub(super) fn side_by_side(
+    items: Vec<Span<'static>>,
+    gap: usize,
+    width: usize,
+) -> Vec<Line<'static>> {
+    let mut lines: Vec<Line<'static>> = Vec::new();
+    for item in items {
+        if let Some(line) = lines.last_mut()
+            && line.width() + gap + item.width() <= width
+        {
+            line.push_span(Span::raw(" ".repeat(gap)));
+            line.push_span(item);
+        } else {
+            lines.extend(paragraph(&format!(" {}", item.content), item.style, width));
+        }
+    }
+    lines
+}
