@@ -136,6 +136,6 @@ fn measure(
         cpu_us,
         memory_kib,
         median_ms,
-        names_generator: summary.contains("GENERATOR WAS THE BOTTLENECK"),
+        names_generator: summary.contains("the load generator was a bottleneck"),
     })
 }

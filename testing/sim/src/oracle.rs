@@ -911,6 +911,11 @@ impl Oracle {
         let steps: u64 = result.summary.steps.iter().map(|step| step.totals.requests).sum();
         let series: u64 = result.series.iter().map(|point| point.stats.requests()).sum();
         let requests = totals.requests;
+        let identified = result.summary.workers.iter().filter(|row| row.workers > 0);
+        let by_worker: u64 = identified.map(|row| row.requests).sum();
+        if by_worker != requests {
+            return Err(format!("INV-16: {id} has {requests} requests, {by_worker} by worker"));
+        }
         if [outcomes, steps, series] != [requests; 3] {
             return Err(format!(
                 "INV-16: {id} has {requests} requests, {outcomes} by outcome, {steps} by step, \

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_model::{Abort, Verdict};
 use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
 use hyperscale_page::html;
-use hyperscale_report::{Suite, csv, junit, markdown, summary_text};
+use hyperscale_report::{Suite, csv, junit, markdown, summary_text, wrapped_summary_text};
 use hyperscale_results::{JobResult, Summary};
 use hyperscale_yaml::Compiled;
 
@@ -367,7 +367,8 @@ fn show(
     let summary = &result.summary;
     let is_terminal =
         if is_taken { std::io::stderr().is_terminal() } else { std::io::stdout().is_terminal() };
-    let mut text = summary_text(result);
+    let mut text = if is_terminal { wrapped_summary_text(result) } else { summary_text(result) };
+    let summary_length = text.len();
     for out in outs.iter().filter(|out| !out.is_stdout()) {
         let kind = match out.kind {
             Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) => continue,
@@ -385,6 +386,9 @@ fn show(
         && !outs.iter().any(|out| out.kind == Kind::Html)
     {
         text.push_str(&format!(" charts:\n   {again} {} --out html=report.html\n", summary.job));
+    }
+    if text.len() > summary_length {
+        text.insert_str(summary_length, "\nReports\n");
     }
     if !no_color && is_terminal {
         text = colored(&text, summary);
@@ -449,7 +453,9 @@ fn colored(text: &str, summary: &Summary) -> String {
             (0, _) => format!("1;{color}"),
             (_, Some('✓')) => "32".to_owned(),
             (_, Some('✗')) => "31".to_owned(),
-            (_, Some('!')) => "33".to_owned(),
+            (_, Some('!' | '?')) => "33".to_owned(),
+            // Only headings are not indented.
+            (_, Some(_)) if !line.starts_with(' ') => "1".to_owned(),
             _ => {
                 colored.push_str(line);
                 colored.push('\n');

@@ -152,7 +152,7 @@ fn local_runs_are_listed_and_opened_again() {
     let run = world.run(["run", &target.address, "-n", "7", "--out", "json=-"]);
     run.expect(0);
     let summary: Value = serde_json::from_str(&run.stdout).unwrap();
-    assert!(run.stderr.contains("requests 7 "), "the summary is for people: {run}");
+    assert!(run.stderr.contains("Requests      7 "), "the summary is for people: {run}");
     let job = summary["job"].as_str().unwrap();
 
     let history = world.run(["history"]);
@@ -161,7 +161,7 @@ fn local_runs_are_listed_and_opened_again() {
     history.expect(0);
     assert!(history.stdout.starts_with(job) && history.stdout.contains("7 requests"), "{history}");
     results.expect(0);
-    assert!(results.stdout.contains("requests 7 "), "{results}");
+    assert!(results.stdout.contains("Requests      7 "), "{results}");
     assert!(world.path("again.html").exists());
 }
 

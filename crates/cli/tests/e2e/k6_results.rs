@@ -101,7 +101,7 @@ fn setup_and_teardown_are_not_iterations() {
 
     let ended = run(&World::new(), &script, &["-i", "2"]);
 
-    assert!(ended.stdout.contains("\n iterations 2 "), "{ended}");
+    assert!(ended.stdout.contains("\n Iterations    2 "), "{ended}");
 }
 
 #[test]

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, LoadCause, LoadCounts,
-    LongWaits, PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls, SlowRequest,
-    Stats, Timeline, Watermark, WindowStats,
+    Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, JobErrors, LoadCause,
+    LoadCounts, LongWaits, PendingRequests, Period, Scraped, Screenshots, Shortfall, Shortfalls,
+    SlowRequest, Stats, Timeline, Watermark, WindowStats,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
@@ -26,8 +26,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::thresholds::{Times, threshold_view};
 use crate::rates::CurrentRates;
 
-/// Exchanges kept for each step and outcome: the first ones, and the last.
-const EXCHANGES_KEPT: usize = 4;
 /// Number of windows for which live metrics wait for a lagging attempt.
 const WINDOWS_LATE: u32 = 2;
 /// The VUs of an attempt no longer count as active if its newest window is older than this.
@@ -157,6 +155,8 @@ pub(crate) struct Statistics {
     #[serde(default = "no_charts")]
     charts: Timeline<ChartPoint>,
     exchanges: Vec<Exchange>,
+    #[serde(default, skip_serializing_if = "JobErrors::is_empty")]
+    pub(crate) errors: JobErrors,
     #[serde(default)]
     pub(crate) slowest: Vec<SlowRequest>,
     #[serde(default)]
@@ -194,6 +194,7 @@ impl Statistics {
             series_by_part: None,
             charts: Timeline::new(window),
             exchanges: Vec::new(),
+            errors: JobErrors::default(),
             slowest: Vec::new(),
             scraped: Scraped::default(),
             screenshots: Screenshots::default(),
@@ -306,8 +307,9 @@ impl Statistics {
     /// target's own metrics.
     fn add_diagnostics(&mut self, delta: &Delta) {
         self.busiest_core = self.busiest_core.max(delta.stats.busiest_core);
+        self.errors.add(delta, &self.series);
         for exchange in &delta.stats.exchanges {
-            self.keep_exchange(exchange);
+            self.errors.keep_exchange(&mut self.exchanges, exchange);
         }
         if !delta.stats.slowest.is_empty() {
             self.slowest.extend_from_slice(&delta.stats.slowest);
@@ -398,26 +400,6 @@ impl Statistics {
 
     fn window_before(&self, end: Duration) -> Period {
         (end.saturating_sub(self.series.window()), end)
-    }
-
-    /// Keeps an example of a request and its response. Once there are enough of its kind, it
-    /// replaces the newest one that has no screenshot.
-    fn keep_exchange(&mut self, exchange: &Exchange) {
-        let mut exchange = exchange.clone();
-        if !exchange.adds_screenshot(&self.exchanges) {
-            exchange.screenshot = String::new();
-        }
-
-        let is_replaceable =
-            |known: &Exchange| known.is_same_failure(&exchange) && known.screenshot.is_empty();
-        if self.exchanges.iter().filter(|known| known.is_same_failure(&exchange)).count()
-            >= EXCHANGES_KEPT
-            && let Some(last) = self.exchanges.iter().rposition(is_replaceable)
-        {
-            self.exchanges[last] = exchange;
-        } else {
-            self.exchanges.push(exchange);
-        }
     }
 
     /// What was counted and not yet acknowledged: attempt, last delta, iterations, time reached.
@@ -573,7 +555,10 @@ impl Statistics {
     pub(crate) fn live_examples(&self, plan: &Plan) -> Vec<ExampleView> {
         let mut latest: BTreeMap<(StepIndex, &str), &Exchange> = BTreeMap::new();
         for exchange in &self.exchanges {
-            latest.insert((exchange.step, exchange.outcome.as_str()), exchange);
+            let key = (exchange.step, exchange.outcome.as_str());
+            if latest.get(&key).is_none_or(|known| known.at <= exchange.at) {
+                latest.insert(key, exchange);
+            }
         }
         let mut latest: Vec<&Exchange> = latest.into_values().collect();
         latest.sort_by_key(|exchange| exchange.at);
@@ -688,6 +673,32 @@ mod tests {
         assert!(!is_nothing && statistics.is_dirty, "a checkpoint must come first");
         let again = statistics.take_acknowledgments();
         assert_eq!(again, [(attempt, DeltaSeq(1), 2, Duration::from_secs(1))]);
+    }
+
+    #[test]
+    fn errors_survive_a_takeover_and_are_downsampled_like_the_series() {
+        use hyperscale_metrics::{ErrorCause, ErrorGroup, ErrorRow};
+
+        let failing = |seq: u64| {
+            let group = ErrorGroup { step: StepIndex(0), part: None, outcome: Outcome::Reset };
+            let cause = ErrorCause { text: "closed".into(), status: None };
+            let mut failed = delta(seq);
+            failed.stats.errors.add(ErrorRow::single(group, cause, None, seq - 1, seq * 1_000));
+            failed
+        };
+        let mut statistics = Statistics::new(Duration::from_secs(1));
+        for seq in 1..=700 {
+            statistics.add(&failing(seq));
+        }
+
+        let mut restored: Statistics = decode_value(&encode_value(&statistics).unwrap()).unwrap();
+        restored.add(&failing(700));
+        restored.add(&failing(701));
+
+        let row = &restored.errors.table().rows()[0];
+        assert_eq!(row.occurrences_since(0).count, 701);
+        assert_eq!(row.occurrences_since(5).count, 691, "the oldest points span 10 s");
+        assert_eq!(row.occurrences_since(695).count, 6);
     }
 
     #[test]

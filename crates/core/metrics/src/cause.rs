@@ -27,6 +27,7 @@ pub enum LoadCause {
     Memory,
     NoDescriptors,
     NoPorts,
+    NoRoute,
     TargetDenied,
     WorkerLost,
     WorkerRestarted,
@@ -75,7 +76,7 @@ pub struct CauseDescription {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
@@ -95,6 +96,7 @@ impl LoadCause {
         Self::Memory,
         Self::NoDescriptors,
         Self::NoPorts,
+        Self::NoRoute,
         Self::TargetDenied,
         Self::WorkerLost,
         Self::WorkerRestarted,
@@ -180,6 +182,11 @@ impl LoadCause {
                 "the generator had no local ports left",
                 "reuse connections, or add source addresses or workers",
             ),
+            Self::NoRoute => (
+                Generator,
+                "a worker had no route to the target",
+                "check the worker's network and the target's address",
+            ),
             Self::TargetDenied => (
                 Generator,
                 "a worker does not allow the target",
@@ -248,6 +255,7 @@ impl LoadCause {
                 | Self::TaskSkipped
                 | Self::NoDescriptors
                 | Self::NoPorts
+                | Self::NoRoute
                 | Self::TargetDenied
         )
     }

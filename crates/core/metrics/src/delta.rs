@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, DeltaSeq};
+use hyperscale_model::{AttemptId, DeltaSeq, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::stats::entry;
@@ -62,6 +62,27 @@ pub struct WindowStats {
     /// Screenshots that scripts have saved. A worker sends each piece in a separate delta.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub screenshots: Vec<ScreenshotPiece>,
+    /// The worker that ran the attempt. The manager sets it, unless its release is too old.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker: Option<Box<WorkerLabel>>,
+    /// The number of the job's windows that begin before the end of its warm-up. The gate that owns
+    /// the job sets it for its replicas.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub warmup_windows: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// Identifies the worker that recorded some metrics.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerLabel {
+    /// ID of the worker.
+    pub id: NodeId,
+    /// Its name, which may be empty or shared with other workers.
+    pub name: String,
 }
 
 /// [`WindowStats`] with its position in the attempt and in job time.

@@ -70,7 +70,7 @@ pub use account::{Account, AccountInputs, AttemptKey, AttemptTotals, Interruptio
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use deliveries::{Audience, DeliveryLog, ListenerChanges, SentMessage, TrackedMessage};
-pub use delta::{Delta, WindowStats};
+pub use delta::{Delta, WindowStats, WorkerLabel};
 pub use errors::{ErrorCause, ErrorExample, ErrorGroup, ErrorRow, ErrorTable, Occurrences};
 pub use evaluation::{ThresholdResult, evaluate};
 pub use exchange::Exchange;

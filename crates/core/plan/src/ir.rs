@@ -381,7 +381,7 @@ pub struct RunSettings {
     /// Scheduled start, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_at: Option<u64>,
-    /// Number of failed requests kept as examples, per step and outcome.
+    /// Number of failed requests kept as examples, per step and cause.
     #[serde(default)]
     pub samples: u32,
     /// Share of planned load that may be missing, from 0 to 1; default [`MAX_MISSING_DEFAULT`].

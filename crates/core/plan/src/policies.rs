@@ -17,8 +17,8 @@ pub struct Policies {
     pub ignores_unanswered: bool,
     /// Failed requests alone do not fail the test. Only its own thresholds do.
     pub fails_only_by_thresholds: bool,
-    /// Load that is missing for lack of VUs, time, ports, or file descriptors does not count toward
-    /// `max_missing`, because the test is expected to have thresholds for it.
+    /// Load that is missing for lack of VUs, time, ports, routes, or file descriptors does not
+    /// count toward `max_missing`, because the test is expected to have thresholds for it.
     pub excuses_generator_limits: bool,
     /// A short pause of the generator is not missing load. An arrival rate then starts all overdue
     /// iterations at once.

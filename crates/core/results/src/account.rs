@@ -377,9 +377,9 @@ fn explain_vu_shortage(workflow: &Workflow) -> Option<String> {
 
 /// Whether load that is missing for a cause counts toward `max_missing`.
 pub(crate) fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
-    use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts};
+    use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts, NoRoute};
     let is_excused = plan.policies().excuses_generator_limits
-        && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts);
+        && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts | NoRoute);
     !cause.is_intended() && !is_excused && !is_planned_end(plan, cause)
 }
 

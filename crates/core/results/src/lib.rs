@@ -73,6 +73,7 @@ mod totals;
 mod verdict;
 mod views;
 mod warmup;
+mod worker_statistics;
 mod workers;
 
 pub use hyperscale_metrics::{LoadCause, OwnLimit};
@@ -123,6 +124,7 @@ pub use crate::verdict::failures::UnjudgedFailures;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};
+pub use crate::worker_statistics::{JobNames, WorkerFindings, WorkerStatistics};
 pub use crate::workers::WorkerSummary;
 
 /// Reports do not mention a shorter time without load.

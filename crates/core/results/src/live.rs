@@ -41,6 +41,10 @@ pub struct LiveView {
     pub request_rate: f64,
     /// Iterations per second over the last second.
     pub iteration_rate: f64,
+    /// The part of `iteration_rate` from workflows with an arrival rate, which are those that
+    /// `planned_rate` covers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrival_iteration_rate: Option<f64>,
     /// True while a running worker has not reported recently. Rates and requests in flight then
     /// lack its share.
     #[serde(default)]

@@ -160,6 +160,8 @@ pub(crate) fn result() -> JobResult {
         series,
         exchanges: vec![Exchange {
             screenshot: String::new(),
+            part: None,
+            cause: String::new(),
             step: StepIndex(1),
             outcome: Outcome::Http5xx,
             at: Duration::from_millis(1_200),

@@ -235,7 +235,7 @@ pub(crate) static DEFAULTS: Section = Section {
             "samples",
             Count,
             "5",
-            "Number of failed requests kept as examples, per step and outcome; 0 keeps none, nor the slowest requests",
+            "Number of failed requests kept as examples, per step and cause; 0 keeps none, nor the slowest requests",
         ),
     ],
 };

@@ -53,6 +53,22 @@ fn summary(ms: f64) -> Value {
 }
 
 #[test]
+fn compare_says_why_it_skipped_a_run() {
+    let world = World::new();
+    let target = world.target();
+    write_test(&world, &target, "{ rate: 50/s, duration: 1s, max_vus: 1 }", 100);
+    hyperscale(&world, "run shop.yaml --out json=first.json").expect(115);
+    hyperscale(&world, "run shop.yaml").expect(115);
+    let first = read_json(&world.path("first.json"));
+    let job = first["job"].as_str().unwrap();
+
+    let refused = hyperscale(&world, "compare");
+
+    assert!(refused.stderr.contains(&format!("skipped {job}: it was inconclusive")), "{refused}");
+    hyperscale(&world, &format!("compare {job} last")).expect(0);
+}
+
+#[test]
 fn a_file_gates_a_run_without_any_history() {
     let world = World::new();
     let target = world.target();

@@ -230,7 +230,7 @@ fn the_report_of_a_ramp_names_the_wait_for_a_pool() {
             &link,
             "mean(<wbr>pool_<wbr>wait_",
             "<code>pool</code> went from",
-            "held up to here</span>",
+            "passed up to here</span>",
         ],
     );
 }

@@ -110,7 +110,7 @@ fn typical_mistakes_get_the_line_to_write() {
         ("$0 run variable.js", "failed 100"),
         ("$0 run options.js", "write `export const options`"),
         ("$0 run sleep.js", "as in sleep(1)"),
-        ("$0 run patient.js", "requests 1 "),
+        ("$0 run patient.js", "Requests      1 "),
         ("$0 run sleep.ts", "did you mean sleep.js?"),
         ("$0 run --config sleep.js", "pass sleep.js without it"),
         ("$0 run --config load.toml sleep.js", "belongs in the test file"),

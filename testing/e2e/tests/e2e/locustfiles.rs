@@ -193,7 +193,9 @@ class Shopper(HttpUser):
     );
     let warnings = summary["script_warnings"].to_string();
     assert!(
-        warnings.contains("timed in Python, so their latencies include its delays: GET stream\""),
+        warnings.contains(
+            "timed in Python, so their latencies include Python's overhead: GET stream\""
+        ),
         "{ended}"
     );
     assert_eq!(summary["generator"]["limited"], true, "{ended}");

@@ -68,6 +68,7 @@ mod verdicts;
 mod voters;
 mod web_steps;
 mod wire;
+mod worker_routes;
 
 /// The path of the program under test.
 const HYPERSCALE: &str = env!("CARGO_BIN_EXE_hyperscale-e2e");

@@ -781,7 +781,7 @@ pub(crate) fn printed(mut command: Command) -> Option<String> {
 }
 
 /// A PostgreSQL program. It refuses to run as root, and Debian does not put it in PATH.
-fn postgres(world: &World, program: &str) -> Command {
+pub(crate) fn postgres(world: &World, program: &str) -> Command {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let path = versions.map(|version| version.path().join("bin").join(program)).max();
     let path = path.unwrap_or_else(|| program.into());

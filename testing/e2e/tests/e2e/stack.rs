@@ -7,6 +7,7 @@ mod dtls;
 mod files;
 mod kafka;
 mod llm;
+mod restarts;
 mod silence;
 mod smtp;
 mod sql;

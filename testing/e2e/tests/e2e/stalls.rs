@@ -100,7 +100,7 @@ export default () => http.get('TARGET/');
     let ended = world.run(["k6", "run", "--vus", "2", "--duration", "6s", "test.js"]);
 
     ended.expect(0);
-    assert!(ended.stderr.contains("the target stopped answering"), "{ended}");
+    assert!(ended.stderr.contains("the target stopped responding"), "{ended}");
 }
 
 /// A test whose VUs share a token. The request that needs it is not the first of its iteration.

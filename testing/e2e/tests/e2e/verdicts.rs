@@ -76,7 +76,7 @@ fn a_job_whose_workers_all_die_is_inconclusive_everywhere_and_shows_no_false_rat
     ended.expect(115);
     let (reason, account) = (summary["inconclusive"].as_str().unwrap(), &summary["account"][0]);
     assert!(
-        reason.contains("% of the load is missing: ") && reason.ends_with("a worker was lost"),
+        reason.contains("% of the load is missing") && reason.ends_with("a worker was lost"),
         "{reason}"
     );
     assert!(ended.stdout.starts_with(&format!("INCONCLUSIVE: {reason}")), "{ended}");
@@ -246,15 +246,13 @@ fn a_setup_that_takes_all_the_time_is_inconclusive_and_what_never_ends_is_named(
     write("each_vu: { setup: [ { get: /in }, { pause: 9s } ] }, steps: [ { get: /x } ]");
     let (ended, _) = run(&world, "test.yaml", &[]);
     ended.expect(115);
-    assert!(ended.stdout.contains("`each_vu.setup` took all the time"), "{ended}");
+    assert!(ended.stdout.contains("`each_vu.setup` took the whole duration"), "{ended}");
 
     let stalled = Recorder::start();
     stalled.stall(true);
     write(&format!("steps: [ {{ get: /x }}, {{ name: stalled, get: '{}/' }} ]", stalled.url));
     let (ended, _) = run(&world, "test.yaml", &[]);
-    for message in
-        ["! no iteration ran to its end", "! main/stalled: 2 requests (100.0 %) unanswered"]
-    {
+    for message in ["! no iteration finished", "! main/stalled: 2 requests (100.0 %) unanswered"] {
         assert!(ended.stdout.contains(message), "{ended}");
     }
 }

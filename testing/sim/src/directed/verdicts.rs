@@ -34,12 +34,12 @@ fn run(case: &Case, without_faults: Verdict, fault: Fault) -> CaseRun {
     run(&[fault])
 }
 
-/// The reason why the only threshold is not judged, in a test that sent nearly all of its load.
+/// The reason why the only threshold is inconclusive, in a test that sent nearly all of its load.
 #[track_caller]
 fn not_judged_reason(summary: &Summary) -> &str {
     assert_eq!(summary.verdict, Verdict::Inconclusive);
     let reason = summary.inconclusive.as_ref().unwrap();
-    assert!(reason.contains("is not judged"), "{reason}");
+    assert!(reason.contains("is inconclusive"), "{reason}");
     assert!(!summary.thresholds[0].passed);
     summary.thresholds[0].not_judged.as_ref().unwrap()
 }

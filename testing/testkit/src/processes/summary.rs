@@ -30,6 +30,13 @@ pub fn sums_up(summary: &Value) {
     };
     let totals = &summary["totals"];
     assert_eq!(sum(totals), totals["requests"].as_u64().unwrap(), "outcomes: {totals}");
+    // Results of earlier releases have no workers.
+    if let Some(workers) = summary["workers"].as_array() {
+        for name in ["requests", "failed", "unsent"] {
+            let of_workers: u64 = workers.iter().map(|row| row[name].as_u64().unwrap()).sum();
+            assert_eq!(of_workers, totals[name].as_u64().unwrap(), "{name} of all workers");
+        }
+    }
     let steps = summary["steps"].as_array().unwrap();
     for name in ["requests", "bytes_in", "bytes_out", "retries"] {
         let of_steps: u64 = steps.iter().map(|step| step["totals"][name].as_u64().unwrap()).sum();

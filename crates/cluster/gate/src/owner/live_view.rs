@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
-use hyperscale_plan::Steering;
+use hyperscale_plan::{LoadKind, Steering};
 use hyperscale_results::{
     DatacenterFigures, ErrorSummary, GeneratorSaturation, IdleView, Latency, LiveView,
     MetricSummary, ScaleView,
@@ -93,7 +93,13 @@ impl Gate {
         let latency = merged.latency();
         let outcomes = merged.outcomes();
         // An attempt is one run of a piece of the load on a worker.
-        let current = owned.rates.current_rates(now, owned.running_attempts(state).into_iter());
+        let attempts = owned.running_attempts(state);
+        let current = owned.rates.current_rates(now, attempts.iter().copied());
+        let with_arrival_rate = attempts.into_iter().filter(|attempt| {
+            let workflow = plan.workflow(attempt.shard.workflow);
+            workflow.is_some_and(|workflow| workflow.load.kind() == LoadKind::Arrivals)
+        });
+        let arrivals = owned.rates.current_rates(now, with_arrival_rate);
 
         // The load on the generators, in the newest windows that all attempts have reported.
         let newest = statistics.complete_until();
@@ -109,7 +115,13 @@ impl Gate {
         // A bottleneck must last for a fixed minimum time, and for a tenth of the test. The live
         // view sees only the last seconds, so it turns the second condition off.
         let ignored_test_duration = Duration::ZERO;
-        let generator_limited = saturation.is_bottleneck(ignored_test_duration);
+        let generator_limited = saturation.is_bottleneck(ignored_test_duration) && {
+            let mut recent = hyperscale_metrics::Stats::<hyperscale_metrics::Histogram>::default();
+            for (_, point) in last_windows(SATURATION_PERIOD) {
+                recent.merge(&point.stats);
+            }
+            saturation.affects_results(plan, &recent)
+        };
 
         // A gap is planned load that was not sent, for example because a worker was lost.
         let gaps = owned.live_gaps(state, &|worker| self.datacenters.name_of(worker));
@@ -139,6 +151,7 @@ impl Gate {
             // The `sum` of no values would be -0.
             request_rate: current.requests.values().fold(0.0, |sum, rate| sum + rate),
             iteration_rate: current.iterations,
+            arrival_iteration_rate: Some(arrivals.iterations),
             no_data: current.lacks_data,
             in_flight: current.in_flight,
             oldest_request_ms: millis(current.oldest),

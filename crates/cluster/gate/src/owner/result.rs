@@ -316,6 +316,8 @@ impl OwnedJob {
         let by_due =
             SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
         result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
+        let window = self.statistics.series().window();
+        result.add_errors(self.statistics.errors.table(), &by_due, window);
         self.add_workers(run, &mut result.summary);
         self.add_datacenters_after_warmup(run, &mut result.summary);
         result

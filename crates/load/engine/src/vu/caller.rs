@@ -136,6 +136,7 @@ pub(crate) const fn unsent_cause(failure: &Failure) -> Option<LoadCause> {
         Unsent::Denied => LoadCause::TargetDenied,
         Unsent::NoDescriptors => LoadCause::NoDescriptors,
         Unsent::NoPorts => LoadCause::NoPorts,
+        Unsent::NoRoute => LoadCause::NoRoute,
     })
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, FailureKind, Origin, clock};
+use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::wire::{Wire, broken, closed, foreign, refused};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
@@ -430,7 +430,7 @@ impl Cluster {
         request: &R,
         trace: &Trace,
     ) -> Result<R::Response, Failure> {
-        let mut failure = closed();
+        let mut failure = None;
         for broker in &self.brokers.clone() {
             // If it is silent until the step times out, the next step begins with another.
             self.demote(broker);
@@ -439,13 +439,10 @@ impl Cluster {
                     self.brokers.rotate_right(1);
                     return Ok(response);
                 }
-                // Keep a failure of the generator itself: the broker that it could not try may be
-                // healthy.
-                Err(_) if matches!(failure.kind, FailureKind::Unsent(_)) => {}
-                Err(this) => failure = this,
+                Err(this) => failure = Some(this.or_earlier(failure)),
             }
         }
-        Err(failure)
+        Err(failure.unwrap_or_else(closed))
     }
 
     /// Brokers and topics; `None` asks for all topics.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, FailureKind, Origin, TlsOverride, clock};
+use hyperscale_net::{Failure, Origin, TlsOverride, clock};
 use hyperscale_protocol::contract::{Binding, Effect, Guard, Mark, Marks, Status, Transactional};
 use hyperscale_protocol::wire::{Wire, refused};
 use hyperscale_protocol::{Shared, Trace, VuContext};
@@ -121,8 +121,7 @@ async fn open(
             }
             Err(this) => this,
         };
-        // The host that the generator could not try may be healthy.
-        failure = failure.filter(|it| matches!(it.kind, FailureKind::Unsent(_))).or(Some(this));
+        failure = Some(this.or_earlier(failure));
     }
     fallback.ok_or_else(|| failure.unwrap_or_else(hyperscale_protocol::wire::closed))
 }

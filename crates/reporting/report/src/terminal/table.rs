@@ -7,7 +7,7 @@
 //! Errors                                   Count  Of step   First    Last
 //!  shop/pay  HTTP 503                         80   80.0 %  +00:02  +00:09
 //!    example: HTTP/1.1 503 Service Unavailable
-//!  shop/pay  check `json.order.state == "confirmed"` failed
+//!  shop/pay  check failed: json.order.state == "confirmed"
 //!                                              5    5.0 %  +00:00  +00:01
 //! ```
 

@@ -1,4 +1,3 @@
-
 use hyperscale_model::Verdict;
 use hyperscale_results::{DatacenterFigures, ThresholdView};
 
@@ -162,7 +161,7 @@ fn missing_load_is_shown_with_its_reason() {
 
     let reason = "60.0 % of the load is missing: all VUs were busy";
     assert!(text.starts_with(&format!("INCONCLUSIVE: {reason}")), "{text}");
-    assert!(text.contains("browse: 200 iterations planned = 80 done + 120 missing\n"), "{text}");
+    assert!(text.contains("browse: 200 iterations planned, 80 completed, 120 missing\n"), "{text}");
     assert!(text.contains("were busy (raise `max_vus`"), "{text}");
     assert!(
         junit.contains(&format!("<error type=\"inconclusive\" message=\"{reason}\"")),

@@ -84,9 +84,8 @@ pub(super) fn check_table(checks: &[CheckSummary], errors: &[ErrorSummary]) -> T
 
 /// The number of failed requests whose cause names this check.
 fn failures_in(errors: &[ErrorSummary], check: &CheckSummary) -> u64 {
-    let quoted_name = format!("`{}`", check.name);
-    let own = errors
-        .iter()
-        .filter(|error| error.step == check.step && error.cause.contains(&quoted_name));
+    let cause = format!("check failed: {}", check.name);
+    let own =
+        errors.iter().filter(|error| error.step == check.step && error.cause.ends_with(&cause));
     own.map(|error| error.count).sum()
 }

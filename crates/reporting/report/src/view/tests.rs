@@ -92,7 +92,7 @@ fn a_check_is_listed_only_if_the_errors_lack_some_of_its_failures() {
     let checks = sample::result().summary.checks;
 
     for (listed_failures, rows) in [(8, 0), (7, 1)] {
-        let errors = [error("browse/list", "check `status == 200` failed", listed_failures)];
+        let errors = [error("browse/list", "check failed: status == 200", listed_failures)];
 
         assert_eq!(errors::check_table(&checks, &errors).rows.len(), rows);
     }

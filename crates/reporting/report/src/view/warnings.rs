@@ -103,7 +103,9 @@ fn unsent_text(result: &JobResult, step: &StepSummary) -> Option<String> {
 
     let example = result.exchanges.iter().find(|example| {
         let planned = result.plan.steps.get(example.step.get());
+        // A request that the target has refused has a cause.
         example.outcome == Outcome::Connect
+            && example.cause.is_empty()
             && planned.is_some_and(|planned| planned.name == step.name)
     });
     Some(match example {

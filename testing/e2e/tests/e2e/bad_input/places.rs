@@ -152,7 +152,7 @@ fn a_run_whose_history_cannot_be_kept_says_so_and_runs() {
     let ended = Process::start(&mut command).end(WITHIN);
     ended.expect(0);
     assert!(ended.stderr.contains("not kept"), "{ended}");
-    assert!(ended.stdout.contains("requests 20"), "{ended}");
+    assert!(ended.stdout.contains("Requests      20 "), "{ended}");
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn an_own_client_that_hangs_keeps_a_threshold_from_passing_but_a_slow_one_does_n
     write(&world, &own_client("['/delay/500', '/stall']"));
     let (ended, _) = run(&world, line, &target.url(""));
     ended.expect(115);
-    for words in ["stuck at locustfile.py:8", "1 unanswered request could break it"] {
+    for words in ["stuck at locustfile.py:8", "1 unanswered request could make it fail"] {
         assert!(ended.stdout.contains(words), "{ended}");
     }
 

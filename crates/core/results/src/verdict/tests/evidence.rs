@@ -108,8 +108,7 @@ workflows:
             self.recorders[0].interrupted_request(StepIndex(step), None, progress, seconds(0.8))
         });
         let cancelled = (0..count).map(|_| Outcome::Cancelled);
-        cancelled
-            .for_each(|outcome| self.recorders[0].failed_before_sending(StepIndex(step), outcome));
+        cancelled.for_each(|outcome| self.recorders[0].untimed(StepIndex(step), None, outcome));
         self
     }
 
