@@ -13,7 +13,7 @@ use hyperscale_k6::{
 use hyperscale_plan::units;
 use hyperscale_yaml::Compiled;
 use serde_json::{Value, json};
-pub(crate) use summary::{report_errors, show as show_summary};
+pub(crate) use summary::{report_exceptions, report_marked_failures, show as show_summary};
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};

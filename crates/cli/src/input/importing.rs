@@ -115,7 +115,7 @@ pub(crate) async fn import_to_file(input: Input<'_>, flags: &ImportFlags) -> Res
     let shown = flags.test_file.display().to_string();
     print_report(&imported, &shown);
     if flags.verify {
-        return verifying::verify(&input, flags, imported, false).await;
+        return Box::pin(verifying::verify(&input, flags, imported, false)).await;
     }
     let mut test = source::of_text(&imported.text, &shown, directory_of(&flags.test_file))?;
     let deleting = deletions::hold_back_deletions(&mut test.plan, imported.report.format).skipped;
@@ -180,7 +180,7 @@ fn translate(
 
 /// Verifies a test that exists against the input that it was made from.
 pub(crate) async fn verify_kept(input: Input<'_>, flags: &ImportFlags) -> Result<Exit, Failure> {
-    verifying::verify(&input, flags, translate(&input, flags, &[])?, true).await
+    Box::pin(verifying::verify(&input, flags, translate(&input, flags, &[])?, true)).await
 }
 
 /// Reads a file only if it is below `directory` and not hidden: untrusted input must not copy

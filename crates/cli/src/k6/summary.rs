@@ -80,18 +80,21 @@ pub(crate) fn show(
     Ok(None)
 }
 
-/// Prints each distinct exception of a script once, and the reasons why it marked the test as
-/// failed.
-pub(crate) fn report_errors(result: &JobResult) -> ScriptFailures {
-    let shown = ScriptFailures::of(result);
-    for (error, count) in &shown.errors {
+/// Prints each distinct exception of a script once, for output without Hyperscale's own summary.
+pub(crate) fn report_exceptions(result: &JobResult) {
+    for (error, count) in &ScriptFailures::of(result).errors {
         let times = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
         say(&format!("the script threw {times}: {}", plain(error)));
     }
-    for why in &shown.fails {
+}
+
+/// Prints the reasons why a script marked the test as failed, and returns whether it did.
+pub(crate) fn report_marked_failures(result: &JobResult) -> bool {
+    let reasons = ScriptFailures::of(result).fails;
+    for why in &reasons {
         say(&format!("the script marked the test as failed: {}", plain(why)));
     }
-    shown
+    !reasons.is_empty()
 }
 
 fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {

@@ -43,10 +43,11 @@ pub(crate) fn show(
         Dialect::Own => finish(viewing.is_stdout_taken || script.has_summary())?,
         Dialect::K6 => {
             files::write(outs, result)?;
+            k6::report_exceptions(result);
             if summary.accepted_by().is_some() { Exit::Passed } else { files::exit_of(summary) }
         }
     };
-    let is_marked = !k6::report_errors(result).fails.is_empty();
+    let is_marked = k6::report_marked_failures(result);
     let k6_summary = k6::show_summary(script, result, viewing.is_colorless)?;
     if dialect == Dialect::K6 {
         log_caveats(result, exit, script.settings.is_local, &k6_summary.unwrap_or_default());

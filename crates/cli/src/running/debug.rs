@@ -105,7 +105,8 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
     }
     let cause = summary.cause.as_deref().filter(|_| summary.status != "completed");
     crate::outputs::screenshots::write_all(&result);
-    k6::report_errors(&result);
+    k6::report_exceptions(&result);
+    k6::report_marked_failures(&result);
     flow_lines(&result).iter().for_each(|line| say(line));
     say(&printer.last_line(cause));
     Ok((files::exit_of(summary), printer))

@@ -125,7 +125,6 @@ mod tests {
 
     use std::time::Duration;
 
-    use super::*;
     use crate::saturation::GeneratorSaturation;
 
     /// A window with 25 iterations, of which `late` started late.

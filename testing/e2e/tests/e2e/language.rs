@@ -177,7 +177,7 @@ fn a_poll_that_never_finishes_is_shown_and_fails_if_the_test_says_so() {
         assert_eq!(metric(&summary, "loops_at_max", "count"), Some(2.0));
         let shown = ended.to_string();
         assert!(shown.contains("w: `while vu.id == 1` stopped at its `max`, 2 times"), "{shown}");
-        let reason = "w: 2 iterations failed: `while vu.id == 1` reached its maximum of 5";
+        let reason = " w  `while vu.id == 1` reached its maximum of 5      2\n";
         assert_eq!(shown.contains(reason), on_max == "fail", "{shown}");
     }
 }

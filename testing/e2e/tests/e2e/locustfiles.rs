@@ -207,7 +207,9 @@ fn each_failed_on_start_counts_once() {
     let (world, target) = (World::new(), Recorder::start());
     write(&world, &(task("pass") + "    def on_start(self): {}['token']"));
     let (ended, _) = run(&world, "run FILE -u 4 -d 2s --cores 1", &target.url);
-    assert!(ended.stdout.contains("4 iterations failed: KeyError"), "{ended}");
+    let (_, table) = ended.stdout.split_once("\nFailed iterations").unwrap();
+    let table = table.split("\n\n").next().unwrap();
+    assert!(table.contains("KeyError") && table.ends_with(" 4"), "{ended}");
 }
 
 #[needs("locust")]

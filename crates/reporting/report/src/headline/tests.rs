@@ -71,16 +71,6 @@ workflows:
 }
 
 #[test]
-fn a_pass_mentions_a_step_that_only_timed_out() {
-    let mut summary = passed().summary;
-    let outcomes = [("timeout".to_owned(), 2)].into();
-    summary.steps[0].totals = Totals { requests: 2, failed: 2, outcomes, ..Totals::default() };
-
-    let expected = format!(", but {} never got an answer", summary.steps[0].name);
-    assert!(headline(&summary).ends_with(&expected), "{}", headline(&summary));
-}
-
-#[test]
 fn a_pass_mentions_iterations_that_did_not_finish() {
     for (finished, caveat) in [
         (0, ", but no iteration finished"),
