@@ -12,11 +12,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from ..campaign import Campaign, CaseResult, Pool
+from ..cluster import cluster
 from ..differences import Facts, differences
 from ..intended import IntendedDifferences
 from ..processes import CannotCompare
 from ..recording import Connection, RecordingServer, Request, Response
-from .cluster import cluster
 from .crowd_cases import HELD, Case, case_of
 from .crowd_facts import Report, facts_of
 from .folder import MOST_K6_RUNS

@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
-from ..processes import until
+from .processes import until
 
 WORKERS = 2
 START_SECONDS = 60
