@@ -5,6 +5,7 @@ import signal
 import sys
 from types import FrameType
 
+from .errors import suite as errors
 from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
@@ -13,7 +14,15 @@ from .processes import CannotCompare, Process, clean_own_environment
 from .servers import suite as servers
 from .verdicts import suite as verdicts
 
-SUITES = {"k6": k6, "locust": locust, "verdicts": verdicts, "imports": imports, "servers": servers, "models": models}
+SUITES = {
+    "k6": k6,
+    "locust": locust,
+    "verdicts": verdicts,
+    "errors": errors,
+    "imports": imports,
+    "servers": servers,
+    "models": models,
+}
 
 
 def parse_arguments() -> argparse.Namespace:

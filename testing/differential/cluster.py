@@ -1,4 +1,4 @@
-"""A gate with two workers of one core on loopback. Each job runs on both."""
+"""A gate with workers of one core on loopback. Each job runs on all workers."""
 
 import json
 import os
@@ -6,19 +6,29 @@ import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
 from http.client import HTTPConnection
 from pathlib import Path
 
 from .processes import until
 
-WORKERS = 2
 START_SECONDS = 60
 
 
+@dataclass(frozen=True)
+class Cluster:
+    gate: str  # The address of the API.
+    worker_pids: dict[str, int]  # By the name of the worker.
+
+
 @contextmanager
-def cluster(program: str, folder: Path) -> Iterator[str]:
-    """Yields the address of the gate. The nodes see none of the caller's variables."""
+def cluster(program: str, folder: Path, workers: int = 2, python: str | None = None) -> Iterator[Cluster]:
+    """Starts a cluster, which can run locustfiles if it has `python`. The nodes see none of the caller's variables."""
     env = {"PATH": os.defpath, "HOME": str(folder)}
+    if python:
+        env.update(HYPERSCALE_ALLOW_PYTHON="true", HYPERSCALE_PYTHON=python)
+    pids: dict[str, int] = {}
+
     with ExitStack() as stack:
 
         def start(name: str, *words: str) -> Path:
@@ -27,6 +37,7 @@ def cluster(program: str, folder: Path) -> Iterator[str]:
             process = subprocess.Popen([program, *words], env=env, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
             stack.callback(process.wait)
             stack.callback(process.kill)
+            pids[name] = process.pid
             return log
 
         def announced(prefix: str) -> str:
@@ -38,14 +49,16 @@ def cluster(program: str, folder: Path) -> Iterator[str]:
                 connection.request("GET", "/api/v1/datacenters")
                 response = connection.getresponse()
                 datacenters = json.load(response) if response.status == 200 else []
-            return api if sum(each["free_cores"] for each in datacenters if each["is_fresh"]) == WORKERS else None
+            return api if sum(each["free_cores"] for each in datacenters if each["is_fresh"]) == workers else None
 
         addresses = ("--listen", "127.0.0.1:0", "--api", "127.0.0.1:0")
         data = folder / "data"
         log = start("gate", "serve", "--roles", "gate,manager", *addresses, "--data-dir", str(data), "--sizing", "all")
         nodes, api = announced("listening for nodes on "), announced("API on http://")
         certificates = str(data / "development-certificates/worker")
-        for number in range(WORKERS):
-            name = f"w{number}"
+        names = [f"w{number}" for number in range(workers)]
+        for name in names:
             start(name, "worker", "--join", nodes, "--certs", certificates, "--cores", "1", "--name", name)
-        yield until("the workers have joined", ready, START_SECONDS)
+
+        gate = until("the workers have joined", ready, START_SECONDS)
+        yield Cluster(gate, {name: pids[name] for name in names})

@@ -122,8 +122,8 @@ def gate_for(tool: Tool) -> Iterator[str | None]:
     if len(tool.command) == 1:
         yield None
     else:
-        with TemporaryDirectory() as folder, cluster(tool.command[0], Path(folder)) as gate:
-            yield gate
+        with TemporaryDirectory() as folder, cluster(tool.command[0], Path(folder)) as nodes:
+            yield nodes.gate
 
 
 def run(tools: Tools, seeds: Sequence[int], at_once: int, *, shows_cases: bool) -> bool:
