@@ -54,12 +54,6 @@ class Case:
     def has_hangs(self) -> bool:
         return any(fault.kind == "hang" for fault in self.faults)
 
-    @property
-    def may_overflow(self) -> bool:
-        """Whether the case has more distinct causes than a bounded table must list."""
-        kinds = {fault.kind for fault in self.faults}
-        return "any_status" in kinds or ("unique_message" in kinds and self.language == "locust")
-
 
 def generate(seed: int) -> Case:
     random = Random(seed)

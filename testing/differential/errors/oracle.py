@@ -1,7 +1,7 @@
 """Derives the requests of a run, and the rows of its errors table, from the target's log."""
 
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -9,6 +9,8 @@ from .case import HANGING_STEP, MESSAGE_CHECK, STEPS, Language
 from .target import Attempt
 
 STEP_PREFIXES = {"yaml": "shop/", "k6": "shop/POST ", "locust": "Shop/POST "}
+# Up to this number of causes for a step and outcome, each cause must have its own exact row.
+MAX_EXACT_CAUSES = 20
 
 
 @dataclass(frozen=True)
@@ -74,6 +76,18 @@ def expected_rows(requests: Sequence[LoggedRequest]) -> dict[Signature, list[Log
         if request.has_failed:
             rows.setdefault(request.signature, []).append(request)
     return rows
+
+
+def without_cause(signature: Signature) -> Signature:
+    return Signature(signature.step, signature.outcome)
+
+
+def crowded_groups(requests: Sequence[LoggedRequest]) -> set[Signature]:
+    """Returns the steps and outcomes with too many causes to list, or with messages that never repeat."""
+    signatures = expected_rows(requests)
+    cause_counts = Counter(map(without_cause, signatures))
+    unique = {signature for signature in signatures if signature.outcome == "check_failed" and not signature.cause}
+    return unique | {group for group, count in cause_counts.items() if count > MAX_EXACT_CAUSES}
 
 
 def may_hide_timeout(log: Sequence[Attempt], timeout_ms: int) -> bool:

@@ -19,7 +19,7 @@ from ..recording import RecordingServer
 from ..reports import Json
 from .case import WORKERS, Case, generate
 from .languages import write_test
-from .oracle import expected_rows, logged_requests, may_hide_timeout
+from .oracle import crowded_groups, expected_rows, logged_requests, may_hide_timeout
 from .table import table_problems
 from .target import Target
 from .totals import totals_problems, warmup_problems, worker_problems
@@ -27,7 +27,7 @@ from .totals import totals_problems, warmup_problems, worker_problems
 RUN_LIMIT_SECONDS = 120
 STAGGER_SECONDS = 0.1
 # If the log shows a stall as long as the timeout, the case runs with the next one. The summary has no say in that.
-TIMEOUTS_MS = (700, 2_000, 8_000)
+TIMEOUTS_MS = (1_000, 3_000, 8_000)
 # A locustfile with failed requests exits with 99.
 EXPECTED_EXIT_CODES = (0, 99)
 
@@ -106,10 +106,11 @@ def run_test(
 def compare(target: Target, summary: Json) -> CaseResult:
     case = target.case
     requests = logged_requests(target.log, case.language)
+    crowded = crowded_groups(requests)
     worker_of_vu = target.worker_of_vu if case.is_clustered else None
     problems_by_part = {
         "totals": totals_problems(summary, requests, len(target.log)),
-        "errors": table_problems(summary.get("errors", []), requests, may_overflow=case.may_overflow),
+        "errors": table_problems(summary.get("errors", []), requests, crowded),
         "workers": worker_problems(summary.get("workers", []), requests, worker_of_vu),
         "after_warmup": warmup_problems(summary),
     }
@@ -120,7 +121,7 @@ def compare(target: Target, summary: Json) -> CaseResult:
             result.add_problem(f"differences in `{part}`", f"{part}: {problem}")
 
     result.counts[f"cases in {case.language}, {'on three workers' if case.is_clustered else 'local'}"] = 1
-    result.counts["cases that may overflow the table"] = int(case.may_overflow)
+    result.counts["cases that may overflow the table"] = int(bool(crowded))
     result.counts["cases with a warm-up"] = int(bool(summary.get("after_warmup")))
     result.counts["expected rows"] = len(expected_rows(requests))
     result.counts["retried attempts"] = len(target.log) - len(requests)

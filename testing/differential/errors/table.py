@@ -7,21 +7,23 @@ from collections.abc import Iterator, Sequence
 
 from ..reports import Json
 from .case import CAPTURES, CHECKS, MESSAGE_CHECK, MESSAGES
-from .oracle import LoggedRequest, Signature, expected_rows
+from .oracle import LoggedRequest, Signature, expected_rows, without_cause
 from .target import QUOTED_ID
 from .totals import mismatch
 
-MAX_ROWS_PER_STEP = 64
+# A group is a step and an outcome.
+MAX_ROWS_PER_GROUP = 40
 MAX_TEXT_LENGTH = 512
 # The workers' estimates of the job time can differ by this much.
 CLOCK_TOLERANCE_MS = 50
 
-NAMES = re.compile("|".join([*CHECKS, *CAPTURES, MESSAGE_CHECK, *MESSAGES]))
+# An example may quote a body, which has all names as JSON keys. Those keys do not name a cause.
+NAMES = re.compile('(?<!{")(?<!, ")(' + "|".join([*CHECKS, *CAPTURES, MESSAGE_CHECK, *MESSAGES]) + ")")
 ERROR_STATUS = re.compile(r"(?<![\w.=])[45]\d\d(?![\w.]| ?ms)")
 
 
-def table_problems(rows: Sequence[Json], requests: Sequence[LoggedRequest], *, may_overflow: bool) -> Iterator[str]:
-    """With `may_overflow`, requests may be counted in a row of their step and outcome that names no known cause."""
+def table_problems(rows: Sequence[Json], requests: Sequence[LoggedRequest], crowded: set[Signature]) -> Iterator[str]:
+    """In the `crowded` groups, requests may be counted in an overflow row instead of the row of their cause."""
     expected = expected_rows(requests)
     yield from shape_problems(rows, requests)
     yield from sum_problems(rows, requests)
@@ -29,6 +31,7 @@ def table_problems(rows: Sequence[Json], requests: Sequence[LoggedRequest], *, m
     job_start = JobStart(min(request.earliest_ms for request in requests))
     for row in rows:
         signature = row_signature(row)
+        may_overflow = without_cause(signature) in crowded
         if may_overflow and not signature.cause:
             members = [request for request in requests if without_cause(request.signature) == signature]
         else:
@@ -47,10 +50,6 @@ def row_signature(row: Json) -> Signature:
     return Signature(row["step"], row["outcome"], named_cause(row["outcome"], row["cause"]))
 
 
-def without_cause(signature: Signature) -> Signature:
-    return Signature(signature.step, signature.outcome)
-
-
 def named_cause(outcome: str, text: str) -> str:
     """Returns the first status code or name in `text`. The rest of the wording is free."""
     pattern = {"http_4xx": ERROR_STATUS, "http_5xx": ERROR_STATUS, "check_failed": NAMES}.get(outcome)
@@ -62,9 +61,9 @@ def shape_problems(rows: Sequence[Json], requests: Sequence[LoggedRequest]) -> I
     counts = [row["count"] for row in rows]
     yield from mismatch("order of the counts", counts, sorted(counts, reverse=True))
 
-    for step, size in Counter(row["step"] for row in rows).items():
-        if size > MAX_ROWS_PER_STEP:
-            yield f"{step} has {size} rows"
+    for group, size in Counter(Signature(row["step"], row["outcome"]) for row in rows).items():
+        if size > MAX_ROWS_PER_GROUP:
+            yield f"{group} has {size} rows"
     for key, repeats in Counter((row["step"], row["outcome"], row["cause"]) for row in rows).items():
         yield from mismatch(f"rows for {key}", repeats, 1)
 

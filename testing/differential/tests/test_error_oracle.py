@@ -1,12 +1,13 @@
 from dataclasses import replace
 from unittest import TestCase
 
-from ..errors.oracle import logged_requests, may_hide_timeout
-from ..errors.table import MAX_ROWS_PER_STEP, table_problems
+from ..errors.oracle import Signature, crowded_groups, logged_requests, may_hide_timeout
+from ..errors.table import MAX_ROWS_PER_GROUP, table_problems
 from ..errors.target import FIRST_ID, Attempt
 from ..errors.totals import totals_problems, warmup_problems, worker_problems
 
 JOB_START_MS = 300
+SERVER_ERRORS = Signature("shop/cart", "http_5xx")
 
 
 def log_of(*results):
@@ -44,13 +45,18 @@ TABLE = [UNAVAILABLE, CHECK, BAD_GATEWAY, RESET]
 
 
 def problems(rows, may_overflow=False):
-    return "\n".join(table_problems(rows, REQUESTS, may_overflow=may_overflow))
+    return "\n".join(table_problems(rows, REQUESTS, {SERVER_ERRORS} if may_overflow else set()))
 
 
 class Table(TestCase):
     def test_the_right_table_passes_with_ties_in_any_order(self):
         self.assertEqual(problems(TABLE), "")
         self.assertEqual(problems([UNAVAILABLE, CHECK, RESET, BAD_GATEWAY]), "")
+
+    def test_an_example_may_quote_a_body_with_the_names_of_other_checks(self):
+        check = CHECK | {"recent_example": '{"has_price": "yes", "basket": "yes", "in_stock": "no"}'}
+
+        self.assertEqual(problems([UNAVAILABLE, check, BAD_GATEWAY, RESET]), "")
 
     def test_each_wrong_field_is_rejected(self):
         for original, field, value, complaint in [
@@ -107,12 +113,17 @@ class Table(TestCase):
         self.assertIn("expected 0", problems(table))
 
     def test_an_unbounded_table_is_rejected(self):
-        table = [{**CHECK, "cause": f"message {number}"} for number in range(MAX_ROWS_PER_STEP + 1)]
+        table = [{**CHECK, "cause": f"message {number}"} for number in range(MAX_ROWS_PER_GROUP + 1)]
 
         self.assertIn(f"has {len(table)} rows", problems(table, may_overflow=True))
 
 
 class Log(TestCase):
+    def test_only_a_group_with_many_causes_may_overflow(self):
+        log = log_of((404, "status"), *[(status, "any_status") for status in range(500, 530)])
+
+        self.assertEqual(crowded_groups(logged_requests(log, "yaml")), {SERVER_ERRORS})
+
     def test_a_retried_request_counts_once_with_its_last_result(self):
         log = [Attempt(0, 0, "1", 0, "cart", 503, "status"), Attempt(1, 9, "1", 0, "cart", 429, "status")]
 
