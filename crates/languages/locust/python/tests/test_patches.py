@@ -12,7 +12,7 @@ class WithoutProbesTest(unittest.TestCase):
     uses_probes = False
 
     def setUp(self) -> None:
-        # The clock stands still, so that the periodic scan cannot make up for a missed change.
+        # The clock is frozen, so that the periodic scan cannot make up for a missed change.
         for patch in (
             mock.patch.object(patches, "perf_counter", return_value=0.0),
             mock.patch.object(patches, "detectors", []),
