@@ -12,11 +12,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from ..campaign import Campaign, CaseResult, Pool
+from ..cluster import cluster
 from ..differences import Facts, differences
 from ..intended import IntendedDifferences
 from ..processes import CannotCompare
 from ..recording import Connection, RecordingServer, Request, Response
-from .cluster import cluster
 from .crowd_cases import HELD, Case, case_of
 from .crowd_facts import Report, facts_of
 from .folder import MOST_K6_RUNS
@@ -122,8 +122,8 @@ def gate_for(tool: Tool) -> Iterator[str | None]:
     if len(tool.command) == 1:
         yield None
     else:
-        with TemporaryDirectory() as folder, cluster(tool.command[0], Path(folder)) as gate:
-            yield gate
+        with TemporaryDirectory() as folder, cluster(tool.command[0], Path(folder)) as nodes:
+            yield nodes.gate
 
 
 def run(tools: Tools, seeds: Sequence[int], at_once: int, *, shows_cases: bool) -> bool:
