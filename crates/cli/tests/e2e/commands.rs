@@ -142,7 +142,7 @@ fn an_unreachable_target_stops_the_test_before_it_begins() {
 
     stopped.refuses(114, &[&unused_address, "refused", "--force"]);
     forced.expect(99); // All requests have failed.
-    assert!(forced.stdout.contains("connect 3"), "{forced}");
+    assert!(forced.stdout.contains("Connection refused      3 "), "{forced}");
 }
 
 #[test]
@@ -202,7 +202,10 @@ fn a_target_with_tls_is_trusted_by_its_certificate() {
     blind.expect(0);
     refused.refuses(114, &["unknown authority", "--insecure", "--force"]);
     forced.expect(99);
-    assert!(forced.stdout.contains("tls 3"), "{forced}");
+    assert!(
+        forced.stdout.contains("unknown authority") && forced.stdout.contains(" 3  100.0 %"),
+        "{forced}"
+    );
     target.signal(Signal::TERM);
     target.end(WITHIN).expect(0);
 }

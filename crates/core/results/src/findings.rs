@@ -118,7 +118,7 @@ fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
         extend_through_overload(rise, outages);
     }
 
-    // A warm-up is no remedy for a slow time that an outage preceded or ended.
+    // A warm-up does not help with a slow time that an outage preceded or ended.
     rises.retain(|rise| {
         rise.kind != RiseKind::ColdStart
             || outages.iter().all(|outage| outage.time_ms.start > rise.end_ms())

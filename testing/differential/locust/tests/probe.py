@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import random
+import sys
 import uuid
 
 import gevent
@@ -98,6 +99,21 @@ def init(environment, **_):
 
     if not isinstance(runner, WorkerRunner):
         runner.register_message("done", on_done)
+    if isinstance(runner, MasterRunner) and "hyperscale_host" not in sys.modules:
+        await_last_statistics(runner)
+
+
+def await_last_statistics(master):
+    """Locust's master listens for only 0.5 s after it quits, so on a busy machine it loses statistics."""
+    stop_listening = master.greenlet.kill
+
+    def stop_after_workers(**arguments):
+        with gevent.Timeout(10, False):
+            while len(master.clients) > 0:
+                gevent.sleep(0.05)
+        stop_listening(**arguments)
+
+    master.greenlet.kill = stop_after_workers
 
 
 @events.request.add_listener

@@ -113,7 +113,7 @@ impl Rise {
 
     /// The parts of `Server-Timing` that explain a rise of latency, the largest first.
     pub(super) fn grown_timings(&self) -> Vec<TimingGrowth> {
-        // Timings include failed responses, so many of those would distort the normal level.
+        // Timings include failed responses, which in large numbers would distort the normal level.
         let outcomes = &self.normal.outcomes;
         if self.is_of_failures() || outcomes.failed() * 10 > outcomes.ended() {
             return Vec::new();

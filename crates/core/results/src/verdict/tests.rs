@@ -114,7 +114,7 @@ fn vus_that_spent_all_their_time_in_their_setup_sent_no_load() {
         let account = AccountView { iterations, has_setup, ..account(missing, 0) };
         verdict(&[], &[account], None, 0.99)
             .1
-            .is_some_and(|it| it.starts_with("no iteration began"))
+            .is_some_and(|it| it.starts_with("no iteration started"))
     };
     let unfinished = LoadCause::SetupUnfinished;
 

@@ -84,7 +84,7 @@ fn a_restart_of_postgresql_is_an_outage_and_no_change_of_latency() {
     };
     until("PostgreSQL responds", WITHIN, || sql("CREATE TABLE calls (id int)"));
 
-    // The query is slow enough that the noise of a busy machine is no rise of latency.
+    // The query is slow enough that the noise of a busy machine is not a finding.
     let query = "INSERT INTO calls SELECT 1 FROM pg_sleep(0.5)";
     let load = start_load(&world, &format!("sql: {{ url: '{url}', query: '{query}' }}"));
     let served = until("PostgreSQL serves the load", WITHIN, || {
