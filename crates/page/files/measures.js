@@ -39,7 +39,10 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
     {
       title: "Requests per second",
       height: 132, parts: 4, show: amount,
-      top: points => Math.max(isCounted(plan) ? peakRate(plan, step, datacenter) : 1, most(m => m.sent / m.seconds)(points)),
+      top: points => Math.max(
+        isCounted(plan) ? peakRate(plan, step, datacenter) : 1,
+        most(m => Math.max(m.sent, m.answered) / m.seconds)(points),
+      ),
       marks: [
         ...(isCounted(plan) ? [{ name: "planned", value: m => planned(m) / m.seconds, ...dashed }] : []),
         { name: "sent", value: m => m.sent / m.seconds, tone: "data", width: 1.75 },
@@ -60,7 +63,7 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
     {
       title: "Errors per second",
       height: 84, parts: 2, show: amount,
-      top: most(m => m.failures / m.seconds),
+      top: most(m => Math.max(m.failures / m.seconds, limit ? allowed.value(m) : 0)),
       marks: [...stacked(plan.causes, total).reverse(), ...(limit ? [allowed] : [])],
     },
     {

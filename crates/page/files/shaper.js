@@ -100,6 +100,10 @@ export class Shaper {
   }
 
   event({ id, at_ms: at, kind, text }) {
+    // A local run has a single datacenter with this name, and no cluster to report on.
+    const isLocal = this.known?.datacenters.length === 1 && this.known.datacenters[0].name === "local";
+    if (isLocal && ["accepted", "part_accepted", "part_ended"].includes(kind)) return [];
+
     const isBroken = kind.startsWith("threshold") && text.endsWith("failed"),
       fault = isBroken ? "bad" : ["paused", "resumed", "scaled", "stopping", "note"].includes(kind) ? "did" : null;
     return [["event", { id, at: seconds(at), to: null, fault, text, short: short(text, kind), isNote: kind === "note", more: "", gap: null }]];

@@ -125,7 +125,7 @@ fn verdict_text(summary: &Summary) -> String {
             ("DONE", "the test has no thresholds".to_owned())
         }
         Verdict::NotEvaluated => ("DONE", "no threshold was evaluated".to_owned()),
-        Verdict::Passed if written == 1 => ("PASSED", "the threshold passed".to_owned()),
+        Verdict::Passed if written == 1 => ("PASSED", "the test met its threshold".to_owned()),
         Verdict::Passed => ("PASSED", format!("all {written} thresholds passed")),
         Verdict::Inconclusive => ("INCONCLUSIVE", summary.inconclusive.clone().unwrap_or_default()),
         Verdict::Failed => match search.filter(|search| search.holds.is_none()) {

@@ -64,7 +64,12 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     // A k6 script has already printed its metrics in k6's format.
     if !result.plan.policies().prints_own_summary {
         let (shown, omitted) = view.metrics.split_at(view.metrics.len().min(METRICS_MAX));
-        screen.list("Metrics", " ", shown);
+        if !shown.is_empty() {
+            screen.heading("Metrics");
+        }
+        for metric in shown {
+            screen.enumeration(" ", metric);
+        }
         screen.omission(omitted.len());
     }
     screen.list("Notes", " ", &view.notes);

@@ -73,7 +73,7 @@ impl ReportView {
             datacenters: statistics::datacenter_table(summary),
             workers: statistics::worker_table(summary),
             metrics: totals::metric_lines(&result.plan, measured.metrics),
-            warnings: warnings::summary_warnings(result),
+            warnings: warnings::beside_headline(result, &headline),
             findings: findings(summary, &headline),
             notes: notes::notes(result),
             headline,

@@ -81,7 +81,7 @@ fn a_pass_mentions_iterations_that_did_not_finish() {
         summary.totals.iterations = finished;
         summary.totals.iterations_cut = 3;
 
-        assert_eq!(headline(&summary), format!("PASSED: the threshold passed{caveat}"));
+        assert_eq!(headline(&summary), format!("PASSED: the test met its threshold{caveat}"));
     }
 }
 
@@ -92,7 +92,9 @@ fn a_pass_mentions_dropped_and_skipped_load() {
         let line = headline(&with_missing(as_in_k6, &[(cause, 860)]).summary);
 
         assert!(
-            line.starts_with("PASSED: the threshold passed, but 86.0 % of the load is missing: "),
+            line.starts_with(
+                "PASSED: the test met its threshold, but 86.0 % of the load is missing: "
+            ),
             "{line}"
         );
     }
@@ -121,7 +123,7 @@ fn a_pass_mentions_iterations_that_threw() {
 
     assert_eq!(
         headline(&summary),
-        "PASSED: the threshold passed, but 75.0 % of the iterations threw an exception"
+        "PASSED: the test met its threshold, but 75.0 % of the iterations threw an exception"
     );
 }
 

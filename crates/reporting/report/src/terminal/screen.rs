@@ -7,6 +7,8 @@ pub(super) use textwrap::core::display_width as width;
 
 /// The width of a small terminal.
 pub(super) const COLUMNS: usize = 80;
+/// Continued lines begin with this.
+const INDENT: &str = "   ";
 
 /// Whether long sentences continue on further lines.
 #[derive(Clone, Copy)]
@@ -49,7 +51,7 @@ impl Screen {
             .word_splitter(WordSplitter::NoHyphenation)
             .wrap_algorithm(WrapAlgorithm::FirstFit)
             .initial_indent(prefix)
-            .subsequent_indent("   ");
+            .subsequent_indent(INDENT);
         for line in textwrap::wrap(sentence, options) {
             self.line(&line);
         }
@@ -61,7 +63,7 @@ impl Screen {
         for (index, value) in values.split_inclusive(", ").enumerate() {
             if index > 0 && width(&line) + width(value) > COLUMNS {
                 self.line(&line);
-                line = " ".repeat(width(prefix));
+                line = " ".repeat(width(prefix).max(INDENT.len()));
             }
             line += value;
         }

@@ -162,7 +162,8 @@ fn missing_load_is_shown_with_its_reason() {
     let reason = "60.0 % of the load is missing: all VUs were busy";
     assert!(text.starts_with(&format!("INCONCLUSIVE: {reason}")), "{text}");
     assert!(text.contains("browse: 200 iterations planned, 80 completed, 120 missing\n"), "{text}");
-    assert!(text.contains("were busy (raise `max_vus`"), "{text}");
+    assert!(text.contains("\n ! browse: raise `max_vus`"), "{text}");
+    assert_eq!(text.matches("all VUs were busy").count(), 1, "{text}");
     assert!(
         junit.contains(&format!("<error type=\"inconclusive\" message=\"{reason}\"")),
         "{junit}"
@@ -180,7 +181,7 @@ fn thresholds_have_their_scope_and_own_metrics_are_shown_everywhere() {
     assert!(crate::junit(&result).contains("name=\"latency.p95 &lt; 300ms (browse/list)\""));
     assert_eq!(json["thresholds"][0]["scope"], "browse/list");
     assert!(
-        text.contains("cart: count 4   med 42 EUR   max 42 EUR   p95 42 EUR   p99 42 EUR"),
+        text.contains("cart: count 4, med 42 EUR, p95 42 EUR, p99 42 EUR, max 42 EUR"),
         "{text}"
     );
     let cart = json["metrics"].as_array().unwrap().iter().find(|m| m["name"] == "cart").unwrap();

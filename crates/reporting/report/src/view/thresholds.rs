@@ -45,7 +45,7 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
     for threshold in thresholds {
         let mut remarks = Vec::new();
         if let Some(reason) = &threshold.not_judged {
-            remarks.push(if headline.contains(reason) {
+            remarks.push(if is_in_headline(reason, headline) {
                 "inconclusive: see the verdict".to_owned()
             } else if previous_reason == Some(reason) {
                 "inconclusive for the same reason".to_owned()
@@ -70,6 +70,11 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
         });
     }
     rows
+}
+
+/// A threshold speaks of "its" load where the verdict speaks of "the" load.
+fn is_in_headline(reason: &str, headline: &str) -> bool {
+    headline.contains(reason) || headline.contains(&reason.replace(" its load ", " the load "))
 }
 
 /// The sign before a threshold: passed, inconclusive, or failed.

@@ -162,10 +162,12 @@ fn metric_line(metric: &MetricSummary) -> String {
         MetricKind::Counter => &["count", "rate"],
         MetricKind::Gauge => &["last", "min", "max"],
         MetricKind::Rate => &["share"],
-        MetricKind::Distribution => &["med", "p95", "p99", "max", "count"],
+        MetricKind::Distribution => &["count", "med", "p95", "p99", "max"],
     };
 
-    let aggregates = metric.kind.aggregates().iter().filter(|(name, _)| shown.contains(name));
+    let aggregates = shown
+        .iter()
+        .filter_map(|shown| metric.kind.aggregates().iter().find(|(name, _)| name == shown));
     let values = aggregates.filter_map(|(name, aggregate)| {
         let value = amount(*metric.values.get(*name)?, &aggregate.unit(metric.kind, &metric.unit));
         // Counts, rates, and shares need no label.
@@ -175,7 +177,7 @@ fn metric_line(metric: &MetricSummary) -> String {
             format!("{name} {value}")
         })
     });
-    let values = values.collect::<Vec<_>>().join("   ");
+    let values = values.collect::<Vec<_>>().join(", ");
 
     let tags: Vec<String> =
         metric.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();

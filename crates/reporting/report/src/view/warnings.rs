@@ -16,12 +16,16 @@ const STEPS_MAX: usize = 10;
 /// All warnings of a run, each on one line.
 #[must_use]
 pub fn summary_warnings(result: &JobResult) -> Vec<String> {
+    beside_headline(result, "")
+}
+
+/// The warnings for a view that also shows `headline`.
+pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String> {
     let summary = &result.summary;
 
     // Load that was not sent as planned.
-    let remarks = summary.account.iter().flat_map(AccountView::remarks);
     let mut warnings: Vec<String> =
-        remarks.filter(|remark| remark.is_warning).map(|remark| remark.to_string()).collect();
+        summary.account.iter().flat_map(|account| load_texts(account, headline)).collect();
     warnings.extend(summary.gaps.iter().map(gap_text));
     warnings.extend(summary.apart.clone().filter(|_| summary.apart != summary.inconclusive));
     warnings.extend(idle_text(summary));
@@ -41,6 +45,23 @@ pub fn summary_warnings(result: &JobResult) -> Vec<String> {
     warnings.extend(summary.scrape_problems.iter().chain(&summary.script_warnings).cloned());
 
     warnings.iter().map(|warning| plain(warning)).collect()
+}
+
+/// Warnings about the load of a workflow. If the headline has one, only its advice is left to give.
+fn load_texts(account: &AccountView, headline: &str) -> Vec<String> {
+    let mut texts = Vec::new();
+    for remark in account.remarks().into_iter().filter(|remark| remark.is_warning) {
+        let problem = format!("{}: {}", remark.what, remark.why);
+        // The headline does not name a test's only workflow.
+        let unnamed = problem.replace(&format!("load of {} is", account.workflow), "load is");
+
+        if !headline.contains(&problem) && !headline.contains(&unnamed) {
+            texts.push(remark.to_string());
+        } else if !remark.advice.is_empty() {
+            texts.push(format!("{}: {}", account.workflow, remark.advice));
+        }
+    }
+    texts
 }
 
 /// Keeps the first of several similar sentences about steps, and counts the others.

@@ -107,7 +107,7 @@ fn a_task_that_sleeps_at_the_end_is_not_doubted() {
     );
 
     ended.expect(0);
-    assert!(ended.stdout.contains("PASSED: the threshold passed"), "{ended}");
+    assert!(ended.stdout.contains("PASSED: the test met its threshold"), "{ended}");
 }
 
 #[needs("locust")]
