@@ -23,6 +23,7 @@ use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind};
 use self::wording::Wording;
 use crate::format::pluralize;
+use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
 
 /// Maximum number of lasting rises that get sentences.
@@ -31,6 +32,10 @@ const LASTING_MAX: usize = 5;
 const BLIPS_MAX: usize = 2;
 /// Maximum number of outages that get sentences.
 const OUTAGES_MAX: usize = 3;
+/// A generator that waits for a core for more than this part of the time measures noisy latencies.
+const NOISY_WAITING_PERMILLE: usize = 20;
+/// That noise amounts to a few time slices of the operating system's scheduler.
+const NOISE_SECONDS_MAX: f64 = 0.05;
 
 /// The findings of a result: outages, lasting rises, blips, and a slow start, each with the largest
 /// first. `series` counts each request at the time at which it was due.
@@ -131,8 +136,21 @@ fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
         rises.extend(detection::rises_of_all_requests(series).into_iter().filter(Rise::is_lasting));
     }
 
+    rises.retain(|rise| !may_be_generator_noise(rise, series));
     rises.sort_by(|a, b| b.size().total_cmp(&a.size()));
     rises
+}
+
+/// Whether a rise of latency is small enough that the load generator's busy machine explains it.
+fn may_be_generator_noise(rise: &Rise, series: &[SeriesPoint]) -> bool {
+    let added_seconds = rise.statistic.of(&rise.high) - rise.statistic.of(&rise.normal);
+    if rise.is_of_failures() || added_seconds > NOISE_SECONDS_MAX {
+        return false;
+    }
+
+    let points = PeriodStats::between(series, rise.onset_ms.start, rise.end_ms());
+    let waiting: usize = points.iter().map(|point| usize::from(point.strain.waiting)).sum();
+    waiting > points.len() * NOISY_WAITING_PERMILLE
 }
 
 /// Groups the rises of one kind that began together in different steps, and look alike. The order

@@ -19,6 +19,8 @@ const PERIODS_MAX: u64 = 30;
 const PERIOD_REQUESTS_MIN: u64 = 50;
 /// Minimum number of periods for a statement about the load.
 const PERIODS_MIN: usize = 3;
+/// If the limit may be this many times the load that passed, the sentence gives a range.
+const COARSE_FROM: f64 = 1.3;
 
 /// The result if periods passed, but only before the load had reached the last step.
 const NO_LOAD_CONFIRMED: &str = "Iterations took too long for the ramp to confirm any load";
@@ -143,6 +145,8 @@ enum Problem {
 /// The result of one period of a ramp.
 struct LoadLevel {
     load: f64,
+    /// The load at the end of the period.
+    end_load: f64,
     /// `None` if the period passed.
     problem: Option<Problem>,
 }
@@ -185,7 +189,11 @@ impl Ramp {
         let levels: Vec<_> = periods
             .iter()
             .zip(loads)
-            .map(|(period, load)| LoadLevel { load, problem: find_problem(result, period) })
+            .map(|(period, load)| LoadLevel {
+                load,
+                end_load: curve.at(period.points.last().map_or(0, SeriesPoint::middle_ms)),
+                problem: find_problem(result, period),
+            })
             .collect();
         let limit_index = first_lasting_problem(&levels).unwrap_or(levels.len());
         let limit = levels.get(limit_index);
@@ -228,7 +236,7 @@ fn describe_ramp(
     let exceptions = describe_exceptions(curve, below_limit);
     let held =
         highest_passed.map(|load| format!("Thresholds passed up to {}", curve.format_load(load)));
-    let Some(LoadLevel { load, problem: Some(problem) }) = limit else {
+    let Some(LoadLevel { load, end_load, problem: Some(problem) }) = limit else {
         return match held {
             Some(held) => format!("{held}, the end of the ramp{exceptions}"),
             None => NO_LOAD_CONFIRMED.to_owned(),
@@ -241,6 +249,11 @@ fn describe_ramp(
         Problem::Missing(cause) => format!("load is missing: {}", cause.description().sentence),
     };
     if let Some(held) = held {
+        // A ramp with few requests has long periods, so the limit may lie far above the last pass.
+        if highest_passed.is_some_and(|passed| *end_load > passed * COARSE_FROM) {
+            let end = curve.format_load(*end_load);
+            return format!("{held}{exceptions}; somewhere between that and {end}, {what}");
+        }
         return format!("{held}{exceptions}; above that, {what}");
     }
 

@@ -204,7 +204,9 @@ impl GeneratorSaturation {
             None if self.python >= self.longest() / 2 => {
                 format!("a Python process was saturated for {}", duration(self.python))
             }
-            None if late >= busy => format!("iterations started late for {}", duration(late)),
+            None if late >= busy => {
+                format!("iterations started late during {} of the test", duration(late))
+            }
             // With a quota below one core, the quota is what ran out.
             None if (1..1_000).contains(&self.quota) => {
                 let quota = f64::from(self.quota) / 1e3;

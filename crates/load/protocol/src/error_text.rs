@@ -58,7 +58,8 @@ pub fn cause_of(outcome: Outcome, message: &str, trace: &Trace) -> String {
 }
 
 /// Replaces the numbers, IDs, and addresses in a message, but keeps error codes such as `status`.
-fn normalize(message: &str, status: Option<u16>) -> String {
+#[must_use]
+pub fn normalize(message: &str, status: Option<u16>) -> String {
     let mut rest = without_details(message);
     let mut normalized = String::with_capacity(rest.len());
     let mut unseen_status = status;

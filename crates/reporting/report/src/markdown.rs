@@ -165,7 +165,7 @@ mod tests {
             lines[0].starts_with("### ❌ `") && lines[1].starts_with("**FAILED**: `1 of "),
             "{text}"
         );
-        assert_eq!(lines[7], "| ✗ | `failed < 1%` | `10.0 %` | `since +00:01` |", "{text}");
+        assert_eq!(lines[7], "| ✗ | `failed < 1%` | `10.0 %` | `detected at +00:01` |", "{text}");
     }
 
     #[test]

@@ -1,14 +1,19 @@
 //! The tables of failed requests, iterations, and checks. A failure appears in only one of them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use hyperscale_metrics::FlowMetric;
+use hyperscale_protocol::error_text::normalize;
 use hyperscale_results::{CheckSummary, ErrorSummary, JobResult};
 
 use crate::failures::{ReasonCount, exception_counts, flow_counts};
 use crate::view::measured::INCLUDES_WARMUP;
 use crate::view::table::ColumnKind::{Detail, Label, Number};
 use crate::view::table::{Cell, Table};
+
+/// A few similar reasons keep their rows, because their numbers may be status codes.
+const DISTINCT_REASONS_MAX: usize = 4;
 
 /// The table of failed requests, for a running or a finished job.
 #[must_use]
@@ -45,17 +50,52 @@ pub(super) fn iteration_table(result: &JobResult, errors: &[ErrorSummary]) -> Ta
     let mut reasons = flow_counts(result, FlowMetric::IterationFailures);
     reasons.retain(|failures| !is_explained_by_requests(failures, errors));
     reasons.extend(exception_counts(result));
-    reasons.sort_by_key(|failures| Reverse(failures.count));
 
     let columns = [("Workflow", Label), ("Reason", Label), ("Count", Number)];
     let mut table = Table::new("Failed iterations", &columns);
-    for ReasonCount { workflow, reason, count } in reasons {
-        table.rows.push(vec![Cell::text(workflow), Cell::text(reason), Cell::count(count)]);
+    for group in similar_reasons(reasons) {
+        let ReasonCount { workflow, reason, .. } = group[0];
+        let reason = if group.len() == 1 { reason.to_owned() } else { without_ids(reason) };
+        table.rows.push(vec![
+            Cell::text(workflow),
+            Cell::text(&reason),
+            Cell::count(total(&group)),
+        ]);
     }
     if result.summary.after_warmup.is_some() {
         INCLUDES_WARMUP.clone_into(&mut table.caption);
     }
     table
+}
+
+/// Groups the reasons that differ only in numbers and IDs, the most frequent group first.
+pub(super) fn similar_reasons(reasons: Vec<ReasonCount<'_>>) -> Vec<Vec<ReasonCount<'_>>> {
+    let mut by_text = BTreeMap::<_, Vec<_>>::new();
+    for failures in reasons {
+        let key = (failures.workflow, without_ids(failures.reason));
+        by_text.entry(key).or_default().push(failures);
+    }
+
+    let mut groups = Vec::new();
+    for group in by_text.into_values() {
+        if group.len() > DISTINCT_REASONS_MAX {
+            groups.push(group);
+        } else {
+            groups.extend(group.into_iter().map(|failures| vec![failures]));
+        }
+    }
+    groups.sort_by_key(|group| Reverse(total(group)));
+    groups
+}
+
+fn total(group: &[ReasonCount<'_>]) -> u64 {
+    group.iter().map(|failures| failures.count).sum()
+}
+
+/// The location of an exception keeps its line number.
+fn without_ids(reason: &str) -> String {
+    let (message, location) = reason.split_at(reason.rfind(" at ").unwrap_or(reason.len()));
+    normalize(message, None) + location
 }
 
 /// A step can also fail without a request, for example if it gets no token.
@@ -71,6 +111,9 @@ pub(super) fn check_table(checks: &[CheckSummary], errors: &[ErrorSummary]) -> T
 
     let columns = [("Step", Label), ("Check", Label), ("Failed", Number), ("Rate", Number)];
     let mut table = Table::new("Failed checks", &columns);
+    if checks.iter().filter(|check| check.failed > 0).count() > failed.len() {
+        "The other failed checks are among the errors.".clone_into(&mut table.caption);
+    }
     for check in failed {
         table.rows.push(vec![
             Cell::text(&check.step),

@@ -109,3 +109,32 @@ fn a_reason_that_several_thresholds_share_is_stated_once() {
         assert_eq!(view.matches("the peak was not reached").count(), 1, "{view}");
     }
 }
+
+#[test]
+fn exceptions_that_differ_only_in_ids_share_a_row() {
+    let mut reasons: Vec<_> = (0..9).map(|id| format!("order {id} is locked at a.js:3")).collect();
+    reasons.extend(["order 1 is locked at a.js:7", "got 502", "got 503"].map(str::to_owned));
+    let counts = reasons.iter().map(|reason| crate::failures::ReasonCount {
+        workflow: "shop",
+        reason,
+        count: 1,
+    });
+
+    let groups = errors::similar_reasons(counts.collect());
+
+    assert_eq!(groups.iter().map(Vec::len).collect::<Vec<_>>(), [9, 1, 1, 1]);
+}
+
+#[test]
+fn a_step_that_quick_failures_make_look_fast_gets_a_warning() {
+    let mut result = sample::result();
+    let warns = |result: &JobResult| summary_text(result).contains("browse/pay: quick failures");
+    assert!(!warns(&result));
+
+    let (_, pay) = &mut result.series[0].stats.steps[1];
+    let quick = std::time::Duration::from_micros(100).into();
+    pay.latency.record_many(quick, 500);
+    pay.failed_latency.as_mut().unwrap().record_many(quick, 500);
+
+    assert!(warns(&result), "{}", summary_text(&result));
+}

@@ -35,7 +35,7 @@ pub(crate) struct ThresholdRow {
     pub(crate) state: ThresholdState,
     pub(crate) label: String,
     pub(crate) value: String,
-    /// Says since when it has failed, or why it is inconclusive. It may be empty.
+    /// Says when its failure was detected, or why it is inconclusive. It may be empty.
     pub(crate) remark: String,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
         } else if threshold.has_failed()
             && let Some(since_ms) = threshold.broken_since_ms
         {
-            remarks.push(format!("since {}", job_time(since_ms)));
+            remarks.push(format!("detected at {}", job_time(since_ms)));
         }
         if threshold.is_implicit {
             remarks.push("(implicit)".to_owned());

@@ -8,6 +8,7 @@ use hyperscale_results::{
 };
 use serde::Serialize;
 
+use crate::failures::SCRIPT_ERRORS;
 use crate::headline::count_of;
 use crate::view::measured::Measured;
 use crate::view::table::{Cell, UNKNOWN};
@@ -94,7 +95,8 @@ fn check_text(measured: &Measured<'_>) -> Option<String> {
 fn iteration_text(result: &JobResult, measured: &Measured<'_>) -> String {
     let totals = measured.totals;
     let finished = totals.iterations.saturating_sub(lifecycle_iterations(result));
-    let failed = count_of(measured.metrics, FlowMetric::IterationFailures.name());
+    let failed = count_of(measured.metrics, FlowMetric::IterationFailures.name())
+        + count_of(measured.metrics, SCRIPT_ERRORS);
 
     let mut text = format!("{} finished", count(finished));
     if (1..=finished).contains(&failed) {

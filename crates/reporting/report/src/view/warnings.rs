@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_results::{
-    AccountView, GapView, GeneratorView, JobResult, StepSummary, Summary, duration, job_time,
-    plain, pluralize, share,
+    AccountView, GapView, GeneratorView, JobResult, PeriodStats, StepSummary, Summary, duration,
+    job_time, plain, pluralize, share,
 };
 
 use crate::failures::loops_at_max;
 
 /// A warning is repeated for at most this number of steps.
 const STEPS_MAX: usize = 10;
+/// A smaller difference between two latencies does not deserve a warning.
+const NOTICEABLE_LATENCY: Duration = Duration::from_millis(10);
 
 /// All warnings of a run, each on one line.
 #[must_use]
@@ -36,7 +38,8 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     warnings.extend(summary.worker_warnings.iter().cloned());
     warnings.extend(limited(summary.steps.iter().filter_map(|step| unsent_text(result, step))));
 
-    // Measurements that are missing.
+    // Measurements that mislead, or are missing.
+    warnings.extend(limited(fast_failure_texts(result).into_iter()));
     warnings.extend(unfinished_texts(result));
     if summary.late_requests > 0 {
         let requests = pluralize(summary.late_requests, "request");
@@ -133,6 +136,26 @@ fn unsent_text(result: &JobResult, step: &StepSummary) -> Option<String> {
         Some(example) => format!("{text}: {}", example.error),
         None => text,
     })
+}
+
+/// Latencies include failed requests, so quick errors can make a step look fast.
+fn fast_failure_texts(result: &JobResult) -> Vec<String> {
+    let mut texts = Vec::new();
+    if result.summary.totals.failed == 0 {
+        return texts;
+    }
+
+    let (_, from_ms) = result.summary.after_warmup.as_ref().map_or((0, 0), |after| after.during_ms);
+    let measured = PeriodStats::of(PeriodStats::between(&result.series, from_ms, u64::MAX));
+    for (index, part, step) in measured.stats.steps_and_parts() {
+        let median = step.success_latency().percentile(50.0);
+        if median > step.latency.percentile(50.0) * 2 + NOTICEABLE_LATENCY {
+            let name = result.plan.names().step_or_part(index, part);
+            let median = duration(median);
+            texts.push(format!("{name}: quick failures lower its latency; successful requests had a p50 of {median}"));
+        }
+    }
+    texts
 }
 
 /// Warnings about work that was still running when the load ended, and those of thresholds.

@@ -131,3 +131,15 @@ fn more_locks_are_named_first_and_fewer_locks_not_at_all() {
     assert!(clause.starts_with("the target's metrics, `pg_locks_count{mode=\"sharelock\"}`"));
     assert!(!clause.contains("exclusivelock"), "{clause}");
 }
+
+#[test]
+fn only_a_large_rise_is_a_finding_on_a_busy_machine() {
+    for (slow_ms, waiting, is_found) in [(45, 0, true), (45, 60, false), (200, 60, true)] {
+        let mut result = responding(|second| ("", if second < 15 { 20 } else { slow_ms }));
+        for point in &mut result.series {
+            point.strain.waiting = waiting;
+        }
+
+        assert_eq!(!findings(&result).is_empty(), is_found, "{slow_ms} ms, {waiting}");
+    }
+}
