@@ -338,7 +338,7 @@ fn failures_that_no_threshold_selects_fail_the_test_or_are_in_the_first_line() {
     for run in [most, workflow] {
         let ended = lab.end(run).ended;
         ended.expect(0);
-        assert!(ended.stdout.lines().next().unwrap().contains("no threshold judges"), "{ended}");
+        assert!(ended.stdout.lines().next().unwrap().contains("no threshold covers"), "{ended}");
     }
 }
 

@@ -107,7 +107,7 @@ fn typical_mistakes_get_the_line_to_write() {
     for (line, expected) in [
         ("$0 run import.js", "add `import { check } from 'k6'`"),
         ("$0 run variable.js", "-e NAME=VALUE"),
-        ("$0 run variable.js", "failed 100"),
+        ("$0 run variable.js", "Error rate    100"),
         ("$0 run options.js", "write `export const options`"),
         ("$0 run sleep.js", "as in sleep(1)"),
         ("$0 run patient.js", "Requests      1 "),

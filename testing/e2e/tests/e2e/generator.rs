@@ -95,7 +95,10 @@ fn the_report_names_the_figures_that_the_system_cannot_give() {
 
     hidden.expect(0);
     let lacks = "CPU quota, waits for a core, memory";
-    assert!(hidden.stdout.contains(&format!("not measured: {lacks}\n")), "{hidden}");
+    assert!(
+        hidden.stdout.contains(&format!("not measured on the load generator: {lacks}\n")),
+        "{hidden}"
+    );
     let json = std::fs::read_to_string(world.path("hidden.json")).unwrap();
     assert_eq!(serde_json::from_str::<Value>(&json).unwrap()["generator"]["unmeasured"], lacks);
     // Some kernels do not count the waits.

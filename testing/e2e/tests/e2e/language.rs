@@ -289,7 +289,7 @@ fn a_failure_shows_its_status_first_and_the_text_of_its_page() {
     let whole = world.run(["run", "test.yaml", "--debug", "--step", "form"]).stdout;
 
     assert!(
-        ended.to_string().contains("(100.0 %): status 403, capture `id` found nothing"),
+        ended.to_string().contains("example: status 403, capture `id` found nothing"),
         "{ended}"
     );
     let report = std::fs::read_to_string(world.path("report.html")).unwrap();

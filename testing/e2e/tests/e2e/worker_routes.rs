@@ -50,7 +50,7 @@ job=$("$0" submit test.yaml --gate 127.0.0.1:7780 --workers 2)
 #[needs("ip", "namespace:net", "namespace:mount")]
 #[test]
 fn a_worker_without_a_route_is_named_and_its_load_is_missing() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     world.write("test.yaml", TEST);
     let mut command = world.of("unshare");
     command.args(["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]);

@@ -34,7 +34,7 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
         let example = examples.into_iter().find(|example| !error.cause.contains(example.as_str()));
         table.rows.push(vec![
             Cell::text(&error.step),
-            Cell::text(&error.cause),
+            Cell::text(&error_name(error)),
             Cell::count(error.count),
             Cell::fraction(error.fraction),
             Cell::job_time(error.first_ms),
@@ -43,6 +43,15 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
         ]);
     }
     table
+}
+
+/// The cause, after the outcome that `retry` and the charts use, unless the cause implies that.
+fn error_name(ErrorSummary { outcome, cause, .. }: &ErrorSummary) -> String {
+    let is_implied = matches!(outcome.as_str(), "http_4xx" | "http_5xx")
+        || cause.starts_with(outcome)
+        || cause.starts_with("check failed")
+        || cause.starts_with("capture failed");
+    if is_implied { cause.clone() } else { format!("{outcome}: {cause}") }
 }
 
 /// The reasons why iterations failed, apart from the failed requests in `errors`.

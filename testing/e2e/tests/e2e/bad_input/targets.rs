@@ -59,7 +59,14 @@ fn ends_in_with(outcome: &str, words: &str, url: &str, more: &str) {
     let expected = [(outcome.to_owned(), USERS * ITERATIONS)].into();
     assert_eq!(outcomes(&summary), expected, "{ended}");
     if outcome != "ok" {
-        assert!(ended.stdout.contains(outcome), "the outcome is shown: {ended}");
+        // The status code is more specific than an outcome such as `http_4xx`.
+        let shown = match outcome {
+            "http_4xx" => "HTTP 4",
+            "http_5xx" => "HTTP 5",
+            "check_failed" => "check failed",
+            _ => outcome,
+        };
+        assert!(ended.stdout.contains(shown), "the outcome is shown: {ended}");
         assert!(ended.stdout.contains(words), "an example says `{words}`: {ended}");
     }
     record_time("bad_target.ends_run", ended.took);
