@@ -395,9 +395,9 @@ fn fields<'t, const COUNT: usize>(text: &'t str, template: &str) -> Option<[&'t 
     values.try_into().ok()
 }
 
-/// The number with which a text such as `40.0/s` or `12 %` begins.
+/// The number with which a text such as `40.0/s` or `<0.1 %` begins.
 fn number(text: &str) -> Option<f64> {
-    text.split([' ', '/']).next()?.replace(',', "").parse().ok()
+    text.trim_start_matches(['<', '>']).split([' ', '/']).next()?.replace(',', "").parse().ok()
 }
 
 fn seconds(text: &str) -> Option<f64> {

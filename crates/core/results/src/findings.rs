@@ -32,6 +32,8 @@ const LASTING_MAX: usize = 5;
 const BLIPS_MAX: usize = 2;
 /// Maximum number of outages that get sentences.
 const OUTAGES_MAX: usize = 3;
+/// The rise that a hang causes in another step begins and ends within this time of the hang.
+const HANG_MARGIN_MS: u64 = 5_000;
 /// A generator that waits for a core for more than this part of the time measures noisy latencies.
 const NOISY_WAITING_PERMILLE: usize = 20;
 /// That noise amounts to a few time slices of the operating system's scheduler.
@@ -136,9 +138,35 @@ fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
         rises.extend(detection::rises_of_all_requests(series).into_iter().filter(Rise::is_lasting));
     }
 
-    rises.retain(|rise| !may_be_generator_noise(rise, series));
+    rises.retain(|rise| {
+        let is_echo_of_hang = outages.iter().any(|outage| is_part_of_hang(rise, outage));
+        !(is_echo_of_hang || is_generator_lag(rise, series) || may_be_generator_noise(rise, series))
+    });
     rises.sort_by(|a, b| b.size().total_cmp(&a.size()));
     rises
+}
+
+/// While the VUs hang in one step, later steps get too few requests to date the hang, or to measure
+/// it. Their few slow requests would only misrepresent the outage.
+fn is_part_of_hang(rise: &Rise, outage: &Outage) -> bool {
+    outage.kind == OutageKind::NoResponse
+        && !rise.is_of_failures()
+        && rise.onset_ms.start.abs_diff(outage.time_ms.start) <= HANG_MARGIN_MS
+        && rise.end_ms() <= outage.time_ms.end + HANG_MARGIN_MS
+}
+
+/// Whether latency rose only because iterations started late, while the target stayed as fast.
+fn is_generator_lag(rise: &Rise, series: &[SeriesPoint]) -> bool {
+    let added = rise.high.latency.mean().saturating_sub(rise.normal.latency.mean());
+    let added_by_target =
+        rise.high.service_time.mean().saturating_sub(rise.normal.service_time.mean());
+    if rise.is_of_failures() || added_by_target > added / 3 {
+        return false;
+    }
+
+    // Retries and waits for a token add latency outside of the service time too, but no lag.
+    let during = PeriodStats::in_range(series, rise.onset_ms.start, rise.end_ms());
+    during.stats.lag.mean() > added / 2
 }
 
 /// Whether a rise of latency is small enough that the load generator's busy machine explains it.
