@@ -315,9 +315,10 @@ impl OwnedJob {
         // Findings count each request at the time at which it was due, not at its end.
         let by_due =
             SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
+        result.add_errors(self.statistics.errors.table());
         result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
         let window = self.statistics.series().window();
-        result.add_errors(self.statistics.errors.table(), &by_due, window);
+        result.add_errors_after_warmup(self.statistics.errors.table(), &by_due, window);
         self.add_workers(run, &mut result.summary);
         self.add_datacenters_after_warmup(run, &mut result.summary);
         result

@@ -49,7 +49,7 @@ fn statuses_that_a_check_may_have_allowed_are_not_blamed() {
 fn failures_of_older_workers_join_the_rows_and_make_their_times_unknown() {
     let mut result = result_with(&[(502, 1), (503, 9)], 10);
 
-    result.add_errors(&table_of([503, 502, 503]), &[], Duration::from_secs(1));
+    result.add_errors(&table_of([503, 502, 503]));
 
     let rows = &result.summary.errors;
     assert_eq!(counts(rows), [("HTTP 503", 9), ("HTTP 502", 1)]);

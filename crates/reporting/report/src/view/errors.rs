@@ -47,10 +47,8 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
 
 /// The cause, after the outcome that `retry` and the charts use, unless the cause implies that.
 fn error_name(ErrorSummary { outcome, cause, .. }: &ErrorSummary) -> String {
-    let is_implied = matches!(outcome.as_str(), "http_4xx" | "http_5xx")
-        || cause.starts_with(outcome)
-        || cause.starts_with("check failed")
-        || cause.starts_with("capture failed");
+    let is_implied = matches!(outcome.as_str(), "http_4xx" | "http_5xx" | "check_failed")
+        || cause.starts_with(outcome);
     if is_implied { cause.clone() } else { format!("{outcome}: {cause}") }
 }
 
