@@ -153,7 +153,7 @@ fn requests_that_are_lost_with_a_worker_could_break_a_threshold() {
         assert!(failed * 100 > log.len(), "{failed} of {}", log.len());
         assert_eq!(result.summary.thresholds[0].value, Some(0.0));
         let why = not_judged_reason(&result.summary);
-        assert!(why.contains("of unknown outcome"), "{why}");
+        assert!(why.contains("whose metrics were lost"), "{why}");
     }
 }
 
