@@ -11,7 +11,7 @@ from time import time
 from typing import Any
 
 import urllib3
-from requests import PreparedRequest
+from requests import PreparedRequest, models
 from requests.adapters import HTTPAdapter
 from requests.cookies import RequestsCookieJar, get_cookie_header
 from requests.structures import CaseInsensitiveDict
@@ -100,10 +100,21 @@ def prepare(session: Any, method: str, url: str, arguments: dict[str, Any]) -> A
             fields["cookie"] = "Cookie", cookies
     if data or json is not None or method != "GET":
         try:
-            request.prepare_body(data or None, None, json)
+            if data or json is None:
+                request.prepare_body(data or None, None, json)
+            else:
+                request.body = json_body(json, fields)
         except Exception:  # The library raises it again, unless it finds an invalid header first.
             return None
     return request
+
+
+def json_body(value: Any, fields: dict[str, tuple[str, str]]) -> bytes:
+    """Encodes a value with the JSON module that `requests` uses, and adds its headers to `fields`."""
+    body: bytes = vars(models)["complexjson"].dumps(value, allow_nan=False).encode()
+    fields["content-length"] = "Content-Length", str(len(body))
+    fields.setdefault("content-type", ("Content-Type", "application/json"))
+    return body
 
 
 def cookie_header(session: Any, request: Any) -> Any:
@@ -141,21 +152,31 @@ def serialize(request: Any, host: str, target: str) -> tuple[bytes, bytes] | Non
             return None
     elif type(body or b"") is not bytes or fields.get("content-length", "--")[1] != str(len(body or b"")):
         return None
-    start = f"{request.method} {target} HTTP/1.1\r\n"
-    lines = [*fields.values()]
-    if "user-agent" not in fields:
-        lines.insert(0, ("User-Agent", "python-urllib3/" + urllib3.__dict__["__version__"]))
-    if "accept-encoding" not in fields:
-        lines.insert(0, ("Accept-Encoding", "identity"))
-    if "host" not in fields:
-        lines.insert(0, ("Host", host))
+
     try:
-        head = f"{start}{''.join(map(line_of, lines))}\r\n"
+        lines = header_lines(host, *fields.values())
     except (TypeError, ValueError):  # A field is not text, or invalid.
         return None
+
+    start = f"{request.method} {target} HTTP/1.1\r\n"
     # A target of printable characters without a space is the usual case, and much faster to check.
     is_usual = request.method in USUAL_METHODS and target and target.isprintable() and " " not in target
-    return (head.encode("latin-1"), body or b"") if is_usual or VALID_START(start) else None
+    return (start.encode("latin-1") + lines, body or b"") if is_usual or VALID_START(start) else None
+
+
+@lru_cache(maxsize=2048)
+def header_lines(host: str, *fields: tuple[str, str]) -> bytes:
+    """Serializes the headers, after those that urllib3 adds. A user sends the same ones again and again."""
+    lines = "".join(map(line_of, fields))
+
+    names = {name.lower() for name, _ in fields}
+    if "user-agent" not in names:
+        lines = line_of(("User-Agent", "python-urllib3/" + urllib3.__dict__["__version__"])) + lines
+    if "accept-encoding" not in names:
+        lines = line_of(("Accept-Encoding", "identity")) + lines
+    if "host" not in names:
+        lines = line_of(("Host", host)) + lines
+    return f"{lines}\r\n".encode("latin-1")
 
 
 @lru_cache(maxsize=2048)
