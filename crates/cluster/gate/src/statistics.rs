@@ -539,6 +539,22 @@ impl Statistics {
         reached.filter(|until| *until >= oldest).min().unwrap_or(newest)
     }
 
+    /// The first window from `from` on whose values the time series will not attribute to a
+    /// point before `from`. That is a later one if a delta of several windows has crossed `from`.
+    pub(crate) fn first_own_window(&self, from: u64, delta: &Delta) -> u64 {
+        let after_delta = delta.window.saturating_add(u64::from(delta.span));
+        let at_latest = if delta.window >= from { delta.window } else { after_delta.max(from) };
+
+        let window_ms = self.series.window().as_millis().max(1);
+        let mut first_windows = self
+            .series
+            .iter()
+            .map(|(start, ..)| u64::try_from(start.as_millis() / window_ms).unwrap_or(u64::MAX));
+        first_windows
+            .find(|window| *window >= from)
+            .map_or(at_latest, |window| window.min(at_latest))
+    }
+
     pub(crate) const fn series(&self) -> &Timeline {
         &self.series
     }
@@ -673,6 +689,16 @@ mod tests {
         assert!(!is_nothing && statistics.is_dirty, "a checkpoint must come first");
         let again = statistics.take_acknowledgments();
         assert_eq!(again, [(attempt, DeltaSeq(1), 2, Duration::from_secs(1))]);
+    }
+
+    #[test]
+    fn a_window_within_a_longer_delta_belongs_to_the_start_of_that_delta() {
+        let mut statistics = Statistics::new(Duration::from_secs(1));
+
+        statistics.add(&Delta { span: 2, ..delta(1) });
+
+        let first_windows = [0, 1, 2, 9].map(|from| statistics.first_own_window(from, &delta(3)));
+        assert_eq!(first_windows, [0, 2, 2, 9]);
     }
 
     #[test]

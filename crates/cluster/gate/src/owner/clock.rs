@@ -140,7 +140,7 @@ impl OwnedJob {
         let Some((_, end)) = warmup else { return u64::MAX };
 
         let windows = test.job_time(end, window).as_millis().div_ceil(window.as_millis().max(1));
-        u64::try_from(windows).unwrap_or(u64::MAX)
+        self.statistics.first_own_window(u64::try_from(windows).unwrap_or(u64::MAX), delta)
     }
 
     /// The test's clock at the job time `elapsed`.
