@@ -37,6 +37,9 @@ pub(crate) const DELAYS_SHOWN: f64 = 0.01;
 /// only if it is long relative to the latency.
 pub(crate) const WAITING_SHOWN: f64 = 0.1;
 
+/// A longer lag of looping VUs means that something has blocked them.
+const BLOCKED_FROM: Duration = Duration::from_millis(250);
+
 /// The typical time for which a CPU quota or init code stops a thread: half a quota period.
 const LONG_PAUSE: Duration = Duration::from_millis(50);
 
@@ -150,9 +153,14 @@ impl GeneratorSaturation {
     /// `stats` must cover the same windows as `self`.
     #[must_use]
     pub fn affects_results(self, plan: &Plan, stats: &Stats<Histogram>) -> bool {
+        // For looping VUs, a short lag only adds to their think time.
+        let has_schedule =
+            plan.workflows.iter().any(|workflow| workflow.load.kind() == LoadKind::Arrivals);
+        let lag_matters = has_schedule || stats.lag.percentile(99.0) > BLOCKED_FROM;
+
         stats.dropped_late * 100 > stats.iterations
             || self.caps_throughput(plan)
-            || is_lag_significant(&stats.lag, &stats.latency())
+            || (lag_matters && is_lag_significant(&stats.lag, &stats.latency()))
     }
 
     /// Whether a lack of CPU slowed the VUs down in a way that lag does not show. Looping VUs have

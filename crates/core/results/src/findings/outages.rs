@@ -287,7 +287,8 @@ impl<'a> History<'a> {
         let half = Duration::from_millis(length_ms / 2);
         let affected = self.due_between(time_ms.start.saturating_sub(2 * MARGIN_MS), time_ms.end);
         let first_hung = affected.iter().find(|sample| {
-            sample.slowest() >= half || sample.stats.outcomes[Outcome::Timeout] > 0
+            // In a queue that still moves, no request waits for nearly the whole time.
+            sample.slowest() >= half + half / 2 || sample.stats.outcomes[Outcome::Timeout] > 0
         })?;
 
         // A frozen generator and the backoff between retries look like a hang too.

@@ -143,3 +143,39 @@ fn only_a_large_rise_is_a_finding_on_a_busy_machine() {
         assert_eq!(!findings(&result).is_empty(), is_found, "{slow_ms} ms, {waiting}");
     }
 }
+
+#[test]
+fn a_queue_that_still_moves_is_not_an_outage() {
+    let mut result = steady(|second| match second {
+        10..14 => vec![(0, 8, vec![("", 2_100)])],
+        _ => vec![(0, 40, vec![("", 50)])],
+    });
+    let mut account =
+        AccountView::new(&result.plan, &result.plan.workflows[0], &Account::default());
+    account.stalls = vec![StallView { from_ms: 10_000, to_ms: 14_000 }];
+    result.summary.account = vec![account];
+
+    let found = findings(&result).join(" ");
+
+    assert!(found.starts_with("Latency spiked"), "{found}");
+}
+
+#[test]
+fn a_short_lag_affects_an_arrival_rate_but_not_looping_vus() {
+    let mut result = responding(|_| ("", 80));
+    add_lag(&mut result.series, 44);
+    let stats = crate::PeriodStats::of(&result.series).stats;
+    let looping = crate::sample::plan(
+        "
+workflows:
+  main:
+    load: { vus: 5, duration: 30s }
+    steps:
+      - get: http://127.0.0.1/
+",
+    );
+
+    let affects = |plan| crate::GeneratorSaturation::default().affects_results(plan, &stats);
+
+    assert!(affects(&result.plan) && !affects(&looping));
+}
