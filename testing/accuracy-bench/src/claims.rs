@@ -351,6 +351,7 @@ impl Reader<'_> {
         };
 
         let lag = self.truth.target.generator_lag?.seconds;
+        // The sentence itself is under test, so its wording is what must be checked.
         require(cause.contains("started late") && lag * 10.0 >= percentile(&requests, 50.0)?)
     }
 }
