@@ -1,0 +1,34 @@
+//! Patches for behavior that k6 scripts expect.
+
+use crate::patch::{Group, in_function};
+
+/// The error for a missing method names the method.
+///
+/// Test: "missing method" in `crates/cli/tests/scripts/newer.js`.
+pub(super) const METHOD_NAMES: Group = Group {
+    name: "method-names",
+    runtime_fields: "JSValue *missing_at; JSAtom missing;",
+    declarations: "
+        static void hyperscale_note_missing(JSContext *, void *, JSAtom);
+        static void hyperscale_name_missing(JSContext *, void *);",
+    definitions: include_str!("../members.c"),
+    patches: &[
+        in_function("JS_CallInternal").insert_before("*sp++ = val;\n            }\n            BREAK;\n\n        CASE(OP_put_field):", "if (unlikely(JS_IsUndefined(val))) hyperscale_note_missing(ctx, sp, atom);"),
+        in_function("JS_CallInternal").replace("goto exception;\n                if (opcode == OP_tail_call_method)", "{ hyperscale_name_missing(ctx, call_argv - 1); goto exception; } if (opcode == OP_tail_call_method)"),
+    ],
+    ..Group::EMPTY
+};
+
+/// `list.push(...rows)` works with millions of rows. The arguments are on the heap, where the VU's
+/// memory limit applies.
+///
+/// Test: "arguments" in `crates/cli/tests/scripts/newer.js`.
+pub(super) const MANY_ARGUMENTS: Group = Group {
+    name: "many-arguments",
+    macros: "#define ARGUMENTS_MAX (1 << 22)",
+    patches: &[
+        in_function("build_arg_list").replace("len > JS_MAX_LOCAL_VARS", "len > ARGUMENTS_MAX"),
+        in_function("build_arg_list").replace("JS_MAX_LOCAL_VARS);", "ARGUMENTS_MAX);"),
+    ],
+    ..Group::EMPTY
+};
