@@ -260,7 +260,7 @@ fn redirected(
         return Ok(None);
     };
     let redirect = Redirect::new(&wanted.method, &wanted.url, status, &plain_text(location))
-        .map_err(|why| PhaseError { phase: "redirect", why })?;
+        .map_err(|error| PhaseError { phase: "redirect", why: error.to_string() })?;
     let headers = wanted.headers.iter().filter(|(name, _)| redirect.keeps_header(name));
     Ok(Some(PingRequest {
         method: redirect.method(&wanted.method).to_owned(),

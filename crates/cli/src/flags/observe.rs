@@ -24,7 +24,8 @@ impl ObserveArgs {
     /// Adds these flags to the test's own `observe` settings.
     pub(crate) fn apply(&self, plan: &mut Plan) -> Result<(), String> {
         if self.traceparent || self.trace_link.is_some() {
-            let mut settings = HttpSettings::read(&plan.protocols)?;
+            let mut settings =
+                HttpSettings::read(&plan.protocols).map_err(|error| error.to_string())?;
             settings.traces.get_or_insert(sampled(1.0));
             settings.write(&mut plan.protocols);
         }

@@ -95,11 +95,11 @@ async fn probe(
     settings.connect_timeout = settings.connect_timeout.min(CONNECT_TIMEOUT);
     settings.tls_timeout = settings.tls_timeout.min(CONNECT_TIMEOUT);
     let invalid = |problem: String| NetFailure::new(Outcome::Protocol, problem);
-    let http = HttpSettings::read(&plan.protocols).map_err(invalid)?;
+    let http = HttpSettings::read(&plan.protocols).map_err(|error| invalid(error.to_string()))?;
     let protocols = Protocols::of_client(&settings, &http, secrets);
     let mut loads = plan.workflows.iter().map(|workflow| &workflow.load);
     let is_long = loads.any(|load| load.iterations().is_none() && load.duration() > LONG_TEST);
-    let call = HttpCall::read(&request.call).map_err(invalid)?;
+    let call = HttpCall::read(&request.call).map_err(|error| invalid(error.to_string()))?;
     let only_reads = call.is_some_and(|call| ["GET", "HEAD"].contains(&&*call.method));
     let planned = (is_long && only_reads).then(|| {
         Planned::new(

@@ -150,7 +150,8 @@ fn prepare_call(
         named.push((key.as_str(), hashed.collect::<Result<_, String>>()?));
     }
     let ScriptCall { ready, counts, metrics } =
-        ScriptCall::new(&request.protocol, request.keys.take(), &named, run.context())?;
+        ScriptCall::new(&request.protocol, request.keys.take(), &named, run.context())
+            .map_err(|error| error.to_string())?;
     let part = |name: &str| {
         let label = run.work.secrets.mask_name(format!("{} {name}", request.protocol).trim_end());
         run.recorder.borrow_mut().part(op.step.step, &label)

@@ -196,7 +196,12 @@ async fn fetch_with(
     let replaced_cookies = replaced_cookies(params).cloned().collect();
     let plain =
         PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: is_k6 };
-    let ready = op.source.requests.borrow_mut().prepare(&request.url, plain);
+    let ready = op
+        .source
+        .requests
+        .borrow_mut()
+        .prepare(&request.url, plain)
+        .map_err(|error| error.to_string());
     let mut ready = match ready {
         Ok(ready) => ready,
         Err(mut why) => {
@@ -402,7 +407,10 @@ impl Caller for Fetch<'_> {
             Err(failure) => return failed(failure, measurements),
         };
         let kept = &vu.net.kept;
-        let (body, limit) = match self.is_read.then(|| whole_body(kept)) {
+        let (body, limit) = match self
+            .is_read
+            .then(|| whole_body(kept).map_err(|error| (error.kind(), error.to_string())))
+        {
             None => (Body::Unwanted, None),
             Some(Ok(body)) => {
                 let decodes =

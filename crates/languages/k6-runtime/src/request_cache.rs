@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use hyperscale_protocol_http::{Address, PlainRequest, Ready};
+use hyperscale_protocol_http::{Address, PlainRequest, Ready, RequestError};
 
 use crate::urls::as_k6_sends;
 
@@ -26,7 +26,7 @@ impl RequestCache {
         &mut self,
         url: &str,
         request: PlainRequest<'_>,
-    ) -> Result<Rc<Ready>, String> {
+    ) -> Result<Rc<Ready>, RequestError> {
         if let Some(entry) = self.0.get_mut(url) {
             return entry.prepare(request);
         }
@@ -44,7 +44,7 @@ impl RequestCache {
 }
 
 impl Entry {
-    fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<Ready>, String> {
+    fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<Ready>, RequestError> {
         let PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: _ } =
             &request;
         let is_simple = body.is_empty() && !is_digest && replaced_cookies.is_empty();

@@ -635,7 +635,8 @@ fn connection_settings(
     warnings: &mut Vec<String>,
 ) -> Result<(), String> {
     let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
-    let (mut http, net) = (HttpSettings::read(&plan.protocols)?, &mut plan.net);
+    let (mut http, net) =
+        (HttpSettings::read(&plan.protocols).map_err(|error| error.to_string())?, &mut plan.net);
     http.compression = false;
     http.cookies = if is_set("noCookiesReset") { Cookies::PerVu } else { Cookies::PerIteration };
     net.tls.insecure |= is_set("insecureSkipTLSVerify");

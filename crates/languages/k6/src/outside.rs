@@ -49,7 +49,9 @@ pub fn send(request: HttpRequest, is_insecure: bool) -> HttpResponse {
             is_digest: more.auth.as_deref() == Some("digest"),
             replaced_cookies: Vec::new(),
         };
-        let ready = Ready::plain(&Address::parse(&request.url)?, plain)?;
+        let ready = Address::parse(&request.url)
+            .and_then(|address| Ready::plain(&address, plain))
+            .map_err(|error| error.to_string())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| error.to_string())?;
         let exchange = exchange(ready, more.redirects.unwrap_or(REDIRECTS_MAX), is_insecure);
@@ -94,7 +96,7 @@ async fn exchange(
         called.map_err(|failure| failure.message)?;
         let status = trace.status.get().unwrap_or(0);
         match ready.redirected(status, &kept).filter(|_| redirects > 0) {
-            Some(next) => ready = next?,
+            Some(next) => ready = next.map_err(|error| error.to_string())?,
             None => {
                 let url = ready.method_and_url().map_or("", |(_, url)| url).to_owned();
                 let body = readable_body(&kept).0.into_owned();

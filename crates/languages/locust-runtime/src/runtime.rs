@@ -47,7 +47,9 @@ impl Runtime for PythonRuntime {
                 "workers run locustfiles only if their operator allows it: --allow-python".into()
             );
         }
-        if HttpSettings::read(&run.plan().protocols)?.version != HttpVersion::V1 {
+        if HttpSettings::read(&run.plan().protocols).map_err(|error| error.to_string())?.version
+            != HttpVersion::V1
+        {
             return Err("the requests of a locustfile use HTTP/1.1".into());
         }
         let task = run.workflow().locust().ok_or("the workflow has no user class")?.clone();

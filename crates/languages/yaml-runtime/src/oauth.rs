@@ -83,7 +83,7 @@ impl Caller for TokenRequest {
         match try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message)) {
             (Outcome::Ok, _) => match Token::read(&vu.net.kept, call.start, wall) {
                 Ok(token) => Evaluation::new(Outcome::Ok, String::new(), Some(token)),
-                Err(why) => Evaluation::new(Outcome::CheckFailed, why, None),
+                Err(error) => Evaluation::new(Outcome::CheckFailed, error.to_string(), None),
             },
             // Refresh tokens expire too, so this is only a failed try. Auth0 answers with 403.
             (outcome, message)

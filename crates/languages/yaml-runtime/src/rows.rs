@@ -47,11 +47,12 @@ pub(crate) struct LastRows(RefCell<BTreeMap<DataIndex, (usize, Value)>>);
 
 impl SourceRows {
     fn read(source: &DataSource, blob: &Bytes) -> Result<Self, String> {
-        let starts = RowIndex::new(source, blob)?;
+        let starts = RowIndex::new(source, blob).map_err(|error| error.to_string())?;
         if blob.len() > PARSED_BYTES_MAX {
             return Ok(Self::Indexed { blob: blob.clone(), starts });
         }
-        let rows = (0..starts.count()).map(|row| starts.row(source, blob, row));
+        let rows = (0..starts.count())
+            .map(|row| starts.row(source, blob, row).map_err(|error| error.to_string()));
         rows.collect::<Result<_, _>>().map(Self::Parsed)
     }
 
@@ -77,7 +78,7 @@ impl SourceRows {
         if let Some((_, value)) = last.get(&index).filter(|(known, _)| *known == row) {
             return Ok(value.clone());
         }
-        let value = starts.row(source, blob, row)?;
+        let value = starts.row(source, blob, row).map_err(|error| error.to_string())?;
         last.insert(index, (row, value.clone()));
         Ok(value)
     }

@@ -414,7 +414,7 @@ impl Compiler<'_> {
         if oauth.as_ref().is_some_and(|oauth| oauth.step.get() >= self.plan.steps.len()) {
             return Err(EvalError("unknown step for tokens".to_owned()));
         }
-        let http = HttpCall::read(&step.call).map_err(EvalError)?;
+        let http = HttpCall::read(&step.call).map_err(|error| EvalError(error.to_string()))?;
         let is_logged = self.plan.run.logs_failures && http.is_some();
         let (like, cache) = http.map(|it| (it.options.like, it.options.cache)).unwrap_or_default();
         let keep = if step.reads_body() || keeps_page {

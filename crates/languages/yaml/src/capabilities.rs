@@ -113,7 +113,10 @@ mod tests {
 
         fn core(_: &Shared) {}
 
-        fn prepare(_: &serde_json::Value, _: &Files) -> Result<(), String> {
+        fn prepare(
+            _: &serde_json::Value,
+            _: &Files,
+        ) -> Result<(), hyperscale_protocol::PrepareError> {
             Ok(())
         }
 

@@ -14,7 +14,7 @@ pub(crate) enum PrepareError {
     #[error("this worker does not know the language of the test")]
     UnknownLanguage,
     #[error(transparent)]
-    ProtocolSettings(Box<dyn Error>),
+    ProtocolSettings(hyperscale_protocol_http::HttpSettingsError),
     #[error(transparent)]
     Runtime(RuntimeError),
 }

@@ -42,13 +42,13 @@ impl CompiledCapture {
     /// If the pattern is malformed. The test compiler never produces such a plan.
     pub fn new(from: &CaptureFrom) -> Result<Self, EvalError> {
         Ok(Self(match from {
-            CaptureFrom::Json(path) => From::Json(JsonPath::new(path).map_err(EvalError)?),
-            CaptureFrom::Css(selector) => From::Css(Css::new(selector).map_err(EvalError)?.into()),
-            CaptureFrom::Xpath(path) => From::XPath(XPath::new(path).map_err(EvalError)?.into()),
-            CaptureFrom::Regex(pattern) => From::Regex(compile_regex(pattern).map_err(EvalError)?),
+            CaptureFrom::Json(path) => From::Json(JsonPath::new(path)?),
+            CaptureFrom::Css(selector) => From::Css(Css::new(selector)?.into()),
+            CaptureFrom::Xpath(path) => From::XPath(XPath::new(path)?.into()),
+            CaptureFrom::Regex(pattern) => From::Regex(compile_regex(pattern)?),
             CaptureFrom::Header(name) => From::Header(name.clone()),
             CaptureFrom::HeaderRegex(name, pattern) => {
-                From::HeaderRegex(name.clone(), compile_regex(pattern).map_err(EvalError)?)
+                From::HeaderRegex(name.clone(), compile_regex(pattern)?)
             }
             CaptureFrom::Cookie(name) => From::Cookie(name.clone()),
             CaptureFrom::Body => From::Body,

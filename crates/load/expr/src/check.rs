@@ -69,7 +69,7 @@ impl Budget {
         if known.len() > max {
             return Err(ExprError::new(at.clone(), format!("a test can have up to {max} {what}s")));
         }
-        kind.check(text).map_err(|why| ExprError::new(at.clone(), why))
+        kind.check(text).map_err(|error| ExprError::new(at.clone(), error.to_string()))
     }
 }
 

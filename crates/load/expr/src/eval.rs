@@ -319,7 +319,7 @@ fn arithmetic(op: BinaryOp, left: &Value, right: &Value) -> Result<Value, EvalEr
 }
 
 fn body(scope: &dyn Scope) -> Result<&str, EvalError> {
-    response(scope)?.text().map_err(EvalError)
+    response(scope)?.text().map_err(EvalError::from)
 }
 
 /// Calls `look` with the undecoded bytes of the body, with bytes, or with those of any other
@@ -330,7 +330,7 @@ fn with_bytes<R>(
     look: impl FnOnce(&[u8]) -> R,
 ) -> Result<R, EvalError> {
     match expr {
-        Expr::Var(Var::Body) => Ok(look(response(scope)?.body().map_err(EvalError)?)),
+        Expr::Var(Var::Body) => Ok(look(response(scope)?.body()?)),
         _ => Ok(match expr.eval(scope)? {
             Value::Binary(bytes) => look(&bytes.0),
             Value::Text(text) => look(text.as_bytes()),
@@ -390,7 +390,7 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         (Function::Matches, [text, pattern]) => {
             let pattern = pattern.eval(scope)?;
             let Value::Text(pattern) = &pattern else { return failed("the pattern must be text") };
-            let regex = kept_regex(pattern).map_err(EvalError)?;
+            let regex = kept_regex(pattern)?;
             with_text(text, scope, |text| {
                 Value::Bool(text.is_some_and(|text| regex.is_match(text)))
             })
@@ -444,7 +444,7 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             Err(error) => failed(format!("json_decode: the text is not JSON: {error}")),
         },
         (Function::GraphqlError, []) => {
-            let error = graphql_error(response(scope)?.json().map_err(EvalError)?);
+            let error = graphql_error(response(scope)?.json()?);
             Ok(error.as_deref().map_or(Value::Null, Value::text))
         }
         (Function::Sequence, [name]) => {
@@ -461,11 +461,11 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             Ok(Value::text(&format!("{}\n", head.trim_end())))
         }
         (Function::Groups, [of, pattern]) => {
-            let regex = kept_regex(&given(pattern, scope)?).map_err(EvalError)?;
+            let regex = kept_regex(&given(pattern, scope)?)?;
             with_text(of, scope, |of| text::groups(of.unwrap_or_default(), &regex))?
         }
         (Function::ReplaceMatches, [of, pattern, new]) => {
-            let regex = kept_regex(&given(pattern, scope)?).map_err(EvalError)?;
+            let regex = kept_regex(&given(pattern, scope)?)?;
             text::replace_matches(&given(of, scope)?, &regex, &given(new, scope)?)
         }
         (Function::JsonHas, [path, wanted]) => {
@@ -474,7 +474,7 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         }
         (Function::JsonMatches, [path, pattern]) => {
             let path = given(path, scope)?;
-            let regex = kept_regex(&given(pattern, scope)?).map_err(EvalError)?;
+            let regex = kept_regex(&given(pattern, scope)?)?;
             any_at(response(scope)?, &path, |value| match value.clone().plain() {
                 Value::Text(text) => regex.is_match(&text),
                 Value::Float(number) => regex.is_match(&format!("{number:?}")),
@@ -532,9 +532,9 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
         (Function::Json, [path]) => {
             let path = path.eval(scope)?;
             let Value::Text(path) = &path else { return failed("the JSONPath must be text") };
-            let path = kept_path(path).map_err(EvalError)?;
+            let path = kept_path(path)?;
             let response = response(scope)?;
-            let found = path.find(response.json().map_err(EvalError)?);
+            let found = path.find(response.json()?);
             found.inspect_err(|EvalError(why)| response.note_unread(Unreadable::TooLarge, why))
         }
         (Function::Css | Function::CssAll | Function::Xpath | Function::XpathAll, [pattern]) => {
@@ -542,9 +542,9 @@ fn call(function: Function, args: &[Expr], scope: &mut dyn Scope) -> Result<Valu
             let Value::Text(pattern) = &pattern else { return failed("the pattern must be text") };
             let is_first = matches!(function, Function::Css | Function::Xpath);
             let found = if matches!(function, Function::Css | Function::CssAll) {
-                kept_css(pattern).map_err(EvalError)?.find(response(scope)?, is_first)?
+                kept_css(pattern)?.find(response(scope)?, is_first)?
             } else {
-                kept_xpath(pattern).map_err(EvalError)?.find(response(scope)?, is_first)?
+                kept_xpath(pattern)?.find(response(scope)?, is_first)?
             };
             Ok(match is_first {
                 true => found.into_iter().next().unwrap_or_default(),
@@ -792,8 +792,8 @@ fn any_at(
     path: &str,
     passes: impl Fn(&Value) -> bool,
 ) -> Result<Value, EvalError> {
-    let path = crate::pattern::kept_path(path).map_err(EvalError)?;
-    for found in path.all(response.json().map_err(EvalError)?)? {
+    let path = crate::pattern::kept_path(path)?;
+    for found in path.all(response.json()?)? {
         let value = crate::json::value_of(found)?;
         if passes(&value) || matches!(&value, Value::List(items) if items.iter().any(&passes)) {
             return Ok(Value::Bool(true));

@@ -2,6 +2,7 @@
 //! while it runs. Their compiled form is part of the plan ([`hyperscale_plan::expr`]).
 
 mod binary;
+mod body_error;
 mod body_template;
 mod capture;
 mod check;
@@ -22,6 +23,7 @@ mod mixed;
 mod operators;
 mod parse;
 mod pattern;
+mod pattern_error;
 mod pattern_length;
 mod rows;
 mod suggest;
@@ -36,6 +38,7 @@ use hyperscale_plan::expr::{
     BinaryOp, EXPR_DEPTH_MAX, Expr, Function, Piece, Template, UnaryOp, Value, Var,
 };
 
+pub use body_error::{BodyError, Unreadable};
 pub use body_template::{
     BodySyntax, BodyTemplate, compile_body, find_placeholder, placeholder_sources,
 };
@@ -52,8 +55,9 @@ pub use json::{Json, JsonError, JsonFault, JsonIndex, JsonPath, parse_json};
 pub use lex::ExprError;
 pub use markup::{Document, FieldValue, Form, Trees};
 pub use operators::{TimeVariables, is_time};
-pub use pattern::PatternKind;
-pub use rows::RowIndex;
+pub use pattern::{InvalidPattern, PatternKind};
+pub use pattern_error::PatternError;
+pub use rows::{RowError, RowIndex};
 pub use suggest::{Note, is_among, nearest, one_of};
 pub use text::jwt_claims;
 
@@ -164,13 +168,13 @@ pub trait ResponseFields {
     /// # Errors
     ///
     /// If the body was truncated: a prefix must not be mistaken for the whole body.
-    fn body(&self) -> Result<&[u8], String>;
+    fn body(&self) -> Result<&[u8], BodyError>;
     /// The body, decoded by its character set.
     ///
     /// # Errors
     ///
     /// As [`ResponseFields::body`], or if the character set is unknown.
-    fn text(&self) -> Result<&str, String>;
+    fn text(&self) -> Result<&str, BodyError>;
     /// Records why a check or a capture could not search the body.
     fn note_unread(&self, cause: Unreadable, why: &str);
     /// Calls `each` with the value of every header line of that name, ignoring case.
@@ -193,30 +197,31 @@ pub trait ResponseFields {
     /// # Errors
     ///
     /// The reason why the body cannot be read as JSON.
-    fn json(&self) -> Result<Json<'_>, String>;
+    fn json(&self) -> Result<Json<'_>, BodyError>;
     /// Cache for the body parsed as HTML or XML.
     fn trees(&self) -> &Trees;
     /// The last value that the response sets for a cookie.
     fn cookie(&self, name: &str) -> Option<Cow<'_, str>>;
 }
 
-/// Why a body cannot be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unreadable {
-    /// It is beyond a limit of Hyperscale.
-    TooLarge,
-    /// The worker has no memory left for it.
-    NoMemory,
-    /// Its compressed form ends too early.
-    CutOff,
-    /// It does not match the format that its headers or first bytes declare.
-    Broken,
-}
-
 /// The reason why an expression could not be evaluated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct EvalError(pub String);
+
+impl From<BodyError> for EvalError {
+    #[cold]
+    fn from(error: BodyError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<PatternError> for EvalError {
+    #[cold]
+    fn from(error: PatternError) -> Self {
+        Self(error.to_string())
+    }
+}
 
 #[cfg(test)]
 mod tests;

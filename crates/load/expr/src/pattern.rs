@@ -11,6 +11,7 @@ use regex::{Regex, RegexBuilder};
 
 use crate::json::JsonPath;
 use crate::markup::{Css, XPath};
+use crate::pattern_error::PatternError;
 use crate::pattern_length::check_length;
 
 /// Largest compiled regular expression.
@@ -45,22 +46,32 @@ impl PatternKind {
     /// # Errors
     ///
     /// A description of the syntax error or the exceeded limit.
-    pub fn check(self, pattern: &str) -> Result<(), String> {
+    pub fn check(self, pattern: &str) -> Result<(), InvalidPattern> {
         let checked = match self {
-            Self::Regex => {
-                let invalid = |error| format!("invalid regular expression: {error}");
-                return compile_regex(pattern).map(drop).map_err(invalid);
-            }
+            Self::Regex => return compile_regex(pattern).map(drop).map_err(InvalidPattern::Regex),
             Self::Json => JsonPath::new(pattern).map(drop),
             Self::Css => Css::new(pattern).map(drop),
             Self::XPath => XPath::new(pattern).map(drop),
         };
-        let (name, _) = self.name_and_max();
-        checked.map_err(|error| format!("invalid {name} `{}`: {error}", shorten(pattern)))
+        checked.map_err(|cause| InvalidPattern::Selector {
+            kind: self,
+            pattern: shorten(pattern),
+            cause,
+        })
     }
 }
 
-pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
+/// A [`PatternError`] with the context that makes it a complete message.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum InvalidPattern {
+    #[error("invalid regular expression: {0}")]
+    Regex(PatternError),
+    #[error("invalid {} `{pattern}`: {cause}", .kind.name_and_max().0)]
+    Selector { kind: PatternKind, pattern: String, cause: PatternError },
+}
+
+pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, PatternError> {
     check_length(pattern)?;
     RegexBuilder::new(pattern)
         .size_limit(REGEX_BYTES_MAX)
@@ -68,11 +79,8 @@ pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, String> {
         .nest_limit(50)
         .build()
         .map_err(|error| match error {
-            regex::Error::CompiledTooBig(_) => "it needs too much memory".to_owned(),
-            other => {
-                let text = other.to_string();
-                text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
-            }
+            regex::Error::CompiledTooBig(_) => PatternError::RegexTooLarge,
+            other => PatternError::RegexSyntax(Box::new(other)),
         })
 }
 
@@ -88,8 +96,8 @@ fn kept<T>(
     map: &RefCell<BTreeMap<String, Rc<T>>>,
     pattern: &str,
     max: usize,
-    compile: impl Fn(&str) -> Result<T, String>,
-) -> Result<Rc<T>, String> {
+    compile: impl Fn(&str) -> Result<T, PatternError>,
+) -> Result<Rc<T>, PatternError> {
     if let Some(known) = map.borrow().get(pattern) {
         return Ok(Rc::clone(known));
     }
@@ -102,18 +110,18 @@ fn kept<T>(
     Ok(compiled)
 }
 
-pub(crate) fn kept_regex(pattern: &str) -> Result<Rc<Regex>, String> {
+pub(crate) fn kept_regex(pattern: &str) -> Result<Rc<Regex>, PatternError> {
     REGEXES.with(|map| kept(map, pattern, REGEXES_MAX, compile_regex))
 }
 
-pub(crate) fn kept_path(path: &str) -> Result<Rc<JsonPath>, String> {
+pub(crate) fn kept_path(path: &str) -> Result<Rc<JsonPath>, PatternError> {
     PATHS.with(|map| kept(map, path, JSON_PATHS_MAX, JsonPath::new))
 }
 
-pub(crate) fn kept_css(selector: &str) -> Result<Rc<Css>, String> {
+pub(crate) fn kept_css(selector: &str) -> Result<Rc<Css>, PatternError> {
     SELECTORS.with(|map| kept(map, selector, JSON_PATHS_MAX, Css::new))
 }
 
-pub(crate) fn kept_xpath(path: &str) -> Result<Rc<XPath>, String> {
+pub(crate) fn kept_xpath(path: &str) -> Result<Rc<XPath>, PatternError> {
     XPATHS.with(|map| kept(map, path, JSON_PATHS_MAX, XPath::new))
 }

@@ -18,9 +18,9 @@ impl RowIndex {
     /// # Errors
     ///
     /// If the blob is not a sequence of rows.
-    pub fn new(source: &DataSource, blob: &[u8]) -> Result<Self, String> {
+    pub fn new(source: &DataSource, blob: &[u8]) -> Result<Self, RowError> {
         let starts = starts(blob, source.rows);
-        starts.map(Self).map_err(|error| format!("data `{}`: {error}", source.name))
+        starts.map(Self).map_err(|error| RowError::new(source, error))
     }
 
     /// The number of rows.
@@ -34,14 +34,44 @@ impl RowIndex {
     /// # Errors
     ///
     /// If the row is malformed.
-    pub fn row(&self, source: &DataSource, blob: &[u8], row: usize) -> Result<Value, String> {
+    pub fn row(&self, source: &DataSource, blob: &[u8], row: usize) -> Result<Value, RowError> {
         parse(source, blob, &self.0, row)
     }
 }
 
+/// The blob of a data source is malformed.
+#[derive(Debug, thiserror::Error)]
+#[error("data `{source_name}`: {cause}")]
+pub struct RowError {
+    source_name: Box<str>,
+    cause: Box<RowFault>,
+}
+
+impl RowError {
+    #[cold]
+    fn new(source: &DataSource, cause: RowFault) -> Self {
+        Self { source_name: source.name.as_str().into(), cause: Box::new(cause) }
+    }
+}
+
+/// What is wrong with a blob or with one of its rows.
+#[derive(Debug, thiserror::Error)]
+enum RowFault {
+    #[error(transparent)]
+    OffsetTooLarge(#[from] std::num::TryFromIntError),
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+    #[error(transparent)]
+    InvalidSequence(#[from] serde_json::Error),
+    #[error(transparent)]
+    InvalidUtf8(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    InvalidJson(#[from] crate::JsonError),
+}
+
 /// Finds the offset of each row. Rows are validated only when they are read, because a core that is
 /// blocked for too long counts as hung.
-fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, Box<dyn std::error::Error>> {
+fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     if packed_rows::is_packed(blob) {
         return Ok(packed_rows::starts(blob).map(u32::try_from).collect::<Result<_, _>>()?);
     }
@@ -65,16 +95,20 @@ fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, Box<dyn std::error::Error
     }
 }
 
-fn parse(source: &DataSource, blob: &[u8], starts: &[u32], row: usize) -> Result<Value, String> {
+fn parse(source: &DataSource, blob: &[u8], starts: &[u32], row: usize) -> Result<Value, RowError> {
     let end = starts.get(row + 1).map_or(blob.len(), |next| *next as usize);
     let bytes = &blob[starts[row] as usize..end];
-    let wrong = |error: &dyn std::error::Error| format!("data `{}`: {error}", source.name);
     let value = if packed_rows::is_packed(blob) {
         let values = packed_rows::values(bytes).map(|value| value.map(Value::text));
-        Value::List(Arc::new(values.collect::<Result<_, _>>().map_err(|error| wrong(&error))?))
+        Value::List(Arc::new(
+            values
+                .collect::<Result<_, _>>()
+                .map_err(|error| RowError::new(source, error.into()))?,
+        ))
     } else {
-        let text = std::str::from_utf8(bytes).map_err(|error| wrong(&error))?;
-        crate::parse_json(text).map_err(|error| wrong(&error))?
+        let text =
+            std::str::from_utf8(bytes).map_err(|error| RowError::new(source, error.into()))?;
+        crate::parse_json(text).map_err(|error| RowError::new(source, error.into()))?
     };
     Ok(match (&source.columns, value) {
         (Some(columns), Value::List(values)) => {

@@ -26,14 +26,14 @@ pub(crate) fn seeded(cases: u32) -> ProptestConfig {
 pub(crate) struct Page {
     content_type: String,
     text: String,
-    index: Option<JsonIndex>,
+    index: Result<JsonIndex, JsonError>,
     trees: Trees,
     pub(crate) unread: Cell<Option<Unreadable>>,
 }
 
 impl Page {
     pub(crate) fn of(content_type: &str, text: &str) -> Self {
-        let (index, trees, unread) = (JsonIndex::of(text).ok(), Trees::default(), Cell::new(None));
+        let (index, trees, unread) = (JsonIndex::of(text), Trees::default(), Cell::new(None));
         Self { content_type: content_type.to_owned(), text: text.to_owned(), index, trees, unread }
     }
 
@@ -60,17 +60,21 @@ impl ResponseFields for Page {
     fn size(&self) -> u64 {
         2_048
     }
-    fn body(&self) -> Result<&[u8], String> {
+    fn body(&self) -> Result<&[u8], BodyError> {
         Ok(self.text.as_bytes())
     }
-    fn text(&self) -> Result<&str, String> {
+    fn text(&self) -> Result<&str, BodyError> {
         Ok(&self.text)
     }
     fn note_unread(&self, cause: Unreadable, _: &str) {
         self.unread.set(Some(cause));
     }
-    fn json(&self) -> Result<Json<'_>, String> {
-        Ok(self.index.as_ref().ok_or("no JSON")?.root(&self.text))
+    fn json(&self) -> Result<Json<'_>, BodyError> {
+        Ok(self
+            .index
+            .as_ref()
+            .map_err(|error| BodyError::InvalidJson(Box::new(*error)))?
+            .root(&self.text))
     }
     fn trees(&self) -> &Trees {
         &self.trees
@@ -575,7 +579,11 @@ fn a_path_that_could_find_much_more_than_the_text_holds_is_refused() {
         "$[?$..a]",
     ];
     for path in good {
-        assert_eq!(PatternKind::Json.check(path), Ok(()), "{path}");
+        assert_eq!(
+            PatternKind::Json.check(path).map_err(|error| error.to_string()),
+            Ok(()),
+            "{path}"
+        );
     }
     for path in bad {
         assert!(PatternKind::Json.check(path).is_err(), "{path}");

@@ -25,7 +25,8 @@ use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::closed;
 use hyperscale_protocol::{
-    Answer, Counts, Event, EventKind, Files, Keys, Protocol, Shared, VuContext, listened,
+    Answer, Counts, Event, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
+    listened,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -94,7 +95,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
         Core::new(shared)
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call<B>, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call<B>, PrepareError> {
         if let Some(sockets) = listened(keys) {
             return Ok(Call::Listen(sockets));
         }
@@ -103,11 +104,12 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
         if let Some((name, _)) = url.query.first().filter(|_| !url.scheme.starts_with("ws")) {
             return Err(format!(
                 "the URL takes no parameters, such as `{name}`; use the keys of the step"
-            ));
+            )
+            .into());
         }
         let (login, options) = B::read(&keys, &url, &mut step)?;
         if step.publish.as_ref().is_some_and(|it| it.receivers.is_some() && !it.is_stamped) {
-            return Err("`receivers` needs `stamp: true`".to_owned());
+            return Err("`receivers` needs `stamp: true`".into());
         }
         let server = Server { url, login, socket: keys.number("socket")? };
         Ok(Call::Step(Rc::new(Prepared { server, step, options })))

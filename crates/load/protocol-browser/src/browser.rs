@@ -15,7 +15,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, Unsent, clock};
 use hyperscale_protocol::process::{Program, Reply};
 use hyperscale_protocol::spec::{MetricSpec, Spec, key, sub};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, Protocol, Shared, VuContext};
+use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Protocol, Shared, VuContext};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -86,7 +86,7 @@ pub(crate) enum Call {
 /// The browser and the visits of a core.
 pub(crate) struct Core {
     dialer: Rc<Dialer>,
-    driver: Program<cpu::Watch>,
+    driver: Program<cpu::Watch, String>,
     visits: RefCell<HashMap<u64, Weak<Visit>>>,
     last_visit: Cell<u64>,
 }
@@ -222,11 +222,11 @@ impl Protocol for Browser {
         Core { dialer: Rc::clone(&shared.dialer), driver, visits, last_visit }
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         match (keys["owner"].as_u64(), keys.get("operation")) {
             (Some(owner), Some(operation)) => Ok(Call::Operation(owner, operation.clone())),
             _ if Keys(keys).is_set("begin") => Ok(Call::Begin),
-            _ => actions::Step::read(keys).map(Call::Step),
+            _ => Ok(Call::Step(actions::Step::read(keys)?)),
         }
     }
 

@@ -14,7 +14,7 @@ use hyperscale_protocol::{
 
 use crate::http::jar::Jar;
 use crate::http::session::{Http, Session};
-use crate::http::settings::{Cookies, HttpSettings};
+use crate::http::settings::{Cookies, HttpSettings, HttpSettingsError};
 
 /// The protocols of a core; all but HTTP are started at their first call.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Protocols {
         shared: Shared,
         settings: &ProtocolSettings,
         secrets: &Secrets,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HttpSettingsError> {
         Ok(Self::with(shared, &HttpSettings::read(settings)?, secrets))
     }
 

@@ -10,7 +10,9 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{self, Bool, Count, Json, Map, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Section, Spec, key, sub};
 use hyperscale_protocol::sse::{self, EventLimit, Events};
-use hyperscale_protocol::{Answer, Files, KEPT_BYTES_MAX, Keys, Protocol, Shared, VuContext};
+use hyperscale_protocol::{
+    Answer, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, VuContext,
+};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -264,7 +266,7 @@ impl Protocol for GraphqlWs {
         Core::new(shared)
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let keys = Keys(keys);
         let mut handshake = Handshake::of_any_scheme(&keys.text("url").unwrap_or_default(), &keys)?;
         handshake.subprotocols = vec![SUBPROTOCOL.to_owned()];

@@ -17,7 +17,7 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{Bool, Json, List, Map, OneOf, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Kind, Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, Counts, Files, Keys, Protocol, Shared, VuContext, address_of, listened,
+    Answer, Counts, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, listened,
 };
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -115,7 +115,7 @@ impl Protocol for Grpc {
         Core { shared: shared.clone(), channels: RefCell::default(), described: Mutex::default() }
     }
 
-    fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
         let named = Keys(keys);
         if named.is_set("dial") {
             let (server, _) = Server::read(&named)?;
@@ -142,7 +142,7 @@ impl Protocol for Grpc {
                 }
                 (false, true, false) => Ok(Call::StreamOp(0, StreamOp::RoundTrip(send, expect))),
                 (false, false, true) => Ok(Call::StreamOp(0, StreamOp::End)),
-                _ => Err("use one of: `url` and `call`, `send` and `expect`, `close`".to_owned()),
+                _ => Err("use one of: `url` and `call`, `send` and `expect`, `close`".into()),
             };
         };
         let part = if let Some(message) = keys.get("send") {

@@ -15,7 +15,8 @@ use hyperscale_protocol::spec::{Kind, Section, Spec, key, sub};
 use hyperscale_protocol::sse::{CONTENT_TYPE as EVENT_STREAM, Events};
 use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{
-    Answer, AtCut, Files, KEPT_BYTES_MAX, Keep, Keys, Protocol, Shared, VuContext, whole_body,
+    Answer, AtCut, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
+    whole_body,
 };
 use serde_json::{Map, Value, json};
 use url::Url;
@@ -200,7 +201,7 @@ fn endpoint(keys: &Keys<'_>) -> Result<(Address, Api), String> {
     if path.is_empty() || path.ends_with("/v1") {
         url.set_path(&format!("{}/v1{end}", path.trim_end_matches("/v1")));
     }
-    Ok((Address::parse(url.as_str())?, api))
+    Ok((Address::parse(url.as_str()).map_err(|error| error.to_string())?, api))
 }
 
 impl Call {
@@ -229,7 +230,7 @@ impl Call {
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };
-        PreparedRequest::plain(&self.address, plain)
+        PreparedRequest::plain(&self.address, plain).map_err(|error| error.to_string())
     }
 }
 
@@ -248,7 +249,7 @@ impl Protocol for Llm {
 
     fn core(_shared: &Shared) {}
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let named = Keys(keys);
         let (address, api) = endpoint(&named)?;
         let (is_chat, is_embedding) = (api.has_messages(), api == Api::Embeddings);
@@ -263,18 +264,18 @@ impl Protocol for Llm {
         match &keys["messages"] {
             Value::Array(given) => messages.extend(given.iter().cloned()),
             Value::Null if prompt.is_some() || prompt_tokens > 0 => {}
-            _ => return Err("give `prompt`, `prompt_tokens`, or a list of `messages`".to_owned()),
+            _ => return Err("give `prompt`, `prompt_tokens`, or a list of `messages`".into()),
         }
         if prompt_tokens > PROMPT_TOKENS_MAX {
-            return Err(format!("`prompt_tokens` can be up to {PROMPT_TOKENS_MAX}"));
+            return Err(format!("`prompt_tokens` can be up to {PROMPT_TOKENS_MAX}").into());
         }
         if !is_chat && !messages.is_empty() {
-            return Err("`system` and `messages` need an endpoint for chat".to_owned());
+            return Err("`system` and `messages` need an endpoint for chat".into());
         }
         if !is_stream
             && (!needs_usage && !is_embedding || limits.first_token.or(limits.per_token).is_some())
         {
-            return Err("`usage: false`, `first_token`, and `per_token` need a stream".to_owned());
+            return Err("`usage: false`, `first_token`, and `per_token` need a stream".into());
         }
         let fields = [
             ("model", named.text("model").map(Value::from)),
@@ -306,14 +307,12 @@ impl Protocol for Llm {
             _ => {
                 return Err(
                     "`extra` takes fields other than `stream`, `messages`, `input`, and `prompt`"
-                        .to_owned(),
+                        .into(),
                 );
             }
         }
         if fields.get("n").is_some_and(|count| *count != 1) {
-            return Err(
-                "`n` must be 1: the tokens of several choices have no common pace".to_owned()
-            );
+            return Err("`n` must be 1: the tokens of several choices have no common pace".into());
         }
         // `extra` can have replaced the keys.
         let asked = ["max_completion_tokens", "max_output_tokens", "max_tokens"].into_iter();
@@ -321,7 +320,7 @@ impl Protocol for Llm {
         limits.tokens_max = asked.map(|count| count.try_into().unwrap_or(u32::MAX));
         limits.is_embedding = is_embedding;
         if api == Api::Messages && asked.is_none() {
-            return Err("the API `messages` needs `max_tokens`".to_owned());
+            return Err("the API `messages` needs `max_tokens`".into());
         }
         if needs_usage && fields.get("ignore_eos") == Some(&Value::Bool(true)) {
             limits.tokens_min = limits.tokens_max.unwrap_or(0);
@@ -396,7 +395,7 @@ impl Protocol for Llm {
         }
         let mut reply = reply.borrow_mut();
         if !call.is_stream {
-            reply.read_whole(&whole_body(answer.kept).map_err(|(_, why)| broken(why))?);
+            reply.read_whole(&whole_body(answer.kept).map_err(|error| broken(error.to_string()))?);
         }
         answer.values = reply.finish(end, call.needs_usage, call.limits)?;
         answer.kept.events = None;

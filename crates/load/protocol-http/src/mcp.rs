@@ -10,8 +10,8 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, Files, KEPT_BYTES_MAX, Keep, KeptResponse, Keys, Protocol, Shared, Trace, VuContext,
-    whole_body,
+    Answer, Files, KEPT_BYTES_MAX, Keep, KeptResponse, Keys, PrepareError, Protocol, Shared, Trace,
+    VuContext, whole_body,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -120,7 +120,11 @@ impl Conversation {
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };
-        let mut request = PreparedRequest::plain(&Address::parse(url.as_str())?, plain)?;
+        let mut request = PreparedRequest::plain(
+            &Address::parse(url.as_str()).map_err(|error| error.to_string())?,
+            plain,
+        )
+        .map_err(|error| error.to_string())?;
         request.redirects = REDIRECTS;
         Ok(request)
     }
@@ -198,7 +202,7 @@ impl Client {
         self.last_id += 1;
         let message = format!(r#"{{"jsonrpc":"2.0","id":{},{members}}}"#, self.last_id);
         self.send(to, ("POST", message), answer).await?;
-        let body = whole_body(answer.kept).map_err(|(_, why)| broken(why))?;
+        let body = whole_body(answer.kept).map_err(|error| broken(error.to_string()))?;
         let reply = Reply::find(&String::from_utf8_lossy(&body), self.last_id);
         Ok(reply.ok_or_else(|| broken("the response ended without a result of JSON-RPC"))?)
     }
@@ -321,7 +325,7 @@ impl Protocol for Mcp {
         OnceCell::new()
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let keys = Keys(keys);
         let url = keys.text("url").unwrap_or_default();
         let url = Url::parse(&url).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
@@ -341,7 +345,7 @@ impl Protocol for Mcp {
             (None, None, None, None) if closes => None,
             _ => {
                 return Err(
-                    "use `tool` with `arguments`, `method` with `params`, or `close`".to_owned()
+                    "use `tool` with `arguments`, `method` with `params`, or `close`".into()
                 );
             }
         };

@@ -13,6 +13,7 @@ use crate::http::call::HttpCall;
 use crate::http::redirect::Redirect;
 use crate::http::request::{Address, PlainRequest, PreparedRequest};
 use crate::http::session::outcome_of;
+use crate::request_error::RequestError;
 
 /// A prepared step.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ impl Ready {
     ///
     /// # Errors
     /// If the method, a header, or the URL is invalid.
-    pub fn plain(address: &Address, request: PlainRequest<'_>) -> Result<Self, String> {
+    pub fn plain(address: &Address, request: PlainRequest<'_>) -> Result<Self, RequestError> {
         PreparedRequest::plain(address, request).map(Self::Http)
     }
 
@@ -58,7 +59,11 @@ impl Ready {
     ///
     /// # Errors
     /// If the location is not an HTTP URL.
-    pub fn redirected(&self, status: u16, response: &KeptResponse) -> Option<Result<Self, String>> {
+    pub fn redirected(
+        &self,
+        status: u16,
+        response: &KeptResponse,
+    ) -> Option<Result<Self, RequestError>> {
         let Self::Http(request) = self else { return None };
         let location = Redirect::is_status(status).then(|| {
             crate::http::head::values(&response.head, "location").find_map(Redirect::location)

@@ -8,11 +8,14 @@ use std::time::Duration;
 
 use hyperscale_metrics::Reading;
 use hyperscale_plan::Scrape;
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Scraper, Trace, whole_body};
+use hyperscale_protocol::{
+    Answer, KEPT_BYTES_MAX, Keep, KeptResponse, ScrapeError, Scraper, Trace, whole_body,
+};
 
 use crate::client::{Protocols, Sessions};
 use crate::http::request::{Address, PlainRequest};
 use crate::ready::Ready;
+use crate::request_error::RequestError;
 use crate::scrape::tracker::Tracker;
 
 /// The scrapes of one endpoint.
@@ -24,18 +27,30 @@ struct PrometheusScraper {
     tracker: Option<Tracker>,
 }
 
+/// A URL cannot be used as an endpoint to scrape.
+#[derive(Debug, thiserror::Error)]
+pub enum ScrapeUrlError {
+    /// The URL is not absolute.
+    #[error("an endpoint to scrape must start with `http://` or `https://`")]
+    MissingScheme,
+    /// The URL has a user or a password.
+    #[error("the URL contains credentials; use `bearer`")]
+    Credentials,
+    /// The URL is not a valid HTTP URL.
+    #[error(transparent)]
+    Invalid(RequestError),
+}
+
 /// Checks the URL of an endpoint.
 ///
 /// # Errors
 /// If it is not a valid HTTP URL, or contains credentials.
-pub fn check_scrape_url(url: &str) -> Result<(), String> {
+pub fn check_scrape_url(url: &str) -> Result<(), ScrapeUrlError> {
     let authority = url.split_once("://").and_then(|(_, rest)| rest.split(['/', '?']).next());
     match authority {
-        None => Err("an endpoint to scrape must start with `http://` or `https://`".to_owned()),
-        Some(it) if it.contains('@') => {
-            Err("the URL contains credentials; use `bearer`".to_owned())
-        }
-        Some(_) => Address::parse(url).map(drop),
+        None => Err(ScrapeUrlError::MissingScheme),
+        Some(it) if it.contains('@') => Err(ScrapeUrlError::Credentials),
+        Some(_) => Address::parse(url).map(drop).map_err(ScrapeUrlError::Invalid),
     }
 }
 
@@ -51,14 +66,14 @@ pub fn prometheus_scraper(scrape: &Scrape, protocols: &Protocols) -> Box<dyn Scr
 }
 
 impl Scraper for PrometheusScraper {
-    fn fetch(&mut self) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + '_>> {
+    fn fetch(&mut self) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, ScrapeError>> + '_>> {
         Box::pin(self.download())
     }
 
     fn read(
         &mut self,
         at: Duration,
-        fetched: Result<Vec<u8>, String>,
+        fetched: Result<Vec<u8>, ScrapeError>,
     ) -> Pin<Box<dyn Future<Output = Vec<Reading>> + '_>> {
         Box::pin(self.parse(at, fetched))
     }
@@ -69,11 +84,11 @@ impl PrometheusScraper {
     ///
     /// # Errors
     /// If the token is missing, the request fails, or the response is not a readable 200.
-    async fn download(&mut self) -> Result<Vec<u8>, String> {
+    async fn download(&mut self) -> Result<Vec<u8>, ScrapeError> {
         let secrets = &self.protocols.secrets;
         let mut headers = vec![("accept".to_owned(), "text/plain;version=0.0.4".to_owned())];
         if let Some(name) = &self.scrape.bearer {
-            let token = secrets.0.get(name).ok_or("its token is missing")?;
+            let token = secrets.0.get(name).ok_or(ScrapeError::MissingToken)?;
             headers.push(("authorization".to_owned(), format!("Bearer {token}")));
         }
         let plain = PlainRequest {
@@ -90,25 +105,25 @@ impl PrometheusScraper {
             let (trace, mut kept) = (Trace::default(), KeptResponse::default());
             let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
             let called = ready.call(&self.protocols, &mut self.sessions, &mut answer).await;
-            called.map_err(|failure| failure.message)?;
+            called.map_err(ScrapeError::Failed)?;
             let status = trace.status.get().unwrap_or_default();
             match ready.redirected(status, &kept) {
                 Some(next) => ready = next?,
-                None if status != 200 => return Err(format!("the response has status {status}")),
-                None => return whole_body(&kept).map(Vec::from).map_err(|(_, why)| why),
+                None if status != 200 => return Err(ScrapeError::Status(status)),
+                None => return whole_body(&kept).map(Vec::from).map_err(ScrapeError::Body),
             }
         }
-        Err("there are too many redirects".to_owned())
+        Err(ScrapeError::TooManyRedirects)
     }
 
     /// Parses a scrape that was fetched at job time `at`. Parsing runs on another thread, so that
     /// it does not delay the load.
-    async fn parse(&mut self, at: Duration, fetched: Result<Vec<u8>, String>) -> Vec<Reading> {
+    async fn parse(&mut self, at: Duration, fetched: Result<Vec<u8>, ScrapeError>) -> Vec<Reading> {
         let problem =
             |why: &str| Reading::Problem(format!("cannot scrape {}: {why}", self.scrape.url));
         let body = match fetched {
             Ok(body) => body,
-            Err(why) => return vec![problem(&self.protocols.secrets.mask(&why))],
+            Err(error) => return vec![problem(&self.protocols.secrets.mask(&error.to_string()))],
         };
         let mut tracker = self.tracker.take().unwrap_or_else(|| Tracker::new(&self.scrape));
         let secrets = self.protocols.secrets.clone();

@@ -1,8 +1,9 @@
 //! Calls of scripts, which are prepared while the test runs.
 
+use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_protocol::spec::MetricSpec;
-use hyperscale_protocol::{Context, Counts, Files, check_plugin};
+use hyperscale_protocol::{Context, Counts, Files, PrepareError, check_plugin};
 use serde_json::{Value, json};
 
 use crate::ready::Ready;
@@ -21,6 +22,22 @@ pub struct ScriptCall {
     pub metrics: &'static [MetricSpec],
 }
 
+/// A protocol call of a script cannot be prepared.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum ScriptCallError {
+    #[error("this worker lacks `{0}`")]
+    UnknownProtocol(Box<str>),
+    #[error("the keys of a step must be an object")]
+    NotAnObject,
+    #[error("the file {name} is missing")]
+    MissingFile { name: Box<str> },
+    #[error(transparent)]
+    PluginNotAllowed(Box<EvalError>),
+    #[error(transparent)]
+    Prepare(#[from] PrepareError),
+}
+
 impl ScriptCall {
     /// Prepares a step. `named` has the file names and hashes for each key that refers to files.
     ///
@@ -31,19 +48,21 @@ impl ScriptCall {
         mut keys: Value,
         named: &[(&str, Vec<(&str, BlobHash)>)],
         context: Context<'_>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ScriptCallError> {
         let known = context
             .protocols
             .find(protocol)
-            .ok_or_else(|| format!("this worker lacks `{protocol}`"))?;
+            .ok_or_else(|| ScriptCallError::UnknownProtocol(protocol.into()))?;
         let mut files = Files::new();
-        let fields = keys.as_object_mut().ok_or("the keys of a step must be an object")?;
+        let fields = keys.as_object_mut().ok_or(ScriptCallError::NotAnObject)?;
         for (key, named) in named.iter().filter(|(_, named)| !named.is_empty()) {
             for (name, hash) in named {
                 let bytes = context.blobs.get(hash);
                 files.insert(
                     *hash,
-                    bytes.ok_or_else(|| format!("the file {name} is missing"))?.clone(),
+                    bytes
+                        .ok_or_else(|| ScriptCallError::MissingFile { name: (*name).into() })?
+                        .clone(),
                 );
             }
             let list = named.iter().map(|(name, hash)| json!([name, hash.to_string()]));
@@ -51,7 +70,8 @@ impl ScriptCall {
         }
         if known.spec.runs_programs {
             let hashes: Vec<BlobHash> = files.keys().copied().collect();
-            check_plugin(&hashes, context.plugins).map_err(|error| error.0)?;
+            check_plugin(&hashes, context.plugins)
+                .map_err(|error| ScriptCallError::PluginNotAllowed(Box::new(error)))?;
         }
         for name in known.spec.verbatim {
             if let Some(value) = keys.get_mut(name).filter(|value| !value.is_null()) {

@@ -9,7 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template};
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
-use hyperscale_protocol::{Answer, Files, Keys, Protocol, Shared, VuContext};
+use hyperscale_protocol::{Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
@@ -204,10 +204,10 @@ impl Protocol for SocketIo {
         Core::new(shared)
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let has = |name: &str| keys.get(name).is_some();
         if let Some((key, needed)) = NEEDS.iter().find(|(key, needed)| has(key) && !has(needed)) {
-            return Err(format!("`{key}` needs `{needed}`"));
+            return Err(format!("`{key}` needs `{needed}`").into());
         }
         let keys = Keys(keys);
         let emit = keys.text("emit").map(|event| Emit::new(event, &keys)).transpose()?;
@@ -219,12 +219,12 @@ impl Protocol for SocketIo {
             keys.is_set("close"),
         ) {
             (Some(_), ..) if has("namespace") => {
-                return Err("the path of `connect` is its namespace".to_owned());
+                return Err("the path of `connect` is its namespace".into());
             }
             (Some(url), false, false) => Action::Connect(Connect::new(&url, &keys)?.into()),
             (None, true, false) => Action::RoundTrip(emit, expect),
             (None, false, true) => Action::Close,
-            _ => return Err("use one of: `connect`, `emit` and `expect`, `close`".to_owned()),
+            _ => return Err("use one of: `connect`, `emit` and `expect`, `close`".into()),
         };
         Ok(Call { namespace: keys.text("namespace"), action })
     }

@@ -7,12 +7,31 @@ use hyperscale_plan::{Action, Call, JsonTemplate, Plan, walk};
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{Context, Registered, Registry, check_plugin, sse};
 
-use crate::http::call::HttpCall;
+use crate::http::call::{HttpCall, HttpCallError};
 use crate::http::page::PageCall;
 use crate::http::request::PreparedRequest;
-use crate::http::settings::HttpSettings;
+use crate::http::settings::{HttpSettings, HttpSettingsError};
+use crate::http::traceparent::{InvalidTraceLink, check_trace_link};
 use crate::ready::Ready;
+use crate::scrape::{ScrapeUrlError, check_scrape_url};
 use crate::step::templated::{Templated, prepared};
+
+/// The part of a plan that [`check`] has rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanCheckError {
+    /// The HTTP settings.
+    #[error(transparent)]
+    Settings(#[from] HttpSettingsError),
+    /// An endpoint to scrape.
+    #[error(transparent)]
+    ScrapeUrl(#[from] ScrapeUrlError),
+    /// The template of links to traces.
+    #[error(transparent)]
+    TraceLink(#[from] InvalidTraceLink),
+    /// An HTTP step.
+    #[error(transparent)]
+    Call(#[from] HttpCallError),
+}
 
 /// Checks the parts of a plan that [`Plan::validate`] leaves to the protocols, as far as that is
 /// possible without its files. Workers check the same when they prepare its steps.
@@ -20,14 +39,18 @@ use crate::step::templated::{Templated, prepared};
 /// # Errors
 ///
 /// The first problem.
-pub fn check(plan: &Plan) -> Result<(), String> {
-    let mut problem = HttpSettings::read(&plan.protocols).err();
+pub fn check(plan: &Plan) -> Result<(), PlanCheckError> {
+    HttpSettings::read(&plan.protocols)?;
+
     let observe = &plan.run.observe;
-    problem = problem
-        .or_else(|| {
-            observe.scrape.iter().find_map(|it| crate::scrape::check_scrape_url(&it.url).err())
-        })
-        .or_else(|| crate::http::traceparent::check_trace_link(observe.trace_link.as_ref()?).err());
+    for scrape in &observe.scrape {
+        check_scrape_url(&scrape.url)?;
+    }
+    if let Some(link) = &observe.trace_link {
+        check_trace_link(link)?;
+    }
+
+    let mut problem = None;
     for workflow in &plan.workflows {
         walk::steps(workflow, &mut |step| {
             if let (Action::Request(request), None) = (&step.action, &problem) {
@@ -35,7 +58,7 @@ pub fn check(plan: &Plan) -> Result<(), String> {
             }
         });
     }
-    problem.map_or(Ok(()), Err)
+    problem.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// A call of a plan, prepared as far as possible before the load starts.
@@ -58,7 +81,7 @@ impl Planned {
         if let Some(call) = PageCall::of(call) {
             return Ok(Self::FromPage(call));
         }
-        if let Some(http) = HttpCall::read(call).map_err(EvalError)? {
+        if let Some(http) = HttpCall::read(call).map_err(|error| EvalError(error.to_string()))? {
             return Ok(match PreparedRequest::constant(&http, context) {
                 Some(request) => Self::Constant(Ready::Http(request)),
                 None => {

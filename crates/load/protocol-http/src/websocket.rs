@@ -18,8 +18,8 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Map, OneOf, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, Counts, EventKind, Files, Keys, Protocol, Shared, VuContext, connection_of, listened,
-    spec,
+    Answer, Counts, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
+    connection_of, listened, spec,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -194,7 +194,7 @@ impl Protocol for WebSocket {
         Core::new(shared)
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let socket = connection_of(keys).unwrap_or(0);
         if let Some(sockets) = listened(keys) {
             return Ok(Call(socket, Action::Listen(sockets)));
@@ -217,11 +217,11 @@ impl Protocol for WebSocket {
                 keeps: keys.is_set("keep"),
             })),
             (None, ..) if ["heartbeat", "keep"].iter().any(|key| keys.0.get(key).is_some()) => {
-                return Err("`heartbeat` and `keep` belong to the step with `connect`".to_owned());
+                return Err("`heartbeat` and `keep` belong to the step with `connect`".into());
             }
             (None, true, false) => Action::RoundTrip(message, expect),
             (None, false, true) => Action::Close(closing(&keys)),
-            _ => return Err("use one of: `connect`, `send` and `expect`, `close`".to_owned()),
+            _ => return Err("use one of: `connect`, `send` and `expect`, `close`".into()),
         };
         Ok(Call(socket, action))
     }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
+use hyperscale_expr::BodyError;
 
 /// Bytes of a page that are searched for a charset declaration (HTML, section 13.2.3.2).
 const PRESCAN_BYTES: usize = 1_024;
@@ -55,13 +56,13 @@ fn declared_within(body: &[u8], is_html: bool) -> Option<&'static Encoding> {
 /// # Errors
 ///
 /// If its character set is unknown, and it is not UTF-8.
-pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>, String> {
+pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>, BodyError> {
     let decode = |encoding: &'static Encoding, bytes: &'a [u8]| {
         let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
         Ok(BodyText { text, has_errors })
     };
     if body.starts_with(b"\xff\xfe\0\0") || body.starts_with(b"\0\0\xfe\xff") {
-        return Err("unsupported charset `UTF-32`".to_owned());
+        return Err(BodyError::Utf32);
     }
     if let Some((encoding, length)) = Encoding::for_bom(body) {
         return decode(encoding, &body[length..]);
@@ -92,7 +93,7 @@ pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>,
     }
     match (declared, label) {
         (Some(encoding), _) => decode(encoding, body),
-        (None, Some(label)) => Err(format!("unknown charset `{}`", header_text(label))),
+        (None, Some(label)) => Err(BodyError::UnknownCharset(header_text(label).into())),
         (None, None) if body.utf8_chunks().all(|chunk| chunk.valid().is_ascii()) => {
             decode(WINDOWS_1252, body)
         }
@@ -140,8 +141,11 @@ mod tests {
 
     #[test]
     fn undecodable_bodies_are_reported() {
-        assert!(body_text("", b"\xff\xfe\0\0a\0\0\0").unwrap_err().contains("UTF-32"));
-        assert_eq!(body_text("a/b; charset=cp037", b"\xc1"), Err("unknown charset `cp037`".into()));
+        assert!(body_text("", b"\xff\xfe\0\0a\0\0\0").unwrap_err().to_string().contains("UTF-32"));
+        assert_eq!(
+            body_text("a/b; charset=cp037", b"\xc1").map_err(|error| error.to_string()),
+            Err("unknown charset `cp037`".into())
+        );
         assert_eq!(
             body_text("", b"\xc3\xa9\xff"),
             Ok(BodyText { text: "é\u{fffd}".into(), has_errors: true })

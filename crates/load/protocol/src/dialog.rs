@@ -11,6 +11,7 @@ use url::Url;
 
 use crate::answer::Answer;
 use crate::keys::Keys;
+use crate::prepare_error::{KeyError, PrepareError};
 use crate::protocol::{Files, Protocol, Shared, VuContext};
 use crate::script::Counts;
 use crate::spec::{Key, Kind, Spec, key};
@@ -56,7 +57,10 @@ pub trait Client: Sized + 'static {
     ///
     /// # Errors
     /// If a key is missing or invalid.
-    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Self::Server, Option<Self::Task>), String>;
+    fn read(
+        keys: &Keys<'_>,
+        files: &Files,
+    ) -> Result<(Self::Server, Option<Self::Task>), PrepareError>;
 
     /// See [`Protocol::ping`].
     fn ping(url: &Url) -> Value;
@@ -113,7 +117,7 @@ impl<C: Client> Protocol for Dialog<C> {
         shared.clone()
     }
 
-    fn prepare(keys: &Value, files: &Files) -> Result<Call<C>, String> {
+    fn prepare(keys: &Value, files: &Files) -> Result<Call<C>, PrepareError> {
         let keys = Keys(keys);
         let (server, task) = C::read(&keys, files)?;
         Ok(Call { server, task, keeps_open: keys.is_on(KEEP_OPEN.name) })
@@ -195,9 +199,9 @@ async fn quit_quietly(client: impl Client) {
 ///
 /// # Errors
 /// If the value contains a line break or NUL.
-pub fn one_line(name: &str, value: String) -> Result<String, String> {
+pub fn one_line(name: &str, value: String) -> Result<String, PrepareError> {
     match value.contains(['\r', '\n', '\0']) {
-        true => Err(format!("`{name}` cannot have a line break or a NUL character")),
+        true => Err(KeyError::LineBreak { key: name.to_owned() }.into()),
         false => Ok(value),
     }
 }

@@ -9,6 +9,7 @@ use hyperscale_plan::units;
 use serde_json::Value;
 use url::Url;
 
+use crate::prepare_error::{KeyError, PrepareError};
 use crate::protocol::Files;
 
 /// The values of a step's keys, for [`Protocol::prepare`](crate::Protocol::prepare).
@@ -33,8 +34,13 @@ impl<'a> Keys<'a> {
     ///
     /// # Errors
     /// If the value does not parse as `T`.
-    pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
-        let invalid = |text: &str| format!("`{name}` cannot be `{}`", units::shorten(text));
+    pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, PrepareError> {
+        let invalid = |text: &str| {
+            PrepareError::from(KeyError::CannotBe {
+                key: name.to_owned(),
+                value: units::shorten(text),
+            })
+        };
         self.text(name).map(|text| text.parse().map_err(|_other| invalid(&text))).transpose()
     }
 
@@ -42,9 +48,9 @@ impl<'a> Keys<'a> {
     ///
     /// # Errors
     /// If the value is not a duration.
-    pub fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
+    pub fn duration(&self, name: &str) -> Result<Option<Duration>, PrepareError> {
         let read = self.text(name).map(|text| units::duration(&text)).transpose();
-        read.map_err(|error| format!("invalid `{name}`: {error}"))
+        read.map_err(|error| PrepareError::invalid(name, error))
     }
 
     /// A flag that defaults to true.
@@ -56,14 +62,14 @@ impl<'a> Keys<'a> {
     ///
     /// # Errors
     /// If both keys are set, or the base64 is invalid.
-    pub fn message(&self) -> Result<Option<Vec<u8>>, String> {
+    pub fn message(&self) -> Result<Option<Vec<u8>>, PrepareError> {
         use base64::Engine as _;
         match (self.text("send"), self.text("base64")) {
-            (Some(_), Some(_)) => Err("use either `send` or `base64`".to_owned()),
+            (Some(_), Some(_)) => Err(PrepareError::conflict("send", "base64")),
             (Some(text), None) => Ok(Some(text.into_bytes())),
             (None, Some(text)) => {
                 let bytes = base64::engine::general_purpose::STANDARD.decode(text.trim());
-                bytes.map(Some).map_err(|error| format!("invalid `base64`: {error}"))
+                bytes.map(Some).map_err(|error| PrepareError::invalid("base64", error))
             }
             (None, None) => Ok(None),
         }
@@ -77,14 +83,14 @@ impl<'a> Keys<'a> {
         &self,
         name: &str,
         files: &Files,
-    ) -> Result<Vec<(String, BlobHash, bytes::Bytes)>, String> {
+    ) -> Result<Vec<(String, BlobHash, bytes::Bytes)>, PrepareError> {
         let entries = self.0.get(name).and_then(Value::as_array).into_iter().flatten();
         let files = entries.map(|entry| {
             let text = |at: usize| entry.get(at).and_then(Value::as_str);
             let hash = text(1).and_then(|hash| hash.parse::<BlobHash>().ok());
             let (path, hash) =
-                text(0).zip(hash).ok_or_else(|| format!("`{name}` names no file"))?;
-            let bytes = files.get(&hash).ok_or_else(|| format!("the file `{path}` is missing"))?;
+                text(0).zip(hash).ok_or_else(|| KeyError::NotAFile { key: name.to_owned() })?;
+            let bytes = files.get(&hash).ok_or_else(|| PrepareError::MissingFile(path.into()))?;
             Ok((path.to_owned(), hash, bytes.clone()))
         });
         files.collect()
@@ -116,12 +122,12 @@ pub fn address_of(url: &Url, port: u16) -> String {
 ///
 /// # Errors
 /// If the host or the port is missing or invalid.
-pub fn host_and_port(text: &str) -> Result<(String, u16), String> {
+pub fn host_and_port(text: &str) -> Result<(String, u16), PrepareError> {
     let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     match parts {
         Some((host, port)) if !host.is_empty() && !host.contains('/') => {
             Ok((host.trim_matches(['[', ']']).to_owned(), port))
         }
-        _ => Err(format!("invalid address `{text}`; write `host:port`")),
+        _ => Err(PrepareError::InvalidAddress(text.into())),
     }
 }

@@ -19,6 +19,7 @@ mod kept;
 mod keys;
 mod notes;
 mod pace;
+mod prepare_error;
 pub mod process;
 mod protocol;
 mod registry;
@@ -48,9 +49,10 @@ pub use crate::notes::{
     Notes, hidden, with_response_version, without_credentials, without_passwords,
 };
 pub use crate::pace::Pace;
+pub use crate::prepare_error::{KeyError, PrepareError, ServerUrlError, built_without};
 pub use crate::protocol::{Files, Protocol, Pump, Shared, VuContext};
-pub use crate::registry::{Registered, Registry, built_without};
-pub use crate::scraper::Scraper;
+pub use crate::registry::{Registered, Registry};
+pub use crate::scraper::{ScrapeError, Scraper};
 pub use crate::script::{Counts, Event, EventKind, connection_of, listened};
 pub use crate::server_timing::{SERVER_TIMING_BYTES_MAX, server_times};
 pub use crate::sessions::{AnyCall, Cores, OpenSessions, pin_in_place};

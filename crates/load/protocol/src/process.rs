@@ -39,30 +39,31 @@ const KILL_AFTER: Duration = Duration::from_secs(2);
 /// Maximum length of program output that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 300;
 
-type StartResult<A> = Result<Rc<Process<A>>, String>;
-type StartFuture<A> = Shared<LocalBoxFuture<'static, StartResult<A>>>;
+type StartResult<A, E> = Result<Rc<Process<A>>, E>;
+type StartFuture<A, E> = Shared<LocalBoxFuture<'static, StartResult<A, E>>>;
 
 /// A program that is started on demand and restarted after it exits. A pending start survives if
-/// the call that began it is dropped.
-pub struct Program<A>(RefCell<Option<(Instant, StartFuture<A>)>>);
+/// the call that began it is dropped. Every call that waits for a failed start gets a clone of its
+/// error `E`.
+pub struct Program<A, E>(RefCell<Option<(Instant, StartFuture<A, E>)>>);
 
-impl<A> Default for Program<A> {
+impl<A, E> Default for Program<A, E> {
     fn default() -> Self {
         Self(RefCell::new(None))
     }
 }
 
-impl<A: 'static> Program<A> {
+impl<A: 'static, E: Clone + 'static> Program<A, E> {
     /// Returns the running process, or starts one.
     ///
     /// # Errors
     /// The error of `start`.
-    pub async fn process<F>(&self, start: impl FnOnce() -> F) -> StartResult<A>
+    pub async fn process<F>(&self, start: impl FnOnce() -> F) -> StartResult<A, E>
     where
-        F: Future<Output = Result<Process<A>, String>> + 'static,
+        F: Future<Output = Result<Process<A>, E>> + 'static,
     {
         let has_ended =
-            |started: &StartResult<A>| !started.as_ref().is_ok_and(|it| it.is_running());
+            |started: &StartResult<A, E>| !started.as_ref().is_ok_and(|it| it.is_running());
         let last = self.0.borrow().clone();
         let current = match last {
             Some((_, last)) if !last.peek().is_some_and(has_ended) => last,
@@ -84,6 +85,17 @@ impl<A: 'static> Program<A> {
     }
 }
 
+/// A program was started, but did not write a valid first line.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum HandshakeError<E> {
+    #[error("`{name}` ended at once{exit_summary}")]
+    Exited { name: String, exit_summary: String },
+    /// The caller's parser rejected the line.
+    #[error("{0}")]
+    Greeting(E),
+}
+
 /// A running program.
 pub struct Process<A> {
     /// The parsed greeting, which is its first line.
@@ -98,17 +110,22 @@ impl<A> Process<A> {
     ///
     /// # Errors
     /// If the process exits before its first line, or `read` fails.
-    pub async fn handshake(
+    pub async fn handshake<E>(
         name: &str,
         SpawnedProcess(group, stdin, stdout, stderr): SpawnedProcess,
-        read: impl FnOnce(&[u8], u32) -> Result<A, String>,
-    ) -> Result<Self, String> {
+        read: impl FnOnce(&[u8], u32) -> Result<A, E>,
+    ) -> Result<Self, HandshakeError<E>> {
         let (group, pipe) = (Rc::new(group), Rc::new(Pipe::default()));
         let listener = Pump::new(Rc::clone(&pipe).listen(stderr));
         let mut stdout = BufReader::with_capacity(16 << 10, stdout);
         let greeting = match &line(&mut stdout).await {
-            Ok(line) if !line.is_empty() => read(line, group.id)?,
-            _ => return Err(format!("`{name}` ended at once{}", pipe.exit_summary(&group).await)),
+            Ok(line) if !line.is_empty() => {
+                read(line, group.id).map_err(HandshakeError::Greeting)?
+            }
+            _ => {
+                let exit_summary = pipe.exit_summary(&group).await;
+                return Err(HandshakeError::Exited { name: name.to_owned(), exit_summary });
+            }
         };
         let reader = Pump::new(Rc::clone(&pipe).read(stdout, Rc::clone(&group), name.to_owned()));
         let writer = Pump::new(Rc::clone(&pipe).write(stdin));

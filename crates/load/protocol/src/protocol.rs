@@ -28,6 +28,7 @@ use url::Url;
 
 use crate::answer::Answer;
 use crate::contract::{LateResults, Marks, Transactional};
+use crate::prepare_error::PrepareError;
 use crate::script::Counts;
 use crate::spec::Spec;
 
@@ -94,7 +95,7 @@ pub trait Protocol: 'static {
     ///
     /// # Errors
     /// If a value is missing or invalid.
-    fn prepare(keys: &Value, files: &Files) -> Result<Self::Call, String>;
+    fn prepare(keys: &Value, files: &Files) -> Result<Self::Call, PrepareError>;
 
     /// Copies a call with a new JSON value for the key [`Spec::varying`]. With `None`, the step is
     /// prepared again.

@@ -7,6 +7,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use url::Url;
 
+use crate::prepare_error::{PrepareError, built_without};
 use crate::protocol::{Files, Protocol};
 use crate::script::Counts;
 use crate::sessions::{AnyCall, TypedCall};
@@ -16,7 +17,7 @@ use crate::spec::Spec;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Registry(pub &'static [&'static Registered]);
 
-type Prepare = fn(&Value, &Files) -> Result<Rc<dyn AnyCall>, String>;
+type Prepare = fn(&Value, &Files) -> Result<Rc<dyn AnyCall>, PrepareError>;
 
 /// A type-erased protocol.
 ///
@@ -47,15 +48,6 @@ macro_rules! optional {
     };
 }
 
-/// The error message for a feature that this build lacks.
-#[must_use]
-pub fn built_without(feature: &str) -> String {
-    format!(
-        "this build lacks the feature `{feature}`; use a package, or build with `cargo install \
-         --locked --path crates/cli --features {feature}`"
-    )
-}
-
 impl Registry {
     /// The protocol whose steps have this key.
     #[must_use]
@@ -80,7 +72,7 @@ impl Registry {
     /// # Errors
     /// If the URL is incomplete or invalid.
     #[must_use]
-    pub fn ping(self, url: &Url) -> Option<Result<Rc<dyn AnyCall>, String>> {
+    pub fn ping(self, url: &Url) -> Option<Result<Rc<dyn AnyCall>, PrepareError>> {
         let mut candidates = self.0.iter().filter(|it| it.spec.schemes.contains(&url.scheme()));
         candidates.find_map(|it| Some(it.prepare(&(it.ping)(url)?, &Files::new())))
     }
@@ -106,7 +98,7 @@ impl Registered {
         Self {
             spec,
             lacks: Some(feature),
-            prepare: |_, _| Err(String::new()), // `Self::prepare` refuses first.
+            prepare: |_, _| Err(PrepareError::MissingFeature("")), // `Self::prepare` refuses first.
             ping: |_| Some(Value::Null),
             counts: |_| Counts::Message,
             child_cpu_share: |_| Some(0),
@@ -150,8 +142,11 @@ impl Registered {
     ///
     /// # Errors
     /// If a value is invalid, or this build lacks the protocol's feature.
-    pub fn prepare(&self, keys: &Value, files: &Files) -> Result<Rc<dyn AnyCall>, String> {
-        self.lack().map_or_else(|| (self.prepare)(keys, files), Err)
+    pub fn prepare(&self, keys: &Value, files: &Files) -> Result<Rc<dyn AnyCall>, PrepareError> {
+        match self.lacks {
+            Some(feature) => Err(PrepareError::MissingFeature(feature)),
+            None => (self.prepare)(keys, files),
+        }
     }
 
     /// See [`Protocol::counts`].

@@ -5,6 +5,7 @@ use percent_encoding::percent_decode_str;
 use url::Url;
 
 use crate::keys::Keys;
+use crate::prepare_error::{PrepareError, ServerUrlError};
 
 /// A scheme, its default port, and whether a connection begins with TLS.
 pub type Scheme = (&'static str, u16, bool);
@@ -32,7 +33,7 @@ impl ServerUrl {
     /// # Errors
     /// If the URL is invalid, has no host, or has an unknown scheme or a fragment. No message
     /// repeats the URL, which may contain a password.
-    pub fn read(keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, String> {
+    pub fn read(keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, PrepareError> {
         Self::parse(
             keys.0.get("url").and_then(|url| url.as_str()).unwrap_or_default(),
             keys,
@@ -44,21 +45,24 @@ impl ServerUrl {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub fn parse(text: &str, keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, String> {
-        let invalid = |why: &str| {
-            let names: Vec<&str> = schemes.iter().map(|(name, ..)| *name).collect();
-            format!("invalid `url`: {why}; begin it with {}://", names.join(":// or "))
-        };
-        let url = Url::parse(text).map_err(|error| match text.contains('@') {
-            true => format!("invalid `url`: {error}; give a password with special characters in the key `password`"),
-            false => invalid(&error.to_string()),
+    pub fn parse(text: &str, keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, PrepareError> {
+        let scheme_names = || schemes.iter().map(|(name, ..)| *name).collect();
+        let url = Url::parse(text).map_err(|cause| {
+            if text.contains('@') {
+                ServerUrlError::SyntaxWithCredentials(cause)
+            } else {
+                ServerUrlError::Syntax { cause, schemes: scheme_names() }
+            }
         })?;
         let known = schemes.iter().find(|(name, ..)| *name == url.scheme());
-        let &(scheme, port, is_tls) = known.ok_or_else(|| invalid("unknown scheme"))?;
+        let &(scheme, port, is_tls) =
+            known.ok_or_else(|| ServerUrlError::UnknownScheme { schemes: scheme_names() })?;
         let host = url.host_str().filter(|host| !host.is_empty());
-        let host = host.ok_or_else(|| invalid("it has no host"))?.trim_matches(['[', ']']);
+        let host = host
+            .ok_or_else(|| ServerUrlError::MissingHost { schemes: scheme_names() })?
+            .trim_matches(['[', ']']);
         if url.fragment().is_some() {
-            return Err("invalid `url`: write `#` as `%23`, or use the key `password`".to_owned());
+            return Err(ServerUrlError::Fragment.into());
         }
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let user = || Some(url.username()).filter(|user| !user.is_empty()).map(decoded);

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use hyperscale_expr::{Json, JsonFault, JsonIndex, ResponseFields, Trees, Unreadable};
+use hyperscale_expr::{BodyError, Json, JsonFault, JsonIndex, ResponseFields, Trees, Unreadable};
 
 use crate::budget::KEPT_BYTES_MAX;
 use crate::charset::{BodyText, body_text, header_text};
@@ -45,7 +45,7 @@ impl KeptResponse {
     /// # Errors
     ///
     /// If its character set is unknown.
-    pub fn text_of<'a>(&self, body: &'a [u8]) -> Result<BodyText<'a>, String> {
+    pub fn text_of<'a>(&self, body: &'a [u8]) -> Result<BodyText<'a>, BodyError> {
         body_text(&headers(&self.head, "content-type").next_back().unwrap_or_default(), body)
     }
 }
@@ -64,16 +64,10 @@ pub fn readable_body(kept: &KeptResponse) -> (Cow<'_, [u8]>, bool) {
 /// # Errors
 /// If the body is truncated, too large, or cannot be decoded. A prefix or the compressed bytes are
 /// never returned instead.
-pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, (Unreadable, String)> {
-    let too_large = || {
-        let why = format!(
-            "the body is too large: checks and captures read at most {KEPT_BYTES_MAX} bytes"
-        );
-        Err((Unreadable::TooLarge, why))
-    };
+pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, BodyError> {
+    let too_large = || Err(BodyError::TooLarge { bytes_max: KEPT_BYTES_MAX });
     if kept.is_dropped {
-        let why = format!("the worker has no memory left for this response of {} bytes", kept.size);
-        return Err((Unreadable::NoMemory, why));
+        return Err(BodyError::NoMemory { size: kept.size });
     }
     if kept.size > kept.body.len() as u64 {
         return too_large();
@@ -89,14 +83,11 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, (Unreadable, Str
     match decode::decode(&encoding, &kept.body) {
         Some(decoded) if decoded.bytes.len() > KEPT_BYTES_MAX => too_large(),
         Some(decoded) if decoded.is_whole => Ok(Cow::Owned(decoded.bytes)),
-        Some(decoded) if decoded.ends_early => Err((
-            Unreadable::CutOff,
-            format!("cannot decode the body from `{encoding}`: it is cut off"),
-        )),
-        None if is_plain() => Ok(Cow::Borrowed(&kept.body)),
-        Some(_) | None => {
-            Err((Unreadable::Broken, format!("cannot decode the body from `{encoding}`")))
+        Some(decoded) if decoded.ends_early => {
+            Err(BodyError::Truncated { encoding: encoding.into() })
         }
+        None if is_plain() => Ok(Cow::Borrowed(&kept.body)),
+        Some(_) | None => Err(BodyError::Undecodable { encoding: encoding.into() }),
     }
 }
 
@@ -107,10 +98,10 @@ pub struct ResponseView<'a> {
     latency: Duration,
     first_byte: Duration,
     size: u64,
-    body: OnceCell<Result<Cow<'a, [u8]>, String>>,
+    body: OnceCell<Result<Cow<'a, [u8]>, BodyError>>,
     unreadable: OnceCell<(Unreadable, String)>,
-    text: OnceCell<Result<BodyText<'a>, String>>,
-    json: OnceCell<Result<JsonIndex, String>>,
+    text: OnceCell<Result<BodyText<'a>, BodyError>>,
+    json: OnceCell<Result<JsonIndex, BodyError>>,
     /// For an event stream: the data of its events as a JSON array.
     events: OnceCell<Option<String>>,
     trees: Trees,
@@ -147,17 +138,18 @@ impl<'a> ResponseView<'a> {
         self.unreadable.get().map(|(cause, why)| (*cause, why.as_str()))
     }
 
-    fn refuse(&self, cause: Unreadable, why: String) -> String {
-        self.unreadable.get_or_init(|| (cause, why.clone()));
-        why
+    /// Records the error for [`Self::unreadable`], and returns it.
+    fn refuse(&self, error: BodyError) -> BodyError {
+        self.unreadable.get_or_init(|| (error.kind(), error.to_string()));
+        error
     }
 
-    fn whole(&self) -> Result<&Cow<'a, [u8]>, String> {
-        let read = || whole_body(self.kept).map_err(|(cause, why)| self.refuse(cause, why));
+    fn whole(&self) -> Result<&Cow<'a, [u8]>, BodyError> {
+        let read = || whole_body(self.kept).map_err(|error| self.refuse(error));
         self.body.get_or_init(read).as_ref().map_err(Clone::clone)
     }
 
-    fn decoded(&self) -> Result<&BodyText<'a>, String> {
+    fn decoded(&self) -> Result<&BodyText<'a>, BodyError> {
         let decode = || {
             let text = match self.whole()? {
                 Cow::Borrowed(body) => self.kept.text_of(body),
@@ -165,13 +157,13 @@ impl<'a> ResponseView<'a> {
                     BodyText { text: text.into_owned().into(), has_errors }
                 }),
             };
-            text.map_err(|why| self.refuse(Unreadable::Broken, why))
+            text.map_err(|error| self.refuse(error))
         };
         self.text.get_or_init(decode).as_ref().map_err(Clone::clone)
     }
 
     /// The text that is read as JSON.
-    fn json_text(&self) -> Result<&str, String> {
+    fn json_text(&self) -> Result<&str, BodyError> {
         let text = &self.decoded()?.text;
         let events = self.events.get_or_init(|| {
             let is_stream =
@@ -182,32 +174,25 @@ impl<'a> ResponseView<'a> {
         Ok(events.as_deref().unwrap_or(text))
     }
 
-    fn index(&self) -> Result<JsonIndex, String> {
+    fn index(&self) -> Result<JsonIndex, BodyError> {
         let (text, BodyText { has_errors, .. }) = (self.json_text()?, self.decoded()?);
         let error = match JsonIndex::of(text) {
-            Ok(_) if *has_errors => {
-                let why = "the JSON has bytes that its character set lacks".to_owned();
-                return Err(self.refuse(Unreadable::Broken, why));
-            }
+            Ok(_) if *has_errors => return Err(self.refuse(BodyError::InvalidBytesInJson)),
             Ok(index) => return Ok(index),
             Err(error) => error,
         };
-        let why = format!("the body is not valid JSON: {error}");
+        let invalid = BodyError::InvalidJson(Box::new(error));
         let is_declared = self.header("content-type").is_some_and(|kind| {
             let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
             kind.ends_with("/json") || kind.ends_with("+json")
         });
         let is_begun = text.trim_ascii_start().starts_with(['{', '[']);
         Err(match error.fault {
-            JsonFault::Limit => {
-                self.refuse(Unreadable::TooLarge, format!("cannot read the JSON: {error}"))
-            }
-            JsonFault::EndsEarly if is_begun => self.refuse(Unreadable::Broken, why),
-            JsonFault::Expected(_) if is_begun && is_declared => {
-                self.refuse(Unreadable::Broken, why)
-            }
+            JsonFault::Limit => self.refuse(BodyError::JsonOverLimit(Box::new(error))),
+            JsonFault::EndsEarly if is_begun => self.refuse(invalid),
+            JsonFault::Expected(_) if is_begun && is_declared => self.refuse(invalid),
             // It is something else, such as an empty body or a page, and has no JSON values.
-            JsonFault::EndsEarly | JsonFault::Expected(_) => why,
+            JsonFault::EndsEarly | JsonFault::Expected(_) => invalid,
         })
     }
 }
@@ -233,16 +218,16 @@ impl ResponseFields for ResponseView<'_> {
         self.size
     }
 
-    fn body(&self) -> Result<&[u8], String> {
+    fn body(&self) -> Result<&[u8], BodyError> {
         self.whole().map(|body| &**body)
     }
 
-    fn text(&self) -> Result<&str, String> {
+    fn text(&self) -> Result<&str, BodyError> {
         self.decoded().map(|decoded| &*decoded.text)
     }
 
     fn note_unread(&self, cause: Unreadable, why: &str) {
-        self.refuse(cause, why.to_owned());
+        self.unreadable.get_or_init(|| (cause, why.to_owned()));
     }
 
     fn headers<'v>(&'v self, name: &str, each: &mut dyn FnMut(Cow<'v, str>)) {
@@ -253,7 +238,7 @@ impl ResponseFields for ResponseView<'_> {
         &self.kept.head
     }
 
-    fn json(&self) -> Result<Json<'_>, String> {
+    fn json(&self) -> Result<Json<'_>, BodyError> {
         let index = self.json.get_or_init(|| self.index()).as_ref().map_err(Clone::clone)?;
         Ok(index.root(self.json_text()?))
     }
@@ -329,7 +314,7 @@ mod tests {
             let whole = decode::encode(encoding, json.as_bytes()).unwrap();
             assert_eq!(cause(&header, &whole, "$.a"), (true, None), "{encoding}");
             let cut = kept(format!("\n{header}\n").as_bytes(), &whole[..whole.len() - 9]);
-            assert!(matches!(whole_body(&cut), Err((Broken | CutOff, _))), "{encoding}");
+            assert!(matches!(whole_body(&cut).unwrap_err().kind(), Broken | CutOff), "{encoding}");
             assert_eq!(cause(&header, b"", "$.a"), (false, None), "{encoding}");
         }
         let frames = [&b"{\"a\""[..], b":1}"].map(|part| decode::encode("zstd", part).unwrap());

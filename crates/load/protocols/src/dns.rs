@@ -10,7 +10,7 @@ use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Kind::{Bool, Template};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::wire::{Wire, broken, foreign};
-use hyperscale_protocol::{Answer, Files, Keys, Protocol, Shared, Trace, VuContext};
+use hyperscale_protocol::{Answer, Files, Keys, PrepareError, Protocol, Shared, Trace, VuContext};
 use serde_json::{Value, json};
 use url::{Position, Url};
 
@@ -100,18 +100,18 @@ impl Protocol for Dns {
         shared.clone()
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let keys = Keys(keys);
         let url = ServerUrl::read(&keys, &SCHEMES)?;
         if !url.path.is_empty() || !url.query.is_empty() || url.user.is_some() {
-            return Err("`url` names only the server; use `name` and `type`".to_owned());
+            return Err("`url` names only the server; use `name` and `type`".into());
         }
         let kind =
             keys.text("type").map_or_else(|| "A".to_owned(), |kind| kind.to_ascii_uppercase());
         let kind = match kind.parse() {
-            Ok(RecordType::AXFR) => return Err("zone transfers are not supported".to_owned()),
+            Ok(RecordType::AXFR) => return Err("zone transfers are not supported".into()),
             Ok(kind) => kind,
-            Err(error) => return Err(format!("invalid `type`: {error}")),
+            Err(error) => return Err(format!("invalid `type`: {error}").into()),
         };
         let text = keys.text("name").filter(|name| !name.is_empty()).ok_or("`name` is empty")?;
         let name = match text.parse::<std::net::IpAddr>() {

@@ -22,7 +22,7 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::process::{Process, Program, Reply, shown, spawn};
 use hyperscale_protocol::spec::Kind::{File, Json, List, OneOf};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
-use hyperscale_protocol::{Answer, Files, Keys, Protocol, Shared, VuContext};
+use hyperscale_protocol::{Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -67,10 +67,12 @@ pub(crate) struct Call {
     text: String,
 }
 
+type PluginProgram = Program<Greeting, String>;
+
 /// The running plug-ins of a core, and its counter of VU IDs.
 #[derive(Default)]
 pub(crate) struct Core {
-    programs: RefCell<BTreeMap<Vec<BlobHash>, Rc<Program<Greeting>>>>,
+    programs: RefCell<BTreeMap<Vec<BlobHash>, Rc<PluginProgram>>>,
     users: Cell<u64>,
 }
 
@@ -128,7 +130,9 @@ async fn start(files: Vec<(String, BlobHash, Bytes)>) -> Result<Process<Greeting
              `#!/usr/bin/env python3`"
         )
     })?;
-    Process::handshake(name, spawned, |line, _| Greeting::read(name, line)).await
+    Process::handshake(name, spawned, |line, _| Greeting::read(name, line))
+        .await
+        .map_err(|error| error.to_string())
 }
 
 impl Session {
@@ -166,7 +170,7 @@ impl Protocol for Plugin {
         Core::default()
     }
 
-    fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
         let text = Keys(keys).text("call").unwrap_or_else(|| "{}".to_owned());
         let names = serde_json::from_str::<BTreeMap<String, serde::de::IgnoredAny>>(&text)
             .map_err(|_other| "`call` has keys, as in `call: { say: hello }`")?;

@@ -18,7 +18,7 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, List, Template};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{
-    Answer, Files, Keys, Protocol, Shared, VuContext, address_of, host_and_port,
+    Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, host_and_port,
 };
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -178,7 +178,7 @@ impl Protocol for Redis {
         Core { shared: shared.clone(), slots: RefCell::default() }
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let named = Keys(keys);
         let (host, port) = host_and_port(&named.text("to").unwrap_or_default())?;
         let commands =
@@ -189,7 +189,7 @@ impl Protocol for Redis {
                 }
                 _ => return Err(
                     "give either `command`, such as `[ GET, key ]`, or a `pipeline` of commands"
-                        .to_owned(),
+                        .into(),
                 ),
             };
         let mut greeting = Vec::new();
@@ -197,7 +197,7 @@ impl Protocol for Redis {
         match (named.text("user"), named.text("password")) {
             (Some(user), Some(password)) => greet(&["AUTH".to_owned(), user, password]),
             (None, Some(password)) => greet(&["AUTH".to_owned(), password]),
-            (Some(_), None) => return Err("`user` needs a `password`".to_owned()),
+            (Some(_), None) => return Err("`user` needs a `password`".into()),
             (None, None) => {}
         }
         if let Some(database) = named.text("database").filter(|number| number != "0") {

@@ -12,7 +12,7 @@ use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::spec::Kind::{Bool, File, List, Map, OneOf, Template};
 use hyperscale_protocol::spec::{Kind, Section, Spec, key, sub};
 use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, Shared, Trace, VuContext};
+use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use serde_json::{Value, json};
 use url::Url;
 
@@ -120,13 +120,13 @@ impl Client for Smtp {
     type Server = Server;
     type Task = Mail;
 
-    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Mail>), String> {
+    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Mail>), PrepareError> {
         let url = ServerUrl::read(keys, &[("smtp", 25, false), ("smtps", 465, true)])?;
         if !url.path.is_empty() || !url.query.is_empty() {
-            return Err("`url` cannot have a path or a query".to_owned());
+            return Err("`url` cannot have a path or a query".into());
         }
         if url.user.is_some() != url.password.is_some() {
-            return Err("a login needs both `user` and `password`".to_owned());
+            return Err("a login needs both `user` and `password`".into());
         }
         let ehlo = one_line("ehlo", keys.text("ehlo").unwrap_or_else(|| "localhost".to_owned()))?;
         Ok((Server { url, starttls: keys.number("starttls")?, ehlo }, Mail::read(keys, files)?))

@@ -10,8 +10,8 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, Template, Text};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::wire::lost;
 use hyperscale_protocol::{
-    Answer, Counts, Files, KEPT_BYTES_MAX, Keys, Protocol, Shared, VuContext, Watch, address_of,
-    connection_of, host_and_port,
+    Answer, Counts, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, VuContext, Watch,
+    address_of, connection_of, host_and_port,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -131,7 +131,7 @@ impl Protocol for Tcp {
         shared.clone()
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         if let Some(step) = Step::read(keys)? {
             return Ok(Call::OfScript(step));
         }
@@ -141,10 +141,10 @@ impl Protocol for Tcp {
         let end = match (bytes, keys.text("until")) {
             (None, None) => End::None,
             (Some(Ok(bytes)), None) if (1..=KEPT_BYTES_MAX).contains(&bytes) => End::Bytes(bytes),
-            (Some(_), None) => return Err(format!("`bytes` must be 1 to {KEPT_BYTES_MAX}")),
+            (Some(_), None) => return Err(format!("`bytes` must be 1 to {KEPT_BYTES_MAX}").into()),
             (None, Some(text)) if !text.is_empty() => End::Text(text.into_bytes()),
-            (None, Some(_)) => return Err("`until` is empty".to_owned()),
-            (Some(_), Some(_)) => return Err("use either `bytes` or `until`".to_owned()),
+            (None, Some(_)) => return Err("`until` is empty".into()),
+            (Some(_), Some(_)) => return Err("use either `bytes` or `until`".into()),
         };
         Ok(Call::Exchange(Exchange {
             origin: Origin { is_tls: keys.is_set("tls"), host, port },

@@ -11,7 +11,8 @@ use hyperscale_net::{DatagramSocket, Failure, Origin, Psk};
 use hyperscale_protocol::spec::Kind::{Bool, Template};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, Files, Keys, Protocol, Shared, VuContext, address_of, built_without, host_and_port,
+    Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, built_without,
+    host_and_port,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -86,7 +87,7 @@ impl Protocol for Udp {
         shared.clone()
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
         let keys = Keys(keys);
         let to = keys.text("to").unwrap_or_default();
         // Part of the address, because a worker without DTLS would ignore a key and send clear
@@ -95,16 +96,16 @@ impl Protocol for Udp {
         let (host, port) = host_and_port(secured.unwrap_or(&to))?;
         let send = keys.message()?.ok_or("use `send` or `base64`")?;
         if send.len() > DATAGRAM_BYTES_MAX {
-            return Err(format!("a datagram has at most {DATAGRAM_BYTES_MAX} bytes"));
+            return Err(format!("a datagram has at most {DATAGRAM_BYTES_MAX} bytes").into());
         }
         let origin = Origin { is_tls: false, host, port };
         let (has_reply, is_dtls) = (keys.is_set("reply"), secured.is_some());
         let call = Call { origin, send, has_reply, is_dtls, psk: psk(&keys)? };
         match call.is_dtls {
-            false if call.psk.is_some() => Err("`psk` needs an address with `dtls://`".to_owned()),
-            true if !cfg!(feature = "dtls") => Err(built_without("dtls")),
+            false if call.psk.is_some() => Err("`psk` needs an address with `dtls://`".into()),
+            true if !cfg!(feature = "dtls") => Err(built_without("dtls").into()),
             true if !(1..=RECORD_BYTES_MAX).contains(&call.send.len()) => {
-                Err(format!("a message of DTLS has 1 to {RECORD_BYTES_MAX} bytes"))
+                Err(format!("a message of DTLS has 1 to {RECORD_BYTES_MAX} bytes").into())
             }
             _ => Ok(call),
         }

@@ -18,7 +18,7 @@ fn a_script_runs_only_plug_ins_that_the_worker_allows() {
             compression: false,
             plugins: &[PluginRule::One(allowed)],
         };
-        ScriptCall::new("plugin", keys, named, context).map(drop)
+        ScriptCall::new("plugin", keys, named, context).map(drop).map_err(|error| error.to_string())
     };
     let named = [("run", vec![("program", program)])];
     let in_keys = json!({ "run": [["program", program.to_string()]] });

@@ -70,9 +70,10 @@ impl<'n> Compiler<'n> {
         let is_whole = matches!(value.kind, yaml::Kind::Map(_))
             && spec.section.required.iter().all(|name| given.get(name).is_some());
         let problem = protocol.lack().or_else(|| match &keys {
-            JsonTemplate::Constant(text) if is_whole => {
-                protocol.prepare(&protocol.read_keys(text).unwrap_or_default(), &files).err()
-            }
+            JsonTemplate::Constant(text) if is_whole => protocol
+                .prepare(&protocol.read_keys(text).unwrap_or_default(), &files)
+                .err()
+                .map(|error| error.to_string()),
             JsonTemplate::Object(values) => spec.fixed.iter().find_map(|(name, instead)| {
                 let (_, value) = values.iter().find(|(known, _)| known == name)?;
                 let why = || format!("`{name}` cannot have placeholders; {instead}");

@@ -69,10 +69,13 @@ impl Compiler<'_> {
         // A source without rows has already been reported.
         let Some(source) = self.data.get(index.get()) else { return Ok(paths) };
         let Some(blob) = self.blobs.get(&source.blob) else { return Ok(paths) };
-        let rows = RowIndex::new(source, blob)?;
+        let rows = RowIndex::new(source, blob).map_err(|error| error.to_string())?;
         for at in 0..rows.count() {
-            let mut scope =
-                RowScope { source: index, row: rows.row(source, blob, at)?, random: None };
+            let mut scope = RowScope {
+                source: index,
+                row: rows.row(source, blob, at).map_err(|error| error.to_string())?,
+                random: None,
+            };
             let mut text = String::new();
             let of_row = |why: &str| format!("row {} of `{}`: {why}", at + 1, source.name);
             match path.render(&mut scope, &mut text) {

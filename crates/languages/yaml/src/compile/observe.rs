@@ -60,7 +60,11 @@ impl<'n> Compiler<'n> {
         })
     }
 
-    fn checked<T>(&mut self, node: &Node, result: Result<T, String>) -> Option<T> {
-        result.map_err(|why| self.collector.push(Draft::error(node.span, why).link("observe"))).ok()
+    fn checked<T>(&mut self, node: &Node, result: Result<T, impl std::fmt::Display>) -> Option<T> {
+        result
+            .map_err(|error| {
+                self.collector.push(Draft::error(node.span, error.to_string()).link("observe"))
+            })
+            .ok()
     }
 }

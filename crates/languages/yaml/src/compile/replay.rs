@@ -75,11 +75,13 @@ fn starts_of(
     blob: &[u8],
     layout: &Layout,
 ) -> Result<(Vec<RecordedStart>, u32), String> {
-    let (rows, mut names) = (RowIndex::new(source, blob)?, BTreeMap::new());
+    let (rows, mut names) =
+        (RowIndex::new(source, blob).map_err(|error| error.to_string())?, BTreeMap::new());
     let mut read = Vec::with_capacity(rows.count());
     for (at, number) in (0..rows.count()).zip(0u32..) {
         let of_row = |why: String| format!("row {} of `{}`: {why}", at + 1, source.name);
-        let Value::Map(fields) = rows.row(source, blob, at)? else {
+        let Value::Map(fields) = rows.row(source, blob, at).map_err(|error| error.to_string())?
+        else {
             return Err(of_row("it has no fields".to_owned()));
         };
         let text =

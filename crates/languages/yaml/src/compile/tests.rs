@@ -572,7 +572,11 @@ fn a_handcrafted_plan_is_held_to_all_limits() {
 
         change(&mut plan);
         let read = Plan::from_bytes(&plan.to_bytes()).map_err(|error| error.to_string());
-        let error = read.and_then(|plan| hyperscale_protocol_http::check(&plan)).unwrap_err();
+        let error = read
+            .and_then(|plan| {
+                hyperscale_protocol_http::check(&plan).map_err(|error| error.to_string())
+            })
+            .unwrap_err();
 
         assert!(error.contains(what), "{what}: {error}");
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::Reading;
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Scrape, Workflow};
-use hyperscale_protocol::Pump;
+use hyperscale_protocol::{Pump, ScrapeError};
 
 use crate::run::Run;
 
@@ -60,7 +60,7 @@ async fn scrape_periodically(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
         let began = clock::now();
         let fetched = tokio::select! {
             fetched = scraper.fetch() => fetched,
-            () = clock::sleep_until(began + timeout) => Err(format!("no response within {timeout:?}")),
+            () = clock::sleep_until(began + timeout) => Err(ScrapeError::Timeout(timeout)),
         };
 
         // A busy server reads its metrics when it responds, not when the request was sent.

@@ -13,6 +13,7 @@ use super::ranks::Ranks;
 use super::value_within;
 use crate::EvalError;
 use crate::long_numbers::{self, Syntax};
+use crate::pattern_error::PatternError;
 use crate::pattern_length::check_length;
 
 /// Deepest nesting in a path: the library's parser tries alternatives at each level.
@@ -93,7 +94,7 @@ fn unquoted(text: &str) -> impl Iterator<Item = (usize, char, usize)> {
 }
 
 /// Rejects paths that could block a core for long. Returns whether the path has at most one match.
-fn check_cost(path: &str) -> Result<bool, String> {
+fn check_cost(path: &str) -> Result<bool, PatternError> {
     let mut bare = String::new();
     // Selectors of each bracket that is open; none for parentheses.
     let mut open: Vec<usize> = Vec::new();
@@ -113,15 +114,15 @@ fn check_cost(path: &str) -> Result<bool, String> {
             _ => {}
         }
         if open.len() + negations > PATH_NESTING_MAX {
-            return Err("it is nested too deeply".to_owned());
+            return Err(PatternError::NestedTooDeeply);
         }
     }
     let descents = bare.matches("..").count();
     if descents > DESCENTS_MAX {
-        return Err(format!("it can contain `..` at most {DESCENTS_MAX} times"));
+        return Err(PatternError::TooManyDescents { max: DESCENTS_MAX });
     }
     if selectors > SELECTORS_MAX {
-        return Err(format!("its selectors can multiply the matches by at most {SELECTORS_MAX}"));
+        return Err(PatternError::TooManySelectors { max: SELECTORS_MAX });
     }
     // In a filter, such a path would be evaluated again for each tested value.
     let is_costly = |path: &str| {
@@ -129,7 +130,7 @@ fn check_cost(path: &str) -> Result<bool, String> {
         path[..end].contains(['*', ':', '?']) || path[..end].contains("..")
     };
     if bare.split('$').skip(2).any(is_costly) {
-        return Err("in a filter, a path from `$` must match at most one value".to_owned());
+        return Err(PatternError::CostlyFilter);
     }
     Ok(!bare.contains(['*', '?', ':', ',']) && descents == 0)
 }
@@ -212,21 +213,21 @@ impl JsonPath {
     /// # Errors
     ///
     /// A description of the syntax error or the exceeded limit.
-    pub fn new(path: &str) -> Result<Self, String> {
+    pub fn new(path: &str) -> Result<Self, PatternError> {
         check_length(path)?;
         let is_singular = check_cost(path)?;
         let Some(rest) = path.strip_prefix('$') else {
-            return Err("a JSONPath starts with `$`".to_owned());
+            return Err(PatternError::MissingRoot);
         };
         // serde_json_path 0.7.2 panics at this.
         if path
             .rsplit_once("\\u")
             .is_some_and(|(_, end)| end.bytes().all(|it| it.is_ascii_hexdigit()))
         {
-            return Err("it ends within a name in quotes".to_owned());
+            return Err(PatternError::UnterminatedName);
         }
-        serde_json_path::JsonPath::parse(path).map_err(|error| error.to_string())?;
-        let segments = segments(rest).ok_or("it has an unsupported selector")?;
+        serde_json_path::JsonPath::parse(path).map_err(Box::new)?;
+        let segments = segments(rest).ok_or(PatternError::UnsupportedSelector)?;
         Ok(Self { segments, is_singular })
     }
 

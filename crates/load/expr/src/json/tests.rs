@@ -67,7 +67,10 @@ fn path() -> impl Strategy<Value = String> {
 
 fn found(path: &str, text: &str) -> Result<String, String> {
     let index = JsonIndex::of(text).map_err(|error| error.to_string())?;
-    let value = JsonPath::new(path)?.find(index.root(text)).map_err(|error| error.0)?;
+    let value = JsonPath::new(path)
+        .map_err(|error| error.to_string())?
+        .find(index.root(text))
+        .map_err(|error| error.0)?;
     Ok(value.json_text())
 }
 

@@ -7,6 +7,7 @@ use hyperscale_document::html::{Element, Extract, Selector, SelectorError, Strea
 use hyperscale_plan::expr::Value;
 
 use super::{Refusal, media_type, refuse};
+use crate::pattern_error::PatternError;
 use crate::pattern_length::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
@@ -26,10 +27,10 @@ pub(crate) struct Css {
 
 impl Css {
     /// Compiles a selector, which may end with `::attr(NAME)` or `::text`.
-    pub(crate) fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, PatternError> {
         check_length(text)?;
         if text.matches(['(', '[', '{']).count() > BRACKETS_MAX {
-            return Err(format!("it has more than {BRACKETS_MAX} brackets"));
+            return Err(PatternError::TooManyBrackets { max: BRACKETS_MAX });
         }
         let text = text.trim();
         let (text, attribute) = match text.strip_suffix(')').and_then(|t| t.rsplit_once("::attr("))
@@ -39,16 +40,12 @@ impl Css {
         };
         if attribute.as_ref().is_some_and(|name| name.is_empty() || name.contains([' ', '"', '\'']))
         {
-            return Err("write the name of the attribute without quotes".to_owned());
+            return Err(PatternError::InvalidAttributeName);
         }
         let selector = Selector::css(text).map_err(|error| match error {
-            SelectorError::Invalid if text.contains(":contains(") => {
-                "CSS cannot search text; use `xpath`".to_owned()
-            }
-            SelectorError::Invalid if text.starts_with('/') => {
-                "it looks like an XPath; use `xpath`".to_owned()
-            }
-            _ => error.to_string(),
+            SelectorError::Invalid if text.contains(":contains(") => PatternError::TextSearchInCss,
+            SelectorError::Invalid if text.starts_with('/') => PatternError::XPathAsCss,
+            _ => PatternError::CssSyntax(error),
         })?;
         Ok(Self { stream: StreamSelector::new(&selector), selector, attribute })
     }
@@ -59,7 +56,7 @@ impl Css {
         response: &dyn ResponseFields,
         is_first: bool,
     ) -> Result<Vec<Value>, EvalError> {
-        let text = response.text().map_err(EvalError)?;
+        let text = response.text()?;
         let kind = media_type(response);
         if kind.ends_with("xml") && !kind.contains("html") && !text.is_empty() {
             let why = "the body is XML, which `css` would misread as HTML; use `xpath`".to_owned();

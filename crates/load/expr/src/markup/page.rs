@@ -50,7 +50,7 @@ impl Document {
     ///
     /// If the selector matches no form or submit button, or the form is unsupported.
     pub fn form(&self, selector: &str) -> Result<Form, EvalError> {
-        let css = kept_css(selector).map_err(EvalError)?;
+        let css = kept_css(selector)?;
         let found = css.search(&self.0, |all| all.next()).map_err(|(_, why)| EvalError(why))?;
         let form =
             found.ok_or_else(|| "it finds nothing".to_owned()).and_then(|it| form_of(&self.0, it));

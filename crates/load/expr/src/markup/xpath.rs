@@ -7,6 +7,7 @@ use super::nodes::{NodeRef, Nodes};
 use super::paths::Compiled;
 use super::{media_type, refuse};
 use crate::long_numbers::{self, Syntax};
+use crate::pattern_error::PatternError;
 use crate::pattern_length::check_length;
 use crate::{EvalError, ResponseFields, Unreadable};
 
@@ -20,8 +21,8 @@ pub(crate) struct XPath(Compiled);
 
 /// Evaluates each part of an expression on an empty document, where a predicate would not be
 /// reached: this finds unknown functions, variables, and wrong numbers of arguments.
-fn try_parts(expr: &Expr, empty: NodeRef<'_>) -> Result<(), String> {
-    xpath_eval::evaluate(expr, &EvaluationContext::new(empty)).map_err(|e| e.to_string())?;
+fn try_parts(expr: &Expr, empty: NodeRef<'_>) -> Result<(), PatternError> {
+    xpath_eval::evaluate(expr, &EvaluationContext::new(empty)).map_err(Box::new)?;
     let mut parts: Vec<&Expr> = Vec::new();
     let (filter, location) = match expr {
         Expr::Or(a, b)
@@ -49,21 +50,21 @@ fn try_parts(expr: &Expr, empty: NodeRef<'_>) -> Result<(), String> {
 }
 
 impl XPath {
-    pub(crate) fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, PatternError> {
         check_length(text)?;
         let words = text.split(' ').filter(|word| ["or", "and", "div", "mod"].contains(word));
         if text.matches(['(', '[', '-', '+', '|', '*', '=', '<', '>']).count() + words.count()
             > BRACKETS_MAX
         {
-            return Err(format!("it has more than {BRACKETS_MAX} brackets and operators"));
+            return Err(PatternError::TooManyOperators { max: BRACKETS_MAX });
         }
-        let expr = xpath_eval::parse(text).map_err(|error| error.to_string())?;
+        let expr = xpath_eval::parse(text).map_err(Box::new)?;
         try_parts(&expr, Nodes::new().root())?;
 
         // This form means the same, but keeps all digits for a comparison with an ID.
         let text =
             long_numbers::replace(text, Syntax::XPath, |digits| format!("number('{digits}')"));
-        let expr = xpath_eval::parse(&text).map_err(|error| error.to_string())?;
+        let expr = xpath_eval::parse(&text).map_err(Box::new)?;
         Ok(Self(Compiled::new(&expr, false)))
     }
 
@@ -73,7 +74,7 @@ impl XPath {
         response: &dyn ResponseFields,
         is_first: bool,
     ) -> Result<Vec<Value>, EvalError> {
-        let text = response.text().map_err(EvalError)?;
+        let text = response.text()?;
         let nodes = response.trees().nodes(text, &media_type(response));
         let nodes = nodes.map_err(|why| refuse(response, why))?;
         nodes.visits.set(VISITS_MAX);

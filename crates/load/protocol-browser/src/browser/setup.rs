@@ -105,7 +105,7 @@ impl Setup {
             command
         });
         let spawned = spawned.map_err(|error| format!("browsers need Node.js: {error}"))?;
-        Process::handshake("browser", spawned, read).await
+        Process::handshake("browser", spawned, read).await.map_err(|error| error.to_string())
     }
 }
 

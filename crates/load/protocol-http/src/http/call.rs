@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::expr::{Expr, Function, Piece, Template};
 use hyperscale_plan::{Call, JsonTemplate, StepIndex};
@@ -255,17 +256,17 @@ impl HttpCall {
     ///
     /// # Errors
     /// If its keys are malformed, or would not result in exactly one request.
-    pub fn read(call: &Call) -> Result<Option<Self>, String> {
+    pub fn read(call: &Call) -> Result<Option<Self>, HttpCallError> {
         if call.protocol != NAME {
             return Ok(None);
         }
         Self::of_keys(&call.keys).map(Some)
     }
 
-    fn of_keys(keys: &JsonTemplate) -> Result<Self, String> {
+    fn of_keys(keys: &JsonTemplate) -> Result<Self, HttpCallError> {
         let mut read = Self::default();
-        for (key, value) in entries(keys).ok_or("the keys of a request are not a mapping")? {
-            read.set(key, value).ok_or_else(|| format!("invalid key {key:?} in a request"))?;
+        for (key, value) in entries(keys).ok_or(HttpCallError::NotAMapping)? {
+            read.set(key, value).ok_or_else(|| HttpCallError::InvalidKey(key.clone()))?;
         }
         read.check().map(|()| read)
     }
@@ -320,24 +321,44 @@ impl HttpCall {
     }
 
     /// Checks the parts that are sent as they are. Templates are checked when they are rendered.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), HttpCallError> {
         if !is_method(&self.method) {
-            return Err(format!("invalid method {:?}", self.method));
+            return Err(HttpCallError::InvalidMethod(self.method.clone()));
         }
-        self.options.encoding().map_err(|error| error.0)?;
+        self.options.encoding().map_err(HttpCallError::Charset)?;
         for (name, value) in &self.headers {
             if !is_header_name(name) {
-                return Err(format!("invalid header name {name:?}"));
+                return Err(HttpCallError::InvalidHeaderName(name.clone()));
             }
             if is_connection_header(name) && !is_close(name, value.as_literal()) {
-                return Err(format!("only the connection can set the header `{name}`"));
+                return Err(HttpCallError::ConnectionHeader { name: name.clone() });
             }
         }
         if self.redirects > REDIRECTS_MAX {
-            return Err(format!("a request can follow at most {REDIRECTS_MAX} redirects"));
+            return Err(HttpCallError::TooManyRedirects);
         }
         Ok(())
     }
+}
+
+/// An HTTP call in a plan is malformed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum HttpCallError {
+    #[error("the keys of a request are not a mapping")]
+    NotAMapping,
+    #[error("invalid key {0:?} in a request")]
+    InvalidKey(String),
+    #[error("invalid method {0:?}")]
+    InvalidMethod(String),
+    #[error(transparent)]
+    Charset(EvalError),
+    #[error("invalid header name {0:?}")]
+    InvalidHeaderName(String),
+    #[error("only the connection can set the header `{name}`")]
+    ConnectionHeader { name: String },
+    #[error("a request can follow at most {REDIRECTS_MAX} redirects")]
+    TooManyRedirects,
 }
 
 type Key = (&'static str, JsonTemplate);

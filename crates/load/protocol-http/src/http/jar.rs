@@ -118,8 +118,8 @@ impl Jar {
         (name, value): (&str, &str),
         attributes: &str,
         uses_go_cookies: bool,
-    ) -> Result<(), String> {
-        let url = Url::parse(url).map_err(|error| error.to_string())?;
+    ) -> Result<(), url::ParseError> {
+        let url = Url::parse(url)?;
         let (site, now) = (Site { uses_go_cookies, ..Site::new(&url, &[]) }, now());
         let fits = name.len() + value.len() + attributes.len() <= COOKIE_BYTES_MAX;
         let new = Cookie::parse(format!("name={attributes}").as_bytes(), site, now);

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_expr::{EvalError, Scope, jwt_claims, parse_json};
+use hyperscale_expr::{BodyError, EvalError, JsonError, Scope, jwt_claims, parse_json};
 use hyperscale_plan::expr::{Template, Value};
 use hyperscale_protocol::{Context, KeptResponse, whole_body};
 
@@ -77,14 +77,14 @@ impl Token {
         kept: &KeptResponse,
         requested_at: Instant,
         wall: Duration,
-    ) -> Result<Self, String> {
-        let body = whole_body(kept).map_err(|(_, why)| why)?;
+    ) -> Result<Self, TokenError> {
+        let body = whole_body(kept)?;
         let response = parse_json(&kept.text_of(&body)?.text);
-        let response = response.map_err(|error| format!("the response is not JSON: {error}"))?;
+        let response = response.map_err(|error| TokenError::NotJson(Box::new(error)))?;
         let text = |name| field(&response, name).map(Value::to_string).filter(|it| !it.is_empty());
-        let token = text("access_token").ok_or("the response has no `access_token`")?;
+        let token = text("access_token").ok_or(TokenError::MissingToken)?;
         if token.contains(|c: char| c.is_ascii_control()) {
-            return Err("the `access_token` contains a line break".to_owned());
+            return Err(TokenError::LineBreak);
         }
         let of_claims = || {
             let claims = jwt_claims(&token).ok()?;
@@ -105,6 +105,23 @@ impl Token {
     }
 }
 
+/// The response of a token endpoint has no usable token.
+#[derive(Debug, thiserror::Error)]
+pub enum TokenError {
+    /// The body is unreadable.
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    /// The body is not JSON.
+    #[error("the response is not JSON: {0}")]
+    NotJson(Box<JsonError>),
+    /// The token is absent or empty.
+    #[error("the response has no `access_token`")]
+    MissingToken,
+    /// The token has a control character, so it cannot be sent in a header.
+    #[error("the `access_token` contains a line break")]
+    LineBreak,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,7 +130,8 @@ mod tests {
         let (body, size) = (json.as_bytes().to_vec(), json.len() as u64);
         let requested_at = hyperscale_net::clock::now();
         let kept = KeptResponse { body, size, ..KeptResponse::default() };
-        let token = Token::read(&kept, requested_at, Duration::from_secs(900))?;
+        let token = Token::read(&kept, requested_at, Duration::from_secs(900))
+            .map_err(|error| error.to_string())?;
         Ok(token.renew_at.map(|at| (at - requested_at).as_secs()))
     }
 

@@ -92,8 +92,10 @@ impl Page {
     pub fn of(kept: &KeptResponse) -> Option<Self> {
         kept.header("content-type").filter(|kind| kind.to_ascii_lowercase().contains("html"))?;
         let url = Url::parse(&kept.url).ok().filter(|_| kept.has_status_line())?;
-        let text = whole_body(kept).map_err(|(_, why)| why);
-        let mut text = text.and_then(|body| Ok(kept.text_of(&body)?.text.into_owned()));
+        let text = whole_body(kept);
+        let mut text = text
+            .and_then(|body| Ok(kept.text_of(&body)?.text.into_owned()))
+            .map_err(|error| error.to_string());
         let mut memory = kept.another().loan;
         if !memory.resize(text.as_ref().map_or(0, String::len)) {
             text = Err("the worker has no memory left for it".to_owned());

@@ -5,6 +5,7 @@ use percent_encoding::{AsciiSet, percent_encode};
 use url::Url;
 
 use crate::http::options::Like;
+use crate::request_error::RequestError;
 
 /// The changes that a redirect makes to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,11 +40,17 @@ impl Redirect {
     ///
     /// # Errors
     /// If the location is not an HTTP URL.
-    pub fn new(method: &str, from: &Url, status: u16, location: &str) -> Result<Self, String> {
-        let url =
-            from.join(location).map_err(|error| format!("invalid URL `{location}`: {error}"))?;
+    pub fn new(
+        method: &str,
+        from: &Url,
+        status: u16,
+        location: &str,
+    ) -> Result<Self, RequestError> {
+        let url = from
+            .join(location)
+            .map_err(|cause| RequestError::InvalidUrl { url: location.into(), cause })?;
         if !matches!(url.scheme(), "http" | "https") {
-            return Err(format!("unsupported protocol `{}`", url.scheme()));
+            return Err(RequestError::UnsupportedScheme(url.scheme().into()));
         }
         let becomes_get = match status {
             301 | 302 => method == "POST",

@@ -26,6 +26,7 @@ use crate::http::redirect::Redirect;
 use crate::http::render::{each_rendered, header_value, rendered};
 use crate::http::upload::Tail;
 use crate::payload::Payload;
+use crate::request_error::RequestError;
 use crate::{http2, url_template};
 
 /// The largest body that is copied behind its head, which saves a system call.
@@ -85,8 +86,9 @@ impl Address {
     ///
     /// # Errors
     /// If it is not a valid HTTP or HTTPS URL.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let url = Url::parse(text).map_err(|error| format!("invalid URL `{text}`: {error}"))?;
+    pub fn parse(text: &str) -> Result<Self, RequestError> {
+        let url = Url::parse(text)
+            .map_err(|cause| RequestError::InvalidUrl { url: text.into(), cause })?;
         let origin = Rc::new(origin_of(&url)?);
         Ok(Self { url, origin })
     }
@@ -214,7 +216,7 @@ impl PreparedRequest {
         if step.events.is_some() && !has(&headers, "accept") {
             headers.push(("accept".to_owned(), hyperscale_protocol::sse::CONTENT_TYPE.to_owned()));
         }
-        let origin = Rc::new(origin_of(&url).map_err(EvalError)?);
+        let origin = Rc::new(origin_of(&url).map_err(|error| EvalError(error.to_string()))?);
         let method = match &step.method_from {
             None => step.method.clone(),
             Some(method) => match rendered(method, scope)? {
@@ -268,7 +270,10 @@ impl PreparedRequest {
     ///
     /// # Errors
     /// If the method, a header, or the URL is invalid.
-    pub(crate) fn plain(address: &Address, request: PlainRequest<'_>) -> Result<Self, String> {
+    pub(crate) fn plain(
+        address: &Address,
+        request: PlainRequest<'_>,
+    ) -> Result<Self, RequestError> {
         let PlainRequest {
             method,
             mut headers,
@@ -279,11 +284,11 @@ impl PreparedRequest {
         } = request;
         let Address { mut url, origin } = address.clone();
         if !is_method(method) {
-            return Err(format!("invalid method {method:?}"));
+            return Err(RequestError::InvalidMethod(method.into()));
         }
         for (name, value) in &headers {
             if !is_header_name(name) || value.bytes().any(|b| b.is_ascii_control() && b != b'\t') {
-                return Err(format!("invalid header {name:?}"));
+                return Err(RequestError::InvalidHeader { name: name.as_str().into() });
             }
         }
         let is_option = |name: &str| name.eq_ignore_ascii_case("connection");
@@ -306,7 +311,8 @@ impl PreparedRequest {
                 headers.push(("Authorization".to_owned(), format!("Basic {pair}")));
             }
             let removed = url.set_username("").and_then(|()| url.set_password(None));
-            removed.map_err(|()| format!("invalid URL `{url}`"))?;
+            removed
+                .map_err(|()| RequestError::UnremovableCredentials { url: url.as_str().into() })?;
         }
         let mut prepared = Self {
             origin,
@@ -446,7 +452,7 @@ impl PreparedRequest {
         status: u16,
         location: &str,
         secrets: &Secrets,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RequestError> {
         let mut redirect = Redirect::new(&self.method, &self.url, status, location)?.by_rules_of(
             self.like,
             &self.method,
@@ -690,13 +696,14 @@ impl HttpCall {
     }
 }
 
-pub(crate) fn origin_of(url: &Url) -> Result<Origin, String> {
+pub(crate) fn origin_of(url: &Url) -> Result<Origin, RequestError> {
     let is_tls = match url.scheme() {
         "http" => false,
         "https" => true,
-        other => return Err(format!("unsupported protocol `{other}`")),
+        other => return Err(RequestError::UnsupportedScheme(other.into())),
     };
-    let host = url.host_str().ok_or_else(|| format!("`{url}` has no host"))?;
+    let host =
+        url.host_str().ok_or_else(|| RequestError::MissingHost { url: url.as_str().into() })?;
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     let port = url.port_or_known_default().unwrap_or(if is_tls { 443 } else { 80 });
     Ok(Origin { is_tls, host, port })

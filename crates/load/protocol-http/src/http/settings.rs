@@ -57,13 +57,12 @@ impl HttpSettings {
     /// # Errors
     ///
     /// If they are malformed or exceed a limit.
-    pub fn read(all: &ProtocolSettings) -> Result<Self, String> {
+    pub fn read(all: &ProtocolSettings) -> Result<Self, HttpSettingsError> {
         let Some(given) = all.get(NAME) else { return Ok(Self::default()) };
-        let settings =
-            Self::deserialize(given).map_err(|error| format!("invalid HTTP settings: {error}"))?;
+        let settings = Self::deserialize(given).map_err(HttpSettingsError::Malformed)?;
         match settings.connections {
             Connections::Pool { size } if !(1..=POOL_MAX).contains(&size) => {
-                Err(format!("a connection pool must have 1 to {POOL_MAX} connections"))
+                Err(HttpSettingsError::PoolSize)
             }
             Connections::Pool { .. } | Connections::PerVu => Ok(settings),
         }
@@ -73,6 +72,17 @@ impl HttpSettings {
     pub fn write(&self, all: &mut ProtocolSettings) {
         all.insert(NAME.to_owned(), serde_json::json!(self));
     }
+}
+
+/// The HTTP settings in a plan are invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpSettingsError {
+    /// The settings cannot be deserialized.
+    #[error("invalid HTTP settings: {0}")]
+    Malformed(serde_json::Error),
+    /// The size of the connection pool is out of range.
+    #[error("a connection pool must have 1 to {POOL_MAX} connections")]
+    PoolSize,
 }
 
 /// Version of HTTP.

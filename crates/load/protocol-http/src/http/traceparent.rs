@@ -56,14 +56,17 @@ pub fn sampled(share: f64) -> u32 {
     (share * f64::from(ALL_SAMPLED)).round() as u32
 }
 
+/// The template of links to traces is not a web address.
+#[derive(Debug, thiserror::Error)]
+#[error("the link to a trace must start with `http://` or `https://`")]
+pub struct InvalidTraceLink;
+
 /// Checks the template of links to traces.
 ///
 /// # Errors
 ///
 /// If it is not a web address.
-pub fn check_trace_link(link: &str) -> Result<(), String> {
+pub fn check_trace_link(link: &str) -> Result<(), InvalidTraceLink> {
     let is_web = link.starts_with("http://") || link.starts_with("https://");
-    is_web
-        .then_some(())
-        .ok_or("the link to a trace must start with `http://` or `https://`".to_owned())
+    is_web.then_some(()).ok_or(InvalidTraceLink)
 }

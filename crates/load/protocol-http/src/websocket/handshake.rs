@@ -144,7 +144,8 @@ impl Handshake {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(Connection, Response), Failure> {
-        let origin = origin_of(&self.url).map_err(|why| Failure::new(Outcome::Protocol, why))?;
+        let origin = origin_of(&self.url)
+            .map_err(|error| Failure::new(Outcome::Protocol, error.to_string()))?;
         let dialed = shared.dialer.dial_for(&origin, Traffic::Web, &[], Some(vu.network));
         let (stream, opened) = dialed.await?;
         answer.trace.opened(opened);

@@ -6,7 +6,9 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::contract::{Marks, Transactional};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::{Answer, Counts, Files, Keep, Keys, Protocol, Shared, VuContext};
+use hyperscale_protocol::{
+    Answer, Counts, Files, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
+};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use url::Url;
@@ -64,7 +66,7 @@ impl Protocol for Sql {
         Core { shared: shared.clone(), canceller: Canceller::start() }
     }
 
-    fn prepare(keys: &Value, files: &Files) -> Result<Call, String> {
+    fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
         let named = Keys(keys);
         let server = Rc::new(Server::read(&named, files)?);
         if named.is_set("close") {

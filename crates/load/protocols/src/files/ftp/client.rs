@@ -11,7 +11,9 @@ use hyperscale_protocol::dialog::{Client, TaskError, one_line};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::{broken, lost, refused};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, Pump, Shared, Trace, VuContext};
+use hyperscale_protocol::{
+    Answer, Counts, Files, Keys, PrepareError, Pump, Shared, Trace, VuContext,
+};
 use serde_json::Value;
 use suppaftp::tokio::{AsyncRustlsFtpStream, AsyncRustlsStream, TransferStream};
 use suppaftp::types::FileType;
@@ -65,10 +67,10 @@ impl Client for Ftp {
     type Server = ServerUrl;
     type Task = Task;
 
-    fn read(keys: &Keys<'_>, files: &Files) -> Result<(ServerUrl, Option<Task>), String> {
+    fn read(keys: &Keys<'_>, files: &Files) -> Result<(ServerUrl, Option<Task>), PrepareError> {
         let mut url = ServerUrl::read(keys, &SCHEMES)?;
         if !url.query.is_empty() {
-            return Err("`url` cannot have a query".to_owned());
+            return Err("`url` cannot have a query".into());
         }
         url.user = url.user.map(|user| one_line("user", user)).transpose()?;
         url.password = url.password.map(|password| one_line("password", password)).transpose()?;

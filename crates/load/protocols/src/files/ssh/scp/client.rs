@@ -5,7 +5,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::dialog::{Client, TaskError};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::{broken, closed, foreign, refused};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, Shared, Trace, VuContext};
+use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use russh::client::Msg;
 use russh::{Channel, ChannelMsg};
 use serde_json::Value;
@@ -26,13 +26,13 @@ impl Client for Scp {
     type Server = Server;
     type Task = Task;
 
-    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Task>), String> {
+    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Task>), PrepareError> {
         match Server::read("scp", keys, files)? {
             (_, Some(Task { verb: Verb::List | Verb::Delete, .. })) => {
-                Err("SCP can neither list nor delete; use `sftp`".to_owned())
+                Err("SCP can neither list nor delete; use `sftp`".into())
             }
             (_, Some(Task { path, .. })) if path.ends_with('/') => {
-                Err("the path must name a file".to_owned())
+                Err("the path must name a file".into())
             }
             read => Ok(read),
         }

@@ -6,7 +6,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::dialog::{Client, TaskError};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::{broken, closed};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, Shared, Trace, VuContext};
+use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error;
 use russh_sftp::protocol::{FileAttributes, OpenFlags, StatusCode};
@@ -58,8 +58,8 @@ impl Client for Sftp {
     type Server = Server;
     type Task = Task;
 
-    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Task>), String> {
-        Server::read("sftp", keys, files)
+    fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Task>), PrepareError> {
+        Ok(Server::read("sftp", keys, files)?)
     }
 
     fn ping(url: &Url) -> Value {
