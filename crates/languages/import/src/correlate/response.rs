@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_expr::{CompiledCapture, Json, JsonIndex, ResponseFields, Trees, Unreadable};
+use hyperscale_expr::{
+    BodyError, CompiledCapture, Json, JsonIndex, ResponseFields, Trees, Unreadable,
+};
 use hyperscale_model::SplitMix;
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{CaptureFrom, CaptureIndex};
@@ -26,7 +28,7 @@ pub(super) struct Response<'a> {
     pub(super) is_change: bool,
     /// For a replay: whether the checks of its step have passed.
     pub(super) has_passed: bool,
-    json: OnceCell<Result<JsonIndex, String>>,
+    json: OnceCell<Result<JsonIndex, BodyError>>,
     trees: Trees,
     /// The results of [`Self::matches`], by the text of the capture.
     found: RefCell<BTreeMap<String, Rc<[String]>>>,
@@ -106,16 +108,16 @@ impl ResponseFields for Response<'_> {
         self.text.len() as u64
     }
 
-    fn body(&self) -> Result<&[u8], String> {
+    fn body(&self) -> Result<&[u8], BodyError> {
         self.text().map(str::as_bytes)
     }
 
-    fn text(&self) -> Result<&str, String> {
+    fn text(&self) -> Result<&str, BodyError> {
         let text = &*self.text;
         if text.len() <= KEPT_BYTES_MAX {
             Ok(text)
         } else {
-            Err("the body is too large".to_owned())
+            Err(BodyError::TooLarge { bytes_max: KEPT_BYTES_MAX })
         }
     }
 
@@ -127,10 +129,11 @@ impl ResponseFields for Response<'_> {
         named.for_each(|(_, value)| each((*value).into()));
     }
 
-    fn json(&self) -> Result<Json<'_>, String> {
+    fn json(&self) -> Result<Json<'_>, BodyError> {
         let text = self.text()?;
-        let index =
-            self.json.get_or_init(|| JsonIndex::of(text).map_err(|error| error.to_string()));
+        let index = self.json.get_or_init(|| {
+            JsonIndex::of(text).map_err(|error| BodyError::InvalidJson(Box::new(error)))
+        });
         Ok(index.as_ref().map_err(Clone::clone)?.root(text))
     }
 

@@ -156,7 +156,9 @@ impl Reader<'_, '_, '_> {
             "XPathAssertion" => {
                 element.text("XPath.tolerant");
                 let path = self.constant(element, "XPath.xpath")?;
-                hyperscale_expr::PatternKind::XPath.check(&path)?;
+                hyperscale_expr::PatternKind::XPath
+                    .check(&path)
+                    .map_err(|error| error.to_string())?;
                 format!(
                     "xpath({}) {} null",
                     quoted(&path),
