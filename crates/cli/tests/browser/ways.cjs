@@ -159,7 +159,7 @@ workflows:
   // Someone else follows the link.
   await page.goto(link);
   await says("#steps", "main/cart");
-  assert.notEqual(await page.locator("#range").textContent(), "Whole run");
+  await says("#range", " to ");
 
   // Two whole runs of the test are compared.
   for (let last = first, i = 0; i < 2; i++) {
