@@ -1,5 +1,9 @@
 //! The live terminal display of a running job.
 //!
+//! The caller feeds the job's metrics, its events, and the user's keys into a [`State`], and shows
+//! that state on a [`Screen`]. A key may result in a [`Command`], which the caller carries out:
+//! this crate never contacts the job. [`Log`] delays log lines while they would garble the display.
+//!
 //! Rendering is a pure function of a [`State`] (`draw`), and so is key handling
 //! ([`State::on_key`]). This file owns the device: raw mode, the alternate screen, and the
 //! keyboard. It restores the terminal on every exit path: in `Drop`, and in a panic hook.
@@ -31,7 +35,7 @@ pub use log::Log;
 pub use state::{Command, Interrupt, RunContext, State};
 
 /// Interval at which the keyboard thread checks whether to exit, which bounds the time to close.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of queued keys. Only a key that is held down fills the queue.
 const KEYS_MAX: usize = 64;
 
@@ -58,6 +62,7 @@ pub struct Screen {
     terminal: ManuallyDrop<Terminal<CrosstermBackend<Stderr>>>,
     has_colors: bool,
     keys: mpsc::Receiver<TerminalInput>,
+    /// Tells the keyboard thread to end.
     stop: Arc<AtomicBool>,
     /// Disconnects when the keyboard thread ends; nothing is ever sent.
     ended: std::sync::mpsc::Receiver<()>,
@@ -81,27 +86,31 @@ impl Screen {
     }
 
     fn on_raw_terminal(has_colors: bool) -> std::io::Result<Self> {
+        log::start_buffering();
+
         // Avoid the backend's `clear`: it queries the cursor position, and some terminals never
         // respond.
-        log::hold();
         execute!(std::io::stderr(), EnterAlternateScreen, Clear(ClearType::All))?;
         let terminal = Terminal::new(CrosstermBackend::new(std::io::stderr()))?;
         let terminal = ManuallyDrop::new(terminal);
+
+        // Reading the keyboard blocks, so it gets a thread of its own.
         let (sender, keys) = mpsc::channel(KEYS_MAX);
         let stop = Arc::new(AtomicBool::new(false));
-        let until = Arc::clone(&stop);
+        let thread_stop = Arc::clone(&stop);
         let (alive, ended) = std::sync::mpsc::sync_channel(1);
         std::thread::Builder::new().name("keyboard".to_owned()).spawn(move || {
-            read_keys(&sender, &until);
+            read_keys(&sender, &thread_stop);
             drop(alive);
         })?;
         Ok(Self { terminal, has_colors, keys, stop, ended })
     }
 
     /// Waits for the next input. Never returns once the keyboard thread has ended.
+    // RENAME: next_input
     pub async fn act(&mut self) -> TerminalInput {
         match self.keys.recv().await {
-            Some(act) => act,
+            Some(input) => input,
             None => std::future::pending().await,
         }
     }
@@ -129,16 +138,16 @@ impl Drop for Screen {
         self.stop.store(true, Ordering::Relaxed);
         // Wait with a timeout: if the terminal closes while crossterm polls it, the poll never
         // returns. That thread then ends with the process.
-        if self.ended.recv_timeout(2 * POLL) == Err(RecvTimeoutError::Timeout) {
+        if self.ended.recv_timeout(2 * POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             tracing::debug!("the keyboard's thread hangs: the terminal is gone");
         }
         restore_terminal();
     }
 }
 
-fn read_keys(sender: &mpsc::Sender<TerminalInput>, until: &AtomicBool) {
-    while !until.load(Ordering::Relaxed) {
-        let act = match event::poll(POLL) {
+fn read_keys(sender: &mpsc::Sender<TerminalInput>, stop: &AtomicBool) {
+    while !stop.load(Ordering::Relaxed) {
+        let input = match event::poll(POLL_INTERVAL) {
             Ok(false) => continue,
             Ok(true) => match event::read() {
                 Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => TerminalInput::Key(key),
@@ -150,7 +159,7 @@ fn read_keys(sender: &mpsc::Sender<TerminalInput>, until: &AtomicBool) {
             Err(_) => return,
         };
         // A full queue drops the key: blocking here would keep the thread from ending.
-        if let Err(mpsc::error::TrySendError::Closed(_)) = sender.try_send(act) {
+        if let Err(mpsc::error::TrySendError::Closed(_)) = sender.try_send(input) {
             return;
         }
     }
@@ -160,16 +169,16 @@ fn read_keys(sender: &mpsc::Sender<TerminalInput>, until: &AtomicBool) {
 fn restore_terminal() {
     drop(execute!(std::io::stderr(), LeaveAlternateScreen, Show));
     drop(disable_raw_mode());
-    log::release();
+    log::stop_buffering();
 }
 
 fn restore_on_panic() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     ONCE.call_once(|| {
-        let before = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             restore_terminal();
-            before(panic);
+            previous_hook(panic);
         }));
     });
 }

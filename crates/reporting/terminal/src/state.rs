@@ -13,7 +13,7 @@ const EVENTS_MAX: usize = 200;
 pub(crate) enum Panel {
     #[default]
     Steps,
-    /// Datacenters, workflows, gaps, generator.
+    /// Workflows, datacenters, custom metrics, gaps, and events.
     Details,
     /// Failures, with examples.
     Errors,
@@ -64,8 +64,15 @@ pub(crate) enum Stopping {
 pub(crate) struct ChartSample {
     pub(crate) at_ms: u64,
     pub(crate) request_rate: f64,
-    /// In µs.
-    pub(crate) p95: f64,
+    pub(crate) p95_us: f64,
+}
+
+/// Something that happened to the job, such as the loss of a worker.
+#[derive(Debug, Clone)]
+pub(crate) struct JobEvent {
+    /// The time since the start of the job.
+    pub(crate) at_ms: u64,
+    pub(crate) text: String,
 }
 
 /// Maximum number of samples; beyond it, every second one is dropped.
@@ -89,15 +96,17 @@ pub struct State {
     /// The newest view, or the one at which the display was paused.
     pub(crate) view: Option<LiveView>,
     /// The newest view while the display is paused.
-    pub(super) held: Option<LiveView>,
+    pub(super) pending_view: Option<LiveView>,
+    /// Whether the display is paused. This does not affect the load.
     pub(crate) is_paused: bool,
     /// The whole job so far, for the charts of a large terminal.
     pub(crate) history: VecDeque<ChartSample>,
-    /// Job time and text, the latest last.
-    pub(crate) events: VecDeque<(u64, String)>,
+    /// The latest events, the oldest first.
+    pub(crate) events: VecDeque<JobEvent>,
     pub(crate) panel: Panel,
     pub(crate) stopping: Stopping,
     /// The current problem with the connection to the gate, if any.
+    // RENAME: connection_problem
     pub trouble: Option<String>,
 }
 
@@ -113,7 +122,7 @@ impl State {
         self.history.push_back(ChartSample {
             at_ms: view.elapsed_ms,
             request_rate: view.request_rate,
-            p95: view.recent.last().map_or(0.0, |(_, _, p95)| *p95),
+            p95_us: view.recent.last().map_or(0.0, |(_, _, p95)| *p95),
         });
         if self.history.len() > SAMPLES_MAX {
             let mut is_kept = false;
@@ -122,8 +131,9 @@ impl State {
                 is_kept
             });
         }
-        let shown = if self.is_paused { &mut self.held } else { &mut self.view };
-        *shown = Some(view);
+
+        let destination = if self.is_paused { &mut self.pending_view } else { &mut self.view };
+        *destination = Some(view);
     }
 
     /// Records an event; `at_ms` is its job time.
@@ -131,40 +141,64 @@ impl State {
         if self.events.len() >= EVENTS_MAX {
             self.events.pop_front();
         }
-        self.events.push_back((at_ms, text));
+        self.events.push_back(JobEvent { at_ms, text });
     }
 
     /// Handles a key, and returns the command that it triggers, if any.
     pub fn on_key(&mut self, key: KeyEvent) -> Option<Command> {
-        let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
-        match (key.code, self.stopping) {
-            (KeyCode::Char('c'), _) if is_control => return Some(self.interrupt()),
-            (_, Stopping::Confirming) => return self.on_prompt_key(key.code),
-            (KeyCode::Char('q'), Stopping::No) => self.stopping = Stopping::Confirming,
-            (KeyCode::Char('q'), _) if self.interrupt == Interrupt::Detaches => {
-                return Some(Command::Detach);
+        // In raw mode, Ctrl-C arrives as a key instead of a signal.
+        if key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL) {
+            return Some(self.interrupt());
+        }
+        if self.stopping == Stopping::Confirming {
+            return self.on_prompt_key(key.code);
+        }
+
+        let can_change_load = self.stopping == Stopping::No;
+        match key.code {
+            KeyCode::Char('q') => self.on_quit_key(),
+            // This key is uppercase, so that a user who only wants to pause the display does not
+            // pause the load.
+            KeyCode::Char('P') if can_change_load => {
+                Some(Command::Pause(!self.newest_view()?.paused))
             }
-            (KeyCode::Char('d'), _) => self.toggle(Panel::Details),
-            (KeyCode::Char('e'), _) => self.toggle(Panel::Errors),
-            (KeyCode::Char('?' | 'h'), _) => self.toggle(Panel::Help),
-            (KeyCode::Esc, _) => self.panel = Panel::Steps,
-            // Uppercase, so that a user who only wants to pause the display does not pause the
-            // load.
-            (KeyCode::Char('P'), Stopping::No) => {
-                let view = self.held.as_ref().or(self.view.as_ref())?;
-                return Some(Command::Pause(!view.paused));
+            KeyCode::Char('+') if can_change_load => self.scale_command(1),
+            KeyCode::Char('-') if can_change_load => self.scale_command(-1),
+            other => {
+                self.on_display_key(other);
+                None
             }
-            (KeyCode::Char('+'), Stopping::No) => return self.scale(1),
-            (KeyCode::Char('-'), Stopping::No) => return self.scale(-1),
-            (KeyCode::Char('p'), _) => {
+        }
+    }
+
+    /// Opens the confirmation prompt. During a stop, `q` can only detach: it takes an interrupt to
+    /// cut a graceful stop short.
+    fn on_quit_key(&mut self) -> Option<Command> {
+        if self.stopping == Stopping::No {
+            self.stopping = Stopping::Confirming;
+            return None;
+        }
+        match self.interrupt {
+            Interrupt::Stops => None,
+            Interrupt::Detaches => Some(Command::Detach),
+        }
+    }
+
+    /// Handles the keys that change only what is shown.
+    fn on_display_key(&mut self, key: KeyCode) {
+        match key {
+            KeyCode::Char('d') => self.toggle_panel(Panel::Details),
+            KeyCode::Char('e') => self.toggle_panel(Panel::Errors),
+            KeyCode::Char('?' | 'h') => self.toggle_panel(Panel::Help),
+            KeyCode::Esc => self.panel = Panel::Steps,
+            KeyCode::Char('p') => {
                 self.is_paused = !self.is_paused;
-                if let Some(held) = self.held.take() {
-                    self.view = Some(held);
+                if let Some(newest) = self.pending_view.take() {
+                    self.view = Some(newest);
                 }
             }
             _ => {}
         }
-        None
     }
 
     /// Handles a key at the confirmation prompt that `q` opens.
@@ -197,21 +231,31 @@ impl State {
         Command::Stop { now }
     }
 
-    /// Changes each scalable load by `tenths` tenths of its maximum.
-    fn scale(&self, tenths: i64) -> Option<Command> {
-        let view = self.held.as_ref().or(self.view.as_ref())?;
-        let scaled = view.scales.iter().filter_map(|scale| {
-            let (amount, most) = (i64::from(scale.amount?), i64::from(scale.most));
-            let step = (most / 10).max(1);
-            let next = (amount + tenths * step).clamp(0, most);
-            let unit = if scale.is_users { "" } else { "%" };
-            (next != amount).then(|| (scale.workflow.clone(), format!("{next}{unit}")))
-        });
-        let scaled: Vec<(String, String)> = scaled.collect();
-        (!scaled.is_empty()).then_some(Command::Scale(scaled))
+    /// The command that changes each scalable load by `tenths` tenths of its maximum. Returns
+    /// `None` if no load can change in that direction.
+    fn scale_command(&self, tenths: i64) -> Option<Command> {
+        let mut changes = Vec::new();
+        for scale in &self.newest_view()?.scales {
+            let Some(current) = scale.amount.map(i64::from) else { continue };
+            let maximum = i64::from(scale.most);
+            let tenth = (maximum / 10).max(1);
+
+            let next = (current + tenths * tenth).clamp(0, maximum);
+            if next != current {
+                // The amount is a number of VUs, or a percentage of the planned arrival rate.
+                let unit = if scale.is_users { "" } else { "%" };
+                changes.push((scale.workflow.clone(), format!("{next}{unit}")));
+            }
+        }
+        if changes.is_empty() { None } else { Some(Command::Scale(changes)) }
     }
 
-    fn toggle(&mut self, panel: Panel) {
+    /// Commands depend on the current state of the job, even if the display is paused.
+    fn newest_view(&self) -> Option<&LiveView> {
+        self.pending_view.as_ref().or(self.view.as_ref())
+    }
+
+    fn toggle_panel(&mut self, panel: Panel) {
         self.panel = if self.panel == panel { Panel::Steps } else { panel };
     }
 }

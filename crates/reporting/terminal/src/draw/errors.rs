@@ -6,8 +6,9 @@ use hyperscale_results::{ErrorSummary, LiveView, count, job_time, plain, share, 
 use ratatui_core::style::Style;
 use ratatui_core::text::Line;
 
-use super::layout::{paragraph, text_width, wrap};
-use super::{BAD, GOOD, PLAIN, SOFT, hidden, text};
+use super::layout::{paragraph, styled_line, text_width, wrap};
+use super::style::{BAD, GOOD, PLAIN, SOFT};
+use super::wording::hidden_note;
 
 const TITLES: [&str; 6] = ["step", "error", "count", "of step", "first", "last"];
 /// The first columns hold text, which can wrap. The others hold numbers.
@@ -24,7 +25,7 @@ pub(super) fn error_panel(view: &LiveView, width: usize, room: usize) -> Vec<Lin
     let mut errors =
         if view.errors.is_empty() { errors_by_outcome(view) } else { view.errors.clone() };
     if errors.is_empty() {
-        return vec![text(" no failed requests", GOOD)];
+        return vec![styled_line(" no failed requests", GOOD)];
     }
     errors.sort_by_key(|error| Reverse(error.count));
 
@@ -39,10 +40,11 @@ pub(super) fn error_panel(view: &LiveView, width: usize, room: usize) -> Vec<Lin
             entry.extend(paragraph(&format!("   example: {example}"), PLAIN, width));
         }
 
+        // Unless this is the last error, one line stays free for the note about hidden errors.
         let remaining = errors.len() - index;
         let lines_for_note = usize::from(remaining > 1);
         if lines.len() + entry.len() + lines_for_note > room {
-            lines.push(hidden(remaining, "error"));
+            lines.push(hidden_note(remaining, "error"));
             break;
         }
         lines.extend(entry);
@@ -100,6 +102,7 @@ fn column_widths(rows: &[Cells], width: usize) -> Widths {
     let margin_and_gaps = 1 + COLUMN_GAP.len() * (TITLES.len() - 1);
     let room = width.saturating_sub(numbers + margin_and_gaps);
 
+    // The step gets what the cause leaves, but at least half of the room if it needs that.
     let [step, cause, ..] = &mut widths;
     *step = room.saturating_sub(*cause).max(room / 2).min(*step);
     *cause = (room - *step).min(*cause);
@@ -123,7 +126,7 @@ fn row_lines(cells: &Cells, widths: Widths, style: Style) -> Vec<Line<'static>> 
                 format!("{padding}{content}")
             });
         }
-        lines.push(text(&format!(" {}", padded.join(COLUMN_GAP)), style));
+        lines.push(styled_line(&format!(" {}", padded.join(COLUMN_GAP)), style));
     }
     lines
 }

@@ -3,8 +3,20 @@
 use ratatui_core::style::Style;
 use ratatui_core::text::{Line, Span};
 
+/// A terminal with at least this number of columns shows more, for example all percentiles.
+pub(super) const WIDE_COLUMNS: usize = 120;
+
 /// The additional indentation of all lines of a paragraph but the first.
 const HANGING_INDENT: usize = 2;
+
+pub(super) fn styled_line(text: &str, style: Style) -> Line<'static> {
+    Line::from(Span::styled(text.to_owned(), style))
+}
+
+/// The last `count` values, or all of them if there are fewer.
+pub(super) fn tail<T>(values: &[T], count: usize) -> &[T] {
+    &values[values.len().saturating_sub(count)..]
+}
 
 /// The number of terminal columns that a text takes.
 pub(super) fn text_width(text: &str) -> usize {
@@ -27,6 +39,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
             continue;
         }
 
+        // The word fits on no line, so it starts on this one and breaks wherever a line is full.
         for character in word.chars() {
             line.push(character);
             if character != ' ' && text_width(&line) > width {
@@ -44,7 +57,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
 /// Wraps a text, and keeps its indentation.
 pub(super) fn paragraph(text: &str, style: Style, width: usize) -> Vec<Line<'static>> {
     if text_width(text) <= width {
-        return vec![Line::from(Span::styled(text.to_owned(), style))];
+        return vec![styled_line(text, style)];
     }
 
     let content = text.trim_start_matches(' ');

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_model::{JobId, Outcome};
+use hyperscale_model::{JobId, JobState, Outcome};
 use hyperscale_plan::{MetricKind, Unit};
-use hyperscale_results::{ErrorSummary, ExampleView, GapView, MetricSummary};
+use hyperscale_results::{
+    DatacenterFigures, ErrorSummary, ExampleView, GapView, Latency, LiveStep, MetricSummary,
+    ThresholdView,
+};
 use ratatui_core::backend::TestBackend;
 use ratatui_core::terminal::Terminal;
 
+use super::header::iteration_rates;
 use super::*;
-use crate::state::RunContext;
+use crate::state::{Interrupt, RunContext, Stopping};
 
 fn latency(count: u64, scale: f64) -> Latency {
     Latency {
@@ -326,7 +330,7 @@ fn no_line_is_wider_than_the_terminal() {
     for panel in [Panel::Steps, Panel::Details, Panel::Errors, Panel::Help] {
         state.panel = panel;
         for width in [80, 120, 170] {
-            for line in lines(&view, &state, width, 40) {
+            for line in job_screen(&view, &state, width, 40) {
                 assert!(line.width() <= width, "{panel:?} at {width} columns: {line}");
             }
         }
