@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{Format, JobId, WallTime};
-use hyperscale_results::{Annotation, AnnotationContent};
-use rusqlite::{Connection, TransactionBehavior};
+use hyperscale_results::{Annotation, JobResult};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    History, HistoryError, NOTES, Result, Retention, as_count, end_of, insert, job_at, note_of,
-    read, test_of,
-};
+use crate::History;
+use crate::catalog::{Catalog, CatalogEntry, Retention};
+use crate::error::{HistoryError, Result};
+use crate::run_tables::{checksum, end_time, insert_run, parse_result, record_import, test_hash};
+use crate::sql::begin_write;
 
 /// The format of the file of `cluster backup`, whose lines are each an [`Archive`].
 pub const BACKUP_FORMAT: Format = Format { name: "the backup", version: 1 };
@@ -21,27 +21,12 @@ pub const BACKUP_FORMAT: Format = Format { name: "the backup", version: 1 };
 /// Size at which an archive takes no further run.
 const ARCHIVE_BYTES: usize = 4 << 20;
 
-/// Index of a history: its runs and annotations, without the results.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Catalog {
-    runs: BTreeMap<JobId, Listed>,
-    /// Notes and baselines.
-    marks: Vec<Annotation>,
-}
-
-/// The properties of a run that retention depends on.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Listed {
-    ended: WallTime,
-    bytes: u64,
-    is_imported: bool,
-}
-
 /// Some runs, with their notes and the baselines among them.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Archive {
-    runs: Vec<Archived>,
+    runs: Vec<ArchivedRun>,
+    /// Notes and baselines.
     marks: Vec<Annotation>,
     /// Runs that are left out because their stored results are damaged.
     #[serde(default)]
@@ -53,7 +38,7 @@ pub struct Archive {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Archived {
+struct ArchivedRun {
     job: JobId,
     /// The result as it is stored, in any format.
     json: String,
@@ -86,55 +71,31 @@ impl Archive {
     ///
     /// [`HistoryError::Damaged`] for the first mismatch.
     pub fn check(&self) -> Result<()> {
-        let is_damaged = |run: &&Archived| {
-            hyperscale_model::BlobHash::of(run.json.as_bytes()).to_string() != run.sha256
-        };
-        self.runs.iter().find(is_damaged).map_or(Ok(()), |run| Err(HistoryError::Damaged(run.job)))
+        for run in &self.runs {
+            if checksum(&run.json) != run.sha256 {
+                return Err(HistoryError::Damaged(run.job));
+            }
+        }
+        Ok(())
     }
 }
 
-impl Catalog {
-    pub(crate) fn read(db: &Connection) -> Result<Self> {
-        let mut runs = db.prepare("SELECT job, ended, bytes, job IN imported FROM runs")?;
-        let runs = runs.query_map([], |row| {
-            let (ended, bytes) = (WallTime(as_count(row.get(1)?)), as_count(row.get(2)?));
-            Ok((job_at(row, 0)?, Listed { ended, bytes, is_imported: row.get(3)? }))
-        })?;
-        let mut baselines = db.prepare("SELECT name, job, client, written FROM baselines")?;
-        let baselines = baselines.query_map([], |row| {
-            let by = row.get::<_, String>(2)?.as_str().into();
-            let what = AnnotationContent::Baseline { name: row.get(0)? };
-            Ok(Annotation { job: job_at(row, 1)?, by, at: WallTime(as_count(row.get(3)?)), what })
-        })?;
-        let mut notes = db.prepare(NOTES)?;
-        let marks = baselines.chain(notes.query_map([], note_of)?);
-        Ok(Self {
-            runs: runs.collect::<rusqlite::Result<_>>()?,
-            marks: marks.collect::<rusqlite::Result<_>>()?,
-        })
+impl ArchivedRun {
+    /// Parses the result, and verifies that it belongs to this run.
+    fn result(&self) -> Result<JobResult> {
+        let result = parse_result(self.job, &self.json)?;
+        if result.summary.job != self.job {
+            return Err(HistoryError::Damaged(self.job));
+        }
+        Ok(result)
     }
 
-    /// The runs that are too old, and the oldest of the rest that do not fit. The latest baseline
-    /// of each test stays, and imported runs have no age limit.
-    pub(crate) fn expired(&self, now: WallTime, retention: Retention) -> BTreeSet<JobId> {
-        let age = u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX);
-        let oldest = WallTime(now.as_millis().saturating_sub(age));
-        let mut latest: BTreeMap<&str, (WallTime, JobId)> = BTreeMap::new();
-        for Annotation { job, at, what, .. } in &self.marks {
-            if let AnnotationContent::Baseline { name } = what {
-                let known = latest.entry(name).or_insert((*at, *job));
-                *known = (*at, *job).max(*known);
-            }
+    fn catalog_entry(&self, result: &JobResult) -> CatalogEntry {
+        CatalogEntry {
+            ended: end_time(result),
+            bytes: self.json.len() as u64,
+            is_imported: self.is_imported,
         }
-        let baselines: BTreeSet<JobId> = latest.into_values().map(|(_, job)| job).collect();
-        let (mut bytes, mut expired) = (0_u64, BTreeSet::new());
-        for (job, run) in self.runs.iter().rev().filter(|(job, _)| !baselines.contains(job)) {
-            bytes = bytes.saturating_add(run.bytes);
-            if (run.ended < oldest && !run.is_imported) || bytes > retention.bytes {
-                expired.insert(*job);
-            }
-        }
-        expired
     }
 }
 
@@ -149,6 +110,7 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be read or written.
+    // RENAME: reconcile
     pub fn adopt(
         &self,
         other: &Catalog,
@@ -156,44 +118,55 @@ impl History {
         retention: Retention,
     ) -> Result<Vec<JobId>> {
         let own = self.catalog()?;
+
+        // A run is worth copying only if it would survive among the runs of both histories.
         let mut both = other.clone();
         both.runs.extend(&own.runs);
         both.marks.extend_from_slice(&own.marks);
         let expired = both.expired(now, retention);
-        let mut known: BTreeMap<(JobId, WallTime), Vec<&Annotation>> = BTreeMap::new();
-        for mark in &own.marks {
-            known.entry((mark.job, mark.at)).or_default().push(mark);
+
+        // Each write is a transaction, so annotations that are already stored are skipped.
+        let mut stored: BTreeMap<(JobId, WallTime), Vec<&Annotation>> = BTreeMap::new();
+        for annotation in &own.marks {
+            stored.entry((annotation.job, annotation.at)).or_default().push(annotation);
         }
-        for mark in other.marks.iter().filter(|mark| !expired.contains(&mark.job)) {
-            if !known.get(&(mark.job, mark.at)).is_some_and(|known| known.contains(&mark)) {
-                self.mark(mark)?;
+        for annotation in &other.marks {
+            let candidates = stored.get(&(annotation.job, annotation.at));
+            let is_stored = candidates.is_some_and(|candidates| candidates.contains(&annotation));
+            if !is_stored && !expired.contains(&annotation.job) {
+                self.mark(annotation)?;
             }
         }
-        let is_lacking = |job: &&JobId| !own.runs.contains_key(job) && !expired.contains(job);
-        Ok(other.runs.keys().filter(is_lacking).copied().collect())
+
+        let offered = other.runs.keys().copied();
+        Ok(offered.filter(|job| !own.runs.contains_key(job) && !expired.contains(job)).collect())
     }
 
-    /// As many of the chosen runs as fit into one archive, oldest first.
+    /// As many of the chosen runs as fit into one archive, oldest first, with their annotations.
+    /// If some do not fit, [`Archive::next`] tells the caller where to continue.
     pub(crate) fn archive(&self, is_chosen: impl Fn(JobId) -> bool) -> Result<Archive> {
         let Catalog { runs, marks } = self.catalog()?;
-        let (mut archive, mut bytes) = (Archive::default(), 0);
-        for (job, Listed { is_imported, .. }) in runs.into_iter().filter(|(job, _)| is_chosen(*job))
-        {
+        let chosen = runs.into_iter().filter(|(job, _)| is_chosen(*job));
+
+        let mut archive = Archive::default();
+        let mut bytes = 0;
+        for (job, CatalogEntry { is_imported, .. }) in chosen {
             if bytes >= ARCHIVE_BYTES {
                 archive.next = archive.runs.last().map(|run| run.job);
                 break;
             }
-            match self.json(job) {
+            match self.stored_json(job) {
                 Ok(Some(json)) => {
                     bytes += json.len();
-                    let sha256 = hyperscale_model::BlobHash::of(json.as_bytes()).to_string();
-                    archive.runs.push(Archived { job, json, sha256, is_imported });
+                    let sha256 = checksum(&json);
+                    archive.runs.push(ArchivedRun { job, json, sha256, is_imported });
                 }
-                Ok(None) => {} // Its retention has just ended.
+                Ok(None) => {} // The run has expired since the catalog was read.
                 Err(HistoryError::Damaged(job)) => archive.damaged.push(job),
                 Err(error) => return Err(error),
             }
         }
+
         let jobs: BTreeSet<JobId> = archive.runs.iter().map(|run| run.job).collect();
         archive.marks = marks.into_iter().filter(|mark| jobs.contains(&mark.job)).collect();
         Ok(archive)
@@ -205,38 +178,42 @@ impl History {
     ///
     /// If a result is damaged, which changes nothing, or the history cannot be written.
     pub fn merge(&self, archive: &Archive, now: WallTime, retention: Retention) -> Result<Merged> {
+        // All results are verified and parsed before anything is written.
         archive.check()?;
         let mut catalog = Catalog { runs: BTreeMap::new(), marks: archive.marks.clone() };
-        let mut results = BTreeMap::new();
-        for run @ Archived { job, json, is_imported, .. } in &archive.runs {
-            let result = read(*job, json)?;
-            if result.summary.job != *job {
-                return Err(HistoryError::Damaged(*job));
-            }
-            let (ended, bytes) = (end_of(&result), json.len() as u64);
-            catalog.runs.insert(*job, Listed { ended, bytes, is_imported: *is_imported });
-            results.insert(*job, (run, result));
+        let mut parsed_runs = BTreeMap::new();
+        for run in &archive.runs {
+            let result = run.result()?;
+            catalog.runs.insert(run.job, run.catalog_entry(&result));
+            parsed_runs.insert(run.job, (run, result));
         }
-        let lacking = self.adopt(&catalog, now, retention)?;
+
+        let wanted = self.adopt(&catalog, now, retention)?;
+
         let mut merged = Merged::default();
-        for (job, (run, result)) in results {
-            if !lacking.contains(&job) {
-                let is_known = self.run(job)?.is_some();
-                *(if is_known { &mut merged.known } else { &mut merged.expired }) += 1;
-                continue;
+        for (job, (run, result)) in parsed_runs {
+            if wanted.contains(&job) {
+                self.store_archived(run, &result)?;
+                // The client may have changed the verdict in a note, which is stored by now.
+                self.apply_noted_verdicts(job)?;
+                merged.added += 1;
+            } else if self.run(job)?.is_some() {
+                merged.known += 1;
+            } else {
+                merged.expired += 1;
             }
-            // One at a time: the gate waits for the same lock when a job ends.
-            let mut db = self.db();
-            let change = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            insert(&change, &result, &test_of(&result)?, &run.json)?;
-            if run.is_imported {
-                change.execute("INSERT OR IGNORE INTO imported VALUES (?1)", [job.to_string()])?;
-            }
-            change.commit()?;
-            drop(db);
-            self.apply_noted_verdicts(job)?;
-            merged.added += 1;
         }
         Ok(merged)
+    }
+
+    /// Each run gets its own transaction, because the gate waits for the same lock when a job ends.
+    fn store_archived(&self, run: &ArchivedRun, result: &JobResult) -> Result<()> {
+        let mut db = self.db();
+        let transaction = begin_write(&mut db)?;
+        insert_run(&transaction, result, &test_hash(result)?, &run.json)?;
+        if run.is_imported {
+            record_import(&transaction, &run.job.to_string())?;
+        }
+        Ok(transaction.commit()?)
     }
 }

@@ -1,4 +1,8 @@
 //! The choice of the run with which another is compared.
+//!
+//! A user can name that run, or set a baseline for the test. Otherwise, the baseline is implicit:
+//! the earlier runs are replayed from the oldest, and each replaces the baseline unless it may be
+//! worse. Simply taking the previous run would make a regression the norm for the next one.
 
 use hyperscale_model::{JobId, Verdict};
 use hyperscale_results::compare::{
@@ -7,24 +11,33 @@ use hyperscale_results::compare::{
 use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
 
-use crate::{History, Result, job_at, test_of};
+use crate::History;
+use crate::error::Result;
+use crate::run_tables::test_hash;
+use crate::sql::job_at;
 
 /// Maximum number of earlier runs from which the noise between runs is estimated.
-const EQUAL_MAX: usize = 8;
+const NOISE_RUNS_MAX: usize = 8;
 /// Maximum number of earlier runs that are searched for an implicit baseline.
-const BEFORE_MAX: i64 = 30;
+const CANDIDATES_MAX: i64 = 30;
 
 /// The successive implicit baselines of a test.
 #[derive(Default)]
 struct BaselineChain {
-    last: Option<JobResult>,
-    /// The sound ones, each with the hash of its test.
-    sound: Vec<(String, Summary)>,
+    current: Option<JobResult>,
+    /// The baselines so far that are [`Rank::Sound`] and lack no load or metrics, oldest first.
+    noise_samples: Vec<NoiseSample>,
+}
+
+/// A run that helps to estimate how much the results of an unchanged test vary.
+struct NoiseSample {
+    test_hash: String,
+    summary: Summary,
 }
 
 impl History {
     /// Compares two runs. `before` defaults to the baseline of the test, or else to its last good
-    /// run before `after`.
+    /// run before `after`. Returns `None` if a named run is unknown, or there is no such default.
     ///
     /// # Errors
     ///
@@ -36,93 +49,127 @@ impl History {
         tolerance: Option<Tolerance>,
     ) -> Result<Option<Comparison>> {
         let Some(after) = self.result(after)? else { return Ok(None) };
-        let chosen = match before {
+
+        // A run that is the baseline of its test is compared with an earlier run instead.
+        let explicit_job = match before {
             Some(before) => Some(before),
             None => self.baseline(&after.summary.name)?.filter(|job| *job != after.summary.job),
         };
-        let chosen = chosen.map(|job| self.result(job)).transpose()?.flatten();
-        if before.is_some() && chosen.is_none() {
+        let explicit = match explicit_job {
+            Some(job) => self.result(job)?,
+            None => None,
+        };
+        if before.is_some() && explicit.is_none() {
             return Ok(None);
         }
-        // With both a baseline and a tolerance, earlier runs are not needed.
-        let chain = match (&chosen, tolerance) {
-            (Some(_), Some(_)) => BaselineChain::default(),
-            _ => self.chain_before(&after.summary, tolerance)?,
+
+        // Earlier runs provide the default baseline, and their noise gives the default tolerance.
+        let chain = if explicit.is_some() && tolerance.is_some() {
+            BaselineChain::default()
+        } else {
+            self.chain_before(&after.summary, tolerance)?
         };
-        let before = chosen.as_ref().or(chain.last.as_ref());
-        before.map(|before| chain.compare(before, &after, tolerance)).transpose()
+
+        let Some(baseline) = explicit.as_ref().or(chain.current.as_ref()) else { return Ok(None) };
+        Ok(Some(chain.compare(baseline, &after, tolerance)?))
     }
 
     fn chain_before(&self, run: &Summary, tolerance: Option<Tolerance>) -> Result<BaselineChain> {
-        let jobs = {
-            let db = self.db();
-            let mut query = db.prepare(
-                "SELECT job FROM runs WHERE name = ?1 AND job < ?2 AND cause IS NULL \
-                 AND outcome != 'stopped' ORDER BY job DESC LIMIT ?3",
-            )?;
-            let values = params![run.name, run.job.to_string(), BEFORE_MAX];
-            let jobs = query.query_map(values, |row| job_at(row, 0))?;
-            jobs.collect::<std::result::Result<Vec<JobId>, _>>()?
-        };
         let mut chain = BaselineChain::default();
-        for job in jobs.into_iter().rev() {
-            if let Some(next) = self.result(job)? {
-                chain.offer(next, tolerance)?;
+        for job in self.completed_runs_before(run)?.into_iter().rev() {
+            if let Some(candidate) = self.result(job)? {
+                chain.consider(candidate, tolerance)?;
             }
         }
         Ok(chain)
     }
+
+    /// The earlier runs with the same name that did not end early, newest first.
+    fn completed_runs_before(&self, run: &Summary) -> Result<Vec<JobId>> {
+        let db = self.db();
+        let mut query = db.prepare(
+            "SELECT job FROM runs WHERE name = ?1 AND job < ?2 AND cause IS NULL \
+             AND outcome != 'stopped' ORDER BY job DESC LIMIT ?3",
+        )?;
+        let values = params![run.name, run.job.to_string(), CANDIDATES_MAX];
+        let jobs = query.query_map(values, |row| job_at(row, 0))?;
+        Ok(jobs.collect::<rusqlite::Result<_>>()?)
+    }
 }
 
 impl BaselineChain {
+    /// Compares two runs, given the noise among the latest baselines with the same test as
+    /// `before`.
     fn compare(
         &self,
         before: &JobResult,
         after: &JobResult,
         tolerance: Option<Tolerance>,
     ) -> Result<Comparison> {
-        let test = test_of(before)?;
-        let equal = self.sound.iter().filter(|(other, _)| *other == test);
-        let equal: Vec<&Summary> = equal.map(|(_, summary)| summary).collect();
-        let latest = &equal[equal.len().saturating_sub(EQUAL_MAX)..];
+        let test = test_hash(before)?;
+        let samples = self.noise_samples.iter().filter(|sample| sample.test_hash == test);
+        let summaries: Vec<&Summary> = samples.map(|sample| &sample.summary).collect();
+        let latest = &summaries[summaries.len().saturating_sub(NOISE_RUNS_MAX)..];
+
         Ok(compare(ComparedRun::Result(before), ComparedRun::Result(after), tolerance, latest))
     }
 
-    /// Makes `next` the baseline unless it may be worse: otherwise a regression would become the
-    /// norm for the next run. A failed run serves only until there is a better one.
-    fn offer(&mut self, next: JobResult, tolerance: Option<Tolerance>) -> Result<()> {
-        let rank = Rank::of(&next);
-        let is_taken = match &self.last {
-            _ if rank == Rank::Never => false,
-            None => true,
-            Some(last) if Rank::of(last) != rank => rank > Rank::of(last),
-            Some(_) if rank == Rank::Flawed => true,
-            Some(last) => {
-                let mut comparison = self.compare(last, &next, tolerance)?;
-                // A changed test becomes the norm, unless its own comparison has refused that.
-                if next.summary.verdict != Verdict::Inconclusive {
-                    accept(&mut comparison, &[MismatchKind::Steps, MismatchKind::Load]);
-                }
-                let is_refused =
-                    next.summary.verdict == Verdict::Inconclusive && comparison.is_alarming();
-                !is_refused && replaces(&comparison, &last.summary, &next.summary)
-            }
-        };
-        if is_taken {
-            if rank == Rank::Sound && !next.summary.partial {
-                self.sound.push((test_of(&next)?, next.summary.clone()));
-            }
-            self.last = Some(next);
+    /// Makes the next run the baseline, if it qualifies.
+    fn consider(&mut self, candidate: JobResult, tolerance: Option<Tolerance>) -> Result<()> {
+        if !self.qualifies(&candidate, tolerance)? {
+            return Ok(());
         }
+
+        if Rank::of(&candidate) == Rank::Sound && !candidate.summary.partial {
+            self.noise_samples.push(NoiseSample {
+                test_hash: test_hash(&candidate)?,
+                summary: candidate.summary.clone(),
+            });
+        }
+        self.current = Some(candidate);
         Ok(())
+    }
+
+    /// Whether a run replaces the current baseline. The better rank wins, so a failed run serves
+    /// only until there is a better one. Between runs of equal rank, their comparison decides.
+    fn qualifies(&self, candidate: &JobResult, tolerance: Option<Tolerance>) -> Result<bool> {
+        let rank = Rank::of(candidate);
+        if rank == Rank::Unusable {
+            return Ok(false);
+        }
+        let Some(current) = &self.current else { return Ok(true) };
+        if rank != Rank::of(current) {
+            return Ok(rank > Rank::of(current));
+        }
+        // Flawed runs cannot be compared, so the newer one wins.
+        if rank == Rank::Flawed {
+            return Ok(true);
+        }
+
+        let mut comparison = self.compare(current, candidate, tolerance)?;
+        if candidate.summary.verdict != Verdict::Inconclusive {
+            // A test whose steps or load have changed becomes the norm.
+            accept(&mut comparison, &[MismatchKind::Steps, MismatchKind::Load]);
+        } else if comparison.is_alarming() {
+            // A usable run is inconclusive only because of its own comparison with a baseline. The
+            // doubt remains: the runs differ in a way that could hide a regression.
+            return Ok(false);
+        }
+
+        if comparison.inconclusive.is_some() {
+            return Ok(is_baseline_the_obstacle(&current.summary, &candidate.summary));
+        }
+        Ok(!comparison.is_worse)
     }
 }
 
-/// The fitness of a run as a baseline.
+/// The fitness of a run as a baseline, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    Never,
-    /// A comparison with it is inconclusive, with the reason.
+    /// The run ended early, or did not run as planned.
+    Unusable,
+    /// Its latencies say nothing about the target. A comparison with it is inconclusive, but can at
+    /// least tell the user why.
     Flawed,
     /// A threshold failed, or the load was scaled by hand.
     Failed,
@@ -132,7 +179,7 @@ enum Rank {
 impl Rank {
     fn of(JobResult { summary, events, .. }: &JobResult) -> Self {
         match Flaw::of(summary) {
-            Some(Flaw::Incomplete(_) | Flaw::Inconclusive) => Self::Never,
+            Some(Flaw::Incomplete(_) | Flaw::Inconclusive) => Self::Unusable,
             Some(Flaw::Limited | Flaw::OnlyFailures | Flaw::Unanswered) => Self::Flawed,
             None if RunOutcome::of(summary) == RunOutcome::Failed => Self::Failed,
             None if events.iter().any(|event| event.kind == "scaled") => Self::Failed,
@@ -141,15 +188,18 @@ impl Rank {
     }
 }
 
-/// If the comparison was inconclusive, the second run replaces the first only if the first is the
-/// obstacle: it has other steps, far fewer requests, or as many and is the slower one.
-fn replaces(comparison: &Comparison, last: &Summary, next: &Summary) -> bool {
-    if comparison.inconclusive.is_none() {
-        return !comparison.is_worse;
-    }
-    let (old, new) = (last.totals.requests, next.totals.requests);
-    let is_known = |name: &String| last.steps.iter().any(|step| step.name == *name);
-    let has_other_steps = new > 0 && !next.steps.iter().any(|step| is_known(&step.name));
-    let is_no_slower = next.latency_us.p50 <= last.latency_us.p50;
-    has_other_steps || new / 2 > old || (new >= old / 2 && is_no_slower)
+/// Whether an inconclusive comparison is due to the baseline, which should then be replaced: it has
+/// entirely different steps, far fewer requests, or about as many and is not the faster run.
+fn is_baseline_the_obstacle(baseline: &Summary, candidate: &Summary) -> bool {
+    let old_requests = baseline.totals.requests;
+    let new_requests = candidate.totals.requests;
+    let has_far_more_requests = new_requests / 2 > old_requests;
+    let has_enough_requests = new_requests >= old_requests / 2;
+
+    let is_in_baseline = |name: &str| baseline.steps.iter().any(|step| step.name == name);
+    let has_common_step = candidate.steps.iter().any(|step| is_in_baseline(&step.name));
+    let has_other_steps = new_requests > 0 && !has_common_step;
+
+    let is_as_fast = candidate.latency_us.p50 <= baseline.latency_us.p50;
+    has_other_steps || has_far_more_requests || (has_enough_requests && is_as_fast)
 }

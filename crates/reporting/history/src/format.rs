@@ -5,9 +5,12 @@ use std::{fs, io};
 
 use hyperscale_model::{Format, JobId, RELEASE};
 use hyperscale_results::JobResult;
-use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior};
+use rusqlite::{Connection, OptionalExtension as _};
 
-use crate::{History, HistoryError, Result, insert, test_of};
+use crate::History;
+use crate::error::{HistoryError, Result};
+use crate::run_tables::{insert_run, record_import, test_hash};
+use crate::sql::begin_write;
 
 /// `MIGRATIONS[n]` takes the tables from version `n` to `n + 1`. Released ones never change.
 const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("schema-2.sql")];
@@ -32,16 +35,16 @@ pub(crate) fn version(db: &Connection) -> Result<u32> {
 /// Brings the tables to the current version, in one transaction.
 pub(crate) fn migrate(db: &mut Connection) -> Result<()> {
     // Another process may do the same at this moment.
-    let change = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let from = version(&change)?;
+    let transaction = begin_write(db)?;
+    let from = version(&transaction)?;
     if from < HISTORY_FORMAT.version {
         for migration in MIGRATIONS.iter().skip(from as usize) {
-            change.execute_batch(migration)?;
+            transaction.execute_batch(migration)?;
         }
-        change.execute("UPDATE format SET written_by = ?1", [RELEASE])?;
-        change.pragma_update(None, "user_version", HISTORY_FORMAT.version)?;
+        transaction.execute("UPDATE format SET written_by = ?1", [RELEASE])?;
+        transaction.pragma_update(None, "user_version", HISTORY_FORMAT.version)?;
     }
-    Ok(change.commit()?)
+    Ok(transaction.commit()?)
 }
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
@@ -69,41 +72,54 @@ impl History {
     /// If the directory cannot be listed, or the history cannot be written.
     pub fn import(&self, directory: &Path) -> Result<Vec<NotImported>> {
         let mut db = self.db();
-        let mut new = Vec::new();
-        let listed = result_files(directory);
-        for (job, path) in
-            listed.map_err(|error| HistoryError::Unlisted(directory.into(), error))?
-        {
-            let known = db.query_row("SELECT 1 FROM imported WHERE job = ?1", [&job], |_| Ok(()));
-            if known.optional()?.is_none() {
-                new.push((job, path));
-            }
+        let files = files_to_import(&db, directory)?;
+        if files.is_empty() {
+            return Ok(Vec::new());
         }
+
+        let transaction = begin_write(&mut db)?;
         let mut skipped = Vec::new();
-        if new.is_empty() {
-            return Ok(skipped);
-        }
-        let change = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        for (job, path) in new {
-            match read(&path) {
+        for ResultFile { job, path } in files {
+            match read_result(&path) {
                 Ok(result) => {
-                    insert(&change, &result, &test_of(&result)?, &serde_json::to_string(&result)?)?;
-                    change.execute("INSERT OR IGNORE INTO imported VALUES (?1)", [job])?;
+                    let test = test_hash(&result)?;
+                    insert_run(&transaction, &result, &test, &serde_json::to_string(&result)?)?;
+                    record_import(&transaction, &job)?;
                 }
                 Err(source) => skipped.push(NotImported { path, source }),
             }
         }
-        change.commit()?;
+        transaction.commit()?;
         Ok(skipped)
     }
 }
 
-fn read(path: &Path) -> std::result::Result<JobResult, Cause> {
+fn read_result(path: &Path) -> std::result::Result<JobResult, Cause> {
     Ok(hyperscale_migrate::result_from_json(&fs::read(path)?)?)
 }
 
-/// The jobs that have a file in a directory, with their files.
-fn result_files(directory: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+/// A file with the name `JOB.json`.
+struct ResultFile {
+    job: String,
+    path: PathBuf,
+}
+
+fn files_to_import(db: &Connection, directory: &Path) -> Result<Vec<ResultFile>> {
+    let files =
+        result_files(directory).map_err(|error| HistoryError::Unlisted(directory.into(), error))?;
+
+    let mut new_files = Vec::new();
+    for file in files {
+        let record = db.query_row("SELECT 1 FROM imported WHERE job = ?1", [&file.job], |_| Ok(()));
+        if record.optional()?.is_none() {
+            new_files.push(file);
+        }
+    }
+    Ok(new_files)
+}
+
+/// The result files in a directory, ordered by job. A missing directory has none.
+fn result_files(directory: &Path) -> io::Result<Vec<ResultFile>> {
     let entries = match fs::read_dir(directory) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
@@ -112,14 +128,15 @@ fn result_files(directory: &Path) -> io::Result<Vec<(String, PathBuf)>> {
         }
         entries => entries?,
     };
+
     let mut files = Vec::new();
     for entry in entries {
         let path = entry?.path();
         let job = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".json"));
         if let Some(job) = job.filter(|job| job.parse::<JobId>().is_ok()) {
-            files.push((job.to_owned(), path.clone()));
+            files.push(ResultFile { job: job.to_owned(), path });
         }
     }
-    files.sort();
+    files.sort_by(|a, b| a.job.cmp(&b.job));
     Ok(files)
 }

@@ -8,7 +8,8 @@ use hyperscale_results::compare::Tolerance;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::to_vec;
 
-use crate::{History, Result};
+use crate::History;
+use crate::error::Result;
 
 /// A read request. Each variant documents the type of its response.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,7 +28,7 @@ pub enum HistoryRequest {
         before: Option<JobId>,
         /// The later run.
         after: JobId,
-        /// The share by which a latency may grow.
+        /// The fraction by which a latency may grow.
         #[serde(serialize_with = "as_text")]
         tolerance: Option<Tolerance>,
     },
@@ -43,9 +44,9 @@ pub enum HistoryRequest {
 
 fn as_text<S: Serializer>(
     tolerance: &Option<Tolerance>,
-    to: S,
+    serializer: S,
 ) -> std::result::Result<S::Ok, S::Error> {
-    tolerance.map(|tolerance| tolerance.to_string()).serialize(to)
+    tolerance.map(|tolerance| tolerance.to_string()).serialize(serializer)
 }
 
 impl HistoryRequest {
@@ -62,12 +63,13 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be read.
-    pub fn answer(&self, question: &HistoryRequest) -> Result<Vec<u8>> {
-        Ok(match question {
+    // RENAME: respond
+    pub fn answer(&self, request: &HistoryRequest) -> Result<Vec<u8>> {
+        Ok(match request {
             HistoryRequest::List(query) => to_vec(&self.list(query)?)?,
             HistoryRequest::Run(job) => to_vec(&self.run(*job)?)?,
             HistoryRequest::Result(job) => {
-                self.json(*job)?.unwrap_or_else(|| "null".to_owned()).into()
+                self.stored_json(*job)?.unwrap_or_else(|| "null".to_owned()).into()
             }
             HistoryRequest::Notes(job) => to_vec(&self.notes(*job)?)?,
             HistoryRequest::Compare { before, after, tolerance } => {

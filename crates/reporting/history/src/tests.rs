@@ -2,10 +2,14 @@ use hyperscale_api::{Page, Query};
 use hyperscale_metrics::{Histogram, Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
 use hyperscale_results::compare::Comparison;
-use hyperscale_results::{GeneratorSaturation, SeriesPoint, SummaryInput};
+use hyperscale_results::{
+    Annotation, AnnotationContent, ClientVerdict, GeneratorSaturation, RunOutcome, SeriesPoint,
+    Summary, SummaryInput,
+};
 use hyperscale_yaml::{CompileOptions, compile};
 
 use super::*;
+use crate::sql::as_count;
 
 const NOW: u64 = 1_800_000_000_000;
 
