@@ -1,4 +1,5 @@
 use super::*;
+use crate::report::{MODULES, REPORT, without_module_syntax};
 
 #[test]
 fn every_referenced_file_is_embedded() {
@@ -24,8 +25,8 @@ fn no_file_refers_to_an_external_url() {
 fn no_module_of_a_report_renames_an_import() {
     for module in MODULES {
         let text = if module == "report.js" { REPORT } else { file(module).unwrap() };
-        let imports = text.split("\nimport ").skip(1).filter_map(|it| it.split(';').next());
-        assert!(imports.into_iter().all(|it| !it.contains(" as ")), "{module}");
+        let imports = text.split("\nimport ").skip(1).filter_map(|rest| rest.split(';').next());
+        assert!(imports.into_iter().all(|import| !import.contains(" as ")), "{module}");
     }
 }
 
