@@ -1,24 +1,44 @@
 //! The series of a job as CSV, for spreadsheets and notebooks.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
-use hyperscale_metrics::{CheckCounts, Histogram, SparseHistogram, StepIndex, Values};
+use hyperscale_metrics::{CheckCounts, Histogram, SparseHistogram, StepIndex, StepStats, Values};
 use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
+use hyperscale_results::{
+    ChartDatacenter, ChartStep, JobResult, Latency, SeriesPoint, metrics_over_time, nine_digits,
+    script_tags,
+};
 use serde_json::json;
 
-use hyperscale_results::nine_digits;
-use hyperscale_results::script_tags;
-use hyperscale_results::{
-    ChartDatacenter, ChartStep, JobResult, Latency, SeriesPoint, metrics_over_time,
-};
-
+/// The columns that identify a row.
+const KEY_COLUMNS: &str = "at_ms,length_ms,time_unix_ms,step";
+/// The columns that only rows of steps fill. One column for each outcome follows them.
+const STEP_COLUMNS: [&str; 19] = [
+    "requests",
+    "failed",
+    "requests_per_second",
+    "retries",
+    "bytes_in",
+    "bytes_out",
+    "latency_count",
+    "latency_us_min",
+    "latency_us_mean",
+    "latency_us_p50",
+    "latency_us_p90",
+    "latency_us_p95",
+    "latency_us_p99",
+    "latency_us_p99_9",
+    "latency_us_max",
+    "service_time_us_p50",
+    "service_time_us_p99",
+    "vus",
+    "busiest_core_permille",
+];
 /// Columns for the tags and the checks of a row.
 const CHECK_COLUMNS: &str = "tags,checks_passed,checks_failed,checks";
-/// Columns that only rows of steps have, without the outcomes.
-const STEP_COLUMNS: usize = 19;
 /// Aggregates of custom metrics, by name.
 const AGGREGATES: [&str; 13] = [
     "count", "rate", "share", "last", "min", "avg", "med", "max", "sd", "p90", "p95", "p99",
@@ -37,154 +57,267 @@ const AGGREGATES: [&str; 13] = [
 /// was compared with a baseline has one more column, `baseline`.
 #[must_use]
 pub fn csv(result: &JobResult) -> String {
-    let mut text = String::from(
-        "at_ms,length_ms,time_unix_ms,step,requests,failed,requests_per_second,retries,\
-         bytes_in,bytes_out,latency_count,latency_us_min,latency_us_mean,latency_us_p50,\
-         latency_us_p90,latency_us_p95,latency_us_p99,latency_us_p99_9,latency_us_max,\
-         service_time_us_p50,service_time_us_p99,vus,busiest_core_permille",
-    );
-    for outcome in Outcome::ALL {
-        text.push_str(",outcome_");
-        text.push_str(outcome.as_str());
-    }
-    for aggregate in AGGREGATES {
-        text.push_str(",metric_");
-        text.push_str(aggregate);
-    }
-    let comparison = result.summary.comparison.as_ref();
-    text.push_str(&format!(",{CHECK_COLUMNS}{}\n", comparison.map_or("", |_| ",baseline")));
-    let mut compared = comparison.map(|it| it.in_words().trim_end().replace('\n', ";"));
-    // Only the first row has the comparison.
-    let mut end = || match &mut compared {
-        Some(words) => format!(",{}\n", csv_field(&std::mem::take(words))),
-        None => "\n".to_owned(),
-    };
-    let clock = |at_ms: u64| {
-        let started = result.started.map(|at| at.as_millis().saturating_add(at_ms));
-        started.map_or_else(String::new, |at| at.to_string())
-    };
+    let mut writer = SeriesWriter::new(result);
+    writer.write_header();
+
     for point in &result.series {
-        let clock = clock(point.at_ms);
-        let mut checks = checks_by_step(&result.plan, point);
-        // The steps of a locustfile only hold the names that it gives its requests.
-        let rows: Vec<_> = match result.plan.policies().names_requests_at_run_time {
-            true => point.stats.steps_and_parts().collect(),
-            false => point.stats.steps.iter().map(|(index, step)| (*index, None, step)).collect(),
-        };
-        for (index, part, step) in rows {
-            let checks = checks.remove(&index).unwrap_or_default();
-            // A step whose requests have only started has nothing to show yet.
-            if step.outcomes.total() + step.retries == 0 && checks.is_empty() {
-                continue;
-            }
-            let known = result.plan.steps.get(index.get());
-            let name =
-                known.map_or_else(String::new, |_| result.plan.names().step_or_part(index, part));
-            let latency = of(&step.latency);
-            let service_time = of(&step.service_time);
-            let requests = step.outcomes.total();
-            let row = write!(
-                text,
-                "{},{},{clock},{},{requests},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{},{}",
-                point.at_ms,
-                point.length_ms,
-                csv_field(&name),
-                step.outcomes.failed(),
-                nine_digits(per_second(requests, point.length_ms)),
-                step.retries,
-                step.bytes_in,
-                step.bytes_out,
-                latency.count,
-                latency.min,
-                latency.mean,
-                latency.p50,
-                latency.p90,
-                latency.p95,
-                latency.p99,
-                latency.p99_9,
-                latency.max,
-                service_time.p50,
-                service_time.p99,
-                point.vus,
-                point.busiest_core,
-            );
-            debug_assert!(row.is_ok(), "text takes whatever is written to it");
-            for (_, count) in step.outcomes.iter() {
-                text.push(',');
-                text.push_str(&count.to_string());
-            }
-            text.push_str(&",".repeat(AGGREGATES.len()));
-            let workflow = known.and_then(|step| result.plan.workflow(step.workflow));
-            let tags = workflow.into_iter().flat_map(script_tags);
-            text.push_str(&check_fields(
-                tags.chain(known.iter().flat_map(|step| step.tags.iter())),
-                &checks,
-            ));
-            text.push_str(&end());
-        }
-        for (key, values) in &metrics_over_time(&result.plan, &point.stats) {
-            let mut all = Values::<Histogram>::new(values.kind());
-            all.merge(values);
-            let tags = key.tags.iter().map(|(name, value)| format!("{name}={value}"));
-            let tags = tags.collect::<Vec<_>>().join(",");
-            let name = csv_field(&format!("metric:{}{{{tags}}}", key.metric));
-            let (at, length) = (point.at_ms, point.length_ms);
-            let row = write!(text, "{at},{length},{clock},{name}");
-            debug_assert!(row.is_ok(), "text takes whatever is written to it");
-            text.push_str(&",".repeat(STEP_COLUMNS + Outcome::ALL.len()));
-            let over = Duration::from_millis(length);
-            for wanted in AGGREGATES {
-                text.push(',');
-                let known = all.kind().aggregates().iter().find(|(name, _)| *name == wanted);
-                let value = known.and_then(|(_, aggregate)| all.aggregate(*aggregate, over));
-                let value = value.map(|value| nine_digits(value).to_string());
-                text.push_str(&value.unwrap_or_default());
-            }
-            text.push_str(&check_fields(key.tags.iter(), &BTreeMap::new()));
-            text.push_str(&end());
-        }
+        writer.write_step_rows(point);
+        writer.write_metric_rows(point);
     }
-    let datacenters = &result.charts.datacenters;
-    let tags: BTreeMap<_, _> =
-        result.plan.steps.iter().map(|step| (step.name.as_str(), &step.tags)).collect();
-    for window in result.charts.windows.iter().filter(|_| datacenters.len() > 1) {
-        let clock = clock(window.at_ms);
-        for cell in window.cells.iter().filter(|cell| cell.requests > 0) {
-            let index = usize::from(cell.datacenter);
-            let name = datacenters.get(index).map_or("", |datacenter| datacenter.name.as_str());
-            let name = csv_field(&format!("{}{{datacenter={name}}}", cell.step));
-            let datacenter = window.datacenters.get(index).and_then(Option::as_ref);
-            let figures = datacenter_columns(cell, window.length_ms, datacenter);
-            let step = tags.get(cell.step.as_str());
-            let checks = check_fields(step.iter().flat_map(|tags| tags.iter()), &cell.checks);
-            let row = write!(
-                text,
-                "{},{},{clock},{name},{figures}{}{checks}{}",
-                window.at_ms,
-                window.length_ms,
-                ",".repeat(AGGREGATES.len()),
-                end(),
-            );
-            debug_assert!(row.is_ok(), "text takes whatever is written to it");
-        }
+    if result.charts.datacenters.len() > 1 {
+        writer.write_datacenter_rows();
     }
-    text
+    writer.text
 }
 
-/// The [`CHECK_COLUMNS`] of a row, each after a comma. Names are free text, so tags and checks are
-/// JSON.
-fn check_fields<'t>(
-    tags: impl IntoIterator<Item = (&'t str, &'t str)>,
-    checks: &BTreeMap<String, CheckCounts>,
-) -> String {
-    let tags: BTreeMap<&str, &str> = tags.into_iter().collect();
-    let tags = if tags.is_empty() { String::new() } else { csv_field(&json!(tags).to_string()) };
-    if checks.is_empty() {
-        return format!(",{tags},,,");
+/// Writes the rows. All kinds of rows have the same columns, and skip those that do not apply.
+struct SeriesWriter<'a> {
+    result: &'a JobResult,
+    text: String,
+    /// The `baseline` field of the next row, or `None` if there is no such column. Only the first
+    /// row has the comparison, so the string is empty afterwards.
+    baseline: Option<String>,
+}
+
+impl<'a> SeriesWriter<'a> {
+    fn new(result: &'a JobResult) -> Self {
+        let comparison = result.summary.comparison.as_ref();
+        let baseline =
+            comparison.map(|comparison| comparison.in_words().trim_end().replace('\n', ";"));
+        Self { result, text: String::new(), baseline }
     }
-    let passed: u64 = checks.values().map(|counts| counts.passed).sum();
-    let failed: u64 = checks.values().map(|counts| counts.failed).sum();
-    format!(",{tags},{passed},{failed},{}", csv_field(&json!(checks).to_string()))
+
+    fn write_header(&mut self) {
+        self.text.push_str(KEY_COLUMNS);
+        for column in STEP_COLUMNS {
+            self.field(&column);
+        }
+        for outcome in Outcome::ALL {
+            self.field(&format!("outcome_{}", outcome.as_str()));
+        }
+        for aggregate in AGGREGATES {
+            self.field(&format!("metric_{aggregate}"));
+        }
+        self.field(&CHECK_COLUMNS);
+        if self.baseline.is_some() {
+            self.field(&"baseline");
+        }
+        self.text.push('\n');
+    }
+
+    /// Writes a row for each step that has results in a window.
+    fn write_step_rows(&mut self, point: &SeriesPoint) {
+        let plan = &self.result.plan;
+        let mut unwritten_checks = checks_by_step(plan, point);
+
+        // A locustfile names its requests while it runs. Each name is recorded as a part of a step,
+        // and gets a row instead of that step.
+        let rows: Vec<_> = if plan.policies().names_requests_at_run_time {
+            point.stats.steps_and_parts().collect()
+        } else {
+            point.stats.steps.iter().map(|(index, stats)| (*index, None, stats)).collect()
+        };
+
+        for (index, part, stats) in rows {
+            // Only the first row of a step gets its checks, so that they are counted once.
+            let checks = unwritten_checks.remove(&index).unwrap_or_default();
+            // A step whose requests have only started has nothing to show yet.
+            if stats.outcomes.total() + stats.retries == 0 && checks.is_empty() {
+                continue;
+            }
+
+            let is_in_plan = index.get() < plan.steps.len();
+            let name =
+                if is_in_plan { plan.names().step_or_part(index, part) } else { String::new() };
+            self.start_row(point.at_ms, point.length_ms, &name);
+            self.write_step_fields(point, stats);
+            self.skip_fields(AGGREGATES.len());
+            self.end_row(&step_tags(plan, index), &checks);
+        }
+    }
+
+    /// Writes the [`STEP_COLUMNS`] and the outcomes.
+    fn write_step_fields(&mut self, point: &SeriesPoint, stats: &StepStats<SparseHistogram>) {
+        let requests = stats.outcomes.total();
+        self.field(&requests);
+        self.field(&stats.outcomes.failed());
+        self.field(&nine_digits(per_second(requests, point.length_ms)));
+        self.field(&stats.retries);
+        self.field(&stats.bytes_in);
+        self.field(&stats.bytes_out);
+
+        let Latency { count, min, mean, p50, p90, p95, p99, p99_9, max } =
+            Latency::of(&stats.latency.to_dense());
+        let service_time = Latency::of(&stats.service_time.to_dense());
+        self.field(&count);
+        for micros in
+            [min, mean, p50, p90, p95, p99, p99_9, max, service_time.p50, service_time.p99]
+        {
+            self.field(&micros);
+        }
+
+        self.field(&point.vus);
+        self.field(&point.busiest_core);
+        for (_, count) in stats.outcomes.iter() {
+            self.field(&count);
+        }
+    }
+
+    /// Writes a row for each series of a custom metric in a window.
+    fn write_metric_rows(&mut self, point: &SeriesPoint) {
+        for (key, values) in &metrics_over_time(&self.result.plan, &point.stats) {
+            let tags: Vec<_> =
+                key.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            let name = format!("metric:{}{{{}}}", key.metric, tags.join(","));
+
+            self.start_row(point.at_ms, point.length_ms, &name);
+            self.skip_fields(STEP_COLUMNS.len() + Outcome::ALL.len());
+            self.write_aggregates(values, Duration::from_millis(point.length_ms));
+            self.end_row(&key.tags.iter().collect(), &BTreeMap::new());
+        }
+    }
+
+    /// Writes the [`AGGREGATES`]. Each kind of metric has only some of them.
+    fn write_aggregates(&mut self, values: &Values<SparseHistogram>, window: Duration) {
+        let mut dense = Values::<Histogram>::new(values.kind());
+        dense.merge(values);
+
+        for column in AGGREGATES {
+            let supported = dense.kind().aggregates().iter().find(|(name, _)| *name == column);
+            match supported.and_then(|(_, aggregate)| dense.aggregate(*aggregate, window)) {
+                Some(value) => self.field(&nine_digits(value)),
+                None => self.skip_fields(1),
+            }
+        }
+    }
+
+    /// Writes a row for each window, step, and datacenter. The series is not split by datacenter,
+    /// so these rows come from the data of the charts.
+    fn write_datacenter_rows(&mut self) {
+        let JobResult { plan, charts, .. } = self.result;
+        let tags_by_step: BTreeMap<_, _> =
+            plan.steps.iter().map(|step| (step.name.as_str(), &step.tags)).collect();
+
+        for window in &charts.windows {
+            for cell in window.cells.iter().filter(|cell| cell.requests > 0) {
+                let index = usize::from(cell.datacenter);
+                let datacenter =
+                    charts.datacenters.get(index).map_or("", |datacenter| &datacenter.name);
+                let name = format!("{}{{datacenter={datacenter}}}", cell.step);
+                let generator = window.datacenters.get(index).and_then(Option::as_ref);
+                let tags = tags_by_step.get(cell.step.as_str()).map(|tags| tags.iter().collect());
+
+                self.start_row(window.at_ms, window.length_ms, &name);
+                self.write_datacenter_fields(cell, window.length_ms, generator);
+                self.write_datacenter_outcomes(cell);
+                self.skip_fields(AGGREGATES.len());
+                self.end_row(&tags.unwrap_or_default(), &cell.checks);
+            }
+        }
+    }
+
+    /// Writes the [`STEP_COLUMNS`] of a step in one datacenter. Charts have only a coarse
+    /// histogram, so only the counts, the mean, and the maximum are known exactly. `generator` is
+    /// `None` if the datacenter did not report its VUs and CPU use in this window.
+    #[expect(clippy::cast_precision_loss, reason = "a mean")]
+    fn write_datacenter_fields(
+        &mut self,
+        cell: &ChartStep,
+        length_ms: u64,
+        generator: Option<&ChartDatacenter>,
+    ) {
+        self.field(&cell.requests);
+        self.field(&cell.failed.iter().sum::<u64>());
+        self.field(&nine_digits(per_second(cell.requests, length_ms)));
+        self.skip_fields(3); // Retries and bytes.
+
+        let finished = finished_requests(cell);
+        let mean_us = cell.time_ms * 1e3 / finished.max(1) as f64;
+        self.field(&finished);
+        self.skip_fields(1); // The minimum.
+        self.field(&nine_digits(mean_us));
+        self.skip_fields(5); // Percentiles.
+        self.field(&nine_digits(cell.longest_ms * 1e3));
+        self.skip_fields(2); // Service times.
+
+        if let Some(generator) = generator {
+            let busiest_core_permille = generator.busy_share * 1e3;
+            self.field(&generator.vus);
+            self.field(&format!("{busiest_core_permille:.0}"));
+        } else {
+            self.skip_fields(2);
+        }
+    }
+
+    /// `cell.failed` has a count for each outcome that is a failure. The other two are derived.
+    fn write_datacenter_outcomes(&mut self, cell: &ChartStep) {
+        let finished = finished_requests(cell);
+        let mut failures = cell.failed.iter();
+        for outcome in Outcome::ALL {
+            let count = match outcome {
+                Outcome::Ok => finished.saturating_sub(cell.failed.iter().sum()),
+                Outcome::Cancelled => cell.requests.saturating_sub(finished),
+                _ => failures.next().copied().unwrap_or(0),
+            };
+            self.field(&count);
+        }
+    }
+
+    /// Writes the [`KEY_COLUMNS`].
+    fn start_row(&mut self, at_ms: u64, length_ms: u64, name: &str) {
+        self.text.push_str(&at_ms.to_string());
+        self.field(&length_ms);
+        match self.result.started {
+            Some(started) => self.field(&started.as_millis().saturating_add(at_ms)),
+            None => self.skip_fields(1),
+        }
+        self.field(&csv_field(name));
+    }
+
+    /// Writes the [`CHECK_COLUMNS`] and the baseline. Names are free text, so tags and checks are
+    /// JSON.
+    fn end_row(&mut self, tags: &BTreeMap<&str, &str>, checks: &BTreeMap<String, CheckCounts>) {
+        if tags.is_empty() {
+            self.skip_fields(1);
+        } else {
+            self.field(&csv_field(&json!(tags).to_string()));
+        }
+
+        if checks.is_empty() {
+            self.skip_fields(3);
+        } else {
+            self.field(&checks.values().map(|counts| counts.passed).sum::<u64>());
+            self.field(&checks.values().map(|counts| counts.failed).sum::<u64>());
+            self.field(&csv_field(&json!(checks).to_string()));
+        }
+
+        if let Some(comparison) = self.baseline.as_mut().map(std::mem::take) {
+            self.field(&csv_field(&comparison));
+        }
+        self.text.push('\n');
+    }
+
+    /// Appends a comma and a value. Free text must have gone through [`csv_field`].
+    fn field(&mut self, value: &dyn Display) {
+        let written = write!(self.text, ",{value}");
+        debug_assert!(written.is_ok(), "writing to a string cannot fail");
+    }
+
+    fn skip_fields(&mut self, count: usize) {
+        self.text.extend(std::iter::repeat_n(',', count));
+    }
+}
+
+/// The tags of a step. They override those of a script's options and scenario.
+fn step_tags(plan: &Plan, index: StepIndex) -> BTreeMap<&str, &str> {
+    let Some(step) = plan.steps.get(index.get()) else { return BTreeMap::new() };
+    let inherited = plan.workflow(step.workflow).into_iter().flat_map(script_tags);
+    inherited.chain(step.tags.iter()).collect()
+}
+
+/// The number of requests in a chart's histogram, where each bucket index is followed by its count.
+fn finished_requests(cell: &ChartStep) -> u64 {
+    cell.latency.iter().skip(1).step_by(2).sum()
 }
 
 /// The checks of a window, by step and name.
@@ -199,43 +332,6 @@ fn checks_by_step(
         }
     }
     all
-}
-
-/// The columns of a step in a datacenter, of which only counts, mean, and maximum are known
-/// exactly.
-#[expect(clippy::cast_precision_loss, reason = "a mean")]
-fn datacenter_columns(
-    cell: &ChartStep,
-    length_ms: u64,
-    datacenter: Option<&ChartDatacenter>,
-) -> String {
-    let ChartStep { requests, time_ms, longest_ms, .. } = cell;
-    let failed: u64 = cell.failed.iter().sum();
-    let finished: u64 = cell.latency.iter().skip(1).step_by(2).sum();
-    let rate = nine_digits(per_second(*requests, length_ms));
-    let mean = nine_digits(time_ms * 1e3 / finished.max(1) as f64);
-    let vus = datacenter.map_or_else(String::new, |datacenter| datacenter.vus.to_string());
-    let busy = datacenter
-        .map_or_else(String::new, |datacenter| format!("{:.0}", datacenter.busy_share * 1e3));
-    let mut text = format!(
-        "{requests},{failed},{rate},,,,{finished},,{mean},,,,,,{},,,{vus},{busy}",
-        nine_digits(longest_ms * 1e3),
-    );
-    let mut failures = cell.failed.iter();
-    for outcome in Outcome::ALL {
-        let count = match outcome {
-            Outcome::Ok => finished.saturating_sub(failed),
-            Outcome::Cancelled => requests.saturating_sub(finished),
-            _ => failures.next().copied().unwrap_or(0),
-        };
-        text.push_str(&format!(",{count}"));
-    }
-    text
-}
-
-fn of(histogram: &SparseHistogram) -> Latency {
-    let dense: Histogram = histogram.to_dense();
-    Latency::of(&dense)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a rate")]
