@@ -1,5 +1,8 @@
 //! The first line of a summary. Its first word agrees with the exit code, and a success is followed
 //! by whatever makes it worth less than it seems.
+//!
+//! Besides the thresholds that the user has written, a summary can have implicit ones, which
+//! Hyperscale adds. They can fail a test, but cannot make it pass.
 
 #[cfg(test)]
 mod tests;
@@ -22,18 +25,13 @@ pub fn headline(summary: &Summary) -> String {
     let is_decided = summary.is_decided_by_verdict();
     let mut line = if is_decided { verdict_text(summary) } else { status_text(summary) };
 
+    // The statistics of a capacity search are only those of one trial, so they get no caveats.
     let mut caveats = Vec::new();
     let is_success = matches!(summary.verdict, Verdict::Passed | Verdict::NotEvaluated);
     if is_decided && is_success && summary.capacity.is_none() {
-        // If there are no thresholds, the line has already said so.
-        let has_thresholds = summary.thresholds.iter().any(|view| !view.is_implicit);
-        caveats.extend(if has_thresholds {
-            unjudged_text(summary)
-        } else {
-            failures_text(summary)
-        });
-        caveats.extend(load_caveats(summary));
+        caveats = success_caveats(summary);
     }
+    // The reason why the run was not compared with its baseline may already be the verdict's.
     if summary.not_compared != summary.inconclusive {
         caveats.extend(summary.not_compared.as_deref().map(plain));
     }
@@ -41,21 +39,35 @@ pub fn headline(summary: &Summary) -> String {
         line += &format!(", but {}", caveats.join(", and "));
     }
 
-    if let (Some(cause), Some(_)) = (&summary.cause, &summary.tool_exit) {
+    // If the exit code follows k6 or Locust, even a job that ended early is described by its
+    // verdict, so the line still lacks the cause of that end.
+    if summary.tool_exit.is_some()
+        && let Some(cause) = &summary.cause
+    {
         line += &format!(" ({})", plain(cause));
     }
     line
 }
 
+fn success_caveats(summary: &Summary) -> Vec<String> {
+    // If there are no thresholds, the headline has already said so.
+    let has_thresholds = summary.thresholds.iter().any(|threshold| !threshold.is_implicit);
+    let failures =
+        if has_thresholds { uncovered_failures_text(summary) } else { failures_text(summary) };
+    failures.into_iter().chain(load_caveats(summary)).collect()
+}
+
 /// A remark if many requests failed that no threshold covers.
-pub(crate) fn unjudged_text(summary: &Summary) -> Option<String> {
+pub(crate) fn uncovered_failures_text(summary: &Summary) -> Option<String> {
     failures_text(summary).map(|failures| format!("{failures}, which no threshold covers"))
 }
 
 fn failures_text(summary: &Summary) -> Option<String> {
-    let (failed, ended) = (summary.unjudged_failures?, summary.totals.ended());
+    let failed = summary.unjudged_failures?;
+    let ended = summary.totals.ended();
 
-    // The totals include these requests, so the percentage alone would seem to contradict them.
+    // The percentage leaves out successful requests whose group was retried. The totals include
+    // them, so the percentage alone would seem to contradict the totals.
     let basis = match summary.totals.superseded {
         None | Some(0) => String::new(),
         Some(superseded) => format!(
@@ -65,8 +77,8 @@ fn failures_text(summary: &Summary) -> Option<String> {
             count(superseded)
         ),
     };
-    let part = share(failed, ended);
-    Some(format!("{part} of the requests failed{basis}"))
+    let percentage = share(failed, ended);
+    Some(format!("{percentage} of the requests failed{basis}"))
 }
 
 /// The ways in which much of the load did not do what the test describes, one clause each.
@@ -76,8 +88,8 @@ pub(crate) fn load_caveats(summary: &Summary) -> Vec<String> {
 
     if unanswered > 0 && unanswered * MANY_FROM >= requests {
         caveats.push(format!("{} of the requests were unanswered", share(unanswered, requests)));
-    } else if let Some(step) = summary.steps.iter().find(|step| got_no_answer(&step.totals)) {
-        caveats.push(format!("{} never got an answer", plain(&step.name)));
+    } else if let Some(step) = summary.steps.iter().find(|step| got_no_response(&step.totals)) {
+        caveats.push(format!("{} never got a response", plain(&step.name)));
     }
     caveats.extend(missing_load(&summary.account));
     caveats.extend(interrupted_iterations(summary));
@@ -97,7 +109,7 @@ pub(crate) fn load_caveats(summary: &Summary) -> Vec<String> {
 }
 
 /// Whether several requests of a step timed out or hung, and none ended in another way.
-fn got_no_answer(totals: &Totals) -> bool {
+fn got_no_response(totals: &Totals) -> bool {
     let timeouts = totals.outcomes.get(Outcome::Timeout.as_str()).copied().unwrap_or(0);
     timeouts == totals.ended() && timeouts + totals.unanswered > 1
 }
@@ -113,6 +125,8 @@ fn missing_load(accounts: &[AccountView]) -> Option<String> {
     let of_workflow =
         if accounts.len() > 1 { format!(" of {}", worst.workflow) } else { String::new() };
     let percentage = worst.missing_percentage();
+
+    // The causes are sorted by size, the largest first.
     if worst.causes.first()?.cause == LoadCause::VuStopped {
         let has_other_causes = worst.causes.iter().any(|missing| !missing.cause.is_intended());
         let link = if has_other_causes { "which is the main reason that" } else { "so" };
@@ -132,23 +146,25 @@ fn interrupted_iterations(summary: &Summary) -> Option<String> {
     } else if finished == 0 {
         Some("no iteration finished".to_owned())
     } else if interrupted > finished {
-        let part = share(interrupted, interrupted + finished);
-        Some(format!("{part} of the iterations were interrupted"))
+        let percentage = share(interrupted, interrupted + finished);
+        Some(format!("{percentage} of the iterations were interrupted"))
     } else {
         // The iterations of a fast workflow can outnumber those of a workflow that never finished.
         summary.never_ran.first().map(|step| format!("{} never ran", plain(step)))
     }
 }
 
+/// The total of a counter over all its tags, or 0 if the run does not have it.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
 pub(crate) fn count_of(metrics: &[MetricSummary], counter: &str) -> u64 {
     let total = metrics.iter().find(|metric| metric.name == counter && metric.tags.is_empty());
     total.and_then(|metric| metric.values.get("count")).map_or(0, |count| *count as u64)
 }
 
+/// The verdict and its reason. A finished capacity search states the rate that it found instead.
 fn verdict_text(summary: &Summary) -> String {
     let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
-    let written = summary.thresholds.iter().filter(|view| !view.is_implicit).count();
+    let written = summary.thresholds.iter().filter(|threshold| !threshold.is_implicit).count();
 
     let (word, reason) = match summary.verdict {
         Verdict::Passed if let Some(search) = search => return plain(&search.text),
@@ -160,18 +176,22 @@ fn verdict_text(summary: &Summary) -> String {
         Verdict::Passed if written == 2 => ("PASSED", "both thresholds passed".to_owned()),
         Verdict::Passed => ("PASSED", format!("all {written} thresholds passed")),
         Verdict::Inconclusive => ("INCONCLUSIVE", summary.inconclusive.clone().unwrap_or_default()),
+        // A search explains the failure only if it found no rate that the target sustains.
         Verdict::Failed => match search.filter(|search| search.holds.is_none()) {
             Some(search) => ("FAILED", search.text.clone()),
             None => ("FAILED", failure_reason(summary)),
         },
     };
 
+    // `hyperscale k6` and `hyperscale locust` can exit with 0 despite the verdict, as the original
+    // tool would.
     match summary.accepted_by() {
         Some(tool) => format!("DONE: the exit code is 0, as in {tool}, but {}", plain(&reason)),
         None => format!("{word}: {}", plain(&reason)),
     }
 }
 
+/// Says why a test failed. The most basic problem wins, because it usually explains the others.
 fn failure_reason(summary: &Summary) -> String {
     if summary.totals.has_only_failures() {
         return match summary.totals.failed {
@@ -179,15 +199,19 @@ fn failure_reason(summary: &Summary) -> String {
             requests => format!("all {} requests failed", count(requests)),
         };
     }
-    if let Some(failure) = summary.thresholds.iter().find(|view| view.is_about_load) {
+
+    // A problem with the load is listed as a threshold whose expression is a whole sentence.
+    if let Some(failure) = summary.thresholds.iter().find(|threshold| threshold.is_about_load) {
         return failure.expression.clone();
     }
 
-    let written = || summary.thresholds.iter().filter(|view| !view.is_implicit);
-    let failed = written().filter(|view| view.has_failed()).count();
+    let written = || summary.thresholds.iter().filter(|threshold| !threshold.is_implicit);
+    let failed = written().filter(|threshold| threshold.has_failed()).count();
     if failed == 0
-        && let Some(implicit) = summary.thresholds.iter().find(|view| view.has_failed())
+        && let Some(implicit) = summary.thresholds.iter().find(|threshold| threshold.has_failed())
     {
+        // An implicit threshold either requires that a request name occurs, or limits the number of
+        // failed iterations.
         let expression = &implicit.expression;
         return match required_request_name(expression) {
             Some(name) => format!("no request has the name `{name}`, which a threshold refers to"),
@@ -196,7 +220,8 @@ fn failure_reason(summary: &Summary) -> String {
     }
 
     let reason = format!("{failed} of {} failed", pluralize(written().count() as u64, "threshold"));
-    match summary.thresholds.iter().filter(|view| view.is_implicit && view.has_failed()).count() {
+    let implicit = summary.thresholds.iter().filter(|threshold| threshold.is_implicit);
+    match implicit.filter(|threshold| threshold.has_failed()).count() {
         0 => reason,
         implicit => {
             format!("{reason}, as did {}", pluralize(implicit as u64, "implicit threshold"))

@@ -1,220 +1,328 @@
 //! The verdict of a job as JUnit XML, for CI systems.
 
-use std::fmt::Write as _;
-
-use crate::headline::{headline, unjudged_text};
-use crate::threshold_value;
-use crate::view::notes::notes;
-use crate::view::warnings::summary_warnings;
 use hyperscale_charset::markup::Escaping;
 use hyperscale_model::Verdict;
-use hyperscale_results::{JobResult, ThresholdView, count, share};
+use hyperscale_results::{CheckSummary, JobResult, Summary, ThresholdView, count, share};
+
+use crate::headline::{headline, uncovered_failures_text};
+use crate::view::notes::notes;
+use crate::view::thresholds::threshold_value;
+use crate::view::warnings::summary_warnings;
 
 /// Thresholds and checks as test cases. The file has a failure or an error exactly if the job did
 /// not succeed: a job that did not complete or is inconclusive is an error, and only a job that
 /// failed has failures, which are its failed thresholds and the checks that ever failed.
 #[must_use]
 pub fn junit(result: &JobResult) -> String {
-    document(&[of_result(result)])
+    document(&[TestSuite::of_result(result)])
 }
 
-/// A `testsuite` element, with its totals.
-#[derive(Default)]
-pub(crate) struct TestSuite {
-    text: String,
-    tests: usize,
-    failures: usize,
-    errors: usize,
-    millis: u64,
-}
-
-#[expect(clippy::cast_precision_loss, reason = "seconds")]
+/// A whole JUnit file.
 pub(crate) fn document(suites: &[TestSuite]) -> String {
-    let sum = |of: fn(&TestSuite) -> usize| suites.iter().map(of).sum::<usize>();
-    let (tests, failures, errors) =
-        (sum(|it| it.tests), sum(|it| it.failures), sum(|it| it.errors));
-    let seconds = suites.iter().map(|it| it.millis).sum::<u64>() as f64 / 1e3;
-    let text: String = suites.iter().map(|it| it.text.as_str()).collect();
+    let tests: usize = suites.iter().map(|suite| suite.tests).sum();
+    let failures: usize = suites.iter().map(|suite| suite.failures).sum();
+    let errors: usize = suites.iter().map(|suite| suite.errors).sum();
+    let seconds = seconds(suites.iter().map(|suite| suite.duration_ms).sum());
+
+    let elements: String = suites.iter().map(TestSuite::to_xml).collect();
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites tests=\"{tests}\" \
-         failures=\"{failures}\" errors=\"{errors}\" time=\"{seconds}\">\n{text}</testsuites>\n"
+         failures=\"{failures}\" errors=\"{errors}\" time=\"{seconds}\">\n{elements}</testsuites>\n"
     )
 }
 
-pub(crate) fn of_result(result: &JobResult) -> TestSuite {
-    let mut suite = TestSuite::default();
-    match write_suite(&mut suite, result) {
-        Ok(()) => suite,
-        Err(_) => unreachable!("text takes whatever is written to it"),
+/// A `testsuite` element. It counts its test cases as they are added.
+#[derive(Default)]
+pub(crate) struct TestSuite {
+    name: String,
+    duration_ms: u64,
+    /// The XML of the child elements.
+    children: String,
+    tests: usize,
+    failures: usize,
+    errors: usize,
+    skipped: usize,
+}
+
+impl TestSuite {
+    /// The element of a run. The job, its comparison with a baseline, each threshold, and each
+    /// check are test cases.
+    pub(crate) fn of_result(result: &JobResult) -> Self {
+        let summary = &result.summary;
+        let verdict =
+            if succeeds_despite_verdict(summary) { Verdict::NotEvaluated } else { summary.verdict };
+
+        let mut suite = Self::new(&summary.name, summary.duration_ms);
+        suite.add_properties(summary);
+        suite.add_case(job_case(summary));
+        if let Some(case) = baseline_case(summary) {
+            suite.add_case(case);
+        }
+        for threshold in &summary.thresholds {
+            suite.add_case(threshold_case(threshold, verdict));
+        }
+        for check in &summary.checks {
+            suite.add_case(check_case(check, verdict));
+        }
+
+        let lines: Vec<String> = output_lines(result).iter().map(|line| escape(line)).collect();
+        if !lines.is_empty() {
+            suite.children += &format!("    <system-out>{}</system-out>\n", lines.join("\n"));
+        }
+        suite
+    }
+
+    /// The element of a test that could not run, or whose outputs failed.
+    pub(crate) fn of_error(file: &str, error: &str) -> Self {
+        let mut suite = Self::new(file, 0);
+        suite.add_case(TestCase::new(
+            "job",
+            CaseOutcome::Error { kind: "error", message: error.to_owned() },
+        ));
+        suite
+    }
+
+    /// The element of a file or a subfolder that a suite has left out.
+    pub(crate) fn of_skipped(path: &str, reason: &str) -> Self {
+        let mut suite = Self::new(path, 0);
+        suite.add_case(TestCase::new("job", CaseOutcome::Skipped(reason.to_owned())));
+        suite
+    }
+
+    fn new(name: &str, duration_ms: u64) -> Self {
+        Self { name: name.to_owned(), duration_ms, ..Self::default() }
+    }
+
+    fn add_properties(&mut self, summary: &Summary) {
+        self.children += "    <properties>\n";
+        self.add_property("job", &summary.job.to_string());
+        for (label, value) in &summary.labels {
+            self.add_property(&format!("label.{label}"), value);
+        }
+
+        if let Some(ramp) = &summary.ramp {
+            self.add_load_limits("ramp", ramp.holds, ramp.fails);
+        }
+        if let Some(capacity) = &summary.capacity {
+            self.add_load_limits("capacity", capacity.holds, capacity.fails);
+        }
+        self.children += "    </properties>\n";
+    }
+
+    /// Adds the load that the target sustained and the load at which it failed, if they are known.
+    fn add_load_limits(&mut self, prefix: &str, sustained: Option<f64>, failed: Option<f64>) {
+        if let Some(load) = sustained {
+            self.add_property(&format!("{prefix}.holds"), &load.to_string());
+        }
+        if let Some(load) = failed {
+            self.add_property(&format!("{prefix}.fails"), &load.to_string());
+        }
+    }
+
+    fn add_property(&mut self, name: &str, value: &str) {
+        self.children +=
+            &format!("      <property name=\"{}\" value=\"{}\"/>\n", escape(name), escape(value));
+    }
+
+    fn add_case(&mut self, case: TestCase<'_>) {
+        self.tests += 1;
+        match case.outcome {
+            CaseOutcome::Passed => {}
+            CaseOutcome::Skipped(_) => self.skipped += 1,
+            CaseOutcome::Failure { .. } => self.failures += 1,
+            CaseOutcome::Error { .. } => self.errors += 1,
+        }
+        self.children += &case.to_xml(&self.name);
+    }
+
+    fn to_xml(&self) -> String {
+        let Self { children, tests, failures, errors, skipped, .. } = self;
+        let name = escape(&self.name);
+        let seconds = seconds(self.duration_ms);
+        format!(
+            "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" \
+             errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds}\">\n\
+             {children}  </testsuite>\n"
+        )
     }
 }
 
-/// The element of a test that could not run, or whose outputs failed.
-pub(crate) fn of_error(file: &str, error: &str) -> TestSuite {
-    let (name, message) = (escape(file), escape(error));
-    let text = format!(
-        "  <testsuite name=\"{name}\" tests=\"1\" failures=\"0\" errors=\"1\" skipped=\"0\" time=\"0\">\n    \
-         <testcase classname=\"{name}\" name=\"job\"><error type=\"error\" message=\"{message}\">\
-         {message}</error></testcase>\n  </testsuite>\n"
-    );
-    TestSuite { text, tests: 1, errors: 1, ..TestSuite::default() }
+/// A `testcase` element. Its texts are not escaped yet.
+struct TestCase<'a> {
+    name: String,
+    outcome: CaseOutcome<'a>,
+    /// Follows the name of the suite in `classname`, by which CI systems group the cases.
+    group: Option<&'a str>,
+    duration_ms: Option<u64>,
+    /// Information that does not affect the outcome.
+    output: Option<String>,
 }
 
-/// The element of a file or a subfolder that a suite has left out.
-pub(crate) fn of_skipped(path: &str, reason: &str) -> TestSuite {
-    let name = escape(path);
-    let message = escape(reason);
-    let text = format!(
-        "  <testsuite name=\"{name}\" tests=\"1\" failures=\"0\" errors=\"0\" skipped=\"1\" time=\"0\">\n    \
-         <testcase classname=\"{name}\" name=\"job\"><skipped message=\"{message}\"/>\
-         </testcase>\n  </testsuite>\n"
-    );
-    TestSuite { text, tests: 1, ..TestSuite::default() }
+enum CaseOutcome<'a> {
+    Passed,
+    Skipped(String),
+    Failure { kind: &'a str, message: String },
+    Error { kind: &'a str, message: String },
 }
 
-/// Outcome of a threshold's test case.
-struct Case {
-    /// Name of the child element; `None` if the threshold passed.
-    tag: Option<&'static str>,
-    message: String,
-}
+impl<'a> TestCase<'a> {
+    fn new(name: &str, outcome: CaseOutcome<'a>) -> Self {
+        Self { name: name.to_owned(), outcome, group: None, duration_ms: None, output: None }
+    }
 
-impl Case {
-    fn of(threshold: &ThresholdView, verdict: Verdict) -> Self {
-        let (tag, message) = match &threshold.not_judged {
-            Some(why) if verdict == Verdict::Inconclusive => {
-                ("error", format!("inconclusive: {why}"))
-            }
-            Some(why) => ("skipped", format!("inconclusive: {why}")),
-            None if threshold.passed && threshold.value.is_some() => {
-                return Self { tag: None, message: String::new() };
-            }
-            None if threshold.passed => ("skipped", "no data".to_owned()),
-            // A search for capacity can succeed although its last trial failed.
-            None => {
-                (if verdict == Verdict::Failed { "failure" } else { "skipped" }, failure(threshold))
-            }
+    fn to_xml(&self, suite_name: &str) -> String {
+        let mut class = escape(suite_name);
+        if let Some(group) = self.group {
+            class += &format!(".{}", escape(group));
+        }
+        let mut attributes = format!("classname=\"{class}\" name=\"{}\"", escape(&self.name));
+        if let Some(duration_ms) = self.duration_ms {
+            attributes += &format!(" time=\"{}\"", seconds(duration_ms));
+        }
+
+        let mut children = match &self.outcome {
+            CaseOutcome::Passed => String::new(),
+            CaseOutcome::Skipped(reason) => format!("<skipped message=\"{}\"/>", escape(reason)),
+            CaseOutcome::Failure { kind, message } => problem_element("failure", kind, message),
+            CaseOutcome::Error { kind, message } => problem_element("error", kind, message),
         };
-        Self { tag: Some(tag), message }
-    }
-}
-
-fn failure(threshold: &ThresholdView) -> String {
-    match threshold.is_about_load {
-        true => threshold.label(),
-        false => format!("{} failed: {}", threshold.label(), threshold_value(threshold)),
-    }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "seconds")]
-fn write_suite(suite: &mut TestSuite, result: &JobResult) -> std::fmt::Result {
-    let summary = &result.summary;
-    let seconds = summary.duration_ms as f64 / 1e3;
-    // A build must not fail by its report if the command succeeds.
-    let is_accepted = summary.accepted_by().is_some();
-    let verdict = if is_accepted { Verdict::NotEvaluated } else { summary.verdict };
-    let has_failed = verdict == Verdict::Failed;
-    let cases: Vec<Case> = summary.thresholds.iter().map(|view| Case::of(view, verdict)).collect();
-    let number_of = |tag| cases.iter().filter(|case| case.tag == Some(tag)).count();
-    let (broken, skipped) = (number_of("failure"), number_of("skipped"));
-    let failed_checks = summary.checks.iter().filter(|it| has_failed && it.failed > 0).count();
-    // If the comparison makes the job inconclusive, the job's own case says so.
-    let not_compared =
-        summary.not_compared.as_ref().filter(|why| summary.inconclusive.as_ref() != Some(why));
-    let skipped = skipped + not_compared.iter().count();
-    let has_baseline = not_compared.is_some() || summary.comparison.is_some();
-    let tests = 1 + summary.thresholds.len() + summary.checks.len() + usize::from(has_baseline);
-    let failures = broken + failed_checks;
-    let error = match &summary.inconclusive {
-        _ if is_accepted => None,
-        _ if !summary.is_decided_by_verdict() => {
-            Some((summary.status.as_str(), summary.cause.as_deref().unwrap_or_default()))
+        if let Some(output) = &self.output {
+            children += &format!("<system-out>{}</system-out>", escape(output));
         }
-        Some(reason) => Some(("inconclusive", reason.as_str())),
-        None => None,
+
+        if children.is_empty() {
+            format!("    <testcase {attributes}/>\n")
+        } else {
+            format!("    <testcase {attributes}>{children}</testcase>\n")
+        }
+    }
+}
+
+/// `hyperscale k6` and `hyperscale locust` can follow the original tool, and exit with 0 although
+/// the verdict is failed or inconclusive. The report must then not fail the build either.
+fn succeeds_despite_verdict(summary: &Summary) -> bool {
+    summary.accepted_by().is_some()
+}
+
+/// The case of the job as a whole, which is an error if the job ended early or is inconclusive.
+fn job_case(summary: &Summary) -> TestCase<'_> {
+    let outcome = if succeeds_despite_verdict(summary) {
+        CaseOutcome::Passed
+    } else if !summary.is_decided_by_verdict() {
+        CaseOutcome::Error {
+            kind: &summary.status,
+            message: summary.cause.clone().unwrap_or_default(),
+        }
+    } else if let Some(reason) = &summary.inconclusive {
+        CaseOutcome::Error { kind: "inconclusive", message: reason.clone() }
+    } else {
+        CaseOutcome::Passed
     };
-    let errors = error.iter().count() + number_of("error");
-    let name = escape(&summary.name);
-    *suite =
-        TestSuite { text: String::new(), tests, failures, errors, millis: summary.duration_ms };
-    let text = &mut suite.text;
-    writeln!(
-        text,
-        "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" \
-         errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds}\">"
-    )?;
-    writeln!(text, "    <properties>")?;
-    writeln!(text, "      <property name=\"job\" value=\"{}\"/>", summary.job)?;
-    for (label, value) in &summary.labels {
-        let (label, value) = (escape(label), escape(value));
-        writeln!(text, "      <property name=\"label.{label}\" value=\"{value}\"/>")?;
-    }
-    let ramp = summary.ramp.iter().map(|it| ("ramp", it.holds, it.fails, &it.text));
-    let limits =
-        ramp.chain(summary.capacity.iter().map(|it| ("capacity", it.holds, it.fails, &it.text)));
-    for (what, holds, fails, _) in limits.clone() {
-        for (bound, value) in [("holds", holds), ("fails", fails)] {
-            if let Some(value) = value {
-                writeln!(text, "      <property name=\"{what}.{bound}\" value=\"{value}\"/>")?;
-            }
-        }
-    }
-    writeln!(text, "    </properties>")?;
-    write!(text, "    <testcase classname=\"{name}\" name=\"job\" time=\"{seconds}\"")?;
-    match error {
-        None => writeln!(text, "/>")?,
-        Some((kind, reason)) => end_with_problem(text, "error", &escape(kind), &escape(reason))?,
-    }
-    if has_baseline {
-        // A regression is the failure of a threshold's case.
-        write!(text, "    <testcase classname=\"{name}\" name=\"baseline\">")?;
-        if let Some(reason) = not_compared {
-            write!(text, "<skipped message=\"{}\"/>", escape(reason))?;
-        }
-        if let Some(comparison) = &summary.comparison {
-            write!(text, "<system-out>{}</system-out>", escape(&comparison.in_words()))?;
-        }
-        writeln!(text, "</testcase>")?;
-    }
-    for (threshold, case) in summary.thresholds.iter().zip(&cases) {
-        let (expression, message) = (escape(&threshold.label()), escape(&case.message));
-        write!(text, "    <testcase classname=\"{name}.thresholds\" name=\"{expression}\"")?;
-        match case.tag {
-            None => writeln!(text, "/>")?,
-            Some("skipped") => writeln!(text, "><skipped message=\"{message}\"/></testcase>")?,
-            Some(tag) => end_with_problem(text, tag, "threshold", &message)?,
-        }
-    }
-    for check in &summary.checks {
-        let (step, check_name) = (escape(&check.step), escape(&check.name));
-        write!(text, "    <testcase classname=\"{name}.{step}\" name=\"{check_name}\"")?;
-        let all = check.passed + check.failed;
-        let share = escape(&share(check.failed, all));
-        let message = format!("failed {} of {} times ({share})", count(check.failed), count(all));
-        match check.failed {
-            0 => writeln!(text, "/>")?,
-            _ if has_failed => end_with_problem(text, "failure", "check", &message)?,
-            _ => writeln!(text, "><system-out>{message}</system-out></testcase>")?,
-        }
-    }
-    let account: Vec<String> = notes(result)
-        .into_iter()
-        .chain(limits.map(|it| it.3.clone()))
-        .chain(summary.capacity.iter().flat_map(|it| it.broke.clone()))
-        .chain(summary_warnings(result))
-        .chain(unjudged_text(summary))
-        .chain(is_accepted.then(|| headline(summary)))
-        .map(|line| escape(&line))
-        .collect();
-    if !account.is_empty() {
-        writeln!(text, "    <system-out>{}</system-out>", account.join("\n"))?;
-    }
-    writeln!(text, "  </testsuite>")
+    TestCase { duration_ms: Some(summary.duration_ms), ..TestCase::new("job", outcome) }
 }
 
-/// Ends a test case. The escaped message is also the element's text, which is what GitLab shows.
-fn end_with_problem(text: &mut String, tag: &str, kind: &str, message: &str) -> std::fmt::Result {
-    writeln!(text, "><{tag} type=\"{kind}\" message=\"{message}\">{message}</{tag}></testcase>")
+/// The comparison with a baseline, or the reason why it was not possible. This case never fails,
+/// because the summary lists a regression as a failed threshold.
+fn baseline_case(summary: &Summary) -> Option<TestCase<'_>> {
+    // If the lack of a comparison makes the job inconclusive, the job's own case says so.
+    let outcome = if let Some(reason) = &summary.not_compared
+        && summary.not_compared != summary.inconclusive
+    {
+        CaseOutcome::Skipped(reason.clone())
+    } else if summary.comparison.is_some() {
+        CaseOutcome::Passed
+    } else {
+        return None;
+    };
+
+    let output = summary.comparison.as_ref().map(|comparison| comparison.in_words());
+    Some(TestCase { output, ..TestCase::new("baseline", outcome) })
+}
+
+fn threshold_case(threshold: &ThresholdView, job_verdict: Verdict) -> TestCase<'static> {
+    let outcome = threshold_outcome(threshold, job_verdict);
+    TestCase { group: Some("thresholds"), ..TestCase::new(&threshold.label(), outcome) }
+}
+
+/// A failed or inconclusive threshold counts as such only if the job has the same verdict, and is
+/// skipped otherwise. For example, a capacity search can succeed although its last trial failed.
+fn threshold_outcome(threshold: &ThresholdView, job_verdict: Verdict) -> CaseOutcome<'static> {
+    if let Some(reason) = &threshold.not_judged {
+        let message = format!("inconclusive: {reason}");
+        return match job_verdict {
+            Verdict::Inconclusive => CaseOutcome::Error { kind: "threshold", message },
+            _ => CaseOutcome::Skipped(message),
+        };
+    }
+
+    if threshold.passed {
+        return match threshold.value {
+            Some(_) => CaseOutcome::Passed,
+            None => CaseOutcome::Skipped("no data".to_owned()),
+        };
+    }
+
+    // A problem with the load is listed as a threshold whose label is already a whole sentence.
+    let mut message = threshold.label();
+    if !threshold.is_about_load {
+        message += &format!(" failed: {}", threshold_value(threshold));
+    }
+    match job_verdict {
+        Verdict::Failed => CaseOutcome::Failure { kind: "threshold", message },
+        _ => CaseOutcome::Skipped(message),
+    }
+}
+
+/// A job can succeed despite failed checks. Their number is then only information.
+fn check_case(check: &CheckSummary, job_verdict: Verdict) -> TestCase<'_> {
+    let mut case = TestCase::new(&check.name, CaseOutcome::Passed);
+    case.group = Some(&check.step);
+    if check.failed == 0 {
+        return case;
+    }
+
+    let total = check.passed + check.failed;
+    let percentage = share(check.failed, total);
+    let message =
+        format!("failed {} of {} times ({percentage})", count(check.failed), count(total));
+    if job_verdict == Verdict::Failed {
+        case.outcome = CaseOutcome::Failure { kind: "check", message };
+    } else {
+        case.output = Some(message);
+    }
+    case
+}
+
+/// The notes, load limits, and warnings of a run, which belong to no test case.
+fn output_lines(result: &JobResult) -> Vec<String> {
+    let summary = &result.summary;
+    let mut lines = notes(result);
+
+    if let Some(ramp) = &summary.ramp {
+        lines.push(ramp.text.clone());
+    }
+    if let Some(capacity) = &summary.capacity {
+        lines.push(capacity.text.clone());
+        lines.extend_from_slice(&capacity.broke);
+    }
+
+    lines.extend(summary_warnings(result));
+    lines.extend(uncovered_failures_text(summary));
+    if succeeds_despite_verdict(summary) {
+        lines.push(headline(summary));
+    }
+    lines
+}
+
+/// A `failure` or an `error`. The message is also the element's text, which is what GitLab shows.
+fn problem_element(tag: &str, kind: &str, message: &str) -> String {
+    let message = escape(message);
+    format!("<{tag} type=\"{}\" message=\"{message}\">{message}</{tag}>", escape(kind))
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the duration of a test")]
+fn seconds(millis: u64) -> f64 {
+    millis as f64 / 1e3
 }
 
 /// Escapes text for an attribute of XML 1.0, which forbids most control characters.

@@ -1,7 +1,14 @@
 //! Renders the results of `hyperscale-results` as text, Markdown, JUnit, CSV, and messages for the
 //! web UI.
 //!
-//! [`ReportView`] decides what a report says. The views for people only lay it out.
+//! [`ReportView`] decides what a report says. The views for people only lay it out:
+//! [`summary_text`] for the terminal, [`markdown()`] for pull requests, and [`messages()`] for the
+//! web UI. The formats for programs, such as [`junit()`] and [`csv()`], read the result directly.
+//! A [`Suite`] combines the results of several tests, and an [`Outline`] describes a test before it
+//! runs.
+//!
+//! Everything here is a pure function. The crate writes no files, and evaluates no thresholds: the
+//! result already has its verdict.
 
 mod csv;
 mod failures;
@@ -9,8 +16,8 @@ mod headline;
 mod junit;
 mod markdown;
 mod messages;
+mod metric_charts;
 mod outline;
-mod own_charts;
 #[cfg(test)]
 #[path = "../../../core/results/src/sample.rs"]
 mod sample;
@@ -28,7 +35,6 @@ pub use messages::{messages, messages_with};
 pub use outline::{
     Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline, outline_with,
 };
-
 pub use suite::{SkippedTest, Suite, SuiteTest};
 pub use table_csv::{errors_csv, steps_csv};
 pub use terminal::{summary_text, wrapped_summary_text};

@@ -16,7 +16,8 @@ use crate::view::thresholds::{ThresholdRow, ThresholdState};
 const ROWS_MAX: usize = 30;
 const LINES_MAX: usize = 100;
 
-pub(crate) const FIGURES_HEAD: &str = "requests | failed | p50 | p95 | p99 |";
+/// The headings of the statistics that the table of a suite has for each test.
+pub(crate) const STATISTICS_HEAD: &str = "requests | failed | p50 | p95 | p99 |";
 
 /// The main parts of the report, followed by the terminal summary in a collapsed block.
 #[must_use]
@@ -24,10 +25,10 @@ pub fn markdown(result: &JobResult) -> String {
     let summary = &result.summary;
     let view = ReportView::of(result);
     let mut parts =
-        vec![format!("### {} {}", sign(summary), code(&view.name)), verdict(&view.headline)];
+        vec![format!("### {} {}", sign(summary), inline_code(&view.name)), verdict(&view.headline)];
 
     parts.extend(key_metric_table(&view));
-    parts.extend(view.scope.as_deref().map(code));
+    parts.extend(view.scope.as_deref().map(inline_code));
     parts.extend(threshold_table(&view.thresholds));
     parts.extend(
         [&view.steps, &view.errors, &view.iteration_errors, &view.checks]
@@ -44,10 +45,10 @@ pub fn markdown(result: &JobResult) -> String {
         ("Totals", &totals),
     ];
     for (title, lines) in lists.into_iter().filter(|(_, lines)| !lines.is_empty()) {
-        parts.push(format!("{title}:\n\n{}", block(&lines.join("\n"))));
+        parts.push(format!("{title}:\n\n{}", code_block(&lines.join("\n"))));
     }
 
-    let full_summary = block(&wrapped_summary_text(result));
+    let full_summary = code_block(&wrapped_summary_text(result));
     parts.push(format!(
         "<details><summary>Full summary</summary>\n\n{full_summary}\n\n</details>\n"
     ));
@@ -66,7 +67,7 @@ fn threshold_table(thresholds: &[ThresholdRow]) -> Option<String> {
     thresholds.sort_by_key(|threshold| threshold.state == ThresholdState::Passed);
 
     let rows = thresholds.into_iter().map(|ThresholdRow { state, label, value, remark }| {
-        row([state.sign().to_owned(), cell(label), cell(value), cell(remark)])
+        row([state.sign().to_owned(), code_cell(label), code_cell(value), code_cell(remark)])
     });
     table("| | Threshold | Value | |\n|---|---|---|---|", rows.collect())
 }
@@ -79,7 +80,7 @@ fn titled_table(Table { title, caption, columns, rows }: &Table) -> Option<Strin
 
     let rows = rows.iter().map(|values| {
         row(columns.iter().zip(values).map(|(column, value)| {
-            if is_text(column.kind) { cell(&value.text) } else { value.text.clone() }
+            if is_text(column.kind) { code_cell(&value.text) } else { value.text.clone() }
         }))
     });
     let body = table(&format!("{titles}\n|{alignments}"), rows.collect())?;
@@ -103,45 +104,58 @@ fn sign(summary: &Summary) -> &'static str {
 fn verdict(headline: &str) -> String {
     match headline.split_once(": ") {
         Some((word, rest)) if word.chars().all(|c| c.is_ascii_uppercase() || c == ' ') => {
-            format!("**{word}**: {}", code(rest))
+            format!("**{word}**: {}", inline_code(rest))
         }
-        _ => code(headline),
+        _ => inline_code(headline),
     }
 }
 
-/// The cells under [`FIGURES_HEAD`].
-pub(crate) fn figures(result: &JobResult) -> String {
+/// The cells under [`STATISTICS_HEAD`].
+pub(crate) fn statistics_cells(result: &JobResult) -> String {
     let Measured { totals, latency, .. } = Measured::of(result);
     let time = |micros| if latency.count == 0 { String::new() } else { us(micros) };
     let times = [latency.p50, latency.p95, latency.p99].map(time).join(" | ");
     format!("{} | {} | {times} |", count(totals.requests), share(totals.failed, totals.ended()))
 }
 
+/// Puts at most [`ROWS_MAX`] rows below the head. Returns `None` if there are no rows.
 fn table(head: &str, rows: Vec<String>) -> Option<String> {
-    let (shown, more) = rows.split_at(rows.len().min(ROWS_MAX));
-    let more =
-        if more.is_empty() { String::new() } else { format!("\n\n… and {} more", more.len()) };
-    (!rows.is_empty()).then(|| format!("{head}\n{}{more}", shown.join("\n")))
+    if rows.is_empty() {
+        return None;
+    }
+
+    let (shown, omitted) = rows.split_at(rows.len().min(ROWS_MAX));
+    let mut text = format!("{head}\n{}", shown.join("\n"));
+    if !omitted.is_empty() {
+        text += &format!("\n\n… and {} more", omitted.len());
+    }
+    Some(text)
 }
 
-/// More backticks than a text has in a row.
-fn fence(text: &str, least: usize) -> String {
+/// A run of backticks that is longer than any in `text`, so that the text cannot end its code.
+fn fence(text: &str, length_min: usize) -> String {
     let longest = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
-    "`".repeat(least.max(longest + 1))
+    "`".repeat(length_min.max(longest + 1))
 }
 
-fn code(text: &str) -> String {
+fn inline_code(text: &str) -> String {
     let text = plain(text);
-    let (fence, space) = (fence(&text, 1), if text.contains('`') { " " } else { "" });
-    if text.is_empty() { text } else { format!("{fence}{space}{text}{space}{fence}") }
+    if text.is_empty() {
+        return text;
+    }
+
+    // Without a space, a backtick at either end of the text would become part of the fence.
+    let space = if text.contains('`') { " " } else { "" };
+    let fence = fence(&text, 1);
+    format!("{fence}{space}{text}{space}{fence}")
 }
 
 /// In a table, `|` ends a cell even within code.
-pub(crate) fn cell(text: &str) -> String {
-    code(text).replace('|', "\\|")
+pub(crate) fn code_cell(text: &str) -> String {
+    inline_code(text).replace('|', "\\|")
 }
 
-fn block(text: &str) -> String {
+fn code_block(text: &str) -> String {
     let mut lines: Vec<String> = text.lines().map(plain).collect();
     if lines.len() > LINES_MAX {
         let more = lines.drain(LINES_MAX..).count();

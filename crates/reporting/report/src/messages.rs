@@ -5,8 +5,8 @@ use std::borrow::Borrow;
 use hyperscale_results::{ChartPlan, ChartWindow, JobResult};
 use serde_json::{Value, json};
 
-use crate::headline::{load_caveats, unjudged_text};
-use crate::own_charts::own_charts;
+use crate::headline::{load_caveats, uncovered_failures_text};
+use crate::metric_charts::metric_charts;
 use crate::view::ReportView;
 use crate::view::notes::rows_text;
 use crate::view::totals::metric_text;
@@ -39,11 +39,17 @@ fn texts(result: &JobResult) -> Value {
     let summary = &result.summary;
     let report = ReportView::of(result);
 
-    // The page renders `report`. Other clients of the API may read `metrics`, `notes`, and `caveats`.
+    // The page renders `report`. Other clients of the API may read `metrics`, `notes`, and
+    // `caveats`.
     let listed = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
     let metrics: Vec<String> =
         listed.map(metric_text).chain(summary.rows.iter().map(rows_text)).collect();
-    let notes = report.notes.iter().chain(&report.warnings).cloned().chain(unjudged_text(summary));
+    let notes = report
+        .notes
+        .iter()
+        .chain(&report.warnings)
+        .cloned()
+        .chain(uncovered_failures_text(summary));
     let notes: Vec<String> = notes.map(|note| note + ".").collect();
 
     json!({
@@ -52,7 +58,7 @@ fn texts(result: &JobResult) -> Value {
         "notes": notes,
         "caveats": load_caveats(summary),
         "target": result.target_metrics,
-        "own": own_charts(result),
+        "own": metric_charts(result),
         "idle": result.idle,
     })
 }

@@ -3,11 +3,14 @@
 use hyperscale_results::{JobResult, plain, pluralize};
 use serde_json::{Value, json};
 
-use crate::markdown::{FIGURES_HEAD, cell, figures, markdown};
-use crate::{headline, junit};
+use crate::headline::headline;
+use crate::junit::{self, TestSuite};
+use crate::markdown::{STATISTICS_HEAD, code_cell, markdown, statistics_cells};
 
 /// The exit code of a test that did not take place as written.
 const INCONCLUSIVE: u8 = 115;
+/// The empty cells under [`STATISTICS_HEAD`] for a test that did not run.
+const NO_STATISTICS: &str = "| | | | |";
 
 /// How one test of a suite ended.
 #[derive(Debug)]
@@ -18,22 +21,28 @@ pub struct SuiteTest {
     pub exit_code: u8,
     /// `None` if it did not run.
     pub result: Option<JobResult>,
-    /// What went wrong that its result does not tell.
+    /// A problem that is not part of its result, such as an invalid file or a failed output.
     pub error: Option<String>,
 }
 
 impl SuiteTest {
+    /// The first line of its error and the headline of its result. A test can have both.
     fn verdict(&self) -> String {
-        let error = self
-            .error
-            .iter()
-            .map(|error| format!("ERROR: {}", error.lines().next().unwrap_or_default()));
-        plain(
-            &error
-                .chain(self.result.iter().map(|it| headline(&it.summary)))
-                .collect::<Vec<_>>()
-                .join("; "),
-        )
+        let mut parts = Vec::new();
+        if let Some(error) = &self.error {
+            parts.push(format!("ERROR: {}", error.lines().next().unwrap_or_default()));
+        }
+        if let Some(result) = &self.result {
+            parts.push(headline(&result.summary));
+        }
+        plain(&parts.join("; "))
+    }
+
+    fn markdown_row(&self) -> String {
+        let file = code_cell(&self.file);
+        let verdict = code_cell(&self.verdict());
+        let statistics = self.result.as_ref().map_or(NO_STATISTICS.to_owned(), statistics_cells);
+        format!("| {} | {file} | {verdict} | {statistics}\n", self.sign())
     }
 
     /// Whether many of its requests failed without a threshold that covers them.
@@ -73,14 +82,14 @@ impl Suite {
     /// The position of the test whose exit code the suite has: the first that failed, or else the
     /// first that is inconclusive. `None` if all succeeded.
     #[must_use]
+    // RENAME: decisive_test_index
     pub fn decisive(&self) -> Option<usize> {
-        let first =
-            |is_it: fn(u8) -> bool| self.tests.iter().position(|test| is_it(test.exit_code));
-        first(|code| code != 0 && code != INCONCLUSIVE).or_else(|| first(|code| code != 0))
+        let failed = self.tests.iter().position(|test| !matches!(test.exit_code, 0 | INCONCLUSIVE));
+        failed.or_else(|| self.tests.iter().position(|test| test.exit_code == INCONCLUSIVE))
     }
 
     fn exit_code(&self) -> u8 {
-        self.decisive().map_or(0, |at| self.tests[at].exit_code)
+        self.decisive().map_or(0, |index| self.tests[index].exit_code)
     }
 
     fn headline(&self) -> String {
@@ -89,9 +98,9 @@ impl Suite {
             INCONCLUSIVE => "INCONCLUSIVE",
             _ => "FAILED",
         };
-        let good = self.tests.iter().filter(|test| test.exit_code == 0).count();
+        let succeeded = self.tests.iter().filter(|test| test.exit_code == 0).count();
         let all = pluralize(self.tests.len() as u64, "test");
-        let mut headline = format!("SUITE {word}: {good} of {all} succeeded");
+        let mut headline = format!("SUITE {word}: {succeeded} of {all} succeeded");
 
         let uncovered = self.tests.iter().filter(|test| test.has_uncovered_failures()).count();
         if uncovered > 0 && self.exit_code() == 0 {
@@ -107,57 +116,65 @@ impl Suite {
     #[must_use]
     pub fn text(&self) -> String {
         let width = self.tests.iter().map(|test| test.file.chars().count()).max().unwrap_or(0);
-        let line = |test: &SuiteTest| {
-            format!("\n {} {:width$}  {}", test.sign(), plain(&test.file), test.verdict())
-        };
-        let skipped = self.skipped.iter().map(|SkippedTest { path, reason }| {
-            format!("\n - {:width$}  left out: {}", plain(path), plain(reason))
-        });
-        self.headline() + &self.tests.iter().map(line).chain(skipped).collect::<String>()
+
+        let mut text = self.headline();
+        for test in &self.tests {
+            text += &format!("\n {} {:width$}  {}", test.sign(), plain(&test.file), test.verdict());
+        }
+        for SkippedTest { path, reason } in &self.skipped {
+            text += &format!("\n - {:width$}  left out: {}", plain(path), plain(reason));
+        }
+        text
     }
 
     /// A table of the tests, then the summary of each that did not succeed.
     #[must_use]
     pub fn markdown(&self) -> String {
-        let row = |test: &SuiteTest| {
-            let figures = test.result.as_ref().map_or("| | | | |".to_owned(), figures);
-            format!(
-                "| {} | {} | {} | {figures}\n",
-                test.sign(),
-                cell(&test.file),
-                cell(&test.verdict())
-            )
-        };
-        let skipped = self.skipped.iter().map(|SkippedTest { path, reason }| {
-            format!("| - | {} | left out: {} | | | | | |\n", cell(path), cell(reason))
-        });
-        let mut rows: String = self.tests.iter().map(row).chain(skipped).collect();
-        let mut results = self.tests.iter().filter_map(|test| test.result.as_ref());
-        if results.any(|result| result.summary.after_warmup.is_some()) {
-            rows += "\nStatistics exclude the warm-up.\n";
+        let mut text = format!("## {}\n\n{}", self.headline(), self.markdown_table());
+        for test in &self.tests {
+            if test.exit_code != 0
+                && let Some(result) = &test.result
+            {
+                text.push('\n');
+                text += &markdown(result);
+            }
+        }
+        text
+    }
+
+    fn markdown_table(&self) -> String {
+        let mut table =
+            format!("| | test | verdict | {STATISTICS_HEAD}\n|---|---|---|--:|--:|--:|--:|--:|\n");
+        table.extend(self.tests.iter().map(SuiteTest::markdown_row));
+        for skipped in &self.skipped {
+            let path = code_cell(&skipped.path);
+            let reason = code_cell(&skipped.reason);
+            table += &format!("| - | {path} | left out: {reason} | {NO_STATISTICS}\n");
         }
 
-        let headline = self.headline();
-        let head =
-            format!("| | test | verdict | {FIGURES_HEAD}\n|---|---|---|--:|--:|--:|--:|--:|");
-        let others = self.tests.iter().filter(|test| test.exit_code != 0);
-        let details = others.filter_map(|test| test.result.as_ref()).map(markdown);
-        [format!("## {headline}\n\n{head}\n{rows}")]
-            .into_iter()
-            .chain(details)
-            .collect::<Vec<_>>()
-            .join("\n")
+        let mut results = self.tests.iter().filter_map(|test| test.result.as_ref());
+        if results.any(|result| result.summary.after_warmup.is_some()) {
+            table += "\nStatistics exclude the warm-up.\n";
+        }
+        table
     }
 
     /// One `testsuite` for each result, each error, and each path that was left out.
     #[must_use]
     pub fn junit(&self) -> String {
-        let suites = self.tests.iter().flat_map(|test| {
-            let error = test.error.iter().map(|error| junit::of_error(&test.file, error));
-            test.result.iter().map(junit::of_result).chain(error)
-        });
-        let skipped = self.skipped.iter().map(|test| junit::of_skipped(&test.path, &test.reason));
-        junit::document(&suites.chain(skipped).collect::<Vec<_>>())
+        let mut suites = Vec::new();
+        for test in &self.tests {
+            if let Some(result) = &test.result {
+                suites.push(TestSuite::of_result(result));
+            }
+            if let Some(error) = &test.error {
+                suites.push(TestSuite::of_error(&test.file, error));
+            }
+        }
+        for SkippedTest { path, reason } in &self.skipped {
+            suites.push(TestSuite::of_skipped(path, reason));
+        }
+        junit::document(&suites)
     }
 
     /// The summary of each test, with its file and exit code.

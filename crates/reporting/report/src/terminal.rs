@@ -32,7 +32,8 @@ pub fn summary_text(result: &JobResult) -> String {
 pub fn wrapped_summary_text(result: &JobResult) -> String {
     let mut text = lay_out(result, Wrapping::On);
 
-    // The headline of a long summary scrolls out of sight.
+    // The headline of a long summary scrolls out of sight, so its verdict is repeated at the end.
+    // The verdict is the capitals before the colon, which a successful capacity search lacks.
     if text.lines().count() > SCREEN_LINES
         && let Some((verdict, _)) = text.split_once(':')
         && !verdict.contains(char::is_lowercase)
@@ -42,6 +43,7 @@ pub fn wrapped_summary_text(result: &JobResult) -> String {
     text
 }
 
+/// Writes all sections in order. Those that can be long are limited, and say how much they omit.
 fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     let view = ReportView::of(result);
     let mut screen = Screen::new(wrapping);

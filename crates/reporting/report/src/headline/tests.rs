@@ -38,7 +38,7 @@ fn the_share_of_failures_says_what_it_counts_if_a_group_was_retried() {
     summary.unjudged_failures = Some(1);
 
     assert_eq!(
-        unjudged_text(&summary).unwrap(),
+        uncovered_failures_text(&summary).unwrap(),
         "25.0 % of the requests failed (1 of 4, not counting 4 whose group was then retried), \
          which no threshold covers"
     );
@@ -130,7 +130,7 @@ fn a_pass_mentions_a_step_that_only_timed_out() {
     let outcomes = [("timeout".to_owned(), 2)].into();
     summary.steps[0].totals = Totals { requests: 2, failed: 2, outcomes, ..Totals::default() };
 
-    let expected = format!(", but {} never got an answer", summary.steps[0].name);
+    let expected = format!(", but {} never got a response", summary.steps[0].name);
     assert!(headline(&summary).ends_with(&expected), "{}", headline(&summary));
 }
 

@@ -21,6 +21,7 @@ const ALIGNED_LABEL_MAX: usize = 24;
 /// With more number columns than this, they are only one space apart.
 const SPACIOUS_NUMBERS_MAX: usize = 6;
 
+/// Writes the first `rows_max` rows of a table. Each row is indented by one space.
 pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
     if table.rows.is_empty() {
         return;
@@ -56,11 +57,17 @@ pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
     }
 }
 
-/// The index and the width of each column that a row's own line has.
+struct PlacedColumn {
+    /// The position among the columns of the table.
+    index: usize,
+    width: usize,
+}
+
+/// The columns on the main line of a row, which has no details and no extra numbers.
 #[derive(Default)]
 struct Layout {
-    labels: Vec<(usize, usize)>,
-    numbers: Vec<(usize, usize)>,
+    labels: Vec<PlacedColumn>,
+    numbers: Vec<PlacedColumn>,
 }
 
 impl Layout {
@@ -71,10 +78,11 @@ impl Layout {
             match column.kind {
                 ColumnKind::Label => {
                     let widest = widths.filter(|width| *width <= ALIGNED_LABEL_MAX).max();
-                    layout.labels.push((index, widest.unwrap_or(0)));
+                    layout.labels.push(PlacedColumn { index, width: widest.unwrap_or(0) });
                 }
                 ColumnKind::Number => {
-                    layout.numbers.push((index, widths.fold(width(column.title), usize::max)));
+                    let widest = widths.fold(width(column.title), usize::max);
+                    layout.numbers.push(PlacedColumn { index, width: widest });
                 }
                 ColumnKind::ExtraNumber | ColumnKind::Detail => {}
             }
@@ -83,13 +91,15 @@ impl Layout {
     }
 
     fn labels(&self, row: &[Cell]) -> String {
-        let cells = self.labels.iter().map(|&(index, columns)| padded(&row[index].text, columns));
+        let cells = self.labels.iter().map(|column| padded(&row[column.index].text, column.width));
         cells.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
     }
 
     fn numbers<'a>(&self, text_of: impl Fn(usize) -> &'a str) -> String {
-        let cells =
-            self.numbers.iter().map(|&(index, columns)| format!(" {:>columns$}", text_of(index)));
+        let cells = self
+            .numbers
+            .iter()
+            .map(|&PlacedColumn { index, width }| format!(" {:>width$}", text_of(index)));
         // A table with many numbers has no room for the usual gap.
         let extra_gap = if self.numbers.len() > SPACIOUS_NUMBERS_MAX { "" } else { " " };
         format!(" {}", cells.collect::<Vec<_>>().join(extra_gap))

@@ -30,6 +30,7 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
     let mut table = Table::new("Errors", &columns);
 
     for error in errors {
+        // An example is useless if it is empty or only repeats the cause.
         let examples = [&error.recent_example, &error.first_example];
         let example = examples.into_iter().find(|example| !error.cause.contains(example.as_str()));
         table.rows.push(vec![

@@ -47,6 +47,7 @@ pub(crate) fn notes(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
     let mut notes = time_texts(result);
 
+    // An account compares a workflow's planned and actual load. Its problems are warnings instead.
     for account in &summary.account {
         notes.extend(account.sum_text());
         let intended = account.remarks().into_iter().filter(|remark| !remark.is_warning);
@@ -62,7 +63,8 @@ pub(crate) fn notes(result: &JobResult) -> Vec<String> {
     notes.iter().map(|note| plain(note)).collect()
 }
 
-/// Explains how long the run took.
+/// Explains how long the run took, where the test does not tell: for a capacity search, for a test
+/// without a planned end, and for a job that was idle for a noticeable time.
 fn time_texts(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
     let mut texts = Vec::new();

@@ -1,4 +1,6 @@
 //! The tables of requests and latencies by step, datacenter, and worker.
+//!
+//! Error rates leave out cancelled requests, whose outcome is unknown.
 
 use hyperscale_results::{DatacenterFigures, Latency, StepSummary, Summary};
 
@@ -9,6 +11,7 @@ use crate::view::table::{Cell, Table};
 /// With fewer requests than this, the p99 is just the slowest one.
 const RELIABLE_FROM: u64 = 100;
 
+/// The requests, error rate, and latencies of each step. A narrow view omits each `ExtraNumber`.
 pub(super) fn step_table(steps: &[StepSummary]) -> Table {
     let columns = [
         ("Step", Label),

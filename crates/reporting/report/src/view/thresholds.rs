@@ -39,6 +39,8 @@ pub(crate) struct ThresholdRow {
     pub(crate) remark: String,
 }
 
+/// One row for each threshold. `not_judged` is the reason why a threshold is inconclusive. A row
+/// does not repeat a reason that the headline or the previous inconclusive row has given.
 pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<ThresholdRow> {
     let mut rows = Vec::new();
     let mut previous_reason = None;
@@ -88,7 +90,7 @@ pub const fn threshold_sign(threshold: &ThresholdView) -> &'static str {
 pub fn threshold_value(threshold: &ThresholdView) -> String {
     match threshold.value {
         Some(_) if threshold.is_value_assumed => "no data".to_owned(),
-        // A limit can be finer than the one decimal of other shares.
+        // Near 0 % and 100 %, a limit can be finer than the one decimal of other percentages.
         Some(value) if threshold.unit == Unit::SHARE && 0.0 < value && value < 0.01 => {
             format!("{} %", two_digits(value * 100.0))
         }
@@ -101,6 +103,7 @@ pub fn threshold_value(threshold: &ThresholdView) -> String {
     }
 }
 
+/// Rounds to two significant digits.
 fn two_digits(value: f64) -> f64 {
     format!("{value:.1e}").parse().unwrap_or(value)
 }

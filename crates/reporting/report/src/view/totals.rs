@@ -159,6 +159,7 @@ pub fn metric_text(metric: &MetricSummary) -> String {
     format!("metric {}", metric_line(metric))
 }
 
+/// The name, tags, and main aggregates of a metric, such as `cart{shop=eu}: last 2, min 1, max 7`.
 fn metric_line(metric: &MetricSummary) -> String {
     let shown: &[&str] = match metric.kind {
         MetricKind::Counter => &["count", "rate"],
@@ -167,22 +168,25 @@ fn metric_line(metric: &MetricSummary) -> String {
         MetricKind::Distribution => &["count", "med", "p95", "p99", "max"],
     };
 
-    let aggregates = shown
-        .iter()
-        .filter_map(|shown| metric.kind.aggregates().iter().find(|(name, _)| name == shown));
-    let values = aggregates.filter_map(|(name, aggregate)| {
-        let value = amount(*metric.values.get(*name)?, &aggregate.unit(metric.kind, &metric.unit));
-        // Counts, rates, and shares need no label.
-        Some(if matches!(*name, "share" | "rate") || metric.kind == MetricKind::Counter {
-            value
-        } else {
-            format!("{name} {value}")
-        })
-    });
-    let values = values.collect::<Vec<_>>().join(", ");
+    let mut values = Vec::new();
+    for &name in shown {
+        let Some(value) = aggregate_text(metric, name) else { continue };
+        // Totals, rates, and percentages are recognizable without a label.
+        values.push(match metric.kind {
+            MetricKind::Counter | MetricKind::Rate => value,
+            MetricKind::Gauge | MetricKind::Distribution => format!("{name} {value}"),
+        });
+    }
+    let values = values.join(", ");
 
     let tags: Vec<String> =
         metric.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let tags = if tags.is_empty() { String::new() } else { format!("{{{}}}", tags.join(", ")) };
     plain(&format!("{}{tags}: {values}", metric.name))
+}
+
+/// The value of an aggregate with its unit, if the metric has that aggregate.
+fn aggregate_text(metric: &MetricSummary, name: &str) -> Option<String> {
+    let (_, aggregate) = metric.kind.aggregates().iter().find(|(known, _)| *known == name)?;
+    Some(amount(*metric.values.get(name)?, &aggregate.unit(metric.kind, &metric.unit)))
 }

@@ -21,7 +21,7 @@ pub fn summary_warnings(result: &JobResult) -> Vec<String> {
     beside_headline(result, "")
 }
 
-/// The warnings for a view that also shows `headline`.
+/// The warnings for a view that also shows `headline`, whose statements they do not repeat.
 pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String> {
     let summary = &result.summary;
 
@@ -29,7 +29,10 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     let mut warnings: Vec<String> =
         summary.account.iter().flat_map(|account| load_texts(account, headline)).collect();
     warnings.extend(summary.gaps.iter().map(gap_text));
-    warnings.extend(summary.apart.clone().filter(|_| summary.apart != summary.inconclusive));
+    // `apart` says that a datacenter ran later than the others, which the verdict may already say.
+    if summary.apart != summary.inconclusive {
+        warnings.extend(summary.apart.clone());
+    }
     warnings.extend(idle_text(summary));
     warnings.extend(limited(loops_at_max(result)));
 
@@ -70,6 +73,7 @@ fn load_texts(account: &AccountView, headline: &str) -> Vec<String> {
 /// Keeps the first of several similar sentences about steps, and counts the others.
 pub(super) fn limited(sentences: impl Iterator<Item = String>) -> Vec<String> {
     let mut sentences: Vec<String> = sentences.collect();
+    // Replacing a single sentence with a count would save nothing.
     if sentences.len() > STEPS_MAX + 1 {
         let others = sentences.drain(STEPS_MAX..).count();
         sentences.push(format!("the same applies to {others} more steps"));
@@ -152,7 +156,10 @@ fn fast_failure_texts(result: &JobResult) -> Vec<String> {
         if median > step.latency.percentile(50.0) * 2 + NOTICEABLE_LATENCY {
             let name = result.plan.names().step_or_part(index, part);
             let median = duration(median);
-            texts.push(format!("{name}: quick failures lower its latency; successful requests had a p50 of {median}"));
+            texts.push(format!(
+                "{name}: quick failures lower its latency; successful requests had a p50 of \
+                 {median}"
+            ));
         }
     }
     texts
