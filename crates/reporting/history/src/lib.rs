@@ -195,9 +195,10 @@ impl History {
         transaction.execute("DELETE FROM tests WHERE test NOT IN (SELECT test FROM runs)", [])?;
         transaction.commit()?;
 
-        // Deleting rows does not shrink the file.
+        // Deleting rows does not shrink the file. This pragma frees one page for each row that is
+        // read from it, so it must run as a query.
         if !expired.is_empty() {
-            db.execute_batch("PRAGMA incremental_vacuum")?;
+            db.pragma_query(None, "incremental_vacuum", |_| Ok(()))?;
         }
         Ok(expired.len())
     }

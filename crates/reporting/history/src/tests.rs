@@ -255,6 +255,24 @@ fn old_and_large_runs_go_and_baselines_stay() {
 }
 
 #[test]
+fn removed_runs_release_all_their_disk_space() {
+    let directory = tempfile::tempdir().unwrap();
+    let history = History::open(&directory.path().join("history.db")).unwrap();
+    for minutes in 0..3 {
+        history.put(&slow_run(minutes, 40)).unwrap();
+    }
+    let pages = |pragma: &str| -> i64 {
+        history.db().pragma_query_value(None, pragma, |row| row.get(0)).unwrap()
+    };
+    let pages_before = pages("page_count");
+
+    history.forget(WallTime(NOW), Retention { bytes: 0, ..Retention::DEFAULT }).unwrap();
+
+    assert!(pages("page_count") < pages_before - 1);
+    assert_eq!(pages("freelist_count"), 0);
+}
+
+#[test]
 fn notes_are_stored_once_and_the_latest_baseline_wins() {
     let history = filled();
     let [new, old] = [0, 4].map(|minutes| JobId::from_parts(NOW - minutes * 60_000, 0));
