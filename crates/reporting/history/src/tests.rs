@@ -2,10 +2,14 @@ use hyperscale_api::{Page, Query};
 use hyperscale_metrics::{Histogram, Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
 use hyperscale_results::compare::Comparison;
-use hyperscale_results::{GeneratorSaturation, SeriesPoint, SummaryInput};
+use hyperscale_results::{
+    Annotation, AnnotationContent, ClientVerdict, GeneratorSaturation, RunOutcome, SeriesPoint,
+    Summary, SummaryInput,
+};
 use hyperscale_yaml::{CompileOptions, compile};
 
 use super::*;
+use crate::sql::as_count;
 
 const NOW: u64 = 1_800_000_000_000;
 
@@ -248,6 +252,24 @@ fn old_and_large_runs_go_and_baselines_stay() {
     let left: i64 =
         history.db().query_row("SELECT count(*) FROM results", [], |row| row.get(0)).unwrap();
     assert_eq!(left, 4);
+}
+
+#[test]
+fn removed_runs_release_all_their_disk_space() {
+    let directory = tempfile::tempdir().unwrap();
+    let history = History::open(&directory.path().join("history.db")).unwrap();
+    for minutes in 0..3 {
+        history.put(&slow_run(minutes, 40)).unwrap();
+    }
+    let pages = |pragma: &str| -> i64 {
+        history.db().pragma_query_value(None, pragma, |row| row.get(0)).unwrap()
+    };
+    let pages_before = pages("page_count");
+
+    history.forget(WallTime(NOW), Retention { bytes: 0, ..Retention::DEFAULT }).unwrap();
+
+    assert!(pages("page_count") < pages_before - 1);
+    assert_eq!(pages("freelist_count"), 0);
 }
 
 #[test]
