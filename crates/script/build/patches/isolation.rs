@@ -42,7 +42,7 @@ pub(super) const MEMORY_LIMITS: Group = Group {
     declarations: "static _Thread_local int hyperscale_out_of_memory;",
     patches: &[
         in_function("JS_ThrowOutOfMemory").insert_before("if (", "hyperscale_out_of_memory = 1;"),
-        in_file().insert_before("static void js_trigger_gc(", include_str!("../garbage.c")),
+        in_file().insert_before("\nstatic void js_trigger_gc(", include_str!("../garbage.c")),
         in_function("js_trigger_gc")
             .insert_after("if (force_gc", "|| hyperscale_is_near_limit(rt)"),
         in_function("JS_RunGC").insert_after(
