@@ -25,6 +25,7 @@ mod file_type;
 mod layout;
 mod record;
 mod rows;
+mod suspicious_rows;
 mod table;
 mod workbook;
 
