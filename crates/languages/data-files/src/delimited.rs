@@ -1,46 +1,54 @@
-//! CSV by RFC 4180, with any delimiter and line end.
-//!
-//! The `csv` crate accepts every input, so a stray quote swallows the rest of a file, and it does
-//! not report which values were quoted. Tests compare both on valid files.
+//! Reads CSV as in RFC 4180, but with any delimiter and line ending.
 
 mod detection;
 mod splitter;
 
 use hyperscale_charset::{Text, decode_as, decode_or_guess, line_at};
 
-use self::detection::detect_delimiter;
-use self::splitter::Lines;
+use self::detection::{detect_delimiter, has_padded_header};
+use self::splitter::Splitter;
 pub use self::splitter::split_leniently;
-use crate::{Doubt, Form, Options, ReadError, Sink, Table, rows};
+use crate::{Doubt, FileKind, Options, ReadError, Sink, Table, rows};
 
+/// Decodes a text file, detects what `options` leave open, and passes its rows to `sink`.
 pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Table, ReadError> {
+    let decoded = decode(bytes, options)?;
+    let mut warnings = Vec::from_iter(Doubt::of_encoding(&decoded));
+
+    let mut splitter = Splitter::new(&decoded.text);
+    let declared = splitter.take_declared_delimiter();
+    splitter.skip_through_line(options.skip.unwrap_or(0));
+    let delimiter = match options.delimiter.or(declared) {
+        Some(delimiter) => delimiter,
+        None => detect_delimiter(&splitter, options, &mut warnings),
+    };
+    splitter.delimiter = char::from(delimiter);
+
+    // A header such as `user, password` shows that the spaces in this file are only padding.
+    let mut options = options.clone();
+    if options.trim.is_none() && options.columns.is_none() && has_padded_header(&splitter, &options)
+    {
+        options.trim = Some(true);
+    }
+    splitter.skips_spaces = options.trim == Some(true);
+
+    let kind = FileKind::Delimited { encoding: decoded.encoding, delimiter };
+    let mut table = rows::read(&mut splitter, kind, &options, sink)?;
+    warnings.append(&mut table.doubts);
+    table.doubts = warnings;
+    Ok(table)
+}
+
+/// Converts a file to UTF-8, and rejects binary files.
+fn decode<'a>(bytes: &'a [u8], options: &Options) -> Result<Text<'a>, ReadError> {
     let decoded = match options.encoding {
         Some(encoding) => decode_as(bytes, encoding),
         None => decode_or_guess(bytes),
     };
     let decoded = decoded.map_err(ReadError::Encoding)?;
-    let mut doubts = Vec::from_iter(Doubt::of_encoding(&decoded));
-    let Text { text, encoding, .. } = decoded;
-    if let Some(at) = text.find('\0') {
-        return Err(ReadError::Binary { line: line_at(text.as_bytes(), at) });
+
+    if let Some(offset) = decoded.text.find('\0') {
+        return Err(ReadError::Binary { line: line_at(decoded.text.as_bytes(), offset) });
     }
-    let mut start = Lines::new(&text);
-    let declared = start.declared_delimiter();
-    while start.line <= options.skip.unwrap_or(0) && !start.rest.is_empty() {
-        start.skip_line();
-    }
-    let delimiter = match options.delimiter.or(declared) {
-        Some(delimiter) => delimiter,
-        None => detect_delimiter(&start, options, &mut doubts),
-    };
-    start.delimiter = char::from(delimiter);
-    start.skips_spaces = true;
-    let is_padded = options.columns.is_none() && start.has_padded_header(options);
-    let trim = options.trim.or(is_padded.then_some(true));
-    start.skips_spaces = trim == Some(true);
-    let form = Form::Delimited { encoding, delimiter };
-    let options = Options { trim, ..options.clone() };
-    let mut table = rows::read(&mut start, form, &options, sink)?;
-    doubts.append(&mut table.doubts);
-    Ok(Table { doubts, ..table })
+    Ok(decoded)
 }

@@ -7,7 +7,7 @@ use hyperscale_charset::{Encoding, Text, line_at};
 /// The kind of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names explain the fields")]
-pub enum Form {
+pub enum FileKind {
     /// Text with a delimiter.
     Delimited { encoding: Encoding, delimiter: u8 },
     /// An `.xlsx` workbook.
@@ -18,7 +18,7 @@ pub enum Form {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DetectedFormat {
     /// The kind of the file.
-    pub form: Form,
+    pub kind: FileKind,
     /// Line of the header row, from 1.
     pub header_line: Option<usize>,
     /// Rows with text before the header row.
@@ -42,16 +42,17 @@ impl fmt::Display for Delimiter {
 
 impl fmt::Display for DetectedFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.form {
-            Form::Delimited { encoding, delimiter } => {
+        match &self.kind {
+            FileKind::Delimited { encoding, delimiter } => {
                 write!(f, "CSV in {encoding}, delimiter {}", Delimiter(*delimiter))?;
             }
-            Form::Workbook { sheet } => write!(f, "workbook, sheet `{sheet}`")?,
+            FileKind::Workbook { sheet } => write!(f, "workbook, sheet `{sheet}`")?,
         }
         match self.header_line {
             Some(line) => write!(f, ", header in line {line}")?,
             None => f.write_str(", no header")?,
         }
+
         for (count, kind) in [(self.title_rows, "title"), (self.empty_rows, "empty")] {
             match count {
                 0 => {}
@@ -73,6 +74,7 @@ impl fmt::Display for DetectedFormat {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages explain the variants")]
+// RENAME: ReadWarning
 pub enum Doubt {
     #[error(
         "it is not UTF-8 and was read as Windows-1252, which gives `{letter}` in line {line}; set \
@@ -100,11 +102,12 @@ pub enum Doubt {
     GivenHeader { line: usize },
     #[error(
         "line {line} looks like units, a title or a ruler, but is used as data; remove it if it \
-         is none"
+         is not data"
     )]
     Units { line: usize },
     #[error(
-        "line {line} looks like totals or a footer, but is used as data; remove it if it is none"
+        "line {line} looks like totals or a footer, but is used as data; remove it if it is not \
+         data"
     )]
     Footer { line: usize },
     #[error(
@@ -125,7 +128,11 @@ impl Doubt {
     /// The warning for a text whose encoding was guessed.
     #[must_use]
     pub fn of_encoding(decoded: &Text<'_>) -> Option<Self> {
-        let text = decoded.is_guessed.then_some(&decoded.text)?;
+        if !decoded.is_guessed {
+            return None;
+        }
+
+        let text = &decoded.text;
         let (at, letter) = text.char_indices().find(|(_, letter)| !letter.is_ascii())?;
         Some(Self::Encoding { line: line_at(text.as_bytes(), at), letter })
     }

@@ -2,7 +2,7 @@
 
 use hyperscale_charset::DecodeError;
 
-/// The rows exceed the limit of their receiver.
+/// The rows exceed the size limit of the [`Sink`](crate::Sink).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("its rows have more than {} MiB as UTF-8 text; use fewer rows or columns", .bytes_max >> 20)]
 pub struct TooLarge {

@@ -9,6 +9,7 @@ use crate::{Options, ReadError, Sink, Table, delimited, workbook};
 /// If the file is not a table or is ambiguous. The sink may have received rows by then.
 pub fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Table, ReadError> {
     match bytes {
+        // An `.xlsx` workbook is a ZIP archive.
         [b'P', b'K', 3, 4, ..] => workbook::read(bytes, options, sink),
         [0xd0, 0xcf, 0x11, 0xe0, ..] => {
             Err(ReadError::OtherFormat("an `.xls` workbook, or one with a password"))

@@ -1,8 +1,13 @@
 //! Reads tables: CSV files and workbooks as spreadsheets, PowerShell, and pandas save them.
 //!
-//! A file gives the rows that its clean form would give. A guess that can be wrong is reported as a
-//! [`Doubt`]; a file without a reasonable reading is an error with its line. Rows are streamed, so
-//! memory does not grow with them.
+//! [`read`] detects the format of a file, unless [`Options`] specify it, and skips decoration such
+//! as titles and empty rows. It streams the rows to a [`Sink`], so memory does not grow with their
+//! number, and returns a [`Table`] with the column names. A guess that may be wrong is reported as
+//! a [`ReadWarning`]. A file that has no reasonable interpretation gives a [`ReadError`].
+//!
+//! The modules `delimited` and `workbook` turn bytes into records, which are lists of cells. The
+//! rest is the same for both formats: `layout` finds the header among the first records, and `rows`
+//! checks the records after it. The crate does no I/O, and knows nothing about plans or VUs.
 //!
 //! ```
 //! use hyperscale_data_files::{Options, read};
@@ -30,7 +35,7 @@ mod table;
 mod workbook;
 
 pub use delimited::split_leniently;
-pub use detected::{DetectedFormat, Doubt, Form};
+pub use detected::{DetectedFormat, Doubt, FileKind};
 pub use error::{ReadError, TooLarge};
 pub use file_type::read;
 pub use table::{Options, Sink, Table};

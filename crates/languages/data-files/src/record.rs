@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+/// One field of a record, without its quotes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cell<'a> {
     pub(crate) text: Cow<'a, str>,
-    /// Spaces in quotes belong to the value.
+    /// Whether the value was in quotes, where spaces around it are part of the value.
     pub(crate) is_quoted: bool,
 }
 
@@ -19,11 +20,12 @@ impl Cell<'_> {
         self.text.trim_start().is_empty()
     }
 
+    /// Whether the value is unquoted and has spaces around it.
     pub(crate) fn is_padded(&self) -> bool {
         !self.is_quoted && self.text.trim().len() < self.text.len()
     }
 
-    /// A number in any locale, with or without separators.
+    /// Whether the text looks like a number in any locale, with or without separators.
     pub(crate) fn is_number(&self) -> bool {
         let text = self.name();
         text.bytes().any(|byte| byte.is_ascii_digit())
@@ -31,6 +33,7 @@ impl Cell<'_> {
     }
 }
 
+/// The cells of a title, header, or data row. A quoted value can span several lines.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Record<'a> {
     /// Its first line, from 1.
@@ -41,26 +44,28 @@ pub(crate) struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// A lone `""` is how writers keep an empty value in a table with one column.
+    /// Whether the record has no value. A lone `""` counts as a value, because that is how programs
+    /// write an empty string in a table with one column.
     pub(crate) fn is_blank(&self) -> bool {
         !matches!(self.cells[..], [Cell { is_quoted: true, .. }])
             && self.cells.iter().all(Cell::is_blank)
     }
 
     /// Number of cells with text.
-    pub(crate) fn filled(&self) -> usize {
+    pub(crate) fn filled_count(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.is_blank()).count()
     }
 
-    /// Number of cells up to the last with text.
-    pub(crate) fn extent(&self) -> usize {
+    /// The number of cells, without the blank ones at the end.
+    pub(crate) fn used_width(&self) -> usize {
         self.cells.iter().rposition(|cell| !cell.is_blank()).map_or(0, |last| last + 1)
     }
 
-    pub(crate) fn has(&self, column: usize) -> bool {
+    pub(crate) fn has_text_in(&self, column: usize) -> bool {
         self.cells.get(column).is_some_and(|cell| !cell.is_blank())
     }
 
+    /// The trimmed texts of all cells that are not blank.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.cells.iter().map(Cell::name).filter(|name| !name.is_empty())
     }
@@ -68,9 +73,9 @@ impl Record<'_> {
 
 /// Records that are not blank, in the order of the file.
 pub(crate) trait Records<'a> {
-    /// Fills in the next record; false at the end.
+    /// Overwrites `record` with the next one, to reuse its memory. Returns false at the end.
     fn next_record(&mut self, record: &mut Record<'a>) -> Result<bool, crate::ReadError>;
 
     /// Number of blank records so far.
-    fn blank(&self) -> usize;
+    fn blank_count(&self) -> usize;
 }

@@ -9,7 +9,7 @@ use crate::{DetectedFormat, Doubt, TooLarge};
 pub struct Options {
     /// Column names, for a file without a header row.
     pub columns: Option<Vec<String>>,
-    /// An ASCII character.
+    /// The ASCII character that separates values.
     pub delimiter: Option<u8>,
     /// Encoding of a file without a byte order mark.
     pub encoding: Option<Encoding>,
@@ -32,5 +32,6 @@ pub struct Table {
     /// The detected format and layout.
     pub detected: DetectedFormat,
     /// Warnings for the user.
+    // RENAME: warnings
     pub doubts: Vec<Doubt>,
 }

@@ -1,12 +1,15 @@
-//! Splits text into records.
+//! Splits CSV text into records and cells.
+//!
+//! The `csv` crate accepts every input, so a stray quote swallows the rest of a file, and it does
+//! not report which values were quoted. Tests compare both parsers on valid files.
 
 use std::borrow::Cow;
 
 use hyperscale_charset::line_at;
 
-use crate::layout::{self, SAMPLE_RECORDS};
+use crate::ReadError;
+use crate::layout::SAMPLE_RECORDS;
 use crate::record::{Cell, Record, Records};
-use crate::{Options, ReadError};
 
 /// Maximum fields per line, equal to the columns of a sheet. It bounds the memory of a sample.
 const FIELDS_MAX: usize = 16_384;
@@ -20,11 +23,11 @@ const FIELDS_MAX: usize = 16_384;
 ///
 /// If a row has more fields than a table can have.
 pub fn split_leniently(text: &str, delimiter: char) -> Result<Vec<Vec<String>>, ReadError> {
-    let mut lines = Lines { delimiter, quoting: Quoting::Lenient, ..Lines::new(text) };
+    let mut splitter = Splitter { delimiter, quoting: Quoting::Lenient, ..Splitter::new(text) };
     let mut record = Record::default();
     let mut rows: Vec<Vec<String>> = Vec::new();
-    while !lines.rest.is_empty() {
-        lines.read_record(&mut record)?;
+    while !splitter.rest.is_empty() {
+        splitter.read_record(&mut record)?;
         rows.push(record.cells.drain(..).map(|cell| cell.text.into_owned()).collect());
     }
 
@@ -37,28 +40,29 @@ pub fn split_leniently(text: &str, delimiter: char) -> Result<Vec<Vec<String>>, 
 
 /// Where a value may have quotes.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Quoting {
+enum Quoting {
     /// Quotes enclose a whole value, and must be closed.
     Strict,
     /// Quotes enclose any part of a value. An unclosed quote extends to the end of the text.
     Lenient,
 }
 
-/// Splits text into records.
+/// A position in a text, from which records are read. Clone it to look ahead.
 #[derive(Debug, Clone)]
-pub(super) struct Lines<'a> {
-    pub(super) rest: &'a str,
+pub(super) struct Splitter<'a> {
+    rest: &'a str,
     /// The line at which `rest` begins, from 1.
-    pub(super) line: usize,
+    line: usize,
     /// With strict quoting, the delimiter is an ASCII character.
     pub(super) delimiter: char,
-    pub(super) quoting: Quoting,
+    quoting: Quoting,
     /// Set if a value in quotes can follow spaces.
     pub(super) skips_spaces: bool,
-    pub(super) blank: usize,
+    /// The number of blank records that were skipped.
+    blank_count: usize,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> Splitter<'a> {
     pub(super) const fn new(text: &'a str) -> Self {
         Self {
             rest: text,
@@ -66,58 +70,49 @@ impl<'a> Lines<'a> {
             delimiter: ',',
             quoting: Quoting::Strict,
             skips_spaces: false,
-            blank: 0,
+            blank_count: 0,
         }
     }
 
-    fn first_line(&self) -> &'a str {
+    pub(super) fn first_line(&self) -> &'a str {
         self.rest.split(['\r', '\n']).next().unwrap_or_default()
     }
 
-    pub(super) fn skip_line(&mut self) {
+    fn skip_line(&mut self) {
         let end = &self.rest[self.first_line().len()..];
         self.rest = end.strip_prefix("\r\n").or_else(|| end.get(1..)).unwrap_or_default();
         self.line += 1;
     }
 
+    /// Skips all lines up to and including this one, without regard to quotes.
+    pub(super) fn skip_through_line(&mut self, line: usize) {
+        while self.line <= line && !self.rest.is_empty() {
+            self.skip_line();
+        }
+    }
+
     /// Consumes Excel's first line `sep=;`, which may be in quotes or padded like a row.
-    pub(super) fn declared_delimiter(&mut self) -> Option<u8> {
+    pub(super) fn take_declared_delimiter(&mut self) -> Option<u8> {
         let line = self.first_line().trim_start_matches('"').as_bytes();
-        let (key, [delimiter, padding @ ..]) = line.split_at_checked(4)? else { return None };
+        let (key, value) = line.split_at_checked("sep=".len())?;
+        let (delimiter, padding) = value.split_first()?;
         let is_padding = |byte: &u8| byte == delimiter || b"\" ".contains(byte);
         let is_declared = key.eq_ignore_ascii_case(b"sep=")
             && delimiter.is_ascii()
             && padding.iter().all(is_padding);
-        is_declared.then(|| {
-            self.skip_line();
-            *delimiter
-        })
-    }
-
-    /// Whether the first line is one word, and values follow directly.
-    pub(super) fn begins_with_one_name(&self) -> bool {
-        let is_word = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "_-".contains(c));
-        matches!(&self.clone().sample()[..], [first, second, ..]
-            if first.names().all(is_word) && !second.follows_blank)
-    }
-
-    /// Whether the header row has spaces around all its delimiters, as in `user, password`.
-    pub(super) fn has_padded_header(&self, options: &Options) -> bool {
-        let sample = self.clone().sample();
-        let Some(header) = sample.get(layout::title_rows(&sample, options)) else { return false };
-        let mut plain = Self { skips_spaces: false, ..self.clone() };
-        while plain.line < header.line {
-            plain.skip_line();
+        if !is_declared {
+            return None;
         }
-        let parts = plain.first_line().split(self.delimiter);
-        let parts: Vec<&str> = parts.take(header.extent()).collect();
-        let is_padded = |pair: &[&str]| pair[0].ends_with(' ') || pair[1].starts_with(' ');
-        parts.len() > 1 && parts.windows(2).all(is_padded)
+
+        self.skip_line();
+        Some(*delimiter)
     }
 
-    /// The first records. An error ends them; it is reported when the rows are read.
+    /// Reads the first records. An error ends the sample, and is reported later, when the rows are
+    /// read.
     pub(super) fn sample(mut self) -> Vec<Record<'a>> {
-        let (mut sample, mut record) = (Vec::new(), Record::default());
+        let mut sample = Vec::new();
+        let mut record = Record::default();
         while sample.len() < SAMPLE_RECORDS && self.next_record(&mut record) == Ok(true) {
             sample.push(record.clone());
         }
@@ -158,6 +153,7 @@ impl<'a> Lines<'a> {
         }
     }
 
+    /// Consumes a value that consists of any number of quoted and unquoted parts.
     fn lenient_cell(&mut self) -> Cell<'a> {
         let mut cell = Cell::default();
         loop {
@@ -175,6 +171,7 @@ impl<'a> Lines<'a> {
         }
     }
 
+    /// Consumes a value. A quote has a special meaning only if the value starts with one.
     fn strict_cell(&mut self) -> Result<Cell<'a>, ReadError> {
         let start = if self.skips_spaces { self.without_spaces(self.rest) } else { self.rest };
         let Some(quoted) = start.strip_prefix('"') else {
@@ -183,10 +180,13 @@ impl<'a> Lines<'a> {
             self.rest = rest;
             return Ok(Cell { text: text.into(), is_quoted: false });
         };
+
         let line = self.line;
         let end = closing_quote(quoted).ok_or(ReadError::OpenQuote { line })?;
         let text = &quoted[..end];
         self.line += line_at(text.as_bytes(), end) - 1;
+
+        // Only spaces may separate the closing quote from the end of the cell.
         self.rest = self.without_spaces(&quoted[end + 1..]);
         if self.rest.bytes().next().is_some_and(|byte| !self.ends_cell(byte)) {
             return Err(ReadError::AfterQuote { line, end: self.line });
@@ -195,7 +195,7 @@ impl<'a> Lines<'a> {
     }
 }
 
-impl<'a> Records<'a> for Lines<'a> {
+impl<'a> Records<'a> for Splitter<'a> {
     fn next_record(&mut self, record: &mut Record<'a>) -> Result<bool, ReadError> {
         record.follows_blank = false;
         while !self.rest.is_empty() {
@@ -203,14 +203,14 @@ impl<'a> Records<'a> for Lines<'a> {
             if !record.is_blank() {
                 return Ok(true);
             }
-            self.blank += 1;
+            self.blank_count += 1;
             record.follows_blank = true;
         }
         Ok(false)
     }
 
-    fn blank(&self) -> usize {
-        self.blank
+    fn blank_count(&self) -> usize {
+        self.blank_count
     }
 }
 
