@@ -1,5 +1,8 @@
-//! JSON, read where it lies. One pass validates a text and notes where its lists and objects end;
-//! paths then jump over what they do not need, and numbers keep their digits.
+//! Reads JSON in place, without building a tree.
+//!
+//! One pass validates a text and records a span for each list and object, which says where it ends.
+//! A lookup can then skip nested values in one step. Values are slices of the text, so numbers keep
+//! their exact digits.
 
 #[cfg(target_arch = "x86_64")]
 mod avx2;
@@ -22,8 +25,9 @@ pub struct Json<'a> {
     index: &'a JsonIndex,
     start: usize,
     end: usize,
-    /// The number of lists and objects that begin before it.
-    number: usize,
+    /// The number of lists and objects that begin before this value. If the value is a list or an
+    /// object, this is the index of its own span.
+    span_index: usize,
 }
 
 /// [`blocks::spans`] with the widest vectors that the processor has.
@@ -42,34 +46,34 @@ impl JsonIndex {
     ///
     /// If it is not JSON.
     pub fn of(text: &str) -> Result<Self, JsonError> {
-        let (bytes, mut index) = (text.as_bytes(), Self::default());
+        let bytes = text.as_bytes();
         if let Some(spans) = fastest_spans(bytes) {
             return Ok(Self(spans));
         }
-        let Err((at, fault)) = scan::scan(bytes, &mut index.0) else { return Ok(index) };
-        let fault = if at < bytes.len() { fault } else { JsonFault::EndsEarly };
-        let before = &bytes[..at.min(bytes.len())];
-        let lines = before.split(|&byte| byte == b'\n');
-        let (line, last) = lines.fold((0, 0), |(count, _), line| (count + 1, line.len()));
-        Err(JsonError { fault, line, column: last + 1 })
+
+        // The vectorized scanner neither locates errors nor accepts a scalar as the whole text.
+        let mut spans = Vec::new();
+        match scan::scan(bytes, &mut spans) {
+            Ok(_) => Ok(Self(spans)),
+            Err(error) => Err(error.with_line_and_column(bytes)),
+        }
     }
 
-    /// The end of a list or an object, and the number of the next one after that.
     #[inline]
-    fn span(&self, number: usize) -> Option<(usize, usize)> {
-        self.0.get(number).map(|span| (span.end as usize, span.next as usize))
+    fn span(&self, span_index: usize) -> Option<&scan::Span> {
+        self.0.get(span_index)
     }
 
-    /// The whole value of the text that this index was made of.
+    /// The top-level value. `text` must be the text from which this index was built.
     #[must_use]
     pub fn root<'a>(&'a self, text: &'a str) -> Json<'a> {
-        let start = scan::after_blanks(text.as_bytes(), 0);
-        Json { text, index: self, start, end: text.trim_ascii_end().len(), number: 0 }
+        let start = scan::skip_whitespace(text.as_bytes(), 0);
+        Json { text, index: self, start, end: text.trim_ascii_end().len(), span_index: 0 }
     }
 }
 
 impl<'a> Json<'a> {
-    /// Its text.
+    /// The JSON source of this value, including any quotes or brackets.
     #[must_use]
     pub fn text(self) -> &'a str {
         self.text.get(self.range()).unwrap_or_default()
@@ -82,7 +86,7 @@ impl<'a> Json<'a> {
     }
 
     #[inline]
-    fn first(self) -> u8 {
+    fn first_byte(self) -> u8 {
         self.text.as_bytes().get(self.start).copied().unwrap_or_default()
     }
 
@@ -90,17 +94,17 @@ impl<'a> Json<'a> {
     #[inline]
     #[must_use]
     pub fn is_list(self) -> bool {
-        self.first() == b'['
+        self.first_byte() == b'['
     }
 
     /// Whether it is an object.
     #[inline]
     #[must_use]
     pub fn is_object(self) -> bool {
-        self.first() == b'{'
+        self.first_byte() == b'{'
     }
 
-    /// The text that it stands for, if it is a string.
+    /// The unescaped content, if this value is a string.
     #[must_use]
     pub fn string(self) -> Option<Cow<'a, str>> {
         Some(unescape(self.text().strip_prefix('"')?.strip_suffix('"')?))
@@ -110,7 +114,7 @@ impl<'a> Json<'a> {
     #[must_use]
     pub fn children(self) -> Children<'a> {
         let at = if self.is_list() || self.is_object() { self.start + 1 } else { self.end };
-        Children { parent: self, at, number: self.number + 1 }
+        Children { parent: self, at, span_index: self.span_index + 1 }
     }
 }
 
@@ -127,7 +131,7 @@ impl<'a> Key<'a> {
         self.0.len() >= name.len() && self.text() == name
     }
 
-    /// The text that it stands for.
+    /// The unescaped name.
     #[inline]
     #[must_use]
     pub fn text(self) -> Cow<'a, str> {
@@ -135,51 +139,66 @@ impl<'a> Key<'a> {
     }
 }
 
-/// The text that the content of a valid string stands for. Half of a surrogate pair becomes U+FFFD.
+/// Decodes the content of a valid JSON string. An unpaired surrogate becomes U+FFFD.
 #[must_use]
 pub fn unescape(escaped: &str) -> Cow<'_, str> {
-    let Some((first, mut rest)) = escaped.split_once('\\') else { return escaped.into() };
+    let Some((plain, mut after_backslash)) = escaped.split_once('\\') else {
+        return escaped.into();
+    };
     let mut text = String::with_capacity(escaped.len());
-    text.push_str(first);
-    let mut units = Vec::new();
+    text.push_str(plain);
+
+    // Adjacent `\u` escapes are decoded together, because two of them can form a surrogate pair.
+    let mut utf16_units = Vec::new();
     loop {
-        let (escape, after) = rest.split_at_checked(1).unwrap_or_default();
-        let after = if escape == "u" {
-            let (digits, after) = after.split_at_checked(4).unwrap_or_default();
-            units.extend(u16::from_str_radix(digits, 16).ok());
-            if let Some(next) = after.strip_prefix('\\').filter(|next| next.starts_with('u')) {
-                rest = next;
+        let (letter, rest) = after_backslash.split_at_checked(1).unwrap_or_default();
+        let rest = if letter == "u" {
+            let (digits, rest) = rest.split_at_checked(4).unwrap_or_default();
+            utf16_units.extend(u16::from_str_radix(digits, 16).ok());
+            if let Some(next) = rest.strip_prefix('\\')
+                && next.starts_with('u')
+            {
+                after_backslash = next;
                 continue;
             }
-            let chars = char::decode_utf16(units.drain(..));
+            let chars = char::decode_utf16(utf16_units.drain(..));
             text.extend(chars.map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)));
-            after
+            rest
         } else {
-            text.push_str(match escape {
-                "b" => "\u{8}",
-                "f" => "\u{c}",
-                "n" => "\n",
-                "r" => "\r",
-                "t" => "\t",
-                itself => itself,
-            });
-            after
+            text.push_str(unescape_letter(letter));
+            rest
         };
-        let Some((plain, next)) = after.split_once('\\') else {
-            text.push_str(after);
+
+        let Some((plain, next)) = rest.split_once('\\') else {
+            text.push_str(rest);
             return text.into();
         };
         text.push_str(plain);
-        rest = next;
+        after_backslash = next;
     }
 }
 
-/// What a list or an object contains.
+/// The meaning of the character after a backslash, other than `u`.
+#[inline(always)]
+fn unescape_letter(letter: &str) -> &str {
+    match letter {
+        "b" => "\u{8}",
+        "f" => "\u{c}",
+        "n" => "\n",
+        "r" => "\r",
+        "t" => "\t",
+        literal => literal,
+    }
+}
+
+/// Iterates over a list or an object. The text is valid, so punctuation is skipped unchecked.
 #[derive(Debug, Clone)]
 pub struct Children<'a> {
     parent: Json<'a>,
+    /// The offset after the last bracket or comma that was read.
     at: usize,
-    number: usize,
+    /// The index of the span of the next child that is a list or an object.
+    span_index: usize,
 }
 
 impl<'a> Iterator for Children<'a> {
@@ -189,26 +208,32 @@ impl<'a> Iterator for Children<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         let Json { text, index, .. } = self.parent;
         let bytes = text.as_bytes();
-        let mut start = scan::after_blanks(bytes, self.at);
+        let mut start = scan::skip_whitespace(bytes, self.at);
+        // The parent's last byte is its closing bracket.
         if start + 1 >= self.parent.end {
             return None;
         }
+
         let mut key = Key("");
         if self.parent.is_object() {
             let end = scan::string(bytes, start + 1).ok()?;
             key = Key(text.get(start + 1..end - 1)?);
-            start = scan::after_blanks(bytes, scan::after_blanks(bytes, end) + 1);
+            let colon = scan::skip_whitespace(bytes, end);
+            start = scan::skip_whitespace(bytes, colon + 1);
         }
-        let number = self.number;
+
+        let span_index = self.span_index;
         let end = match bytes.get(start)? {
             b'[' | b'{' => {
-                let end;
-                (end, self.number) = index.span(number)?;
-                end
+                let span = index.span(span_index)?;
+                self.span_index = span.next as usize;
+                span.end as usize
             }
             _ => scan::scalar(bytes, start).ok()?,
         };
-        self.at = scan::after_blanks(bytes, end) + 1;
-        Some((key, Json { text, index, start, end, number }))
+
+        // Skip the comma or the closing bracket.
+        self.at = scan::skip_whitespace(bytes, end) + 1;
+        Some((key, Json { text, index, start, end, span_index }))
     }
 }

@@ -1,4 +1,14 @@
-//! Reads the bodies of responses, for test files and scripts alike.
+//! Parses the HTML and JSON bodies of responses, for both test files and scripts.
+//!
+//! - [`html::parse()`] builds an [`html::Tree`], in which an [`html::Selector`] finds elements. For
+//!   simple selectors, an [`html::StreamSelector`] finds values without building a tree.
+//! - [`json::JsonIndex`] validates a text, and [`json::Json`] navigates it without copying.
+//!
+//! This code can run for every response, so each format has a fast parser for ordinary input, which
+//! falls back to a complete parser for the rest. Differential tests check that both agree.
+//!
+//! The crate takes decoded text, and knows nothing about HTTP, plans, or clocks. Callers limit the
+//! work on HTML through a `may_continue` callback.
 
 pub mod html;
 pub mod json;

@@ -48,10 +48,11 @@ fn value(random: &mut fastrand::Rng, depth: usize) -> String {
 
 #[test]
 fn blocks_and_single_bytes_give_the_same_index() {
-    let cases = std::env::var("HYPERSCALE_FUZZ_CASES").map_or(20_000, |it| it.parse().unwrap());
+    let cases =
+        std::env::var("HYPERSCALE_FUZZ_CASES").map_or(20_000, |cases| cases.parse().unwrap());
     let (mut random, mut valid) = (fastrand::Rng::with_seed(1), 0);
     for _ in 0..cases {
-        let mut text = " ".repeat(random.usize(..BLOCK)) + &value(&mut random, 0);
+        let mut text = " ".repeat(random.usize(..BLOCK_BYTES)) + &value(&mut random, 0);
         for _ in 0..random.usize(..3) {
             let at = text.floor_char_boundary(random.usize(..=text.len()));
             let end = text.ceil_char_boundary(at + random.usize(..3));
