@@ -1,4 +1,8 @@
-//! HTML as a browser reads it before it runs any script, and selectors for it.
+//! Parses HTML as a browser does before it runs any script, and finds elements by CSS selector.
+//!
+//! `lexer` splits a page into tokens. `direct` builds a [`Tree`] from them, unless the page needs
+//! the repairs of html5ever, which builds it through `builder`. `stream` searches the tokens
+//! without a tree. `selector` and `k6` compile selectors, and `matching` evaluates them on a tree.
 //!
 //! ```
 //! use hyperscale_document::html::{Selector, parse};

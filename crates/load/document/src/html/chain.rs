@@ -1,6 +1,8 @@
-//! Follows the combinators of a selector that has `~`, in linear time.
+//! Matches selectors with the combinator `~` in linear time.
 //!
-//! For each element, the crate `selectors` would look at all siblings before it again.
+//! A selector is a chain of compounds, such as `h1` and `p.note` in `h1 ~ p.note`, and is matched
+//! from right to left. For each `p`, the crate `selectors` would search all earlier siblings again,
+//! which takes quadratic time. This module remembers the results of those searches.
 
 use std::collections::HashMap;
 
@@ -11,25 +13,27 @@ use selectors::matching::{
 use selectors::parser::{Combinator, Component, Selector};
 use selectors::{Element, OpaqueElement};
 
-use super::pseudo::{Html, Word};
+use super::pseudo::{Atom, Html};
 
-/// For a compound, by its address, and an element: whether that or one beyond it matches.
+/// The results of searches through earlier siblings or ancestors. The key is the compound that
+/// started a search, by address, and an element on the way. The value says whether that element, or
+/// one further along, matches the compounds to the left.
 pub(super) type Memo = HashMap<(*const Compound, OpaqueElement), bool>;
 
 /// What is known about one selector of a list before it is matched.
 #[derive(Debug)]
 pub(super) struct Chain {
-    /// The name of the elements that it matches, if it has one.
-    pub(super) names: Option<Names>,
+    /// The tag name that the rightmost compound requires, if any.
+    pub(super) tag_name: Option<TagName>,
     /// From left to right; empty if the selector has no `~`.
     compounds: Vec<Compound>,
 }
 
 /// A name as it was written, and in lower case.
 #[derive(Debug)]
-pub(super) struct Names {
-    pub(super) name: Word,
-    pub(super) lower: Word,
+pub(super) struct TagName {
+    pub(super) written: Atom,
+    pub(super) lower: Atom,
 }
 
 /// The conditions for one element.
@@ -38,27 +42,28 @@ pub(super) struct Compound {
     /// The index of its first component.
     offset: usize,
     /// The combinator to its left.
-    after: Option<Combinator>,
+    combinator: Option<Combinator>,
 }
 
 impl Chain {
     pub(super) fn new(selector: &Selector<Html>) -> Self {
-        let names = selector.iter().find_map(|component| match component {
-            Component::LocalName(it) => {
-                Some(Names { name: it.name.clone(), lower: it.lower_name.clone() })
+        let tag_name = selector.iter().find_map(|component| match component {
+            Component::LocalName(tag) => {
+                Some(TagName { written: tag.name.clone(), lower: tag.lower_name.clone() })
             }
             _ => None,
         });
-        let mut compounds = vec![Compound { offset: 0, after: None }];
+
+        let mut compounds = vec![Compound { offset: 0, combinator: None }];
         for (component, offset) in selector.iter_raw_parse_order_from(0).zip(1..) {
             if let Component::Combinator(combinator) = component {
-                compounds.push(Compound { offset, after: Some(*combinator) });
+                compounds.push(Compound { offset, combinator: Some(*combinator) });
             }
         }
-        if compounds.iter().all(|it| it.after != Some(Combinator::LaterSibling)) {
+        if compounds.iter().all(|compound| compound.combinator != Some(Combinator::LaterSibling)) {
             compounds.clear();
         }
-        Self { names, compounds }
+        Self { tag_name, compounds }
     }
 
     pub(super) fn matches(
@@ -71,44 +76,52 @@ impl Chain {
         if self.compounds.is_empty() {
             return matches_selector(selector, 0, None, &element, context);
         }
-        Walk { selector, context, memo }.matches(&self.compounds, &element)
+        Matcher { selector, context, memo }.matches(&self.compounds, &element)
     }
 }
 
-struct Walk<'w, 'c> {
+/// The state for matching one selector.
+struct Matcher<'w, 'c> {
     selector: &'w Selector<Html>,
     context: &'w mut MatchingContext<'c, Html>,
     memo: &'w mut Memo,
 }
 
-impl Walk<'_, '_> {
-    /// Whether an element matches the last of these compounds, and its surroundings the others.
+impl Matcher<'_, '_> {
+    /// Whether an element matches the last compound, and its ancestors or siblings match the rest.
     fn matches<E: Element<Impl = Html>>(&mut self, compounds: &[Compound], element: &E) -> bool {
         let Some((last, rest)) = compounds.split_last() else { return true };
-        let own = matches_compound_selector_from(self.selector, last.offset, self.context, element);
-        if matches!(own, CompoundSelectorMatchingResult::NotMatched) {
+        let result =
+            matches_compound_selector_from(self.selector, last.offset, self.context, element);
+        if matches!(result, CompoundSelectorMatchingResult::NotMatched) {
             return false;
         }
-        let Some(combinator) = last.after else { return true };
+
+        // `>` and `+` have only one candidate: the parent or the previous sibling.
+        let Some(combinator) = last.combinator else { return true };
         let step =
             if combinator.is_sibling() { E::prev_sibling_element } else { E::parent_element };
         if matches!(combinator, Combinator::Child | Combinator::NextSibling) {
             return step(element).is_some_and(|next| self.matches(rest, &next));
         }
-        let (mut passed, mut is_found) = (Vec::new(), false);
+
+        // For `~` and the descendant combinator, any element in that direction can match. The
+        // result of this search is also the result of a search from each element that it visits.
+        let mut visited = Vec::new();
+        let mut is_found = false;
         for next in std::iter::successors(step(element), step) {
             let key = (std::ptr::from_ref(last), next.opaque());
             if let Some(known) = self.memo.get(&key) {
                 is_found = *known;
                 break;
             }
-            passed.push(key);
+            visited.push(key);
             is_found = self.matches(rest, &next);
             if is_found {
                 break;
             }
         }
-        self.memo.extend(passed.into_iter().map(|key| (key, is_found)));
+        self.memo.extend(visited.into_iter().map(|key| (key, is_found)));
         is_found
     }
 }

@@ -2,7 +2,7 @@
 
 use std::iter::successors;
 
-use super::tree::Tree;
+use super::tree::{DOCUMENT, Tree};
 
 /// An element of a tree.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +20,7 @@ impl PartialEq for Element<'_> {
 impl Tree {
     /// All elements in document order, without those in templates.
     pub fn elements(&self) -> impl Iterator<Item = Element<'_>> {
-        self.only_elements(self.walk(0, |node| !self.is_template(node)))
+        self.only_elements(self.walk(DOCUMENT, |node| !self.is_template(node)))
     }
 
     fn only_elements(
@@ -41,8 +41,10 @@ impl<'t> Element<'t> {
     /// The value of an attribute. The case of the name does not matter.
     #[must_use]
     pub fn attribute(self, name: &str) -> Option<&'t str> {
-        let mut all = self.tree.attributes(self.node);
-        all.find(|it| (*it.name.local).eq_ignore_ascii_case(name)).map(|it| it.value)
+        let mut attributes = self.tree.attributes(self.node);
+        attributes
+            .find(|attribute| (*attribute.name.local).eq_ignore_ascii_case(name))
+            .map(|attribute| attribute.value)
     }
 
     /// The text of all its descendants.
@@ -66,7 +68,7 @@ impl<'t> Element<'t> {
     #[must_use]
     pub fn form_owner(self) -> Option<Self> {
         let owners = &self.tree.form_owners;
-        let at = owners.binary_search_by_key(&self.node, |(control, _)| *control).ok()?;
-        Some(Self { node: owners[at].1, ..self })
+        let index = owners.binary_search_by_key(&self.node, |owner| owner.control).ok()?;
+        Some(Self { node: owners[index].form, ..self })
     }
 }

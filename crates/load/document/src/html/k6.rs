@@ -1,4 +1,7 @@
-//! What the selectors of k6 have beyond CSS, and their translation for the crate `selectors`.
+//! Parses the selectors of `k6/html`, which have extensions beyond CSS.
+//!
+//! The crate `selectors` cannot tokenize some of them, such as `[a!=b]` and regular expressions, so
+//! a selector is first translated to CSS syntax.
 
 use std::fmt::{self, Write as _};
 use std::sync::LazyLock;
@@ -8,24 +11,34 @@ use regex::{Captures, Regex};
 use selectors::SelectorList;
 use selectors::parser::{self, ParseRelative, SelectorParseErrorKind};
 
-use super::pseudo::{Html, Pattern, Pseudo};
+use super::pseudo::{Html, Pattern, PseudoClass, TextScope};
 
 /// Longer selectors are refused.
 pub(super) const BYTES_MAX: usize = 4 << 10;
-/// Parentheses and combinators of a selector. Each takes room on the stack.
+/// Maximum depth of parentheses. Parsing and matching recurse at each level.
 const NESTING_MAX: usize = 8;
+/// Maximum parts between the combinators of a selector. Matching recurses for each part.
 const PARTS_MAX: usize = 64;
 
-/// The pseudo-classes with patterns that [`as_css`] took out; `:pattern(N)` stands for one.
-struct Patterns(Vec<Pseudo>);
+/// A selector in CSS syntax.
+struct Translation {
+    css: String,
+    /// The conditions with regular expressions. In `css`, `:pattern(N)` refers to the Nth.
+    patterns: Vec<PseudoClass>,
+}
 
-type Refusal = ParseError<SelectorParseErrorKind>;
+/// Parses the pseudo-classes of a [`Translation`].
+struct K6Parser {
+    patterns: Vec<PseudoClass>,
+}
 
-fn unknown() -> Refusal {
+type SyntaxError = ParseError<SelectorParseErrorKind>;
+
+fn unknown_pseudo_class() -> SyntaxError {
     ParseError::custom(SelectorParseErrorKind::InvalidState)
 }
 
-impl<'i> parser::Parser<'i> for Patterns {
+impl<'i> parser::Parser<'i> for K6Parser {
     type Impl = Html;
     type Error = SelectorParseErrorKind;
 
@@ -41,16 +54,16 @@ impl<'i> parser::Parser<'i> for Patterns {
         false
     }
 
-    fn parse_non_ts_pseudo_class(&self, name: CowRcStr<'i>) -> Result<Pseudo, Refusal> {
+    fn parse_non_ts_pseudo_class(&self, name: CowRcStr<'i>) -> Result<PseudoClass, SyntaxError> {
         Ok(match name.to_ascii_lowercase().as_str() {
-            "visited" | "hover" | "active" | "focus" | "target" => Pseudo::Never,
-            "input" => Pseudo::Input,
-            "link" => Pseudo::Link,
-            "checked" => Pseudo::Checked,
-            "selected" => Pseudo::Selected,
-            "enabled" => Pseudo::Enabled,
-            "disabled" => Pseudo::Disabled,
-            _ => return Err(unknown()),
+            "visited" | "hover" | "active" | "focus" | "target" => PseudoClass::Never,
+            "input" => PseudoClass::Input,
+            "link" => PseudoClass::Link,
+            "checked" => PseudoClass::Checked,
+            "selected" => PseudoClass::Selected,
+            "enabled" => PseudoClass::Enabled,
+            "disabled" => PseudoClass::Disabled,
+            _ => return Err(unknown_pseudo_class()),
         })
     }
 
@@ -59,25 +72,33 @@ impl<'i> parser::Parser<'i> for Patterns {
         name: CowRcStr<'i>,
         arguments: &mut cssparser::Parser<'i>,
         _after_part: bool,
-    ) -> Result<Pseudo, Refusal> {
+    ) -> Result<PseudoClass, SyntaxError> {
         let name = name.to_ascii_lowercase();
         if name == "pattern" {
-            let place =
-                usize::try_from(arguments.expect_integer()?).map_err(|_negative| unknown())?;
-            return self.0.get(place).cloned().ok_or_else(unknown);
+            let index = usize::try_from(arguments.expect_integer()?)
+                .map_err(|_negative| unknown_pseudo_class())?;
+            return self.patterns.get(index).cloned().ok_or_else(unknown_pseudo_class);
         }
+
         let text = arguments.expect_ident_or_string()?.to_lowercase();
         match name.as_str() {
-            "lang" => Ok(Pseudo::Lang(text)),
-            "contains" => Ok(Pseudo::Contains { text, is_own: false }),
-            "containsown" => Ok(Pseudo::Contains { text, is_own: true }),
-            _ => Err(unknown()),
+            "lang" => Ok(PseudoClass::Lang(text)),
+            "contains" => Ok(PseudoClass::Contains { text, scope: TextScope::Descendants }),
+            "containsown" => Ok(PseudoClass::Contains { text, scope: TextScope::Own }),
+            _ => Err(unknown_pseudo_class()),
         }
     }
 }
 
-/// Finds syntax that is not CSS, and strings and escapes, in which it must not be looked for.
-static SPECIAL: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
+/// Finds syntax that differs between k6, CSS, and jQuery. The alternatives are, in order:
+///
+/// - escapes and strings, which are matched only so that their content is skipped;
+/// - the start of `:matches(` or `:matchesOwn(`;
+/// - the start of `[name#=`, or a whole comparison such as `[name!=value i]`;
+/// - an ID or class that starts with a digit;
+/// - pseudo-classes that need translation, or that k6 rejects;
+/// - `:contains()` with unquoted text.
+static EXTENSIONS: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
     Regex::new(
         r#"(?xis)
           \\. | "(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*'
@@ -92,99 +113,146 @@ static SPECIAL: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
     )
 });
 
-/// The pattern up to the bracket that closes it, and what follows that.
-fn pattern(text: &str) -> Option<(Pattern, &str)> {
-    let mut open = 0;
-    let (end, _) = text.char_indices().find(|(_, char)| {
-        open += i32::from("([".contains(*char)) - i32::from(")]".contains(*char));
-        open < 0
-    })?;
-    Some((Pattern(Regex::new(text[..end].trim_start()).ok()?), &text[end + 1..]))
+/// Compiles the regular expression before the first unmatched `)` or `]`. Also returns the text
+/// after that bracket.
+fn split_pattern(text: &str) -> Option<(Pattern, &str)> {
+    let mut depth = 0;
+    for (offset, char) in text.char_indices() {
+        match char {
+            '(' | '[' => depth += 1,
+            ')' | ']' if depth > 0 => depth -= 1,
+            ')' | ']' => {
+                let regex = Regex::new(text[..offset].trim_start()).ok()?;
+                return Some((Pattern(regex), &text[offset + 1..]));
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
-/// Writes the CSS for a match of [`SPECIAL`] that has no pattern.
-fn translated(found: &Captures<'_>, css: &mut String) -> fmt::Result {
-    let part = |name: &str| found.name(name).map(|part| part.as_str());
-    let quoted = |bare: &str| format!("\"{}\"", bare.replace('"', "\\\""));
-    if let (Some(name), Some(sign)) = (part("name"), part("sign")) {
-        let value =
-            part("quoted").map_or_else(|| quoted(part("bare").unwrap_or("")), str::to_owned);
-        let flag = part("flag").map_or("", |_| " i");
+fn quote(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\\\""))
+}
+
+/// Writes the CSS for a match of [`EXTENSIONS`] that does not start a regular expression.
+fn write_as_css(found: &Captures<'_>, css: &mut String) -> fmt::Result {
+    let group = |name: &str| found.name(name).map(|group| group.as_str());
+
+    // CSS has no `!=`, and needs quotes around values that are not identifiers.
+    if let (Some(name), Some(sign)) = (group("name"), group("sign")) {
+        let value = match group("quoted") {
+            Some(quoted) => quoted.to_owned(),
+            None => quote(group("bare").unwrap_or("")),
+        };
+        let flag = if group("flag").is_some() { " i" } else { "" };
         return match sign {
             "!=" => write!(css, ":not([{name}={value}{flag}])"),
             _ => write!(css, "[{name}{sign}{value}{flag}]"),
         };
     }
-    if let (Some(start), Some(digit)) = (part("start"), part("digit")) {
+
+    // CSS needs a leading digit escaped as its hexadecimal code, so `#7` becomes `#\37 `.
+    if let (Some(start), Some(digit)) = (group("start"), group("digit")) {
         return write!(css, "{start}\\3{digit} ");
     }
-    match (part("word").map(str::to_ascii_lowercase).as_deref(), part("text")) {
+
+    match (group("word").map(str::to_ascii_lowercase).as_deref(), group("text")) {
         (Some("haschild("), _) => css.write_str(":has(>"),
         (Some(word @ ("first" | "last")), _) => write!(css, ":{word}-child"),
-        (_, Some(text)) => write!(css, ":contains({})", quoted(text)),
+        (_, Some(text)) => write!(css, ":contains({})", quote(text)),
         _ => css.write_str(&found[0]),
     }
 }
 
-fn as_css(mut text: &str) -> Option<(String, Patterns)> {
-    let (mut css, mut patterns) = (String::new(), Vec::new());
-    while let Some(found) = SPECIAL.as_ref().ok()?.captures(text) {
+/// Rewrites all extensions. Returns `None` if a regular expression is invalid or not closed.
+fn translate(mut text: &str) -> Option<Translation> {
+    let mut css = String::new();
+    let mut patterns = Vec::new();
+    while let Some(found) = EXTENSIONS.as_ref().ok()?.captures(text) {
         let whole = found.get(0)?;
         css.push_str(&text[..whole.start()]);
         text = &text[whole.end()..];
-        let is_of_text = whole.as_str().to_ascii_lowercase().starts_with(":matches");
-        if !is_of_text && found.name("pattern").is_none() {
-            translated(&found, &mut css).ok()?;
-            continue;
-        }
-        let pattern = pattern(text).map(|(pattern, rest)| {
+
+        let starts_pattern = whole.as_str().to_ascii_lowercase().starts_with(":matches")
+            || found.name("pattern").is_some();
+        if starts_pattern {
+            let (pattern, rest) = split_pattern(text)?;
             text = rest;
-            pattern
-        })?;
-        write!(css, ":pattern({})", patterns.len()).ok()?;
-        patterns.push(match found.name("name") {
-            Some(name) => Pseudo::Attribute(name.as_str().to_ascii_lowercase(), pattern),
-            None => Pseudo::Matches { pattern, is_own: found.name("own").is_some() },
-        });
+            write!(css, ":pattern({})", patterns.len()).ok()?;
+            patterns.push(pattern_condition(&found, pattern));
+        } else {
+            write_as_css(&found, &mut css).ok()?;
+        }
     }
-    Some((css + text, Patterns(patterns)))
+
+    css.push_str(text);
+    Some(Translation { css, patterns })
 }
 
-fn is_small(css: &str) -> bool {
-    let mut depths = css.chars().scan(0_usize, |depth, char| {
-        *depth = (*depth + usize::from(char == '(')).saturating_sub(usize::from(char == ')'));
-        Some(*depth)
-    });
-    let parts =
-        |one: &str| one.split([' ', '\t', '\n', '>', '+', '~']).filter(|it| !it.is_empty()).count();
-    depths.all(|depth| depth <= NESTING_MAX) && css.split(',').all(|one| parts(one) <= PARTS_MAX)
+/// The condition for a pattern that follows `[name#=`, `:matches(`, or `:matchesOwn(`.
+fn pattern_condition(found: &Captures<'_>, pattern: Pattern) -> PseudoClass {
+    if let Some(name) = found.name("name") {
+        return PseudoClass::Attribute(name.as_str().to_ascii_lowercase(), pattern);
+    }
+    let scope = if found.name("own").is_some() { TextScope::Own } else { TextScope::Descendants };
+    PseudoClass::Matches { pattern, scope }
 }
 
-/// False for what only other tools read: `[data-id=7]` without quotes, `:first`, `:last`,
-/// `:selected`, `:is()`, `:where()`, `:has(> a)`.
-pub(super) fn is_valid(text: &str) -> bool {
-    let is_identifier = |value: &str| {
-        let value = value.trim_start_matches('-');
-        let is_letter = |char: char| char.is_ascii_alphabetic() || char == '_' || !char.is_ascii();
-        let is_inner = |char: char| is_letter(char) || char.is_ascii_digit() || char == '-';
-        value.contains('\\') || (value.starts_with(is_letter) && value.chars().all(is_inner))
-    };
-    SPECIAL.iter().flat_map(|special| special.captures_iter(text)).all(|found| {
-        let part = |name: &str| found.name(name).map(|part| part.as_str().to_ascii_lowercase());
-        part("bare").is_none_or(|value| is_identifier(&value))
-            && part("word").is_none_or(|word| !word.starts_with("has("))
-            && !matches!(
-                part("word").as_deref(),
-                Some("first" | "last" | "selected" | "is(" | "where(")
-            )
+fn is_within_limits(css: &str) -> bool {
+    let mut depth = 0_usize;
+    for char in css.chars() {
+        match char {
+            '(' if depth == NESTING_MAX => return false,
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+
+    css.split(',').all(|selector| {
+        let parts = selector.split([' ', '\t', '\n', '>', '+', '~']);
+        parts.filter(|part| !part.is_empty()).count() <= PARTS_MAX
     })
 }
 
-/// `None` if the selector is invalid.
+/// Whether k6 also accepts a selector that [`parse`] accepts. k6 rejects `[data-id=7]` without
+/// quotes, `:first`, `:last`, `:selected`, `:is()`, `:where()`, and `:has(> a)`.
+pub(super) fn is_valid(text: &str) -> bool {
+    let mut extensions = EXTENSIONS.iter().flat_map(|regex| regex.captures_iter(text));
+    !extensions.any(|found| is_rejected_by_k6(&found))
+}
+
+fn is_rejected_by_k6(found: &Captures<'_>) -> bool {
+    if let Some(value) = found.name("bare") {
+        return !is_identifier(value.as_str());
+    }
+
+    let Some(word) = found.name("word") else { return false };
+    let word = word.as_str().to_ascii_lowercase();
+    word.starts_with("has(") || matches!(&*word, "first" | "last" | "selected" | "is(" | "where(")
+}
+
+/// Whether a value needs no quotes. A value with an escape is accepted without further checks.
+fn is_identifier(value: &str) -> bool {
+    let value = value.trim_start_matches('-');
+    let is_letter = |char: char| char.is_ascii_alphabetic() || char == '_' || !char.is_ascii();
+    let is_name_char = |char: char| is_letter(char) || char.is_ascii_digit() || char == '-';
+    value.contains('\\') || (value.starts_with(is_letter) && value.chars().all(is_name_char))
+}
+
+/// Parses a selector. Returns `None` if it is invalid or exceeds a limit.
 pub(super) fn parse(text: &str) -> Option<SelectorList<Html>> {
-    let (css, patterns) = as_css(Some(text).filter(|text| text.len() <= BYTES_MAX)?)?;
-    let mut parser = cssparser::Parser::new(Some(css.as_str()).filter(|css| is_small(css))?);
-    SelectorList::parse(&patterns, &mut parser, ParseRelative::No).ok()
+    if text.len() > BYTES_MAX {
+        return None;
+    }
+    let Translation { css, patterns } = translate(text)?;
+    if !is_within_limits(&css) {
+        return None;
+    }
+
+    let mut input = cssparser::Parser::new(css.as_str());
+    SelectorList::parse(&K6Parser { patterns }, &mut input, ParseRelative::No).ok()
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use std::ops::Range;
 use html5ever::data::NAMED_ENTITIES;
 use memchr::{memchr, memmem};
 
-/// Tokens after which a parser asks whether it may continue.
-pub(super) const STEP_TOKENS: usize = 128;
-/// Looking for duplicates takes quadratic time.
+/// The number of tokens that a parser reads between two calls of its `may_continue` callback.
+pub(super) const TOKENS_PER_CHECK: usize = 128;
+/// Maximum attributes per tag, because callers look for duplicates in quadratic time.
 const ATTRIBUTES_MAX: usize = 64;
 
 /// A token, with the position of its name or content. Character references are not decoded.
@@ -37,7 +37,8 @@ pub(super) enum Content {
 }
 
 impl Content {
-    /// By the name of an HTML element in lower case; `None` if the content has no end.
+    /// Classifies an HTML element by its lowercase name. Returns `None` for `plaintext`, whose
+    /// content never ends.
     pub(super) fn of(name: &str) -> Option<Self> {
         match name {
             "title" | "textarea" => Some(Self::Escapable),
@@ -50,28 +51,48 @@ impl Content {
     }
 }
 
-/// Its methods take a position, and also return the one after what they have read.
-pub(super) struct Lexer<'a> {
-    pub(super) text: &'a str,
-    /// The names and values of the last start tag.
-    pub(super) attributes: Vec<(Range<usize>, Range<usize>)>,
+/// Where a text occurs. In an attribute, `&copy=1` is not a character reference, to protect URLs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TextContext {
+    Element,
+    Attribute,
 }
 
+/// The position of an attribute in the page. The value excludes its quotes, and is not decoded.
+#[derive(Clone)]
+pub(super) struct RawAttribute {
+    pub(super) name: Range<usize>,
+    pub(super) value: Range<usize>,
+}
+
+/// Reads the tokens of a page. The caller keeps the position: methods take a byte offset, and
+/// return what they have read together with the offset after it.
+pub(super) struct Lexer<'a> {
+    pub(super) text: &'a str,
+    /// The attributes of the last start tag.
+    pub(super) attributes: Vec<RawAttribute>,
+}
+
+// Classes of bytes, as bit flags.
 const SPACE: u8 = 1;
 const SLASH: u8 = 2;
-const CLOSE: u8 = 4;
+const TAG_END: u8 = 4;
 const EQUALS: u8 = 8;
-const ENDS_NAME: u8 = SPACE | SLASH | CLOSE;
+const ENDS_NAME: u8 = SPACE | SLASH | TAG_END;
 
 /// Whether a byte is of one of these classes.
 #[inline(always)]
-const fn is(classes: u8, byte: u8) -> bool {
+const fn is_in_class(classes: u8, byte: u8) -> bool {
     const TABLE: [u8; 256] = {
         let mut table = [0; 256];
-        (table[b' ' as usize], table[b'\t' as usize], table[b'\x0c' as usize]) =
-            (SPACE, SPACE, SPACE);
-        (table[b'\n' as usize], table[b'\r' as usize]) = (SPACE, SPACE);
-        (table[b'/' as usize], table[b'>' as usize], table[b'=' as usize]) = (SLASH, CLOSE, EQUALS);
+        table[b' ' as usize] = SPACE;
+        table[b'\t' as usize] = SPACE;
+        table[b'\x0c' as usize] = SPACE;
+        table[b'\n' as usize] = SPACE;
+        table[b'\r' as usize] = SPACE;
+        table[b'/' as usize] = SLASH;
+        table[b'>' as usize] = TAG_END;
+        table[b'=' as usize] = EQUALS;
         table
     };
     TABLE[byte as usize] & classes != 0
@@ -87,9 +108,9 @@ impl<'a> Lexer<'a> {
         self.text.as_bytes().get(at).copied()
     }
 
-    /// The first byte for which `is_end` holds, after its position.
+    /// The offset and value of the next byte that satisfies `is_end`.
     #[inline(always)]
-    fn until(&self, mut at: usize, is_end: impl Fn(u8) -> bool) -> Option<(usize, u8)> {
+    fn skip_until(&self, mut at: usize, is_end: impl Fn(u8) -> bool) -> Option<(usize, u8)> {
         loop {
             match self.byte(at)? {
                 byte if is_end(byte) => return Some((at, byte)),
@@ -99,19 +120,21 @@ impl<'a> Lexer<'a> {
     }
 
     #[inline(always)]
-    fn after_spaces(&self, from: usize) -> Option<(usize, u8)> {
-        self.until(from, |byte| !is(SPACE, byte))
+    fn skip_spaces(&self, from: usize) -> Option<(usize, u8)> {
+        self.skip_until(from, |byte| !is_in_class(SPACE, byte))
     }
 
+    /// The offset of the next occurrence of a byte.
+    ///
     /// Most texts and values end before a call of `memchr` would pay off, so the first bytes are
     /// searched eight at a time (Mycroft's test for a zero byte).
     #[inline(always)]
     fn find(&self, mut from: usize, byte: u8) -> Option<usize> {
-        const EACH: u64 = u64::MAX / 0xff;
+        const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
         for _ in 0..4 {
             let Some(chunk) = self.text.as_bytes().get(from..)?.first_chunk() else { break };
-            let word = u64::from_le_bytes(*chunk) ^ (EACH * u64::from(byte));
-            let found = word.wrapping_sub(EACH) & !word & (EACH * 0x80);
+            let word = u64::from_le_bytes(*chunk) ^ (EACH_BYTE * u64::from(byte));
+            let found = word.wrapping_sub(EACH_BYTE) & !word & (EACH_BYTE * 0x80);
             if found != 0 {
                 return Some(from + (found.trailing_zeros() / 8) as usize);
             }
@@ -120,6 +143,7 @@ impl<'a> Lexer<'a> {
         Some(from + memchr(byte, self.text.as_bytes().get(from..)?)?)
     }
 
+    /// Reads the token at `at`. A `<` that does not start a tag is text.
     #[inline(always)]
     pub(super) fn token(&mut self, at: usize) -> Option<(Token, usize)> {
         if self.byte(at)? == b'<' {
@@ -133,101 +157,120 @@ impl<'a> Lexer<'a> {
                 _ => {}
             }
         }
+
         let end = self.find(at + 1, b'<').unwrap_or(self.text.len());
         Some((Token::Text(at..end), end))
     }
 
+    /// Reads a comment or a doctype, which starts with `<!` or `<?`.
     #[inline(never)]
     fn declaration(&self, at: usize) -> Option<(Token, usize)> {
         match &self.text.as_bytes()[at + 1..] {
             [b'!', b'-', b'-', content @ ..] => {
                 let content = &content[..memmem::find(content, b"-->")?];
+                // A browser also ends a comment at `<!-->`, `<!--->`, and `--!>`.
                 let ends_earlier = matches!(content, [b'>', ..] | [b'-', b'>', ..])
                     || memmem::find(content, b"--!>").is_some();
                 let content = at + "<!--".len()..at + "<!--".len() + content.len();
                 let end = content.end + "-->".len();
                 (!ends_earlier).then_some((Token::Comment(content), end))
             }
-            [b'!', word @ ..] if word.get(..7)?.eq_ignore_ascii_case(b"doctype") => {
+            [b'!', word @ ..] if word.get(.."doctype".len())?.eq_ignore_ascii_case(b"doctype") => {
                 let end = self.find(at, b'>')? + 1;
                 Some((Token::Doctype(at..end), end))
             }
+            // CDATA is text in SVG and MathML, but a comment in HTML.
             [b'!', word @ ..] if word.starts_with(b"[CDATA[") => None,
             // `<?xml …?>` and `<![endif]>` are comments.
             rest => {
                 let end = self.find(at, b'>')?;
-                Some((Token::Comment(at + 1 + usize::from(rest.starts_with(b"!"))..end), end + 1))
+                // The `?` is part of the comment, but the `!` is not.
+                let start = at + 1 + usize::from(rest.starts_with(b"!"));
+                Some((Token::Comment(start..end), end + 1))
             }
         }
     }
 
-    /// The content of an element that has no [`Content::Markup`], and the end of its end tag.
+    /// Reads the content and the end tag of an element that contains only text, such as `script`.
     pub(super) fn text_content(&self, name: &str, start: usize) -> Option<(Range<usize>, usize)> {
-        let (bytes, name) = (&self.text.as_bytes()[start..], name.as_bytes());
+        let bytes = &self.text.as_bytes()[start..];
+        let name = name.as_bytes();
         let is_end_tag = |at: &usize| {
+            // After `</` come the name and one byte that ends it.
             let found = bytes.get(at + 2..at + 3 + name.len()).and_then(<[u8]>::split_last);
             found.is_some_and(|(after, found)| {
-                is(ENDS_NAME, *after) && found.eq_ignore_ascii_case(name)
+                is_in_class(ENDS_NAME, *after) && found.eq_ignore_ascii_case(name)
             })
         };
         let length = memmem::find_iter(bytes, b"</").find(is_end_tag)?;
-        // Within such a comment, an end tag may not count.
+
+        // After `<!--` in a script, a `</script>` does not always end the element.
         if name == b"script" && memmem::find(&bytes[..length], b"<!--").is_some() {
             return None;
         }
-        Some((start..start + length, self.end_tag(start + length + 2)?.1))
+        let (_, end) = self.end_tag(start + length + "</".len())?;
+        Some((start..start + length, end))
     }
 
+    /// Reads an end tag from the start of its name, and returns the range of the name.
     #[inline(always)]
     fn end_tag(&self, from: usize) -> Option<(Range<usize>, usize)> {
-        let (name_end, _) = self.until(from + 1, |byte| is(ENDS_NAME, byte))?;
-        let (end, byte) = self.after_spaces(name_end)?;
+        let (name_end, _) = self.skip_until(from + 1, |byte| is_in_class(ENDS_NAME, byte))?;
+        let (end, byte) = self.skip_spaces(name_end)?;
         (byte == b'>').then_some((from..name_end, end + 1))
     }
 
+    /// Reads a start tag from the start of its name, and collects its attributes.
     #[inline(always)]
     fn start_tag(&mut self, from: usize) -> Option<(Token, usize)> {
-        let (mut at, _) = self.until(from + 1, |byte| is(ENDS_NAME, byte))?;
+        let (mut at, _) = self.skip_until(from + 1, |byte| is_in_class(ENDS_NAME, byte))?;
         let name = from..at;
+
         self.attributes.clear();
         let (is_self_closing, end) = loop {
-            let start = match self.after_spaces(at)? {
+            let start = match self.skip_spaces(at)? {
                 (at, b'>') => break (false, at + 1),
                 (at, b'/') if self.byte(at + 1)? == b'>' => break (true, at + 2),
                 (_, b'/' | b'=') => return None,
                 _ if self.attributes.len() == ATTRIBUTES_MAX => return None,
                 (start, _) => start,
             };
-            let (end, _) = self.until(start + 1, |byte| is(ENDS_NAME | EQUALS, byte))?;
+            let (end, _) =
+                self.skip_until(start + 1, |byte| is_in_class(ENDS_NAME | EQUALS, byte))?;
             let value;
-            (value, at) = self.value(end)?;
-            self.attributes.push((start..end, value));
+            (value, at) = self.attribute_value(end)?;
+            self.attributes.push(RawAttribute { name: start..end, value });
         };
         Some((Token::Start { name, is_self_closing }, end))
     }
 
-    /// The value of an attribute, from the end of its name on.
+    /// Reads from the end of an attribute's name. Without `=`, the value is empty.
     #[inline(always)]
-    fn value(&self, from: usize) -> Option<(Range<usize>, usize)> {
-        let (sign, byte) = self.after_spaces(from)?;
+    fn attribute_value(&self, from: usize) -> Option<(Range<usize>, usize)> {
+        let (sign, byte) = self.skip_spaces(from)?;
         if byte != b'=' {
             return Some((sign..sign, sign));
         }
-        match self.after_spaces(sign + 1)? {
+        match self.skip_spaces(sign + 1)? {
             (at, quote @ (b'"' | b'\'')) => {
                 self.find(at + 1, quote).map(|end| (at + 1..end, end + 1))
             }
-            (at, _) => {
-                self.until(at, |byte| is(SPACE | CLOSE, byte)).map(|(end, _)| (at..end, end))
-            }
+            (at, _) => self
+                .skip_until(at, |byte| is_in_class(SPACE | TAG_END, byte))
+                .map(|(end, _)| (at..end, end)),
         }
     }
 }
 
-/// Passes a text to `push` in pieces, with its character references decoded.
-pub(super) fn decode(mut text: &str, is_attribute: bool, mut push: impl FnMut(&str)) -> Option<()> {
+/// Passes a text to `push` in pieces, with its character references decoded. Returns `None`,
+/// possibly after some pieces, at a reference that only html5ever can decode.
+pub(super) fn decode(
+    mut text: &str,
+    context: TextContext,
+    mut push: impl FnMut(&str),
+) -> Option<()> {
     while let Some(at) = memchr(b'&', text.as_bytes()) {
-        let (char, length) = reference(&text[at + 1..], is_attribute)?;
+        let (char, length) = reference(&text[at + 1..], context)?;
         push(&text[..at]);
         push(char.encode_utf8(&mut [0; 4]));
         text = &text[at + 1 + length..];
@@ -236,30 +279,44 @@ pub(super) fn decode(mut text: &str, is_attribute: bool, mut push: impl FnMut(&s
     Some(())
 }
 
-/// What an `&` before this text stands for, and how many bytes belong to it.
-fn reference(text: &str, is_attribute: bool) -> Option<(char, usize)> {
+/// Decodes the reference whose `&` precedes `text`. Returns the character, and the number of bytes
+/// of `text` that it replaces, which is 0 for a literal `&`.
+fn reference(text: &str, context: TextContext) -> Option<(char, usize)> {
     if text.starts_with("amp;") {
         return Some(('&', "amp;".len()));
     }
+
     let length = text.bytes().take_while(u8::is_ascii_alphanumeric).count();
     match text.as_bytes().get(length) {
-        Some(b'#') if length == 0 => {
-            let end = text.bytes().take(10).position(|byte| byte == b';')?;
-            let number = &text[1..end];
-            let (digits, radix) =
-                number.strip_prefix(['x', 'X']).map_or((number, 10), |hex| (hex, 16));
-            let code =
-                u32::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?;
-            // Control characters are replaced by others.
-            let is_plain = matches!(code, 0x20..0x7f | 0xa0..);
-            char::from_u32(code).filter(|_| is_plain).map(|char| (char, end + 1))
-        }
+        Some(b'#') if length == 0 => numeric_reference(text),
+        // The table has two code points per name, of which the second is usually 0 for none.
         Some(b';') if length > 0 => match NAMED_ENTITIES.get(&text[..=length])? {
             (code @ 1.., 0) => Some((char::from_u32(*code)?, length + 1)),
             _ => None,
         },
-        Some(b'=') if is_attribute => Some(('&', 0)),
-        // No name has only one letter.
+        Some(b'=') if context == TextContext::Attribute => Some(('&', 0)),
+        // Some names, such as `lt`, need no semicolon, but all have at least two letters.
         _ => (length < 2).then_some(('&', 0)),
     }
+}
+
+/// Like [`reference()`], for a text that starts with `#`, such as `#43;` or `#x2B;`.
+#[inline(always)]
+fn numeric_reference(text: &str) -> Option<(char, usize)> {
+    /// Enough for the highest code point, `#1114111;`.
+    const BYTES_MAX: usize = 10;
+
+    let end = text.bytes().take(BYTES_MAX).position(|byte| byte == b';')?;
+    let number = &text[1..end];
+    let (digits, radix) = match number.strip_prefix(['x', 'X']) {
+        Some(hex) => (hex, 16),
+        None => (number, 10),
+    };
+    let code = u32::from_str_radix(digits, radix).ok()?;
+
+    // Rust accepts a sign, but HTML does not. HTML also maps some control characters to others.
+    if digits.starts_with('+') || !matches!(code, 0x20..0x7f | 0xa0..) {
+        return None;
+    }
+    Some((char::from_u32(code)?, end + 1))
 }

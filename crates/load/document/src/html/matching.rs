@@ -1,4 +1,8 @@
 //! Matches selectors against the elements of a [`Tree`].
+//!
+//! The crate `selectors` does the matching, and inspects elements through [`Candidate`]. That crate
+//! cannot be interrupted, so once the caller's `may_continue` returns false, elements appear to
+//! have no relatives and no text, and the search ends quickly.
 
 use std::cell::Cell;
 use std::fmt;
@@ -13,14 +17,14 @@ use selectors::matching::{
 };
 use selectors::{OpaqueElement, parser};
 
-use super::chain::{Chain, Memo, Names};
+use super::chain::{Chain, Memo, TagName};
 use super::element::Element;
-use super::pseudo::{Html, NoElement, Pseudo, Word};
+use super::pseudo::{Atom, Html, NoPseudoElement, PseudoClass, TextScope};
 use super::selector::{Dialect, Selector};
-use super::tree::{Data, Link, Node, Tree};
+use super::tree::{DOCUMENT, Data, Link, Node, Tree};
 
 /// Steps through a tree between two calls of `may_continue`.
-const STEPS: u32 = 1_000;
+const STEPS_PER_CHECK: u32 = 1_000;
 
 impl Tree {
     /// The elements that a selector matches, in document order and without those in templates.
@@ -30,8 +34,8 @@ impl Tree {
         selector: &'s Selector,
         may_continue: &'s dyn Fn() -> bool,
     ) -> impl Iterator<Item = Element<'t>> {
-        let (search, mut caches) =
-            (Search::<'s>::new(self, selector, may_continue), Caches::default());
+        let search = Search::<'s>::new(self, selector, may_continue);
+        let mut caches = Caches::default();
         self.elements().filter(move |element| search.matches(selector, element.node, &mut caches))
     }
 
@@ -43,18 +47,22 @@ impl Tree {
         nodes: impl Iterator<Item = usize>,
         may_continue: &dyn Fn() -> bool,
     ) -> Vec<usize> {
-        let (search, mut caches) = (Search::new(self, selector, may_continue), Caches::default());
-        let in_time = nodes.filter(|node| self.is_element(*node)).take_while(|_| search.may_step());
-        in_time.filter(|node| search.matches(selector, *node, &mut caches)).collect()
+        let search = Search::new(self, selector, may_continue);
+        let mut caches = Caches::default();
+        let elements =
+            nodes.filter(|node| self.is_element(*node)).take_while(|_| search.may_step());
+        elements.filter(|node| search.matches(selector, *node, &mut caches)).collect()
     }
 }
 
+/// Results that are reused between the elements of one search.
 #[derive(Default)]
 struct Caches {
     library: SelectorCaches,
     chains: Memo,
 }
 
+/// One evaluation of a selector on a tree.
 struct Search<'t> {
     tree: &'t Tree,
     dialect: Dialect,
@@ -64,35 +72,49 @@ struct Search<'t> {
 
 impl<'t> Search<'t> {
     fn new(tree: &'t Tree, selector: &Selector, may_continue: &'t dyn Fn() -> bool) -> Self {
-        Self { tree, dialect: selector.dialect, may_continue, steps_left: Cell::new(STEPS) }
+        Self {
+            tree,
+            dialect: selector.dialect,
+            may_continue,
+            steps_left: Cell::new(STEPS_PER_CHECK),
+        }
     }
 
+    /// Counts one step through the tree, and returns false if the search must end.
     fn may_step(&self) -> bool {
-        let left = self.steps_left.get().checked_sub(1);
-        let left = left.or_else(|| (self.may_continue)().then_some(STEPS));
-        left.inspect(|left| self.steps_left.set(*left)).is_some()
+        let steps_left = match self.steps_left.get().checked_sub(1) {
+            Some(steps_left) => steps_left,
+            None if (self.may_continue)() => STEPS_PER_CHECK,
+            None => return false,
+        };
+        self.steps_left.set(steps_left);
+        true
     }
 
     #[inline(always)]
-    fn is_same_name(&self, own: &LocalName, wanted: &Word) -> bool {
+    fn is_same_name(&self, own: &LocalName, wanted: &Atom) -> bool {
         match self.dialect {
             Dialect::Css => *own == wanted.0,
             Dialect::K6 => *own == wanted.0 || str::eq_ignore_ascii_case(own, &wanted.0),
         }
     }
 
-    /// Most elements fail by their name, which is checked before anything is set up.
+    /// Whether a node matches any selector of the list. Most elements have the wrong tag name, so
+    /// that is checked before the matching context is set up.
     #[inline]
     fn matches(&self, selector: &Selector, node: usize, caches: &mut Caches) -> bool {
-        let element = Candidate(self, node);
+        let element = Candidate { search: self, index: node };
         let Some(QualName { local, .. }) = element.qualified_name() else { return false };
-        let has_name = |name: &Option<Names>| match name {
-            Some(Names { name, lower }) => *local == name.0 || self.is_same_name(local, lower),
+        let has_name = |name: &Option<TagName>| match name {
+            Some(TagName { written, lower }) => {
+                *local == written.0 || self.is_same_name(local, lower)
+            }
             None => true,
         };
-        let mut all = selector.list.slice().iter().zip(selector.chains.iter());
-        all.any(|(one, chain)| {
-            has_name(&chain.names) && Self::matches_one(one, chain, element, caches)
+
+        let mut alternatives = selector.list.slice().iter().zip(selector.chains.iter());
+        alternatives.any(|(alternative, chain)| {
+            has_name(&chain.tag_name) && Self::matches_one(alternative, chain, element, caches)
         })
     }
 
@@ -116,7 +138,11 @@ impl<'t> Search<'t> {
 
 /// An element, as the crate `selectors` sees it.
 #[derive(Clone, Copy)]
-struct Candidate<'t>(&'t Search<'t>, usize);
+struct Candidate<'t> {
+    search: &'t Search<'t>,
+    /// The index of its node in the tree.
+    index: usize,
+}
 
 impl fmt::Debug for Candidate<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -126,62 +152,108 @@ impl fmt::Debug for Candidate<'_> {
 
 impl<'t> Candidate<'t> {
     fn node(self) -> &'t Node {
-        self.0.tree.node(self.1)
+        self.search.tree.node(self.index)
     }
 
     fn attribute(self, name: &str) -> Option<&'t str> {
-        self.0.tree.attribute(self.1, name)
+        self.search.tree.attribute(self.index, name)
     }
 
-    fn is(self, names: &[&str]) -> bool {
-        names.contains(&self.0.tree.name(self.1))
+    fn is_one_of(self, names: &[&str]) -> bool {
+        names.contains(&self.search.tree.name(self.index))
     }
 
     const fn is_k6(self) -> bool {
-        matches!(self.0.dialect, Dialect::K6)
+        matches!(self.search.dialect, Dialect::K6)
     }
 
     fn qualified_name(self) -> Option<&'t QualName> {
-        self.0.tree.qualified_name(self.1)
+        self.search.tree.qualified_name(self.index)
     }
 
+    /// The first child node. A browser hides the content of a template, but k6 does not.
     fn first_child(self) -> Link {
-        let is_hidden = !self.is_k6() && self.0.tree.is_template(self.1);
+        let is_hidden = !self.is_k6() && self.search.tree.is_template(self.index);
         if is_hidden { Link::default() } else { self.node().first }
     }
 
-    /// The first element on a path through the tree.
-    fn along(self, start: Link, step: fn(&Node) -> Link) -> Option<Self> {
-        let mut nodes = successors(start.get().filter(|_| self.0.may_step()), |node| {
-            step(self.0.tree.node(*node)).get()
-        });
-        nodes.find(|node| self.0.tree.is_element(*node)).map(|node| Self(self.0, node))
+    /// Follows `step` from `start`, and returns the first node that is an element.
+    fn first_element_along(self, start: Link, step: fn(&Node) -> Link) -> Option<Self> {
+        let mut index = start.get()?;
+        if !self.search.may_step() {
+            return None;
+        }
+
+        let tree = self.search.tree;
+        while !tree.is_element(index) {
+            index = step(tree.node(index)).get()?;
+        }
+        Some(Self { index, ..self })
     }
 
-    fn and_ancestors(self) -> impl Iterator<Item = Self> {
+    fn self_and_ancestors(self) -> impl Iterator<Item = Self> {
         successors(Some(self), selectors::Element::parent_element)
     }
 
-    /// The text of an element; empty if the search must end.
-    fn text(self, is_own: bool) -> String {
-        match is_own {
-            _ if !(self.0.may_continue)() => String::new(),
-            true => self.0.tree.text_of(self.0.tree.children(self.1)),
-            false => self.0.tree.text(self.1),
+    /// The text of the element, or an empty string if the search must end. Collecting text can
+    /// visit the whole tree, so `may_continue` is called every time.
+    fn text(self, scope: TextScope) -> String {
+        if !(self.search.may_continue)() {
+            return String::new();
+        }
+
+        let tree = self.search.tree;
+        match scope {
+            TextScope::Own => tree.text_of(tree.children(self.index)),
+            TextScope::Descendants => tree.text(self.index),
         }
     }
 
+    fn has_attribute(self, name: &str) -> bool {
+        self.attribute(name).is_some()
+    }
+
     fn is_disabled(self) -> bool {
-        let is_set = |element: Self| element.attribute("disabled").is_some();
-        let around = self.and_ancestors().zip(self.and_ancestors().skip(1));
-        let mut around = around.filter(|(inner, _)| !inner.is(&["legend"]));
-        is_set(self)
-            || (!self.is(&["optgroup", "menuitem", "fieldset"])
-                && around.any(|(_, outer)| outer.is(&["fieldset"]) && is_set(outer)))
+        if self.has_attribute("disabled") {
+            return true;
+        }
+        // These are disabled only by their own attribute.
+        if self.is_one_of(&["optgroup", "menuitem", "fieldset"]) {
+            return false;
+        }
+
+        // A disabled fieldset disables the controls within it, except for those in its legend.
+        let parents = self.self_and_ancestors().skip(1);
+        self.self_and_ancestors().zip(parents).any(|(child, parent)| {
+            !child.is_one_of(&["legend"])
+                && parent.is_one_of(&["fieldset"])
+                && parent.has_attribute("disabled")
+        })
+    }
+
+    fn is_checked(self) -> bool {
+        if self.is_one_of(&["option"]) {
+            return self.has_attribute("selected");
+        }
+
+        let input_type = self.attribute("type").unwrap_or_default().to_ascii_lowercase();
+        self.is_one_of(&["input", "menuitem"])
+            && self.has_attribute("checked")
+            && matches!(&*input_type, "checkbox" | "radio")
+    }
+
+    /// Whether the element or an ancestor has this language or a variant, such as `en-US` for `en`.
+    fn has_language(self, language: &str) -> bool {
+        self.self_and_ancestors().any(|element| {
+            let suffix = element.attribute("lang").and_then(|lang| lang.strip_prefix(language));
+            suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('-'))
+        })
     }
 }
 
-const FIELDS: &[&str] =
+/// The elements that `:input` matches.
+const INPUTS: &[&str] = &["button", "input", "select", "textarea"];
+const CAN_BE_DISABLED: &[&str] =
     &["button", "input", "select", "textarea", "option", "optgroup", "menuitem", "fieldset"];
 
 impl selectors::Element for Candidate<'_> {
@@ -192,19 +264,19 @@ impl selectors::Element for Candidate<'_> {
     }
 
     fn parent_element(&self) -> Option<Self> {
-        self.along(self.node().parent, |_| Link::default())
+        self.first_element_along(self.node().parent, |_| Link::default())
     }
 
     fn prev_sibling_element(&self) -> Option<Self> {
-        self.along(self.node().previous, |node| node.previous)
+        self.first_element_along(self.node().previous, |node| node.previous)
     }
 
     fn next_sibling_element(&self) -> Option<Self> {
-        self.along(self.node().next, |node| node.next)
+        self.first_element_along(self.node().next, |node| node.next)
     }
 
     fn first_element_child(&self) -> Option<Self> {
-        self.along(self.first_child(), |node| node.next)
+        self.first_element_along(self.first_child(), |node| node.next)
     }
 
     /// If so, the values of attributes such as `type` ignore case.
@@ -212,11 +284,11 @@ impl selectors::Element for Candidate<'_> {
         !self.is_k6() && self.qualified_name().is_some_and(|name| name.ns == ns!(html))
     }
 
-    fn has_local_name(&self, name: &Word) -> bool {
-        self.qualified_name().is_some_and(|own| self.0.is_same_name(&own.local, name))
+    fn has_local_name(&self, name: &Atom) -> bool {
+        self.qualified_name().is_some_and(|own| self.search.is_same_name(&own.local, name))
     }
 
-    fn has_namespace(&self, namespace: &Word) -> bool {
+    fn has_namespace(&self, namespace: &Atom) -> bool {
         self.is_k6() || self.qualified_name().is_some_and(|own| *own.ns == *namespace.0)
     }
 
@@ -229,75 +301,76 @@ impl selectors::Element for Candidate<'_> {
 
     fn attr_matches(
         &self,
-        namespace: &NamespaceConstraint<&Word>,
-        name: &Word,
-        operation: &AttrSelectorOperation<&Word>,
+        namespace: &NamespaceConstraint<&Atom>,
+        name: &Atom,
+        operation: &AttrSelectorOperation<&Atom>,
     ) -> bool {
         let is_in_namespace = |own: &QualName| match namespace {
             NamespaceConstraint::Specific(wanted) if !self.is_k6() => *own.ns == *wanted.0,
             _ => true,
         };
-        self.0.tree.attributes(self.1).any(|it| {
-            self.0.is_same_name(&it.name.local, name)
-                && is_in_namespace(it.name)
-                && operation.eval_str(it.value)
+        self.search.tree.attributes(self.index).any(|attribute| {
+            self.search.is_same_name(&attribute.name.local, name)
+                && is_in_namespace(attribute.name)
+                && operation.eval_str(attribute.value)
         })
     }
 
+    /// Evaluates k6's pseudo-classes. The library handles structural ones, such as `:first-child`.
     fn match_non_ts_pseudo_class(
         &self,
-        pseudo: &Pseudo,
+        pseudo: &PseudoClass,
         _: &mut MatchingContext<'_, Html>,
     ) -> bool {
-        let has = |name: &str| self.attribute(name).is_some();
         match pseudo {
-            Pseudo::Never => false,
-            Pseudo::Input => self.is(&FIELDS[..4]),
-            Pseudo::Link => self.is_link(),
-            Pseudo::Checked if self.is(&["option"]) => has("selected"),
-            Pseudo::Checked => {
-                let kind = self.attribute("type").unwrap_or_default().to_ascii_lowercase();
-                self.is(&["input", "menuitem"])
-                    && has("checked")
-                    && matches!(&*kind, "checkbox" | "radio")
+            PseudoClass::Never => false,
+            PseudoClass::Input => self.is_one_of(INPUTS),
+            PseudoClass::Link => self.is_link(),
+            PseudoClass::Checked => self.is_checked(),
+            PseudoClass::Selected => self.has_attribute("selected"),
+            PseudoClass::Enabled => {
+                self.is_link() || (self.is_one_of(CAN_BE_DISABLED) && !self.is_disabled())
             }
-            Pseudo::Selected => has("selected"),
-            Pseudo::Enabled => self.is_link() || (self.is(FIELDS) && !self.is_disabled()),
-            Pseudo::Disabled => self.is(FIELDS) && self.is_disabled(),
-            Pseudo::Lang(wanted) => self.and_ancestors().any(|element| {
-                let rest = element.attribute("lang").and_then(|lang| lang.strip_prefix(&**wanted));
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
-            }),
-            Pseudo::Contains { text, is_own } => self.text(*is_own).to_lowercase().contains(text),
-            Pseudo::Matches { pattern, is_own } => pattern.0.is_match(&self.text(*is_own)),
-            Pseudo::Attribute(name, pattern) => {
+            PseudoClass::Disabled => self.is_one_of(CAN_BE_DISABLED) && self.is_disabled(),
+            PseudoClass::Lang(language) => self.has_language(language),
+
+            PseudoClass::Contains { text, scope } => {
+                self.text(*scope).to_lowercase().contains(text)
+            }
+            PseudoClass::Matches { pattern, scope } => pattern.0.is_match(&self.text(*scope)),
+            PseudoClass::Attribute(name, pattern) => {
                 self.attribute(name).is_some_and(|value| pattern.0.is_match(value))
             }
         }
     }
 
-    fn match_pseudo_element(&self, element: &NoElement, _: &mut MatchingContext<'_, Html>) -> bool {
+    fn match_pseudo_element(
+        &self,
+        element: &NoPseudoElement,
+        _: &mut MatchingContext<'_, Html>,
+    ) -> bool {
         match *element {}
     }
 
     fn is_link(&self) -> bool {
-        let may_be = |it: &QualName| {
-            matches!(it.local, local_name!("a") | local_name!("area") | local_name!("link"))
+        let can_be_link = |name: &QualName| {
+            matches!(name.local, local_name!("a") | local_name!("area") | local_name!("link"))
         };
-        self.qualified_name().is_some_and(may_be) && self.attribute("href").is_some()
+        self.qualified_name().is_some_and(can_be_link) && self.attribute("href").is_some()
     }
 
-    fn has_id(&self, id: &Word, _: CaseSensitivity) -> bool {
+    fn has_id(&self, id: &Atom, _: CaseSensitivity) -> bool {
         self.attribute("id") == Some(id.as_ref())
     }
 
-    fn has_class(&self, name: &Word, _: CaseSensitivity) -> bool {
+    fn has_class(&self, name: &Atom, _: CaseSensitivity) -> bool {
         let classes = self.attribute("class").unwrap_or_default();
         classes.split_ascii_whitespace().any(|class| class == name.as_ref())
     }
 
+    /// Comments never count as content. In k6, neither does whitespace.
     fn is_empty(&self) -> bool {
-        let tree = self.0.tree;
+        let tree = self.search.tree;
         let mut children =
             successors(self.first_child().get(), |child| tree.node(*child).next.get());
         children.all(|child| match tree.data(child) {
@@ -307,10 +380,10 @@ impl selectors::Element for Candidate<'_> {
     }
 
     fn is_root(&self) -> bool {
-        self.node().parent.get() == Some(0)
+        self.node().parent.get() == Some(DOCUMENT)
     }
 
-    // What only a browser has.
+    // The remaining methods concern shadow trees and styling, which only a browser has.
 
     fn parent_node_is_shadow_root(&self) -> bool {
         false
@@ -330,15 +403,15 @@ impl selectors::Element for Candidate<'_> {
         false
     }
 
-    fn has_custom_state(&self, _: &Word) -> bool {
+    fn has_custom_state(&self, _: &Atom) -> bool {
         false
     }
 
-    fn imported_part(&self, _: &Word) -> Option<Word> {
+    fn imported_part(&self, _: &Atom) -> Option<Atom> {
         None
     }
 
-    fn is_part(&self, _: &Word) -> bool {
+    fn is_part(&self, _: &Atom) -> bool {
         false
     }
 

@@ -1,5 +1,9 @@
-//! Parses a page in the fastest of three ways that can read it: directly, with our lexer and
-//! html5ever's tree builder, or with html5ever alone from the first unusual token on.
+//! Parses a page in the fastest of three ways that can read it:
+//!
+//! - Our lexer and our tree builder, [`direct`], read pages that need no repair.
+//! - Otherwise parsing starts again, and a [`Feeder`] passes the tokens of our lexer to html5ever's
+//!   tree builder.
+//! - From the first token that our lexer cannot read, html5ever reads the rest alone.
 
 use std::borrow::Cow;
 use std::iter::successors;
@@ -12,47 +16,53 @@ use memchr::memchr;
 
 use super::builder::Builder;
 use super::direct;
-use super::lexer::{Content, Lexer, STEP_TOKENS, Token, decode};
-use super::names::Names;
+use super::lexer::{Content, Lexer, RawAttribute, TOKENS_PER_CHECK, TextContext, Token, decode};
+use super::names::NameCache;
 use super::tree::{DEPTH_MAX, NODES_MAX, Tree};
 
 /// Bytes for html5ever between two calls of `may_continue`.
-const STEP_BYTES: usize = 2 << 10;
+const BYTES_PER_CHECK: usize = 2 << 10;
+/// html5ever wants a line number with each token. The tree does not record lines.
+const LINE_NUMBER: u64 = 1;
 
 /// Parses a page, or its start if `may_continue` returns false for the tree so far. Deep nesting
 /// takes quadratic time, so every caller needs such a limit.
 pub fn parse(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Tree {
     let text = with_line_feeds(text.strip_prefix('\u{feff}').unwrap_or(text));
+    // A NUL is dropped or replaced depending on its context, which only html5ever implements.
     let has_nul = memchr(0, text.as_bytes()).is_some();
     if !has_nul && let Some(tree) = direct::build(&text, may_continue) {
         return tree;
     }
+
     let mut feeder = Feeder::new(&text);
-    let read = if has_nul { 0 } else { feeder.feed(may_continue) };
-    let mut rest = &text[read..];
-    while feeder.asks(may_continue) && !rest.is_empty() {
-        let piece;
-        (piece, rest) = rest.split_at(rest.floor_char_boundary(STEP_BYTES));
+    let bytes_read = if has_nul { 0 } else { feeder.feed(may_continue) };
+    let mut rest = &text[bytes_read..];
+    while feeder.should_continue(may_continue) && !rest.is_empty() {
+        let (piece, after) = rest.split_at(rest.floor_char_boundary(BYTES_PER_CHECK));
+        rest = after;
         feeder.parser.process(piece.into());
     }
     feeder.parser.finish()
 }
 
-/// A text whose lines end with a line feed alone, as parsers of HTML and XML leave them.
+/// Replaces each CRLF and CR with a line feed, as HTML and XML parsers do.
 #[must_use]
 pub fn with_line_feeds(text: &str) -> Cow<'_, str> {
     if memchr(b'\r', text.as_bytes()).is_none() {
         return text.into();
     }
-    let (mut changed, mut start) = (String::with_capacity(text.len()), 0);
+
+    let mut normalized = String::with_capacity(text.len());
+    let mut start = 0;
     for at in memchr::memchr_iter(b'\r', text.as_bytes()) {
-        changed.push_str(&text[start..at]);
+        normalized.push_str(&text[start..at]);
         start = at + 1;
         if !text[start..].starts_with('\n') {
-            changed.push('\n');
+            normalized.push('\n');
         }
     }
-    (changed + &text[start..]).into()
+    (normalized + &text[start..]).into()
 }
 
 /// A limit for [`parse`]: whether the tree has at most [`NODES_MAX`] nodes, and its latest node
@@ -63,59 +73,65 @@ pub fn is_within_limits(tree: &Tree) -> bool {
     tree.nodes.len() <= NODES_MAX && path.nth(DEPTH_MAX + 1).is_none()
 }
 
-/// Its methods return `None` only if they have passed nothing to the tree builder.
+/// Passes the tokens of our lexer to html5ever's tree builder. A method that returns `None` has
+/// passed nothing, so html5ever's own tokenizer can take over at the same token.
 struct Feeder<'a> {
     lexer: Lexer<'a>,
     /// The text again, as a buffer that tokens share.
     shared: StrTendril,
-    names: Names,
+    names: NameCache,
     parser: Parser<Builder>,
 }
 
 impl<'a> Feeder<'a> {
     fn new(text: &'a str) -> Self {
         let mut options = ParseOpts::default();
-        options.tokenizer.discard_bom = false; // It would look for one in each piece.
+        // html5ever would otherwise remove a byte order mark from each piece of the page.
+        options.tokenizer.discard_bom = false;
         Self {
             lexer: Lexer::new(text),
             shared: text.into(),
-            names: Names::new(),
+            names: NameCache::new(),
             parser: parse_document(Builder::new(text.len()), options),
         }
     }
 
-    fn asks(&self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> bool {
+    fn should_continue(&self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> bool {
         may_continue(&self.parser.tokenizer.sink.sink.tree())
     }
 
-    /// Returns the number of bytes that it has read. The text has no NUL and no carriage return.
+    /// Passes as many tokens as possible, and returns the number of bytes read. The text must have
+    /// no NUL and no carriage return.
     fn feed(&mut self, may_continue: &mut dyn FnMut(&Tree) -> bool) -> usize {
         let mut at = 0;
         for step in 1.. {
-            if at == self.lexer.text.len() || (step % STEP_TOKENS == 0 && !self.asks(may_continue))
+            if at == self.lexer.text.len()
+                || (step % TOKENS_PER_CHECK == 0 && !self.should_continue(may_continue))
             {
                 break;
             }
-            let Some(end) = self.token(at) else { break };
+            let Some(end) = self.feed_token(at) else { break };
             at = end;
         }
         at
     }
 
-    fn token(&mut self, at: usize) -> Option<usize> {
+    /// Passes the token at an offset, and returns the offset at which to continue.
+    fn feed_token(&mut self, at: usize) -> Option<usize> {
         let (token, end) = self.lexer.token(at)?;
         match token {
             Token::Start { name, is_self_closing } => {
                 let tag = self.start_tag(name, is_self_closing)?;
-                return self.element(tag, end);
+                return self.pass_element(tag, end);
             }
             Token::End(name) => {
                 let name = self.name(name);
                 self.pass_end_tag(name);
             }
-            Token::Text(text) => self.pass_text(self.decoded(text, false)?),
-            Token::Comment(text) => self.pass(tokenizer::CommentToken(self.part(text)?)),
-            Token::Doctype(text) => self.parser.process(self.part(text)?),
+            Token::Text(text) => self.pass_text(self.decoded(text, TextContext::Element)?),
+            Token::Comment(text) => self.pass(tokenizer::CommentToken(self.shared_slice(text)?)),
+            // html5ever must tokenize the doctype, because its details determine quirks mode.
+            Token::Doctype(text) => self.parser.process(self.shared_slice(text)?),
         }
         Some(end)
     }
@@ -123,7 +139,7 @@ impl<'a> Feeder<'a> {
     /// The tree builder's reply only matters for the start of text content: scripts do not run, and
     /// the text is decoded already, whatever `meta` says.
     fn pass(&self, token: tokenizer::Token) {
-        drop(self.parser.tokenizer.sink.process_token(token, 1));
+        drop(self.parser.tokenizer.sink.process_token(token, LINE_NUMBER));
     }
 
     fn pass_text(&self, text: StrTendril) {
@@ -137,17 +153,23 @@ impl<'a> Feeder<'a> {
     }
 
     /// Passes a start tag, with the content and the end tag if the content is text.
-    fn element(&self, tag: Tag, start: usize) -> Option<usize> {
+    fn pass_element(&self, tag: Tag, start: usize) -> Option<usize> {
         let content = Content::of(&tag.name)?;
         if content == Content::Markup {
             self.pass(tokenizer::TagToken(tag));
             return Some(start);
         }
+
+        // Reading the content can fail, so it must happen before the tag is passed.
         let (text, end) = self.lexer.text_content(&tag.name, start)?;
-        let text =
-            if content == Content::Raw { self.part(text) } else { self.decoded(text, false) }?;
+        let text = if content == Content::Raw {
+            self.shared_slice(text)
+        } else {
+            self.decoded(text, TextContext::Element)
+        }?;
         let name = tag.name.clone();
-        let reply = self.parser.tokenizer.sink.process_token(tokenizer::TagToken(tag), 1);
+        let reply = self.parser.tokenizer.sink.process_token(tokenizer::TagToken(tag), LINE_NUMBER);
+
         // In SVG, or where the element is not allowed, its content is markup after all.
         if !matches!(reply, TokenSinkResult::RawData(_)) {
             return Some(start);
@@ -157,35 +179,37 @@ impl<'a> Feeder<'a> {
         Some(end)
     }
 
+    /// Converts the last start tag. Returns `None` for duplicate attributes or unusual references.
     fn start_tag(&mut self, name: Range<usize>, self_closing: bool) -> Option<Tag> {
         let mut attrs = Vec::<Attribute>::with_capacity(self.lexer.attributes.len());
         for at in 0..self.lexer.attributes.len() {
-            let (name, value) = self.lexer.attributes[at].clone();
+            let RawAttribute { name, value } = self.lexer.attributes[at].clone();
             let name = QualName::new(None, ns!(), self.name(name));
             if attrs.iter().any(|known| known.name.local == name.local) {
                 return None;
             }
-            attrs.push(Attribute { name, value: self.decoded(value, true)? });
+            attrs.push(Attribute { name, value: self.decoded(value, TextContext::Attribute)? });
         }
         Some(Tag { self_closing, attrs, ..tag(TagKind::StartTag, self.name(name)) })
     }
 
     fn name(&mut self, range: Range<usize>) -> LocalName {
-        self.names.of(self.lexer.text, range).local.clone()
+        self.names.lookup(self.lexer.text, range).local.clone()
     }
 
-    fn part(&self, range: Range<usize>) -> Option<StrTendril> {
-        let (start, length) = (u32::try_from(range.start).ok()?, u32::try_from(range.len()).ok()?);
+    fn shared_slice(&self, range: Range<usize>) -> Option<StrTendril> {
+        let start = u32::try_from(range.start).ok()?;
+        let length = u32::try_from(range.len()).ok()?;
         self.shared.try_subtendril(start, length).ok()
     }
 
-    fn decoded(&self, range: Range<usize>, is_attribute: bool) -> Option<StrTendril> {
+    fn decoded(&self, range: Range<usize>, context: TextContext) -> Option<StrTendril> {
         let text = &self.lexer.text[range.clone()];
         if memchr(b'&', text.as_bytes()).is_none() {
-            return self.part(range);
+            return self.shared_slice(range);
         }
         let mut decoded = StrTendril::with_capacity(u32::try_from(text.len()).ok()?);
-        decode(text, is_attribute, |piece| decoded.push_slice(piece))?;
+        decode(text, context, |piece| decoded.push_slice(piece))?;
         Some(decoded)
     }
 }
@@ -201,22 +225,33 @@ const fn tag(kind: TagKind, name: LocalName) -> Tag {
 /// If they differ.
 #[cfg(any(test, fuzzing))]
 pub fn compare_with_html5ever(text: &str) {
-    let shown = |tree: &Tree| -> Vec<String> {
-        let all: Vec<usize> = std::iter::once(0).chain(tree.descendants(0)).collect();
-        let node = |&node: &usize| {
-            let data = (tree.data(node), tree.attributes(node).collect::<Vec<_>>());
-            let place = |other: Option<usize>| all.iter().position(|it| Some(*it) == other);
-            let form = tree.form_owners.iter().find(|it| it.0 == node).map(|it| it.1);
-            let links = [tree.node(node).parent.get(), tree.node(node).previous.get(), form];
-            format!("{data:?} {:?}", links.map(place))
-        };
-        all.iter().map(node).collect()
-    };
     let mut options = ParseOpts::default();
     options.tokenizer.discard_bom = false;
-    let whole = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let alone = parse_document(Builder::new(0), options).one(whole);
-    assert_eq!(shown(&parse(text, &mut |_| true)), shown(&alone), "{text:?}");
+    let without_bom = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let expected = parse_document(Builder::new(0), options).one(without_bom);
+
+    let actual = parse(text, &mut |_| true);
+    assert_eq!(describe_nodes(&actual), describe_nodes(&expected), "{text:?}");
+}
+
+/// One line per node, with its content and links. Links are shown as positions in document order,
+/// because two parsers can create the same nodes in a different order.
+#[cfg(any(test, fuzzing))]
+fn describe_nodes(tree: &Tree) -> Vec<String> {
+    use super::tree::DOCUMENT;
+
+    let nodes: Vec<usize> = std::iter::once(DOCUMENT).chain(tree.descendants(DOCUMENT)).collect();
+    let position = |link: Option<usize>| nodes.iter().position(|node| Some(*node) == link);
+
+    let mut lines = Vec::new();
+    for &node in &nodes {
+        let attributes: Vec<_> = tree.attributes(node).collect();
+        let owner = tree.form_owners.iter().find(|owner| owner.control == node);
+        let form = owner.map(|owner| owner.form);
+        let links = [tree.node(node).parent.get(), tree.node(node).previous.get(), form];
+        lines.push(format!("{:?} {attributes:?} {:?}", tree.data(node), links.map(position)));
+    }
+    lines
 }
 
 #[cfg(test)]

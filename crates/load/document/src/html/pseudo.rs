@@ -8,45 +8,46 @@ use precomputed_hash::PrecomputedHash;
 use regex::Regex;
 use selectors::{SelectorImpl, parser};
 
+/// The marker type that configures the crate `selectors` with the types below.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Html;
 
 impl SelectorImpl for Html {
     type ExtraMatchingData<'a> = ();
-    type AttrValue = Word;
-    type Identifier = Word;
-    type LocalName = Word;
-    type NamespaceUrl = Word;
-    type NamespacePrefix = Word;
-    type BorrowedNamespaceUrl = Word;
-    type BorrowedLocalName = Word;
-    type NonTSPseudoClass = Pseudo;
-    type PseudoElement = NoElement;
+    type AttrValue = Atom;
+    type Identifier = Atom;
+    type LocalName = Atom;
+    type NamespaceUrl = Atom;
+    type NamespacePrefix = Atom;
+    type BorrowedNamespaceUrl = Atom;
+    type BorrowedLocalName = Atom;
+    type NonTSPseudoClass = PseudoClass;
+    type PseudoElement = NoPseudoElement;
 }
 
-/// A name or a value.
+/// An interned name or value in a selector.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Word(pub(super) LocalName);
+pub(super) struct Atom(pub(super) LocalName);
 
-impl From<&str> for Word {
+impl From<&str> for Atom {
     fn from(text: &str) -> Self {
         Self(text.into())
     }
 }
 
-impl AsRef<str> for Word {
+impl AsRef<str> for Atom {
     fn as_ref(&self) -> &str {
         &self.0
     }
 }
 
-impl ToCss for Word {
+impl ToCss for Atom {
     fn to_css<W: fmt::Write>(&self, out: &mut W) -> fmt::Result {
         out.write_str(&self.0)
     }
 }
 
-impl PrecomputedHash for Word {
+impl PrecomputedHash for Atom {
     fn precomputed_hash(&self) -> u32 {
         self.0.precomputed_hash()
     }
@@ -54,8 +55,8 @@ impl PrecomputedHash for Word {
 
 /// k6's pseudo-classes that do not follow from the structure of a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Pseudo {
-    /// States that only a browser has.
+pub(super) enum PseudoClass {
+    /// A state that needs a user, such as `:hover`, and so never matches.
     Never,
     Input,
     Link,
@@ -64,19 +65,29 @@ pub(super) enum Pseudo {
     Enabled,
     Disabled,
     Lang(String),
-    /// In lower case.
+    /// `:contains()` and `:containsOwn()`, which ignore case. `text` is in lowercase.
     Contains {
         text: String,
-        is_own: bool,
+        scope: TextScope,
     },
+    /// `:matches()` and `:matchesOwn()`.
     Matches {
         pattern: Pattern,
-        is_own: bool,
+        scope: TextScope,
     },
     /// `[name#=pattern]`.
     Attribute(String, Pattern),
 }
 
+/// The text that a pseudo-class searches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TextScope {
+    /// Only the text nodes that are direct children of the element.
+    Own,
+    Descendants,
+}
+
+/// A regular expression that can be compared, as the crate `selectors` requires.
 #[derive(Debug, Clone)]
 pub(super) struct Pattern(pub(super) Regex);
 
@@ -88,7 +99,7 @@ impl PartialEq for Pattern {
 
 impl Eq for Pattern {}
 
-impl parser::NonTSPseudoClass for Pseudo {
+impl parser::NonTSPseudoClass for PseudoClass {
     fn is_active_or_hover(&self) -> bool {
         false
     }
@@ -98,18 +109,19 @@ impl parser::NonTSPseudoClass for Pseudo {
     }
 }
 
-impl ToCss for Pseudo {
+impl ToCss for PseudoClass {
     fn to_css<W: fmt::Write>(&self, out: &mut W) -> fmt::Result {
         write!(out, ":{self:?}")
     }
 }
 
+/// Pseudo-elements, such as `::before`, are not supported.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum NoElement {}
+pub(super) enum NoPseudoElement {}
 
-impl parser::PseudoElement for NoElement {}
+impl parser::PseudoElement for NoPseudoElement {}
 
-impl ToCss for NoElement {
+impl ToCss for NoPseudoElement {
     fn to_css<W: fmt::Write>(&self, _: &mut W) -> fmt::Result {
         match *self {}
     }

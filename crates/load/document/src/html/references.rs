@@ -2,7 +2,7 @@
 
 use hyperscale_charset::markup::Escaping;
 
-use super::lexer::decode;
+use super::lexer::{TextContext, decode};
 use super::parse::parse;
 
 /// Escapes a text for HTML and XML, in content and in attributes.
@@ -15,16 +15,17 @@ pub fn escape(text: &str) -> String {
 #[must_use]
 pub fn unescape(text: &str) -> String {
     let mut decoded = String::with_capacity(text.len());
-    if decode(text, true, |piece| decoded.push_str(piece)).is_some() {
+    if decode(text, TextContext::Attribute, |piece| decoded.push_str(piece)).is_some() {
         return decoded;
     }
+
     // The parser knows the unusual references, but would change NUL and carriage returns.
-    let by_parser = |part: &str| {
+    let decode_with_parser = |part: &str| {
         let part = part.replace('"', "&quot;").replace('\r', "&#13;");
         let tree = parse(&format!("<a b=\"{part}\">"), &mut |_| true);
         tree.elements().find_map(|element| element.attribute("b")).unwrap_or_default().to_owned()
     };
-    text.split('\0').map(by_parser).collect::<Vec<_>>().join("\0")
+    text.split('\0').map(decode_with_parser).collect::<Vec<_>>().join("\0")
 }
 
 #[cfg(test)]

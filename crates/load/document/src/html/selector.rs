@@ -23,15 +23,15 @@ pub struct Selector {
 pub(super) enum Dialect {
     /// As in a browser.
     Css,
-    /// Names ignore case and namespaces, values never do, white space counts as empty, and the
-    /// content of a template is part of the page.
+    /// As in `k6/html`: names ignore case and namespaces, values are case-sensitive, an element
+    /// with only whitespace is `:empty`, and the content of a template is part of the page.
     K6,
 }
 
 /// Why a text is not a selector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SelectorError {
-    /// More must follow.
+    /// The selector is incomplete.
     #[error("it ends too early")]
     EndsEarly,
     /// Any other mistake.
@@ -82,7 +82,10 @@ impl Selector {
     /// accepts what k6 rejects and other tools read, such as `[data-id=7]`.
     #[must_use]
     pub fn k6(text: &str, is_strict: bool) -> Option<Self> {
-        let list = k6::parse(text).filter(|_| !is_strict || k6::is_valid(text))?;
+        let list = k6::parse(text)?;
+        if is_strict && !k6::is_valid(text) {
+            return None;
+        }
         Some(Self::new(list, Dialect::K6))
     }
 }

@@ -1,4 +1,4 @@
-//! The tree judges the stream.
+//! Tests of selectors. The tree is the reference implementation for the streaming scanner.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -16,20 +16,21 @@ fn page() -> impl Strategy<Value = String> {
     let text = select(vec!["a", " b\r\n", "&amp;&uuml", "&no;", "<!-- <b> -->", "<br>", "é"]);
     let leaf = prop_oneof![
         text.prop_map(str::to_owned),
-        attributes().prop_map(|it| format!("<input{it}>")),
-        attributes().prop_map(|it| format!("<script{it}><b>&amp;</script>")),
+        attributes().prop_map(|attrs| format!("<input{attrs}>")),
+        attributes().prop_map(|attrs| format!("<script{attrs}><b>&amp;</script>")),
         (attributes(), attributes()).prop_map(|(a, b)| format!("<span{a}>x<b{b}>y</b></span>")),
-        attributes().prop_map(|it| format!("<svg{it}><title>s</title><path{it}/><style/></svg>")),
-        attributes().prop_map(|it| format!("<textarea{it}>\n<b>&lt;</textarea><img{it}>")),
-        attributes().prop_map(|it| format!("<div><p{it}>one<p>two</div>")),
-        attributes().prop_map(|it| format!("<select><option{it}>1<option>2</select>")),
+        attributes()
+            .prop_map(|attrs| format!("<svg{attrs}><title>s</title><path{attrs}/><style/></svg>")),
+        attributes().prop_map(|attrs| format!("<textarea{attrs}>\n<b>&lt;</textarea><img{attrs}>")),
+        attributes().prop_map(|attrs| format!("<div><p{attrs}>one<p>two</div>")),
+        attributes().prop_map(|attrs| format!("<select><option{attrs}>1<option>2</select>")),
     ];
     let flow = leaf.prop_recursive(4, 30, 4, move |inner| {
-        (0..4, attributes(), vec(inner, 1..4)).prop_map(|(kind, it, parts)| match kind {
-            0 => format!("<div{it}>{}</div>", parts.concat()),
-            1 => format!("<SECTION{it}>{}</section>", parts.concat()),
-            2 => format!("<ul><li{it}>{}</ul>", parts.join("<li>")),
-            _ => format!("<table><tr><td{it}>{}</table>", parts.join("<td>")),
+        (0..4, attributes(), vec(inner, 1..4)).prop_map(|(kind, attrs, parts)| match kind {
+            0 => format!("<div{attrs}>{}</div>", parts.concat()),
+            1 => format!("<SECTION{attrs}>{}</section>", parts.concat()),
+            2 => format!("<ul><li{attrs}>{}</ul>", parts.join("<li>")),
+            _ => format!("<table><tr><td{attrs}>{}</table>", parts.join("<td>")),
         })
     });
     vec(flow, 1..5).prop_map(|parts| format!("<!doctype html><title>t</title>{}", parts.concat()))
@@ -122,7 +123,7 @@ proptest! {
     ) {
         let selector = Selector::css(&parts.join(" ")).unwrap();
 
-        let found = StreamSelector::new(&selector).and_then(|it| it.find(&text, extract, limit));
+        let found = StreamSelector::new(&selector).and_then(|stream| stream.find(&text, extract, limit));
 
         if let Some(found) = found {
             prop_assert_eq!(found, in_tree(&text, &selector, extract, limit));

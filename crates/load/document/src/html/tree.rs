@@ -15,25 +15,61 @@ pub const NODES_MAX: usize = 1 << 20;
 const NODE_BYTES: usize = 12;
 const ATTRIBUTE_BYTES: usize = 40;
 
+/// The index of the root node, which is the parent of `<html>`.
+pub(super) const DOCUMENT: usize = 0;
+
 /// A parsed page. A node is identified by its index; the document itself is 0.
 #[derive(Debug)]
 pub struct Tree {
     pub(super) nodes: Vec<Node>,
-    /// Those of an element are adjacent. Each has the index of its name.
-    pub(super) attributes: Vec<(u32, Text)>,
+    /// The attributes of all elements. Those of one element are adjacent.
+    pub(super) attributes: Vec<StoredAttribute>,
+    /// The names of elements and attributes. A name can occur more than once.
     pub(super) names: Vec<QualName>,
-    /// The markup, and after it the texts that had character references.
+    /// The markup, followed by the decoded form of each text that has character references. It is
+    /// empty if html5ever built the tree.
     pub(super) page: String,
     /// The texts that are not in `page`.
     pub(super) texts: Vec<StrTendril>,
     /// Each control with the form that was open when it was parsed, ordered by control. In
     /// misnested HTML, that form need not be an ancestor.
-    pub(super) form_owners: Vec<(usize, usize)>,
+    pub(super) form_owners: Vec<FormOwner>,
 }
 
-/// An index into a table of a tree.
+/// An entry of [`Tree::attributes`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct StoredAttribute {
+    /// An index into [`Tree::names`].
+    pub(super) name: u32,
+    pub(super) value: Text,
+}
+
+/// The part of [`Tree::attributes`] that belongs to one element.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AttributeRange {
+    pub(super) start: u32,
+    pub(super) end: u32,
+}
+
+impl AttributeRange {
+    pub(super) const EMPTY: Self = Self { start: 0, end: 0 };
+
+    #[inline(always)]
+    pub(super) const fn indexes(self) -> Range<usize> {
+        self.start as usize..self.end as usize
+    }
+}
+
+/// The nodes of a form control and of the form that submits it.
+#[derive(Debug)]
+pub(super) struct FormOwner {
+    pub(super) control: usize,
+    pub(super) form: usize,
+}
+
+/// Narrows an index or offset to 32 bits, which keeps nodes small.
 #[inline]
-pub(super) fn index(at: usize) -> u32 {
+pub(super) fn compact_index(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
@@ -41,19 +77,19 @@ pub(super) fn index(at: usize) -> u32 {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Text {
     /// Its start and end in [`Tree::page`].
-    Part(u32, u32),
+    InPage(u32, u32),
     /// Its index in [`Tree::texts`].
-    Own(u32),
+    Owned(u32),
 }
 
 impl Text {
     #[inline]
-    pub(super) fn part(range: Range<usize>) -> Self {
-        Self::Part(index(range.start), index(range.end))
+    pub(super) fn in_page(range: Range<usize>) -> Self {
+        Self::InPage(compact_index(range.start), compact_index(range.end))
     }
 }
 
-/// An optional index of a node, in four bytes.
+/// An optional index of a node. It stores the index plus one, so that it fits in four bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Link(Option<NonZeroU32>);
 
@@ -74,7 +110,7 @@ impl Link {
 /// A node and its neighbors.
 #[derive(Debug)]
 pub struct Node {
-    pub(super) stored: Stored,
+    pub(super) stored: StoredData,
     /// Its parent.
     pub parent: Link,
     /// Its first child.
@@ -89,11 +125,11 @@ pub struct Node {
 
 /// [`Data`] as it is stored.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Stored {
+pub(super) enum StoredData {
     Document,
     Doctype(Text),
-    /// The index of its name, and the start and end of its attributes.
-    Element(u32, [u32; 2]),
+    /// The index of its name in [`Tree::names`], and its attributes.
+    Element(u32, AttributeRange),
     Text(Text),
     Comment(Text),
 }
@@ -133,12 +169,12 @@ impl Tree {
             texts: Vec::new(),
             form_owners: Vec::new(),
         };
-        tree.add(Stored::Document);
+        tree.add(StoredData::Document);
         tree
     }
 
-    /// Adds a node that has no place yet.
-    pub(super) fn add(&mut self, stored: Stored) -> usize {
+    /// Adds a node without a parent, and returns its index.
+    pub(super) fn add(&mut self, stored: StoredData) -> usize {
         let [parent, first, last, next, previous] = Default::default();
         self.nodes.push(Node { stored, parent, first, last, next, previous });
         self.nodes.len() - 1
@@ -146,21 +182,22 @@ impl Tree {
 
     pub(super) fn add_name(&mut self, name: QualName) -> u32 {
         self.names.push(name);
-        index(self.names.len() - 1)
+        compact_index(self.names.len() - 1)
     }
 
     pub(super) fn add_text(&mut self, text: StrTendril) -> Text {
         self.texts.push(text);
-        Text::Own(index(self.texts.len() - 1))
+        Text::Owned(compact_index(self.texts.len() - 1))
     }
 
-    /// Adds to a node if it is text, because adjacent text is one node; returns whether it is.
+    /// Appends to a text node, because adjacent text must form one node. Returns false, and changes
+    /// nothing, for any other kind of node.
     pub(super) fn extend_text(&mut self, node: usize, more: &str) -> bool {
         match self.nodes[node].stored {
-            Stored::Text(Text::Own(at)) => self.texts[at as usize].push_slice(more),
-            Stored::Text(part) => {
-                let own = self.add_text([self.str(part), more].concat().into());
-                self.nodes[node].stored = Stored::Text(own);
+            StoredData::Text(Text::Owned(at)) => self.texts[at as usize].push_slice(more),
+            StoredData::Text(part) => {
+                let own = self.add_text([self.resolve_text(part), more].concat().into());
+                self.nodes[node].stored = StoredData::Text(own);
             }
             _ => return false,
         }
@@ -168,18 +205,19 @@ impl Tree {
     }
 
     #[inline]
-    pub(super) fn str(&self, text: Text) -> &str {
+    pub(super) fn resolve_text(&self, text: Text) -> &str {
         match text {
-            Text::Part(start, end) => &self.page[start as usize..end as usize],
-            Text::Own(at) => &self.texts[at as usize],
+            Text::InPage(start, end) => &self.page[start as usize..end as usize],
+            Text::Owned(at) => &self.texts[at as usize],
         }
     }
 
-    /// Scripts can pass any number; one beyond the last node stands for the document.
+    /// The node with this index. Scripts can pass any number, so an index that is out of range
+    /// gives the document.
     #[inline]
     #[must_use]
     pub fn node(&self, node: usize) -> &Node {
-        self.nodes.get(node).unwrap_or_else(|| &self.nodes[0])
+        self.nodes.get(node).unwrap_or_else(|| &self.nodes[DOCUMENT])
     }
 
     /// The kind and content of a node.
@@ -187,18 +225,18 @@ impl Tree {
     #[must_use]
     pub fn data(&self, node: usize) -> Data<'_> {
         match self.node(node).stored {
-            Stored::Document => Data::Document,
-            Stored::Doctype(name) => Data::Doctype(self.str(name)),
-            Stored::Element(name, _) => Data::Element(&self.names[name as usize]),
-            Stored::Text(text) => Data::Text(self.str(text)),
-            Stored::Comment(text) => Data::Comment(self.str(text)),
+            StoredData::Document => Data::Document,
+            StoredData::Doctype(name) => Data::Doctype(self.resolve_text(name)),
+            StoredData::Element(name, _) => Data::Element(&self.names[name as usize]),
+            StoredData::Text(text) => Data::Text(self.resolve_text(text)),
+            StoredData::Comment(text) => Data::Comment(self.resolve_text(text)),
         }
     }
 
     /// The name of an element with its namespace.
     #[inline]
     pub(super) fn qualified_name(&self, node: usize) -> Option<&QualName> {
-        let Stored::Element(name, _) = self.node(node).stored else { return None };
+        let StoredData::Element(name, _) = self.node(node).stored else { return None };
         self.names.get(name as usize)
     }
 
@@ -212,7 +250,7 @@ impl Tree {
     #[inline]
     #[must_use]
     pub fn is_element(&self, node: usize) -> bool {
-        matches!(self.node(node).stored, Stored::Element(..))
+        matches!(self.node(node).stored, StoredData::Element(..))
     }
 
     /// Whether the node is a `template`, whose children are not part of the page.
@@ -226,20 +264,22 @@ impl Tree {
     /// The attributes of an element, in source order.
     #[inline]
     pub fn attributes(&self, node: usize) -> impl Iterator<Item = Attribute<'_>> {
-        let [start, end] = match self.node(node).stored {
-            Stored::Element(_, range) => range,
-            _ => [0, 0],
+        let range = match self.node(node).stored {
+            StoredData::Element(_, range) => range,
+            _ => AttributeRange::EMPTY,
         };
-        self.attributes[start as usize..end as usize].iter().map(|&(name, value)| Attribute {
+        self.attributes[range.indexes()].iter().map(|&StoredAttribute { name, value }| Attribute {
             name: &self.names[name as usize],
-            value: self.str(value),
+            value: self.resolve_text(value),
         })
     }
 
     /// The value of an attribute, in any namespace.
     #[must_use]
     pub fn attribute(&self, node: usize, name: &str) -> Option<&str> {
-        self.attributes(node).find(|it| *it.name.local == *name).map(|it| it.value)
+        self.attributes(node)
+            .find(|attribute| *attribute.name.local == *name)
+            .map(|attribute| attribute.value)
     }
 
     /// The child nodes, in document order.
@@ -254,19 +294,23 @@ impl Tree {
         self.walk(root, |_| true)
     }
 
-    /// Like [`Self::descendants`], without the children of nodes for which `enters` is false.
+    /// Like [`Self::descendants`], but skips the children of nodes that `should_enter` rejects.
     #[inline]
     pub(super) fn walk(
         &self,
         root: usize,
-        enters: impl Fn(usize) -> bool,
+        should_enter: impl Fn(usize) -> bool,
     ) -> impl Iterator<Item = usize> {
-        let root = if root < self.nodes.len() { root } else { 0 };
+        let root = if root < self.nodes.len() { root } else { DOCUMENT };
         successors(self.node(root).first.get(), move |&at| {
             let mut node = &self.nodes[at];
-            if let Some(first) = node.first.get().filter(|_| enters(at)) {
+            if let Some(first) = node.first.get()
+                && should_enter(at)
+            {
                 return Some(first);
             }
+
+            // Climb to the nearest node that has a next sibling, but not as far as `root`.
             while node.next.get().is_none() {
                 node = &self.nodes[node.parent.get().filter(|parent| *parent != root)?];
             }
@@ -277,7 +321,7 @@ impl Tree {
     /// Joins the text nodes among these nodes.
     pub(super) fn text_of(&self, nodes: impl Iterator<Item = usize>) -> String {
         let text = |node| match self.node(node).stored {
-            Stored::Text(text) => self.str(text),
+            StoredData::Text(text) => self.resolve_text(text),
             _ => "",
         };
         nodes.map(text).collect()

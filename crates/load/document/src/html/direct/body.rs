@@ -1,34 +1,56 @@
-//! The rules for tags in the body, also within the cells of a table (section 13.2.6.4.7).
+//! The rules for tags in the body, including table cells (section 13.2.6.4.7 of the HTML standard).
+//!
+//! `self.open` is the stack of open elements, and a level is an index into it. An element is in
+//! scope if no boundary, such as a table or a cell, is open within it. A [`Kind`] groups the
+//! elements that have the same rules, and a `name` is an index into the tree's names.
+//!
+//! Methods that return `Option<()>` return `None` to give up, and leave the page to html5ever. They
+//! do so where a browser would repair the markup by moving, merging, or copying nodes.
 
 use html5ever::local_name;
 
-use super::{Direct, Open, Phase, Tag};
-use crate::html::lexer::Content;
+use super::{DirectBuilder, Mode, OpenElement, StartTag};
+use crate::html::lexer::{Content, TextContext};
 use crate::html::names::Kind;
+use crate::html::tree::AttributeRange;
 
-impl Direct<'_> {
+impl DirectBuilder<'_> {
+    /// Closes the elements that a start tag implicitly ends, and adds its element. Arms that do not
+    /// return go on to open that element.
     #[inline]
-    pub(super) fn start_in_body(&mut self, tag: Tag) -> Option<()> {
+    pub(super) fn start_in_body(&mut self, tag: StartTag) -> Option<()> {
         match tag.kind {
             Kind::Inline | Kind::Formatting => {}
-            Kind::Html | Kind::Head | Kind::Body | Kind::Svg | Kind::Unusual => return None,
-            Kind::Anchor if self.find(is(Kind::Anchor), Kind::ends_table_part).is_some() => {
+
+            // These need html5ever: a repeated `html`, `head`, or `body`, a nested link or button,
+            // and certain tags within `select`. SVG is handled before this method.
+            Kind::Html | Kind::Head | Kind::Body | Kind::Svg | Kind::Unsupported => return None,
+            Kind::Anchor
+                if self.find_open(has_kind(Kind::Anchor), Kind::ends_table_part).is_some() =>
+            {
                 return None;
             }
-            Kind::Button if self.in_scope(Kind::Button).is_some() => return None,
-            Kind::Input | Kind::Rule | Kind::Select if self.in_scope(Kind::Select).is_some() => {
+            Kind::Button if self.find_in_scope(Kind::Button).is_some() => return None,
+            Kind::Input | Kind::HorizontalRule | Kind::Select
+                if self.find_in_scope(Kind::Select).is_some() =>
+            {
                 return None;
             }
             Kind::Anchor | Kind::Button | Kind::Select => {}
-            Kind::Meta | Kind::Void | Kind::Input | Kind::Rule => {
-                if tag.kind == Kind::Rule {
+
+            // These contain nothing or only text, so they are complete without being opened.
+            Kind::HeadVoid | Kind::Void | Kind::Input | Kind::HorizontalRule => {
+                if tag.kind == Kind::HorizontalRule {
                     self.end_paragraph()?;
                 }
-                self.insert(tag);
+                self.insert_element(tag);
                 return Some(());
             }
             Kind::HeadText | Kind::BodyText => return self.insert_with_text(tag),
-            Kind::Template => self.templates += 1,
+
+            Kind::Template => self.open_templates += 1,
+
+            // A block ends an open paragraph. A heading also ends a heading directly around it.
             Kind::Block | Kind::Division | Kind::Dialog | Kind::List | Kind::Paragraph => {
                 self.end_paragraph()?;
             }
@@ -40,71 +62,96 @@ impl Direct<'_> {
                 self.end_paragraph()?;
                 self.skips_line_feed = true;
             }
-            Kind::Item | Kind::Definition => {
-                let is_boundary = |kind: Kind| {
-                    kind.is_special() && !matches!(kind, Kind::Division | Kind::Paragraph)
-                };
-                self.close(self.find(is(tag.kind), is_boundary))?;
+            Kind::ListItem | Kind::Definition => {
+                self.end_previous_item(tag.kind)?;
                 self.end_paragraph()?;
             }
-            Kind::Form if self.templates > 0 => return None,
+
+            // Forms do not nest, so the tag of an inner form is ignored. Templates have other
+            // rules.
+            Kind::Form if self.open_templates > 0 => return None,
             Kind::Form if self.form.is_some() => return Some(()),
             Kind::Form => {
                 self.end_paragraph()?;
+                // The form is the next node to be added.
                 self.form = Some(self.tree.nodes.len());
             }
-            Kind::Option | Kind::OptionGroup if self.in_scope(Kind::Select).is_some() => {
+
+            // An option ends the previous option but stays in its group. A new group ends both.
+            Kind::Option | Kind::OptionGroup if self.find_in_scope(Kind::Select).is_some() => {
                 self.imply_ends(|kind| (tag.kind, kind) != (Kind::Option, Kind::OptionGroup));
             }
             Kind::Option | Kind::OptionGroup => {
                 self.open.pop_if(|open| open.kind == Kind::Option);
             }
+
+            // A table ends a paragraph, except in quirks mode. Give up if the mode is unknown.
             Kind::Table => {
-                if self.paragraph().is_some() && !self.has_quirks? {
+                if self.open_paragraph_level().is_some() && !self.has_quirks? {
                     self.end_paragraph()?;
                 }
             }
+            // Another part of the table ends the open cell or caption.
             Kind::Caption
             | Kind::ColumnGroup
             | Kind::Column
             | Kind::RowGroup
             | Kind::Row
             | Kind::Cell => {
-                let is_cell = |open: &Open| matches!(open.kind, Kind::Cell | Kind::Caption);
-                self.open.truncate(self.find(is_cell, Kind::ends_table_part)?);
+                let is_cell = |open: &OpenElement| matches!(open.kind, Kind::Cell | Kind::Caption);
+                self.open.truncate(self.find_open(is_cell, Kind::ends_table_part)?);
                 return self.start_in_table(tag);
             }
         }
-        self.push(tag)
+
+        self.open_element(tag)
     }
 
-    /// For an end tag that is not that of the current element, or has rules of its own.
+    /// Handles an end tag that does not simply close the current element. The `match` gives the
+    /// level of the element to close, or `None` if nothing is left to close, as after a stray tag.
     pub(super) fn end_in_body(&mut self, kind: Kind, name: u32) -> Option<()> {
-        let is_named = |open: &Open| self.is_same(open.name, name);
+        let is_named = |open: &OpenElement| self.is_same_name(open.name, name);
         let level = match kind {
-            Kind::Unusual => return None,
-            Kind::Void if *self.local(name) == local_name!("br") => return None,
+            Kind::Unsupported => return None,
+            // A browser reads `</br>` as `<br>`.
+            Kind::Void if *self.local_name(name) == local_name!("br") => return None,
+
+            // The body stays open, because any later content still belongs to it.
             Kind::Body | Kind::Html => {
-                self.in_scope(Kind::Body)?;
-                self.phase = if kind == Kind::Body { Phase::AfterBody } else { Phase::AfterHtml };
+                self.find_in_scope(Kind::Body)?;
+                self.mode = if kind == Kind::Body { Mode::AfterBody } else { Mode::AfterHtml };
                 None
             }
             Kind::Template => {
-                let level = self.find(is_named, Kind::ends_table_part)?;
+                let level = self.find_open(is_named, Kind::ends_table_part)?;
                 self.open.truncate(level);
-                self.templates -= 1;
+                self.open_templates -= 1;
                 None
             }
             Kind::Form => return self.end_form(),
+
+            // The element overlaps another one, as in `<b><i></b>`, which needs repair.
             Kind::Anchor | Kind::Formatting if self.open.iter().any(is_named) => return None,
-            Kind::Paragraph if self.paragraph().is_some() => self.paragraph(),
-            Kind::Paragraph if self.current() == Some(Kind::Template) => return None,
+
+            // A `</p>` without an open paragraph creates an empty one.
+            Kind::Paragraph if self.open_paragraph_level().is_some() => self.open_paragraph_level(),
+            Kind::Paragraph if self.current_kind() == Some(Kind::Template) => return None,
             Kind::Paragraph => {
-                self.insert(Tag { kind, is_control: false, name, attributes: [0; 2] });
+                self.insert_element(StartTag {
+                    kind,
+                    is_form_control: false,
+                    name,
+                    attributes: AttributeRange::EMPTY,
+                });
                 None
             }
-            Kind::Item => self.find(is_named, |kind| kind.ends_scope() || kind == Kind::List),
-            Kind::Heading => self.in_scope(Kind::Heading),
+
+            // These close their element if it is in scope. `</li>` does not reach beyond its list,
+            // and the end tag of a heading closes a heading of any rank.
+            Kind::ListItem => {
+                self.find_open(is_named, |kind| kind.ends_scope() || kind == Kind::List)
+            }
+            Kind::Heading => self.find_in_scope(Kind::Heading),
             Kind::Block
             | Kind::Division
             | Kind::Dialog
@@ -112,7 +159,8 @@ impl Direct<'_> {
             | Kind::Definition
             | Kind::Preformatted
             | Kind::Button
-            | Kind::Select => self.find(is_named, Kind::ends_scope),
+            | Kind::Select => self.find_open(is_named, Kind::ends_scope),
+
             Kind::Table
             | Kind::Caption
             | Kind::ColumnGroup
@@ -122,10 +170,13 @@ impl Direct<'_> {
             | Kind::Cell => {
                 return self.end_in_table(kind, name);
             }
+
+            // Any other end tag is ignored if a special element, such as a block, is open within
+            // its element. For example, `<span><div></span>` closes nothing.
             Kind::Head
-            | Kind::Meta
+            | Kind::HeadVoid
             | Kind::HeadText
-            | Kind::Rule
+            | Kind::HorizontalRule
             | Kind::Input
             | Kind::Option
             | Kind::OptionGroup
@@ -134,66 +185,82 @@ impl Direct<'_> {
             | Kind::Anchor
             | Kind::Formatting
             | Kind::Svg
-            | Kind::Inline => self.find(is_named, Kind::is_special),
+            | Kind::Inline => self.find_open(is_named, Kind::is_special),
         };
-        self.close(level)
+
+        self.close_from(level)
     }
 
+    /// Closes the open `li`, `dd`, or `dt` before a new one. A nested list or another special
+    /// element keeps it open, except for `address`, `div`, and `p`.
+    #[inline(always)]
+    fn end_previous_item(&mut self, item: Kind) -> Option<()> {
+        let is_boundary =
+            |kind: Kind| kind.is_special() && !matches!(kind, Kind::Division | Kind::Paragraph);
+        self.close_from(self.find_open(has_kind(item), is_boundary))
+    }
+
+    /// Handles `</form>`. Later controls have no form, even if the element is out of scope.
     fn end_form(&mut self) -> Option<()> {
-        if self.templates > 0 {
+        if self.open_templates > 0 {
             return None;
         }
+
         let form = self.form.take();
-        if self.find(|open| Some(open.node) == form, Kind::ends_scope).is_some() {
+        if self.find_open(|open| Some(open.node) == form, Kind::ends_scope).is_some() {
             self.imply_ends(|_| true);
-            // Otherwise the elements within it would stay open.
+            // Give up if elements are still open within the form: a browser would leave them open.
             self.open.pop_if(|open| Some(open.node) == form)?;
         }
         Some(())
     }
 
     /// Adds an element whose content is text, and reads on after its end tag.
-    pub(super) fn insert_with_text(&mut self, tag: Tag) -> Option<()> {
-        let name = self.local(tag.name).clone();
-        let mut text;
-        (text, self.at) = self.lexer.text_content(&name, self.at)?;
+    pub(super) fn insert_with_text(&mut self, tag: StartTag) -> Option<()> {
+        let name = self.local_name(tag.name).clone();
+        let (mut text, end) = self.lexer.text_content(&name, self.offset)?;
+        self.offset = end;
+
         if Content::of(&name)? == Content::Escapable {
-            text = self.decoded(text, false)?;
+            text = self.decoded(text, TextContext::Element)?;
         }
         if name == local_name!("textarea") {
             self.skip_line_feed(&mut text);
         }
-        let node = self.insert(tag);
+
+        let node = self.insert_element(tag);
         self.append_text(node, text);
         Some(())
     }
 
-    fn in_scope(&self, kind: Kind) -> Option<usize> {
-        self.find(is(kind), Kind::ends_scope)
+    fn find_in_scope(&self, kind: Kind) -> Option<usize> {
+        self.find_open(has_kind(kind), Kind::ends_scope)
     }
 
-    fn paragraph(&self) -> Option<usize> {
-        self.find(is(Kind::Paragraph), |kind| kind.ends_scope() || kind == Kind::Button)
+    fn open_paragraph_level(&self) -> Option<usize> {
+        self.find_open(has_kind(Kind::Paragraph), |kind| kind.ends_scope() || kind == Kind::Button)
     }
 
     fn end_paragraph(&mut self) -> Option<()> {
-        self.close(self.paragraph())
+        self.close_from(self.open_paragraph_level())
     }
 
+    /// Closes the innermost elements, as long as their end tag is optional and `may_end` agrees.
     fn imply_ends(&mut self, may_end: impl Fn(Kind) -> bool) {
         while self.open.pop_if(|open| open.kind.has_implied_end() && may_end(open.kind)).is_some() {
         }
     }
 
-    /// Ends the element at a level, if there is one, with all that are open within it.
+    /// Closes the element at a level, if any, and all elements within it. Gives up if that includes
+    /// a link or a formatting element, which a browser would reopen.
     #[inline]
-    fn close(&mut self, level: Option<usize>) -> Option<()> {
+    fn close_from(&mut self, level: Option<usize>) -> Option<()> {
         let Some(level) = level else { return Some(()) };
         let mut closed = self.open.drain(level..);
         closed.all(|open| !matches!(open.kind, Kind::Anchor | Kind::Formatting)).then_some(())
     }
 }
 
-fn is(kind: Kind) -> impl Fn(&Open) -> bool {
+fn has_kind(kind: Kind) -> impl Fn(&OpenElement) -> bool {
     move |open| open.kind == kind
 }
