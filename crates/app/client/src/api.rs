@@ -1,27 +1,26 @@
 //! Requests to the gates of a cluster.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use http_body_util::BodyExt as _;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response};
-use hyperscale_api::RequestErrorKind::{NotEnded, NotFound};
 use hyperscale_api::{Note, Problem};
 use hyperscale_model::JobId;
 use hyperscale_net::{FailureKind, Origin, Stream, control};
 use hyperscale_plan::Tls;
-use hyperscale_resilience::{Backoff, ErrorClass, Retry, RetryDecision};
-use hyperscale_results::{ChartPlan, ChartWindow, EventRecord, JobResult, LiveView};
+use hyperscale_resilience::{Backoff, Retry, RetryDecision};
+use hyperscale_results::JobResult;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio::time::Instant;
+
+use crate::error::{ApiError, parse_json};
+use crate::events::Events;
 
 /// Default address of the gate.
 pub const DEFAULT_GATE: &str = "127.0.0.1:7780";
@@ -32,68 +31,13 @@ const RETRIES_MAX: u32 = 4;
 /// Base of the jitter that is added to `Retry-After`, because other clients got the same delay.
 const JITTER: Duration = Duration::from_millis(200);
 
-/// A longer `Retry-After` counts as a permanent refusal.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// A pause of this length before a retry is logged as a warning, because the user will notice it.
+const NOTICEABLE_PAUSE: Duration = Duration::from_secs(3);
 
+/// Default time for which a client keeps reconnecting while no gate serves its job.
 const RECONNECT_FOR: Duration = Duration::from_secs(30);
 
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
-
-/// A failed request to a gate.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
-pub enum ApiError {
-    #[error("cannot connect to the gate at {address}")]
-    Unreachable { address: String, source: std::io::Error },
-    #[error("cannot use {} as the certificate authority of the gate: {why}", path.display())]
-    Authority { path: PathBuf, why: String },
-    #[error("the connection to the gate was lost")]
-    Broken(#[from] hyper::Error),
-    #[error("the gate has been silent for {} s", SILENCE_MAX.as_secs())]
-    Silent,
-    #[error("the gate's response cannot be read: {0}")]
-    Unreadable(String),
-    #[error("{}", .0.detail)]
-    Refused(Problem),
-}
-
-impl ApiError {
-    /// Whether the response had `Retry-After`, in which case [`Api::send`] has handled the retries.
-    pub(crate) const fn has_retry_after(&self) -> bool {
-        matches!(self, Self::Refused(Problem { retry_after_seconds: Some(_), .. }))
-    }
-
-    /// Whether the gate does not know the job or its end. Another gate may be further ahead.
-    pub fn is_unknown_job(&self) -> bool {
-        matches!(self, Self::Refused(problem) if problem.is(NotFound) || problem.is(NotEnded))
-    }
-
-    /// Only `Retry-After` causes a retry here; the caller decides about all other errors.
-    fn class(&self) -> ErrorClass {
-        match self {
-            Self::Refused(Problem { retry_after_seconds: Some(seconds), .. })
-                if Duration::from_secs(*seconds) <= WAIT_MAX =>
-            {
-                ErrorClass::Busy { retry_after: Duration::from_secs(*seconds) }
-            }
-            Self::Refused(_)
-            | Self::Authority { .. }
-            | Self::Unreachable { .. }
-            | Self::Broken(_)
-            | Self::Silent
-            | Self::Unreadable(_) => ErrorClass::Permanent,
-        }
-    }
-
-    /// Whether the same request may succeed later or at another gate.
-    pub fn is_transient(&self) -> bool {
-        match self {
-            Self::Unreachable { .. } | Self::Broken(_) | Self::Silent => true,
-            Self::Authority { .. } | Self::Unreadable(_) => false,
-            Self::Refused(problem) => problem.is_transient(),
-        }
-    }
-}
 
 /// A client for one or several gates of a cluster, each of which can serve every request.
 #[derive(Debug, Clone)]
@@ -103,31 +47,34 @@ pub struct Api {
     /// Index of the gate that responded last.
     current: Arc<AtomicUsize>,
     token: Option<String>,
-    /// The file with the authorities that are trusted instead of the system's.
+    /// The file with the CAs that are trusted instead of the system's.
     authority: Option<PathBuf>,
     /// Whether the user has given the addresses.
     is_chosen_by_user: bool,
+    /// How long the client keeps reconnecting while no gate serves its job.
     reconnect_for: Duration,
     /// The local ends of the addresses that are port forwards.
     tunnels: BTreeMap<String, Tunnel>,
 }
 
-/// The local port of a port forward, or why there is none; `None` while it starts.
-pub type Tunnel = watch::Receiver<Option<Result<u16, String>>>;
+/// A port forward that leads to a gate.
+pub type Tunnel = watch::Receiver<TunnelState>;
 
-/// An item in the event stream of a job.
-#[derive(Debug)]
-pub enum StreamItem {
-    /// An entry in the job's event log.
-    Event(EventRecord),
-    /// The job's metrics so far.
-    View(Box<LiveView>),
-    /// The planned load, for charts.
-    Plan(Box<ChartPlan>),
-    /// The metrics of a window, for charts.
-    Window(ChartWindow),
-    /// The job has ended.
-    End,
+/// The state of a port forward.
+#[derive(Debug, Clone)]
+pub enum TunnelState {
+    /// The port forward has neither opened nor failed yet.
+    Starting,
+    /// The port forward accepts connections.
+    Open {
+        /// Its port on the loopback.
+        port: u16,
+    },
+    /// The port forward has failed, and may open again later.
+    Down {
+        /// The explanation for the user, usually the output of the forwarding program.
+        reason: String,
+    },
 }
 
 impl Api {
@@ -144,7 +91,7 @@ impl Api {
         }
     }
 
-    /// Sets the time for which it tries to get back to a job that no gate serves.
+    /// Sets how long the client keeps reconnecting while no gate serves its job.
     #[must_use]
     pub fn reconnecting_for(self, reconnect_for: Duration) -> Self {
         Self { reconnect_for, ..self }
@@ -154,8 +101,10 @@ impl Api {
         self.reconnect_for
     }
 
-    /// Reaches one of its addresses through a port forward: with TLS if it trusts an authority.
+    /// Reaches one of the addresses through a port forward. The connection uses TLS if the client
+    /// has a CA file.
     #[must_use]
+    // RENAME: with_tunnel
     pub fn through(mut self, address: String, tunnel: Tunnel) -> Self {
         self.tunnels.insert(address, tunnel);
         self
@@ -166,19 +115,23 @@ impl Api {
         let Some(mut tunnel) = self.tunnels.get(address).cloned() else {
             return Ok(address.to_owned());
         };
-        let state = tunnel.wait_for(Option::is_some).await.ok().and_then(|state| state.clone());
-        match state.unwrap_or_else(|| Err("its port forward has ended".to_owned())) {
-            Ok(port) if self.authority.is_some() => Ok(format!("https://localhost:{port}")),
-            Ok(port) => Ok(format!("127.0.0.1:{port}")),
-            Err(why) => Err(ApiError::Unreachable {
-                address: address.to_owned(),
-                source: io::Error::other(why),
-            }),
+
+        let state = tunnel.wait_for(|state| !matches!(state, TunnelState::Starting)).await;
+        match state.as_deref() {
+            Ok(TunnelState::Open { port }) if self.authority.is_some() => {
+                Ok(format!("https://localhost:{port}"))
+            }
+            Ok(TunnelState::Open { port }) => Ok(format!("127.0.0.1:{port}")),
+            Ok(TunnelState::Down { reason }) => Err(ApiError::unreachable(address, reason)),
+            Ok(TunnelState::Starting) | Err(_) => {
+                Err(ApiError::unreachable(address, "its port forward has ended"))
+            }
         }
     }
 
     /// Trusts the certificate authorities in a file, if one is given, instead of the system's.
     #[must_use]
+    // RENAME: with_ca_file
     pub fn trusting(self, authority: Option<PathBuf>) -> Self {
         Self { authority, ..self }
     }
@@ -208,6 +161,8 @@ impl Api {
 
     /// Sends a request, with failover to the other gates and retries after `Retry-After`. All
     /// requests are idempotent: submissions have keys, and a second stop has no effect.
+    ///
+    /// `path` is below `/api/v1`. `last_event` is the ID after which an event stream resumes.
     pub async fn send(
         &self,
         method: Method,
@@ -216,16 +171,18 @@ impl Api {
         body: Option<Vec<u8>>,
     ) -> Result<Response<Incoming>, ApiError> {
         let body = Bytes::from(body.unwrap_or_default());
-        let seed = getrandom::u64().unwrap_or(0); // It only spreads retries.
+        // The seed only spreads retries over time, so a fixed one is an acceptable fallback.
+        let seed = getrandom::u64().unwrap_or(0);
         let mut retry = Retry::new(Backoff::seeded(JITTER, seed), RETRIES_MAX);
+
         loop {
             let error = match self.send_with_failover(&method, path, last_event, &body).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            match retry.decide(error.class()) {
+            match retry.decide(error.retry_class()) {
                 RetryDecision::After(pause) => {
-                    if pause >= Duration::from_secs(3) {
+                    if pause >= NOTICEABLE_PAUSE {
                         tracing::warn!(?pause, %error, "request refused, waiting to retry");
                     } else {
                         tracing::debug!(path, ?pause, %error, "request refused, waiting to retry");
@@ -265,6 +222,7 @@ impl Api {
         Err(failure.unwrap_or_else(|| ApiError::Unreadable("no gate was named".to_owned())))
     }
 
+    /// Sends a request to one gate, on a new connection. Any status other than 2xx is an error.
     async fn send_once(
         &self,
         address: &str,
@@ -276,6 +234,7 @@ impl Api {
         let address = &self.resolve(address).await?;
         let host = address.strip_prefix("https://").unwrap_or(address);
         let stream = self.connect(address).await?;
+
         let mut request = Request::builder()
             .method(method)
             .uri(format!("/api/v1{path}"))
@@ -289,50 +248,41 @@ impl Api {
         }
         let request =
             request.body(body).map_err(|error| ApiError::Unreadable(error.to_string()))?;
+
         let response = control::send(stream, request).await?;
         if response.status().is_success() {
             return Ok(response);
         }
-        let status = response.status();
-        // A proxy may send the header too, with a body in another format.
-        let retry_after = control::retry_after(response.headers())
-            .map(|delay| delay.as_secs().saturating_add(u64::from(delay.subsec_nanos() > 0)));
-        let bytes = read(response).await?;
-        let mut problem: Problem = serde_json::from_slice(&bytes).unwrap_or_else(|_not_ours| {
-            let text = String::from_utf8_lossy(&bytes).trim().to_owned();
-            Problem::foreign(status, &format!("the gate answered {status}: {text}"))
-        });
-        problem.retry_after_seconds = retry_after.or(problem.retry_after_seconds);
-        Err(ApiError::Refused(problem))
+        Err(ApiError::Refused(read_problem(response).await?))
     }
 
-    /// `address` is `HOST:PORT`, or `https://HOST` with an optional port.
     async fn connect(&self, address: &str) -> Result<Stream, ApiError> {
-        let unreachable = |why: &str| ApiError::Unreachable {
-            address: address.to_owned(),
-            source: io::Error::other(why),
+        let Some(origin) = parse_address(address) else {
+            let reason = "expected HOST:PORT, with a port up to 65535";
+            return Err(ApiError::unreachable(address, reason));
         };
-        let secure = address.strip_prefix("https://");
-        let split = secure.unwrap_or(address).rsplit_once(':');
-        let split = split.and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let expected = "expected HOST:PORT, with a port up to 65535";
-        let (host, port) = split.or(secure.zip(Some(443))).ok_or_else(|| unreachable(expected))?;
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let ca = secure.and(self.authority.as_deref()).map(read_authority).transpose()?;
-        let (origin, tls) =
-            (Origin { is_tls: secure.is_some(), host, port }, Tls { ca, ..Tls::default() });
-        control::connect(&origin, &tls).await.map_err(|failure| match failure.kind {
-            FailureKind::UnknownAuthority => unreachable(
-                "certificate signed by unknown authority; name the CA in --gate-ca or SSL_CERT_FILE",
-            ),
-            // The error names the address already.
-            _ => unreachable(failure.message.trim_start_matches(&format!("{address}: "))),
+        let ca = match &self.authority {
+            Some(path) if origin.is_tls => Some(read_authority(path)?),
+            _ => None,
+        };
+        let tls = Tls { ca, ..Tls::default() };
+
+        control::connect(&origin, &tls).await.map_err(|failure| {
+            let reason = match failure.kind {
+                FailureKind::UnknownAuthority => {
+                    "certificate signed by unknown authority; name the CA in --gate-ca or \
+                     SSL_CERT_FILE"
+                }
+                // The `ApiError` names the address already.
+                _ => failure.message.trim_start_matches(&format!("{address}: ")),
+            };
+            ApiError::unreachable(address, reason)
         })
     }
 
     /// Reads a path below `/api/v1`.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
-        parse(&read(self.send(Method::GET, path, None, None).await?).await?)
+        parse_json(&read_body(self.send(Method::GET, path, None, None).await?).await?)
     }
 
     /// Sends JSON to a path below `/api/v1`.
@@ -341,10 +291,10 @@ impl Api {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, ApiError> {
-        parse(&read(self.posted(path, body).await?).await?)
+        parse_json(&read_body(self.send_json(path, body).await?).await?)
     }
 
-    async fn posted(
+    async fn send_json(
         &self,
         path: &str,
         body: &impl Serialize,
@@ -356,7 +306,7 @@ impl Api {
 
     /// Adds a note to a run.
     pub async fn note(&self, job: JobId, note: &Note) -> Result<(), ApiError> {
-        self.posted(&format!("/jobs/{job}/notes"), note).await.map(drop)
+        self.send_json(&format!("/jobs/{job}/notes"), note).await.map(drop)
     }
 
     /// The result of a job that has ended.
@@ -364,7 +314,8 @@ impl Api {
         self.result_at(&format!("/jobs/{job}/results")).await
     }
 
-    /// Like [`Self::results`]; of a running job, the result if its gate were lost now.
+    /// Like [`Self::results`], but also works for a running job: it returns the result that the job
+    /// would have if its gate were lost now.
     pub async fn results_so_far(&self, job: JobId) -> Result<JobResult, ApiError> {
         self.result_at(&format!("/jobs/{job}/results?interim")).await
     }
@@ -376,7 +327,7 @@ impl Api {
 
     async fn result_at(&self, path: &str) -> Result<JobResult, ApiError> {
         let response = self.send(Method::GET, path, None, None).await?;
-        let result = hyperscale_migrate::result_from_json(&read(response).await?);
+        let result = hyperscale_migrate::result_from_json(&read_body(response).await?);
         result.map_err(|error| ApiError::Unreadable(error.to_string()))
     }
 
@@ -392,10 +343,39 @@ impl Api {
 
     async fn stream(&self, path: &str, after: u64) -> Result<Events, ApiError> {
         let body = self.send(Method::GET, path, Some(after), None).await?.into_body();
-        Ok(Events { body, text: Vec::new(), silent_by: Instant::now() + SILENCE_MAX })
+        Ok(Events::new(body))
     }
 }
 
+/// Parses `HOST:PORT`, or `https://HOST` with an optional port.
+fn parse_address(address: &str) -> Option<Origin> {
+    let is_tls = address.starts_with("https://");
+    let address = address.strip_prefix("https://").unwrap_or(address);
+    let (host, port) = match address.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
+        Some((host, Ok(port))) => (host, port),
+        _ if is_tls => (address, 443),
+        _ => return None,
+    };
+    Some(Origin { is_tls, host: host.trim_matches(['[', ']']).to_owned(), port })
+}
+
+/// Reads an error response, which may come from the gate or from a proxy in front of it.
+async fn read_problem(response: Response<Incoming>) -> Result<Problem, ApiError> {
+    let status = response.status();
+    // A proxy may send the header too, with a body in another format.
+    let retry_after = control::retry_after(response.headers())
+        .map(|delay| delay.as_secs().saturating_add(u64::from(delay.subsec_nanos() > 0)));
+
+    let bytes = read_body(response).await?;
+    let mut problem: Problem = serde_json::from_slice(&bytes).unwrap_or_else(|_not_ours| {
+        let text = String::from_utf8_lossy(&bytes).trim().to_owned();
+        Problem::foreign(status, &format!("the gate answered {status}: {text}"))
+    });
+    problem.retry_after_seconds = retry_after.or(problem.retry_after_seconds);
+    Ok(problem)
+}
+
+/// Reads a PEM file with CA certificates.
 fn read_authority(path: &Path) -> Result<String, ApiError> {
     let unusable = |why| ApiError::Authority { path: path.to_owned(), why };
     let text = hyperscale_charset::read(path).map_err(|error| unusable(error.to_string()))?;
@@ -405,74 +385,11 @@ fn read_authority(path: &Path) -> Result<String, ApiError> {
     Ok(text)
 }
 
-async fn read(response: Response<Incoming>) -> Result<Bytes, ApiError> {
+async fn read_body(response: Response<Incoming>) -> Result<Bytes, ApiError> {
     let read = control::read(response.into_body(), RESPONSE_BYTES_MAX).await;
     read.map_err(|error| match error.downcast() {
         Ok(broken) => ApiError::Broken(*broken),
         Err(error) => ApiError::Unreadable(error.to_string()),
-    })
-}
-
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
-    serde_json::from_slice(bytes).map_err(|error| ApiError::Unreadable(error.to_string()))
-}
-
-/// A stream of server-sent events.
-#[derive(Debug)]
-pub struct Events {
-    body: Incoming,
-    text: Vec<u8>,
-    /// Deadline for the next frame, after which the gate counts as lost.
-    silent_by: Instant,
-}
-
-/// Gates send a keepalive every two seconds.
-const SILENCE_MAX: Duration = Duration::from_secs(8);
-
-impl Events {
-    /// The next item; `None` if the stream ended before the job.
-    pub async fn next(&mut self) -> Result<Option<StreamItem>, ApiError> {
-        loop {
-            while let Some(end) = self.text.windows(2).position(|two| two == b"\n\n") {
-                let block: Vec<u8> = self.text.drain(..end + 2).collect();
-                if let Some(item) = parse_block(&String::from_utf8_lossy(&block))? {
-                    return Ok(Some(item));
-                }
-            }
-            // The deadline survives cancellation, because callers may drop this future and call
-            // again.
-            let frame = tokio::time::timeout_at(self.silent_by, self.body.frame()).await;
-            match frame.map_err(|_elapsed| ApiError::Silent)? {
-                None => return Ok(None),
-                Some(frame) => {
-                    self.silent_by = Instant::now() + SILENCE_MAX;
-                    if let Ok(data) = frame?.into_data() {
-                        self.text.extend_from_slice(&data);
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn parse_block(block: &str) -> Result<Option<StreamItem>, ApiError> {
-    let (mut name, mut data) = ("", String::new());
-    for line in block.lines() {
-        if let Some(value) = line.strip_prefix("event:") {
-            name = value.trim();
-        } else if let Some(value) = line.strip_prefix("data:") {
-            data.push_str(value.trim_start());
-        }
-    }
-    Ok(match name {
-        "event" => Some(StreamItem::Event(parse(data.as_bytes())?)),
-        "view" => Some(StreamItem::View(Box::new(parse(data.as_bytes())?))),
-        "plan" => Some(StreamItem::Plan(Box::new(parse(data.as_bytes())?))),
-        "window" => Some(StreamItem::Window(parse(data.as_bytes())?)),
-        "end" => Some(StreamItem::End),
-        "problem" => return Err(ApiError::Refused(parse(data.as_bytes())?)),
-        // A keepalive comment, or an event type of a later release.
-        _ => None,
     })
 }
 
@@ -533,27 +450,5 @@ mod tests {
         let error = api.get::<Vec<String>>("/jobs").await.unwrap_err();
 
         assert!(matches!(error, ApiError::Refused(problem) if problem.status == 429));
-    }
-
-    #[tokio::test]
-    async fn orp_07_a_gate_that_falls_silent_counts_as_lost() {
-        let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
-        // The connection stays open, like that of a process that was stopped.
-        let gate = MockServer::http(move |_| Response::raw(head).then_hang());
-        let api = Api::new(vec![gate.address().to_string()], None);
-        let mut events = api.events(JobId::from_u128(1), 0).await.unwrap();
-        events.silent_by = Instant::now() + Duration::from_millis(100);
-
-        // A caller that redraws cancels the wait repeatedly.
-        let mut attempts = 0;
-        let error = loop {
-            attempts += 1;
-            match tokio::time::timeout(Duration::from_millis(5), events.next()).await {
-                Ok(item) => break item.unwrap_err(),
-                Err(_) => assert!(attempts < 100),
-            }
-        };
-
-        assert!(matches!(error, ApiError::Silent) && error.is_transient(), "{error}");
     }
 }

@@ -14,6 +14,9 @@ use crate::{Api, ApiError};
 /// seconds.
 pub const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Interval of the requests for a result that a gate does not have yet.
+const RETRY_EVERY: Duration = Duration::from_millis(250);
+
 impl Api {
     /// The results of a job that one gate has reported as ended. Retries, because another gate may
     /// lag behind or be restarting.
@@ -25,7 +28,7 @@ impl Api {
                     if (error.is_unknown_job() && began.elapsed() < PROPAGATION_TIMEOUT)
                         || (error.is_transient() && began.elapsed() < self.reconnect_for()) =>
                 {
-                    tokio::time::sleep(PROPAGATION_TIMEOUT / 40).await;
+                    tokio::time::sleep(RETRY_EVERY).await;
                 }
                 result => return result,
             }
@@ -34,19 +37,19 @@ impl Api {
 
     /// A page of the history.
     pub async fn history(&self, query: &Query) -> Result<Page, ApiError> {
-        let given = [
+        let parameters = [
             ("test", query.test.clone()),
             ("outcome", query.outcome.map(|outcome| outcome.as_str().to_owned())),
             ("find", query.find.clone()),
             ("before", query.before.map(|job| job.to_string())),
             ("limit", query.limit.map(|limit| limit.to_string())),
         ];
-        let given = given.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        let encoded = Serializer::new(String::new()).extend_pairs(given).finish();
+        let parameters = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        let encoded = Serializer::new(String::new()).extend_pairs(parameters).finish();
         self.get(&format!("/history?{encoded}")).await
     }
 
-    /// Has the gate compare two of its runs; without the first, it chooses the baseline.
+    /// Asks the gate to compare two runs. Without `before`, the gate chooses the baseline.
     pub async fn compare(
         &self,
         before: Option<JobId>,

@@ -47,6 +47,7 @@ pub async fn submit_with(
     let mut key = [0; 16];
     getrandom::fill(&mut key).map_err(SubmitError::NoKey)?;
     let key = base64::engine::general_purpose::STANDARD.encode(key);
+
     let mut tries = 1;
     loop {
         match send(&key).await {
@@ -54,6 +55,7 @@ pub async fn submit_with(
                 tracing::info!(%job, trace_id = %TraceId::from(job), "job submitted");
                 return Ok(job);
             }
+            // `Api::send` has already retried a response with `Retry-After`.
             Err(error) if error.is_transient() && !error.has_retry_after() && tries < TRIES_MAX => {
                 tokio::time::sleep(Duration::from_millis(100 * tries)).await;
             }

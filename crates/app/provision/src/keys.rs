@@ -1,6 +1,8 @@
-//! The certificates and keys of one run. The authority's key is deleted before any node starts.
+//! The certificates and keys of one run. The CA's key is deleted before any node starts.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -10,10 +12,10 @@ use hyperscale_model::Role;
 
 use crate::{Error, NodeKind};
 
-/// The default of `--cluster`. Separate authorities isolate runs from each other.
+/// The default of `--cluster`. Each run has its own CA, which isolates it from other runs.
 const CLUSTER: &str = "hyperscale";
-/// Longer than any test.
-const VALID: Duration = Duration::from_secs(2 * 365 * 24 * 3_600);
+/// How long the certificates are valid: longer than any test runs.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(2 * 365 * 24 * 3_600);
 
 /// The credentials with which the nodes and the client of a run authenticate.
 pub struct Keys {
@@ -30,13 +32,14 @@ pub struct Keys {
 impl Keys {
     /// Generates the keys for these datacenters. The gate is in the first one.
     pub fn new(datacenters: &[String]) -> Result<Self, Error> {
-        Self::make(datacenters).map_err(|error| Error::Keys(error.to_string()))
+        Self::generate(datacenters).map_err(|error| Error::Keys(error.to_string()))
     }
 
-    fn make(datacenters: &[String]) -> Result<Self, Box<dyn std::error::Error>> {
+    fn generate(datacenters: &[String]) -> Result<Self, Box<dyn std::error::Error>> {
         let root = tempfile::tempdir()?;
         let authority = root.path().join("ca");
         make_authority(&authority, CLUSTER)?;
+
         let mut directories = BTreeMap::new();
         for (index, datacenter) in datacenters.iter().enumerate() {
             for kind in [NodeKind::control(index), NodeKind::Worker] {
@@ -46,20 +49,25 @@ impl Keys {
                     NodeKind::Worker => &[Role::Worker],
                 };
                 let directory = root.path().join(format!("{index}-{kind:?}"));
-                make_node(&authority, &directory, CLUSTER, datacenter, roles, VALID)?;
-                let mut files = BTreeMap::new();
-                for entry in std::fs::read_dir(directory)? {
-                    let entry = entry?;
-                    let name = entry.file_name().to_string_lossy().into_owned();
-                    files.insert(name, std::fs::read_to_string(entry.path())?);
-                }
-                directories.insert((index, kind), files);
+                make_node(
+                    &authority,
+                    &directory,
+                    CLUSTER,
+                    datacenter,
+                    roles,
+                    CERTIFICATE_LIFETIME,
+                )?;
+                directories.insert((index, kind), read_files(&directory)?);
             }
         }
-        let (mut token, mut transcript) = ([0; 24], [0; 32]);
+
+        let mut token = [0; 24];
         getrandom::fill(&mut token)?;
+        let mut transcript = [0; 32];
         getrandom::fill(&mut transcript)?;
+        // Forty random bits make ten hexadecimal digits.
         let run = format!("{:010x}", getrandom::u64()? >> 24);
+
         Ok(Self { run, token: URL_SAFE_NO_PAD.encode(token), transcript, directories })
     }
 
@@ -67,4 +75,15 @@ impl Keys {
     pub(crate) fn files(&self, index: usize, kind: NodeKind) -> BTreeMap<String, String> {
         self.directories.get(&(index, kind)).cloned().unwrap_or_default()
     }
+}
+
+/// Returns the contents of the files in a directory, by file name.
+fn read_files(directory: &Path) -> io::Result<BTreeMap<String, String>> {
+    let mut files = BTreeMap::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        files.insert(name, std::fs::read_to_string(entry.path())?);
+    }
+    Ok(files)
 }

@@ -6,12 +6,14 @@
 //! deadline, so Kubernetes removes everything soon after the process ends. Workers join the IP
 //! address of the Service, which is known before the pod starts and avoids negative DNS caching.
 
+mod deadline;
 mod forward;
 mod kubectl;
 mod labels;
 mod mesh;
 mod objects;
 mod patch;
+mod permissions;
 mod reasons;
 mod settings;
 mod site;
@@ -24,7 +26,7 @@ use serde_json::{Value, json};
 use self::forward::Forward;
 pub use self::forward::forward_to_service;
 pub use self::patch::Patch;
-pub use self::settings::{Context, Cpu, Memory, Settings};
+pub use self::settings::{Context, Cpu, Memory, ParseSettingError, Settings};
 use self::site::Site;
 use crate::transcript::Reader;
 use crate::{Cause, Error, Keys, NodeKind, Platform, Wait};
@@ -33,8 +35,11 @@ use crate::{Cause, Error, Keys, NodeKind, Platform, Wait};
 pub struct Kubernetes {
     /// One per datacenter; the gate is in the first.
     sites: Vec<Site>,
+    /// Admin token for the gate's API.
     token: String,
+    /// The port forward to the gate, once its pod has started.
     forward: Option<Forward>,
+    /// Whether the user's permissions were checked in all datacenters.
     has_permissions: bool,
 }
 
@@ -45,7 +50,8 @@ impl Kubernetes {
         keys: &Keys,
         reader: Option<Reader>,
     ) -> Result<Self, Error> {
-        let (reader, mut sites) = (reader.map(Arc::new), Vec::new());
+        let reader = reader.map(Arc::new);
+        let mut sites = Vec::new();
         for index in 0..settings.contexts.len() {
             sites.push(Site::new(settings, keys, index, reader.clone()).await?);
         }
@@ -55,7 +61,8 @@ impl Kubernetes {
     /// The objects that would be created, as a `List`. Keys and addresses are placeholders.
     pub fn objects(&self) -> Value {
         let others = vec!["MANAGER-ADDRESS:7700".to_owned(); self.sites.len().saturating_sub(1)];
-        let items: Vec<Value> = self.sites.iter().flat_map(|site| site.shown(&others)).collect();
+        let items: Vec<Value> =
+            self.sites.iter().flat_map(|site| site.dry_run_objects(&others)).collect();
         json!({ "apiVersion": "v1", "kind": "List", "items": items })
     }
 }
@@ -68,23 +75,34 @@ impl Platform for Kubernetes {
             }
             self.has_permissions = true;
         }
-        let Some((first, others)) = self.sites.split_first_mut() else { return Ok(Vec::new()) };
+
+        let Some((gate_site, others)) = self.sites.split_first_mut() else { return Ok(Vec::new()) };
         let mut waits = Vec::new();
         for site in others.iter_mut() {
             waits.extend(site.advance(&[]).await?);
         }
+
         // The gate dials the other managers, so it starts once their addresses are known.
-        let managers: Option<Vec<String>> = others.iter().map(Site::address).collect();
+        let managers: Option<Vec<String>> = others.iter().map(Site::manager_address).collect();
         let Some(managers) = managers else { return Ok(waits) };
-        waits.extend(first.advance(&managers).await?);
+        waits.extend(gate_site.advance(&managers).await?);
+
         if self.forward.is_none() {
-            self.forward = first.forward(&self.token);
+            self.forward = gate_site.forward(&self.token);
         }
-        let last_error = self.forward.as_ref().and_then(Forward::last_error);
-        if let Some(detail) = last_error.filter(|_| waits.iter().all(|w| w.kind != NodeKind::Gate))
+
+        // If the gate's pod has a problem of its own, a failed port forward is only a symptom.
+        let is_gate_pending = waits.iter().any(|wait| wait.kind == NodeKind::Gate);
+        if !is_gate_pending
+            && let Some(detail) = self.forward.as_ref().and_then(Forward::last_error)
         {
-            let (datacenter, cause) = (first.datacenter().to_owned(), Cause::Unreachable);
-            waits.push(Wait { datacenter, kind: NodeKind::Gate, count: 1, cause, detail });
+            waits.push(Wait {
+                datacenter: gate_site.datacenter().to_owned(),
+                kind: NodeKind::Gate,
+                count: 1,
+                cause: Cause::Unreachable,
+                detail,
+            });
         }
         Ok(waits)
     }
@@ -114,6 +132,7 @@ impl Platform for Kubernetes {
 
     async fn remove(&mut self) -> Result<(), Error> {
         self.forward = None;
+
         // A failure in one cluster must not prevent the cleanup of the others.
         let mut outcome = Ok(());
         for site in &mut self.sites {

@@ -3,6 +3,10 @@
 //! A [`Platform`] schedules and restarts processes; it knows nothing about load. The rest is common
 //! to all platforms: the keys of a run, the rules for waiting ([`until_ready`], [`until_lost`]),
 //! and the transport of a test's log from a worker to the terminal ([`transcript`]).
+//!
+//! A caller generates [`Keys`], creates a platform such as [`kubernetes::Kubernetes`], and passes
+//! it to [`until_ready`] with a [`ClusterSpec`]. That function polls the platform, reports a
+//! [`Wait`] for each group of nodes that is not running yet, and returns a client for the gate.
 
 #![expect(clippy::missing_errors_doc, reason = "`Error` lists the causes")]
 
@@ -73,6 +77,6 @@ pub enum Error {
     #[error("{0}")]
     Missing(String),
     /// Generating the keys has failed.
-    #[error("cannot make the keys of this run: {0}")]
+    #[error("cannot generate the keys for this run: {0}")]
     Keys(String),
 }

@@ -23,6 +23,7 @@ pub const KEY: &str = "HYPERSCALE_TRANSCRIPT_KEY";
 /// Maximum number of lines queued for the standard output; more are dropped.
 const LINES_MAX: usize = 1_000;
 
+/// A line of a worker's standard output, in JSON.
 #[derive(Debug, Serialize, Deserialize)]
 struct Line {
     /// Random ID of the writing process.
@@ -36,10 +37,15 @@ struct Line {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Content {
-    Log { workflow: u16, text: String },
+    Log {
+        workflow: u16,
+        text: String,
+    },
+    /// The result of `setup()`, encrypted and then encoded in Base64.
     SetupData(String),
 }
 
+/// Returns the value for the variable [`KEY`].
 pub(crate) fn key_of(keys: &Keys) -> String {
     STANDARD.encode(keys.transcript)
 }
@@ -49,11 +55,12 @@ pub fn to_stdout(key: &str) -> Result<Transcript, Error> {
     let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
     let key = key.ok_or_else(|| Error::Invalid(format!("{KEY} must be 32 bytes in Base64")))?;
     let process = getrandom::u32().map_err(|error| Error::Keys(error.to_string()))?;
+
     let (entries, receiver) = sync_channel(LINES_MAX);
     std::thread::spawn(move || {
         let seal = Seal::new(&key);
         for (number, entry) in (1..).zip(receiver) {
-            let line = line(entry, process, number, &seal);
+            let line = encode_line(entry, process, number, &seal);
             let written = line.and_then(|line| std::io::stdout().write_all(line.as_bytes()));
             if let Err(error) = written {
                 tracing::warn!(%error, "cannot write what the test logs");
@@ -63,7 +70,8 @@ pub fn to_stdout(key: &str) -> Result<Transcript, Error> {
     Ok(Transcript { entries, has_requests: false, takes_files: false, has_whole_exchanges: false })
 }
 
-fn line(
+/// Encodes an entry as a [`Line`]. The result is empty for an entry that is not forwarded.
+fn encode_line(
     entry: TranscriptEntry,
     transcript: u32,
     number: u64,
@@ -86,22 +94,25 @@ fn line(
 /// Forwards the lines of all workers to a transcript of this process, without duplicates.
 pub struct Reader {
     seal: Seal,
-    to: Transcript,
+    destination: Transcript,
     /// The last sequence number of each process.
     last_numbers: Mutex<BTreeMap<u32, u64>>,
 }
 
 impl Reader {
     /// Creates a reader for the workers that use these keys.
-    pub fn new(keys: &Keys, to: Transcript) -> Self {
-        Self { seal: Seal::new(&keys.transcript), to, last_numbers: Mutex::default() }
+    pub fn new(keys: &Keys, destination: Transcript) -> Self {
+        Self { seal: Seal::new(&keys.transcript), destination, last_numbers: Mutex::default() }
     }
 
     /// Processes a line of a worker's output. Blocks while the transcript is full.
     pub(crate) fn read(&self, text: &str) {
+        // The output also contains the worker's own log.
         let Ok(line) = serde_json::from_str::<Line>(text) else {
             return tracing::info!(line = text, "output of a worker");
         };
+
+        // The lock is held until the entry is sent, which keeps the lines of a worker in order.
         let mut last_numbers = self.last_numbers.lock().unwrap_or_else(PoisonError::into_inner);
         let last = last_numbers.entry(line.transcript).or_default();
         if line.number <= *last {
@@ -114,6 +125,7 @@ impl Reader {
             );
         }
         *last = line.number;
+
         let entry = match line.content {
             Content::Log { workflow, text } => {
                 TranscriptEntry::Log { workflow: WorkflowIndex(workflow), text }
@@ -126,7 +138,7 @@ impl Reader {
             }
         };
         // The receiver is dropped once the result is shown.
-        drop(self.to.entries.send(entry));
+        drop(self.destination.entries.send(entry));
     }
 }
 
@@ -152,7 +164,7 @@ mod tests {
             |text: &str| TranscriptEntry::Log { workflow: WorkflowIndex(1), text: text.into() };
         let setup = TranscriptEntry::SetupData(r#"{"token":"hunter2"}"#.to_owned());
         let lines = [(setup, 7, 1), (log("a\nb"), 7, 2), (log("other"), 8, 1)]
-            .map(|(entry, process, number)| line(entry, process, number, &seal).unwrap())
+            .map(|(entry, process, number)| encode_line(entry, process, number, &seal).unwrap())
             .concat();
 
         for text in lines.lines().chain(["WARN something else"]).chain(lines.lines()) {

@@ -53,7 +53,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Maximum time to wait for this cause to go away; `None` means until the deadline.
+    /// Maximum time to wait for this cause to go away. `None` means until the start timeout.
     pub(crate) const fn grace_period(self) -> Option<Duration> {
         match self {
             Self::Starting | Self::Joining | Self::Unreachable | Self::NoMachine | Self::Setup => {
@@ -68,12 +68,12 @@ impl Cause {
     }
 
     /// Whether this is a step of every start.
-    pub(crate) const fn is_usual(self) -> bool {
+    pub(crate) const fn is_startup_step(self) -> bool {
         matches!(self, Self::Starting | Self::Joining)
     }
 
     /// Whether a process that ran is gone.
-    pub(crate) const fn is_end(self) -> bool {
+    pub(crate) const fn is_termination(self) -> bool {
         matches!(self, Self::OutOfMemory | Self::Crashed | Self::Removed)
     }
 
@@ -111,13 +111,13 @@ pub struct Wait {
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let who = match (self.kind, self.count) {
+        let nodes = match (self.kind, self.count) {
             (NodeKind::Gate, _) => "the gate".to_owned(),
             (NodeKind::Manager, _) => "the manager".to_owned(),
             (NodeKind::Worker, 0) => "a worker".to_owned(),
             (NodeKind::Worker, count) => pluralize(count.into(), "worker"),
         };
-        write!(f, "{who} in {}: {}", self.datacenter, self.cause.as_str())?;
+        write!(f, "{nodes} in {}: {}", self.datacenter, self.cause.as_str())?;
         if self.detail.is_empty() { Ok(()) } else { write!(f, ": {}", self.detail) }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_client::{Api, Tunnel};
+use hyperscale_client::{Api, Tunnel, TunnelState};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -14,7 +14,7 @@ use super::objects::API_PORT;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// A port forward can outlive its connection to the cluster, so the gate is probed through it.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
-/// Longer than a response may be delayed by a large upload.
+/// Maximum time for a probe, which a large upload through the same port forward can delay.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
@@ -25,7 +25,17 @@ struct State {
     last_error: Option<String>,
 }
 
-/// Forwards until it is dropped.
+impl State {
+    fn tunnel_state(&self) -> TunnelState {
+        match (&self.last_error, self.port) {
+            (Some(reason), _) => TunnelState::Down { reason: reason.clone() },
+            (None, Some(port)) => TunnelState::Open { port },
+            (None, None) => TunnelState::Starting,
+        }
+    }
+}
+
+/// A port forward to the gate's API, which runs until it is dropped.
 pub(super) struct Forward {
     state: watch::Receiver<State>,
     token: String,
@@ -66,15 +76,13 @@ impl Drop for Forward {
 /// Forwards to the Service of a cluster's gates, for as long as the tunnel is used.
 #[must_use]
 pub fn forward_to_service(namespace: &str, service: &str) -> Tunnel {
-    let (sender, tunnel) = watch::channel(None);
+    let (sender, tunnel) = watch::channel(TunnelState::Starting);
     let mut forward =
         Forward::start(Kubectl::new(None, Some(namespace)), format!("service/{service}"), "");
     tokio::spawn(async move {
         while forward.state.changed().await.is_ok() {
-            if sender
-                .send(forward.last_error().map(Err).or(forward.state.borrow().port.map(Ok)))
-                .is_err()
-            {
+            let state = forward.state.borrow().tunnel_state();
+            if sender.send(state).is_err() {
                 break;
             }
         }
@@ -93,36 +101,47 @@ async fn forward_once(
     token: &str,
     state: &watch::Sender<State>,
 ) -> String {
+    // With an empty local port, kubectl chooses a free one.
     let local = state.borrow().port.map_or_else(String::new, |port| port.to_string());
     let ports = format!("{local}:{API_PORT}");
     let sender = state.clone();
     let on_line = move |line: &str| {
-        let rest = line.strip_prefix("Forwarding from 127.0.0.1:").unwrap_or_default();
-        if let Some(Ok(port)) = rest.split(' ').next().map(str::parse) {
+        if let Some(port) = parse_local_port(line) {
             sender.send_replace(State { port: Some(port), last_error: None });
         }
     };
+
     let started =
         kubectl.start(&["port-forward", "--address=127.0.0.1", resource, &ports], on_line);
     let mut forward = match started {
         Ok(forward) => forward,
         Err(error) => return error.to_string(),
     };
-    let is_silent = async {
-        loop {
-            sleep(PROBE_EVERY).await;
-            let Some(port) = state.borrow().port else { continue };
-            // Even an error response proves that the port forward works.
-            if timeout(RESPONSE_TIMEOUT, api(port, token).get::<Value>("/health")).await.is_err() {
-                break;
-            }
-        }
-    };
+
     tokio::select! {
         ended = &mut forward.ended => match ended {
             Ok(Ok(stderr)) => error_message(&stderr),
             Ok(Err(_)) | Err(_) => "kubectl has ended".to_owned(),
         },
-        () = is_silent => format!("no answer for {} s", RESPONSE_TIMEOUT.as_secs()),
+        () = until_unresponsive(state, token) => {
+            format!("no response for {} s", RESPONSE_TIMEOUT.as_secs())
+        }
+    }
+}
+
+/// Reads the local port from a line such as `Forwarding from 127.0.0.1:41234 -> 7780`.
+fn parse_local_port(line: &str) -> Option<u16> {
+    line.strip_prefix("Forwarding from 127.0.0.1:")?.split(' ').next()?.parse().ok()
+}
+
+/// Probes the gate through the port forward, and returns once a probe times out.
+async fn until_unresponsive(state: &watch::Sender<State>, token: &str) {
+    loop {
+        sleep(PROBE_EVERY).await;
+        let Some(port) = state.borrow().port else { continue };
+        // Even an error response proves that the port forward works.
+        if timeout(RESPONSE_TIMEOUT, api(port, token).get::<Value>("/health")).await.is_err() {
+            return;
+        }
     }
 }

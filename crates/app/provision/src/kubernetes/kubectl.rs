@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 
 use crate::Error;
 
-/// Longer than kubectl's own connection attempts. Its `--request-timeout` would disable in-cluster
-/// authentication.
+/// Maximum time for one command, which is longer than kubectl's own connection attempts. The flag
+/// `--request-timeout` cannot be used, because it would disable in-cluster authentication.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A script that runs its arguments, and kills its process group once its standard input closes.
@@ -31,7 +31,9 @@ pub(super) struct Kubectl {
     flags: Vec<String>,
 }
 
+/// The result of a kubectl command that has ended.
 pub(super) struct Output {
+    /// The exit code, or -1 if a signal ended the process.
     pub(super) code: i32,
     pub(super) stdout: String,
     pub(super) stderr: String,
@@ -70,54 +72,61 @@ impl Kubectl {
             // If kubectl does not read all input, its exit code and its message explain why.
             std::thread::spawn(move || drop(stdin.write_all(&input)));
         }
-        let (stdout, stderr) = (read_all(child.0.stdout.take()), read_all(child.0.stderr.take()));
-        let verb = arguments.first().unwrap_or(&"");
+
+        // Both pipes are read at once, so that kubectl never blocks on a full one.
+        let stdout = read_all(child.0.stdout.take());
+        let stderr = read_all(child.0.stderr.take());
         let read = async {
-            let (stdout, stderr) = (stdout.await, stderr.await);
-            let (stdout, stderr) =
-                (stdout.map_err(io::Error::other)?, stderr.map_err(io::Error::other)?);
+            let stdout = stdout.await.map_err(io::Error::other)?;
+            let stderr = stderr.await.map_err(io::Error::other)?;
             let code = child.0.wait()?.code().unwrap_or(-1);
             io::Result::Ok(Output { code, stdout: stdout?, stderr: stderr? })
         };
+
+        let verb = arguments.first().unwrap_or(&"");
         match tokio::time::timeout(RESPONSE_TIMEOUT, read).await {
             Ok(read) => {
                 read.map_err(|error| Error::Platform(format!("`kubectl {verb}` failed: {error}")))
             }
             Err(_late) => Err(Error::Platform(format!(
-                "`kubectl {verb}` has no answer after {} s; check that `kubectl get pods` works without a prompt",
+                "`kubectl {verb}` did not finish within {} s; check that `kubectl get pods` works without a prompt",
                 RESPONSE_TIMEOUT.as_secs()
             ))),
         }
     }
 
-    /// Runs kubectl, and returns its standard output. `what` completes "cannot …".
+    /// Runs kubectl, and returns its standard output. `action` completes "cannot …".
     pub(super) async fn run(
         &self,
-        what: &str,
+        action: &str,
         arguments: &[&str],
         input: Vec<u8>,
     ) -> Result<String, Error> {
         let output = self.output(arguments, input).await?;
         match output.code {
             0 => Ok(output.stdout),
-            _ => Err(Error::Platform(format!("cannot {what}: {}", error_message(&output.stderr)))),
+            _ => {
+                Err(Error::Platform(format!("cannot {action}: {}", error_message(&output.stderr))))
+            }
         }
     }
 
-    /// Runs kubectl with objects as its input, and returns the objects in its output.
+    /// Runs kubectl with objects as its input, and returns the objects in its output. A `List` is
+    /// replaced by its items. `action` completes "cannot …".
     pub(super) async fn objects(
         &self,
-        what: &str,
+        action: &str,
         arguments: &[&str],
         input: &[Value],
     ) -> Result<Vec<Value>, Error> {
         let input = input.iter().map(|object| format!("{object}\n")).collect::<String>();
         let text =
-            self.run(what, &[arguments, &["--output=json"]].concat(), input.into_bytes()).await?;
+            self.run(action, &[arguments, &["--output=json"]].concat(), input.into_bytes()).await?;
+
         let mut objects = Vec::new();
         for object in serde_json::Deserializer::from_str(&text).into_iter::<Value>() {
             let unreadable =
-                |error| Error::Platform(format!("cannot {what}: kubectl wrote no JSON: {error}"));
+                |error| Error::Platform(format!("cannot {action}: kubectl wrote no JSON: {error}"));
             let mut object = object.map_err(unreadable)?;
             match object.get_mut("items") {
                 Some(Value::Array(items)) => objects.append(items),
@@ -139,6 +148,7 @@ impl Kubectl {
             .args(&self.flags)
             .args(arguments);
         let mut child = spawn(&mut command)?;
+
         if let Some(stdout) = child.0.stdout.take() {
             std::thread::spawn(move || {
                 // A read error means that the process has ended, which `ended` reports.
@@ -186,10 +196,11 @@ pub(super) fn error_message(stderr: &str) -> String {
     let (log, mut messages): (Vec<&str>, Vec<&str>) = all.partition(is_log);
     // Kubectl repeats the error for each input object.
     messages.dedup();
-    match messages.is_empty() {
-        true => log.last().unwrap_or(&"kubectl gives no reason").to_string(),
-        false => messages.join("; "),
+
+    if messages.is_empty() {
+        return log.last().unwrap_or(&"kubectl gives no reason").to_string();
     }
+    messages.join("; ")
 }
 
 #[cfg(test)]

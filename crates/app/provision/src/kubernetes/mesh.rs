@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::reasons::text;
 
-/// What keeps the sidecars of Istio, Kuma, Linkerd, and Consul out of a pod. The Helm chart has the
-/// same list.
+/// The metadata that keeps the sidecars of Istio, Kuma, Linkerd, and Consul out of a pod, as
+/// section, key, and value. The Helm chart has the same list.
 const OPT_OUTS: [(&str, &str, &str); 4] = [
     ("labels", "sidecar.istio.io/inject", "false"),
     ("labels", "kuma.io/sidecar-injection", "disabled"),
@@ -20,9 +20,9 @@ const PROXIES: [&str; 5] =
 /// Adds each key that a pod template has neither as a label nor as an annotation.
 pub(super) fn opt_out(template: &mut Value) {
     let metadata = &mut template["metadata"];
-    for (place, key, value) in OPT_OUTS {
+    for (section, key, value) in OPT_OUTS {
         if metadata["labels"][key].is_null() && metadata["annotations"][key].is_null() {
-            metadata[place][key] = json!(value);
+            metadata[section][key] = json!(value);
         }
     }
 }
@@ -30,7 +30,7 @@ pub(super) fn opt_out(template: &mut Value) {
 /// The container of a mesh in a pod. Native sidecars are among the init containers.
 pub(super) fn proxy_of(pod: &Value) -> Option<&str> {
     let lists = ["containers", "initContainers"].map(|key| pod["spec"][key].as_array());
-    let mut names = lists.into_iter().flatten().flatten().map(|it| text(&it["name"]));
+    let mut names = lists.into_iter().flatten().flatten().map(|container| text(&container["name"]));
     names.find(|name| PROXIES.contains(name))
 }
 

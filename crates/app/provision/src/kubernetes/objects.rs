@@ -1,4 +1,8 @@
 //! The objects of one datacenter. They are built as JSON values, so user input needs no escaping.
+//!
+//! A Job runs the control pod, which has the datacenter's manager and, in the first datacenter,
+//! also the gate. The Job owns the Secrets, the Services, and the ReplicaSet of workers, so
+//! Kubernetes removes them with it.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +12,9 @@ use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
 use super::{Settings, mesh};
 use crate::{Error, Keys, NodeKind, transcript};
 
-/// On the loopback of the gate's pod, so that only a port forward reaches it.
+/// The gate's API listens on the loopback of its pod, so that only a port forward reaches it.
 pub(super) const API_PORT: u16 = 7780;
+/// The port for traffic between nodes: links over TCP, and gossip over UDP.
 pub(super) const LINK_PORT: u16 = 7700;
 
 /// An evicted worker hands its load to its replacement within this time.
@@ -19,21 +24,32 @@ const KEPT_SECONDS: u32 = 8;
 /// A gate holds the files of a test as JSON, as bytes, in its ledger, and in the messages to each
 /// worker.
 const COPIES_OF_DATA: u64 = 12;
+/// Memory of the control pod without the test's files: a fixed part, and a part for each worker.
+const CONTROL_BASE_MIB: u64 = 512;
+const CONTROL_MIB_PER_WORKER: u64 = 4;
+
+/// The variable with the API tokens that a gate accepts.
+const TOKENS: &str = "HYPERSCALE_TOKENS";
 
 /// The parts of the objects that are known before any of them is created.
 pub(super) struct Objects {
     /// Name of the Job, and prefix of all other names.
     pub(super) name: String,
+    /// Whether the control pod runs a gate and a manager, or only a manager.
     pub(super) kind: NodeKind,
     pub(super) workers: u32,
+    /// Whether the gate reaches this manager through a load balancer.
     pub(super) has_balancer: bool,
+    /// Time after which Kubernetes ends the Job, unless its deadline is extended.
     pub(super) deadline_seconds: u64,
     control_pod: Value,
     worker_pod: Value,
+    /// The component and the contents of each Secret.
     secrets: [(&'static str, BTreeMap<String, String>); 2],
 }
 
 impl Objects {
+    /// Prepares the objects for the datacenter at `index` in the list of contexts.
     pub(super) async fn new(settings: &Settings, keys: &Keys, index: usize) -> Result<Self, Error> {
         let kind = NodeKind::control(index);
         let name = match settings.contexts.len() {
@@ -41,56 +57,24 @@ impl Objects {
             _ => format!("hyperscale-{}-{index}", keys.run),
         };
         let datacenter = &settings.contexts[index].datacenter;
-        let (mut control, mut worker) =
-            (keys.files(index, kind), keys.files(index, NodeKind::Worker));
-        worker.insert(transcript::KEY.to_owned(), transcript::key_of(keys));
-        let mut arguments = vec!["manager".to_owned()];
+
+        let mut control_secret = keys.files(index, kind);
         if kind == NodeKind::Gate {
-            control.insert(TOKENS.to_owned(), format!("local:admin:{}", keys.token));
-            let api = format!("--api=127.0.0.1:{API_PORT}");
-            // The only client must not be rate-limited.
-            let gate =
-                ["serve", "--roles=gate,manager", &api, "--api-rate=1000", "--api-burst=1000"];
-            arguments = gate.map(str::to_owned).into();
+            control_secret.insert(TOKENS.to_owned(), format!("local:admin:{}", keys.token));
         }
-        let data_mib = (settings.data_bytes * COPIES_OF_DATA) >> 20;
-        let memory = format!("{}Mi", 512 + data_mib + 4 * u64::from(settings.workers));
-        let mut control_pod = Pod {
-            component: CONTROL,
-            arguments,
-            variable: (kind == NodeKind::Gate).then_some(TOKENS),
-            resources: json!({
-                "requests": { "cpu": "100m", "memory": memory },
-                "limits": { "cpu": "1", "memory": memory },
-            }),
-        }
-        .template(&name, datacenter, &settings.image);
-        control_pod["spec"]["restartPolicy"] = json!("Never");
-        // The pod has no state, and no successor to hand over to.
-        control_pod["spec"]["terminationGracePeriodSeconds"] = json!(1);
-        let (cores, memory) = (settings.cpu.cores(), format!("{}Mi", settings.memory.0));
-        let mut worker_pod = Pod {
-            component: WORKER,
-            arguments: vec![
-                "worker".to_owned(),
-                format!("--cores={cores}"),
-                format!("--drain={DRAIN_SECONDS}s"),
-                "--allow-plugin=all".to_owned(),
-            ],
-            variable: Some(transcript::KEY),
-            resources: json!({
-                "requests": { "cpu": format!("{}m", settings.cpu.0), "memory": memory },
-                "limits": { "cpu": cores.to_string(), "memory": memory },
-            }),
-        }
-        .template(&name, datacenter, &settings.image);
-        worker_pod["spec"]["terminationGracePeriodSeconds"] = json!(DRAIN_SECONDS + 5);
+        let mut worker_secret = keys.files(index, NodeKind::Worker);
+        worker_secret.insert(transcript::KEY.to_owned(), transcript::key_of(keys));
+
+        let mut control_pod = control_template(settings, kind, &name, datacenter);
+        let mut worker_pod = worker_template(settings, &name, datacenter);
         if let Some(patch) = &settings.patch {
             control_pod = patch.apply(&control_pod, CONTROL).await?;
             worker_pod = patch.apply(&worker_pod, WORKER).await?;
         }
+        // This comes after the patch, with which a user can opt in to a service mesh.
         mesh::opt_out(&mut control_pod);
         mesh::opt_out(&mut worker_pod);
+
         Ok(Self {
             name,
             kind,
@@ -99,7 +83,7 @@ impl Objects {
             deadline_seconds: settings.client_timeout.as_secs(),
             control_pod,
             worker_pod,
-            secrets: [(CONTROL, control), (WORKER, worker)],
+            secrets: [(CONTROL, control_secret), (WORKER, worker_secret)],
         })
     }
 
@@ -114,73 +98,145 @@ impl Objects {
                 "backoffLimit": 0,
                 "activeDeadlineSeconds": self.deadline_seconds,
                 "ttlSecondsAfterFinished": KEPT_SECONDS,
-                "template": joining(&self.control_pod, CONTROL, managers),
+                "template": with_join_flags(&self.control_pod, CONTROL, managers),
             },
         })
     }
 
     /// The Secrets and Services, which are created right after the Job.
-    pub(super) fn dependents(&self, owner: &str) -> Vec<Value> {
-        let secrets = self.secrets.iter().map(|(component, files)| {
-            json!({
+    pub(super) fn dependents(&self, job_uid: &str) -> Vec<Value> {
+        let mut objects = Vec::new();
+        for (component, files) in &self.secrets {
+            objects.push(json!({
                 "apiVersion": "v1",
                 "kind": "Secret",
-                "metadata": self.owned(component, owner),
+                "metadata": self.dependent_metadata(component, job_uid),
                 "immutable": true,
                 "stringData": files,
-            })
-        });
-        let service = |component, kind: &str, ports: &[&Value]| {
-            json!({
-                "apiVersion": "v1",
-                "kind": "Service",
-                "metadata": self.owned(component, owner),
-                "spec": {
-                    "type": kind,
-                    "selector": labels(&self.name, CONTROL),
-                    "publishNotReadyAddresses": true,
-                    "ports": ports,
-                },
-            })
-        };
+            }));
+        }
+
         let link = json!({ "name": "tcp-link", "port": LINK_PORT });
         let gossip = json!({ "name": "udp-gossip", "port": LINK_PORT, "protocol": "UDP" });
-        // Gates do not gossip with managers, and many load balancers have only one protocol.
-        let balancer = self.has_balancer.then(|| service(BALANCER, "LoadBalancer", &[&link]));
-        secrets.chain([service(CONTROL, "ClusterIP", &[&link, &gossip])]).chain(balancer).collect()
+        objects.push(self.service(CONTROL, "ClusterIP", &[&link, &gossip], job_uid));
+        if self.has_balancer {
+            // Gates do not gossip with managers, and many load balancers have only one protocol.
+            objects.push(self.service(BALANCER, "LoadBalancer", &[&link], job_uid));
+        }
+        objects
     }
 
-    /// Not a Job: an evicted worker ends without an error, and a Job would not replace it.
-    pub(super) fn replica_set(&self, owner: &str, manager: &str) -> Value {
+    /// A Service in front of the control pod.
+    fn service(&self, component: &str, kind: &str, ports: &[&Value], job_uid: &str) -> Value {
         json!({
-            "apiVersion": "apps/v1",
-            "kind": "ReplicaSet",
-            "metadata": self.owned(WORKER, owner),
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": self.dependent_metadata(component, job_uid),
             "spec": {
-                "replicas": self.workers,
-                "selector": { "matchLabels": labels(&self.name, WORKER) },
-                "template": joining(&self.worker_pod, WORKER, &[manager.to_owned()]),
+                "type": kind,
+                "selector": labels(&self.name, CONTROL),
+                "publishNotReadyAddresses": true,
+                "ports": ports,
             },
         })
     }
 
-    fn owned(&self, component: &str, owner: &str) -> Value {
+    /// The ReplicaSet of workers. A Job would not replace an evicted worker, because the worker
+    /// exits without an error.
+    pub(super) fn replica_set(&self, job_uid: &str, manager: &str) -> Value {
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": "ReplicaSet",
+            "metadata": self.dependent_metadata(WORKER, job_uid),
+            "spec": {
+                "replicas": self.workers,
+                "selector": { "matchLabels": labels(&self.name, WORKER) },
+                "template": with_join_flags(&self.worker_pod, WORKER, &[manager.to_owned()]),
+            },
+        })
+    }
+
+    /// The metadata of an object that the Job owns.
+    fn dependent_metadata(&self, component: &str, job_uid: &str) -> Value {
         json!({
             "name": format!("{}-{component}", self.name),
             "labels": labels(&self.name, component),
-            "ownerReferences": [{ "apiVersion": "batch/v1", "kind": "Job", "name": self.name, "uid": owner }],
+            "ownerReferences": [{ "apiVersion": "batch/v1", "kind": "Job", "name": self.name, "uid": job_uid }],
         })
     }
 }
 
-const TOKENS: &str = "HYPERSCALE_TOKENS";
+/// The template of the control pod, whose memory grows with the test's files and its workers.
+fn control_template(
+    settings: &Settings,
+    kind: NodeKind,
+    job_name: &str,
+    datacenter: &str,
+) -> Value {
+    let has_gate = kind == NodeKind::Gate;
+    let arguments = if has_gate {
+        vec![
+            "serve".to_owned(),
+            "--roles=gate,manager".to_owned(),
+            format!("--api=127.0.0.1:{API_PORT}"),
+            // The only client must not be rate-limited.
+            "--api-rate=1000".to_owned(),
+            "--api-burst=1000".to_owned(),
+        ]
+    } else {
+        vec!["manager".to_owned()]
+    };
+
+    let data_mib = (settings.data_bytes * COPIES_OF_DATA) >> 20;
+    let workers_mib = CONTROL_MIB_PER_WORKER * u64::from(settings.workers);
+    let memory = format!("{}Mi", CONTROL_BASE_MIB + data_mib + workers_mib);
+    let pod = Pod {
+        component: CONTROL,
+        arguments,
+        secret_variable: has_gate.then_some(TOKENS),
+        resources: json!({
+            "requests": { "cpu": "100m", "memory": memory },
+            "limits": { "cpu": "1", "memory": memory },
+        }),
+    };
+
+    let mut template = pod.template(job_name, datacenter, &settings.image);
+    template["spec"]["restartPolicy"] = json!("Never");
+    // The pod has no state, and no successor to hand over to.
+    template["spec"]["terminationGracePeriodSeconds"] = json!(1);
+    template
+}
+
+fn worker_template(settings: &Settings, job_name: &str, datacenter: &str) -> Value {
+    let cores = settings.cpu.cores();
+    let memory = format!("{}Mi", settings.memory.0);
+    let pod = Pod {
+        component: WORKER,
+        arguments: vec![
+            "worker".to_owned(),
+            format!("--cores={cores}"),
+            format!("--drain={DRAIN_SECONDS}s"),
+            "--allow-plugin=all".to_owned(),
+        ],
+        secret_variable: Some(transcript::KEY),
+        resources: json!({
+            "requests": { "cpu": format!("{}m", settings.cpu.0), "memory": memory },
+            "limits": { "cpu": cores.to_string(), "memory": memory },
+        }),
+    };
+
+    let mut template = pod.template(job_name, datacenter, &settings.image);
+    // Kubernetes must not kill a worker before it has drained and exited.
+    template["spec"]["terminationGracePeriodSeconds"] = json!(DRAIN_SECONDS + 5);
+    template
+}
 
 fn labels(name: &str, component: &str) -> Value {
     json!({ "app.kubernetes.io/name": "hyperscale", INSTANCE: name, COMPONENT: component })
 }
 
 /// A pod template whose container joins these managers.
-fn joining(template: &Value, component: &str, managers: &[String]) -> Value {
+fn with_join_flags(template: &Value, component: &str, managers: &[String]) -> Value {
     let mut template = template.clone();
     let containers = template["spec"]["containers"].as_array_mut().into_iter().flatten();
     for container in containers.filter(|container| container["name"] == component) {
@@ -196,12 +252,13 @@ struct Pod {
     component: &'static str,
     arguments: Vec<String>,
     /// A variable whose value is in the Secret, under the same name.
-    variable: Option<&'static str>,
+    secret_variable: Option<&'static str>,
     resources: Value,
 }
 
 impl Pod {
-    /// Meets the `restricted` Pod Security level, and sets no user, because OpenShift assigns one.
+    /// Builds the pod template. It meets the `restricted` Pod Security level, and sets no user,
+    /// because OpenShift assigns one.
     fn template(mut self, name: &str, datacenter: &str, image: &str) -> Value {
         let secret = format!("{name}-{}", self.component);
         // The name of a datacenter has no `$`, which Kubernetes would expand.
@@ -210,15 +267,7 @@ impl Pod {
             format!("--listen=[$(POD_IP)]:{LINK_PORT}"),
             "--certs=/certs".to_owned(),
         ]);
-        let ip = json!({ "name": "POD_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });
-        // All workers serve this one test. Unlike a flag, older images ignore an unknown variable.
-        let setting = match self.component {
-            CONTROL => json!({ "name": "HYPERSCALE_SIZING", "value": "all" }),
-            _ => json!({ "name": "HYPERSCALE_ALLOW_PYTHON", "value": "true" }),
-        };
-        let variable = self.variable.map(|variable| {
-            json!({ "name": variable, "valueFrom": { "secretKeyRef": { "name": secret, "key": variable } } })
-        });
+
         json!({
             "metadata": {
                 "labels": labels(name, self.component),
@@ -241,7 +290,7 @@ impl Pod {
                     "name": self.component,
                     "image": image,
                     "args": self.arguments,
-                    "env": std::iter::once(ip).chain(variable).chain([setting]).collect::<Vec<_>>(),
+                    "env": self.environment(&secret),
                     "resources": self.resources,
                     "volumeMounts": [
                         { "name": "certs", "mountPath": "/certs", "readOnly": true },
@@ -256,5 +305,27 @@ impl Pod {
                 }],
             },
         })
+    }
+
+    /// The environment variables of the container. `secret` is the name of the pod's Secret.
+    fn environment(&self, secret: &str) -> Vec<Value> {
+        let mut variables = vec![json!({
+            "name": "POD_IP",
+            "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } },
+        })];
+        if let Some(name) = self.secret_variable {
+            variables.push(json!({
+                "name": name,
+                "valueFrom": { "secretKeyRef": { "name": secret, "key": name } },
+            }));
+        }
+
+        // The cluster serves only this test, which may therefore take all cores and run Python.
+        // These settings are variables, because older images would reject an unknown flag.
+        variables.push(match self.component {
+            CONTROL => json!({ "name": "HYPERSCALE_SIZING", "value": "all" }),
+            _ => json!({ "name": "HYPERSCALE_ALLOW_PYTHON", "value": "true" }),
+        });
+        variables
     }
 }

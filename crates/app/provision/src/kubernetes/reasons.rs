@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::labels::{COMPONENT, CONTROL, WORKER};
+use super::labels::{COMPONENT, CONTROL, INSTANCE, WORKER};
 use crate::Cause;
 
 /// The current objects of one datacenter, and the warning events of their namespace.
@@ -13,188 +13,253 @@ pub(super) struct Snapshot {
 }
 
 /// A number of pods, and why they do not run.
-pub(super) type Reason = (u32, Cause, String);
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+pub(super) struct Reason {
+    /// This is 0 for a pod that has failed, but runs again or has a replacement. Such a failure is
+    /// reported, but the test does not wait for it.
+    pub(super) count: u32,
+    pub(super) cause: Cause,
+    pub(super) detail: String,
 }
 
-fn list(value: &Value) -> impl DoubleEndedIterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-fn condition<'a>(object: &'a Value, kind: &str, status: &str) -> Option<&'a Value> {
-    list(&object["status"]["conditions"]).find(|it| it["type"] == kind && it["status"] == status)
-}
-
-fn is_deleted(object: &Value) -> bool {
-    !object["metadata"]["deletionTimestamp"].is_null()
+impl Reason {
+    pub(super) fn for_one_pod(cause: Cause, detail: &str) -> Self {
+        Self { count: 1, cause, detail: detail.to_owned() }
+    }
 }
 
 impl Snapshot {
+    /// The objects of a kind, such as `Pod`, that are labeled with this component.
     pub(super) fn all<'a>(
         &'a self,
         kind: &'a str,
         component: &'a str,
     ) -> impl Iterator<Item = &'a Value> {
-        let all = self.objects.iter();
-        all.filter(move |it| it["kind"] == kind && it["metadata"]["labels"][COMPONENT] == component)
-    }
-
-    /// The pods of a component whose container is running.
-    pub(super) fn running<'a>(&'a self, component: &'a str) -> impl Iterator<Item = &'a Value> {
-        self.all("Pod", component).filter(move |pod| {
-            let mut containers = list(&pod["status"]["containerStatuses"]);
-            !is_deleted(pod)
-                && containers
-                    .any(|it| it["name"] == component && it["state"]["running"].is_object())
+        self.objects.iter().filter(move |object| {
+            object["kind"] == kind && object["metadata"]["labels"][COMPONENT] == component
         })
     }
 
-    /// The reason why the pod of the gate or manager is not running. It is not replaced once it
-    /// `has_run`.
-    pub(super) fn control(&self, has_run: bool) -> Option<Reason> {
+    /// The pods of a component whose main container is running.
+    pub(super) fn running<'a>(&'a self, component: &'a str) -> impl Iterator<Item = &'a Value> {
+        self.all("Pod", component).filter(move |pod| is_running(pod, component))
+    }
+
+    /// The reason why the control pod, which runs the manager and possibly the gate, is not
+    /// running. Its Job never replaces it, so a missing pod is lost for good if it `was_scheduled`.
+    pub(super) fn control_reason(&self, was_scheduled: bool) -> Option<Reason> {
         let Some(job) = self.all("Job", CONTROL).next() else {
-            return Some((1, Cause::Removed, "its Job is gone".to_owned()));
+            return Some(Reason::for_one_pod(Cause::Removed, "its Job is gone"));
         };
-        let mut ended =
-            ["Failed", "FailureTarget"].into_iter().filter_map(|it| condition(job, it, "True"));
-        if ended.any(|condition| condition["reason"] == "DeadlineExceeded") {
+        if has_exceeded_deadline(job) {
             let detail = "this command was cut off for longer than --client-timeout";
-            return Some((1, Cause::Removed, detail.to_owned()));
+            return Some(Reason::for_one_pod(Cause::Removed, detail));
         }
+
         match self.all("Pod", CONTROL).next() {
-            Some(pod) => self.of_pod(pod, CONTROL),
-            None if has_run => Some((1, Cause::Removed, "its pod is gone".to_owned())),
+            Some(pod) => self.pod_reason(pod, CONTROL),
+            None if was_scheduled => Some(Reason::for_one_pod(Cause::Removed, "its pod is gone")),
             None => Some(not_created(1, self.warning(job))),
         }
     }
 
     /// The reasons why fewer than `wanted` workers are running.
-    pub(super) fn workers(&self, wanted: u32) -> Vec<Reason> {
-        // A deleted or failed pod is replaced, so only its replacement counts as pending.
-        let is_replaced = |pod: &Value| {
-            is_deleted(pod) || ["Failed", "Succeeded"].contains(&text(&pod["status"]["phase"]))
-        };
-        let (mut reasons, mut missing) = (Vec::new(), wanted);
+    pub(super) fn worker_reasons(&self, wanted: u32) -> Vec<Reason> {
+        let mut reasons = Vec::new();
+        let mut missing_pods = wanted;
         for pod in self.all("Pod", WORKER) {
-            let weight = u32::from(!is_replaced(pod));
-            missing = missing.saturating_sub(weight);
-            let reason = self.of_pod(pod, WORKER);
-            reasons.extend(reason.map(|(count, cause, detail)| (count * weight, cause, detail)));
+            let reason = self.pod_reason(pod, WORKER);
+            let has_ended = matches!(text(&pod["status"]["phase"]), "Failed" | "Succeeded");
+            if is_deleted(pod) || has_ended {
+                // The ReplicaSet replaces this pod, so only its replacement counts as pending.
+                reasons.extend(reason.map(|reason| Reason { count: 0, ..reason }));
+            } else {
+                missing_pods = missing_pods.saturating_sub(1);
+                reasons.extend(reason);
+            }
         }
-        if missing > 0 {
-            let set = self.all("ReplicaSet", WORKER).next();
-            let failure = set.and_then(|set| condition(set, "ReplicaFailure", "True"));
-            reasons.push(not_created(missing, failure.map(|failure| text(&failure["message"]))));
+
+        if missing_pods > 0 {
+            let replica_set = self.all("ReplicaSet", WORKER).next();
+            let failure = replica_set.and_then(|set| condition(set, "ReplicaFailure", "True"));
+            let message = failure.map(|failure| text(&failure["message"]));
+            reasons.push(not_created(missing_pods, message));
         }
         reasons
     }
 
     /// The latest warning about an object.
     pub(super) fn warning(&self, object: &Value) -> Option<&str> {
-        let uid = &object["metadata"]["uid"];
-        let own = self.warnings.iter().filter(|event| event["involvedObject"]["uid"] == *uid);
-        // The Secrets are created just after the Job, whose pod may be faster.
-        let secret =
-            format!("secret \"{}", text(&object["metadata"]["labels"][super::labels::INSTANCE]));
-        let own = own.filter(|event| !text(&event["message"]).contains(&secret));
-        own.max_by_key(|event| text(&event["lastTimestamp"])).map(|event| text(&event["message"]))
+        let metadata = &object["metadata"];
+        // The Secrets are created just after the Job, whose pod may look for them too early. That
+        // warning is harmless.
+        let own_secret = format!("secret \"{}", text(&metadata["labels"][INSTANCE]));
+        self.warnings
+            .iter()
+            .filter(|event| event["involvedObject"]["uid"] == metadata["uid"])
+            .filter(|event| !text(&event["message"]).contains(&own_secret))
+            .max_by_key(|event| text(&event["lastTimestamp"]))
+            .map(|event| text(&event["message"]))
     }
 
-    fn of_pod(&self, pod: &Value, component: &str) -> Option<Reason> {
-        let status = &pod["status"];
-        let reason = |cause, detail: &str| Some((1, cause, detail.to_owned()));
-        if let Some(disruption) = condition(pod, "DisruptionTarget", "True") {
-            return reason(Cause::Removed, text(&disruption["message"]));
-        }
-        if is_deleted(pod) {
-            return reason(Cause::Removed, "the pod was deleted");
-        }
-        if status["phase"] == "Failed" && status["message"].is_string() {
-            return reason(Cause::Removed, text(&status["message"]));
+    /// The reason why a pod is not running, or has restarted. Returns `None` for a healthy pod.
+    fn pod_reason(&self, pod: &Value, component: &str) -> Option<Reason> {
+        if let Some(message) = removal_message(pod) {
+            return Some(Reason::for_one_pod(Cause::Removed, message));
         }
         if let Some(unscheduled) = condition(pod, "PodScheduled", "False") {
-            return reason(Cause::NoMachine, text(&unscheduled["message"]));
+            return Some(Reason::for_one_pod(Cause::NoMachine, text(&unscheduled["message"])));
         }
-        let inits = list(&status["initContainerStatuses"])
-            .filter(|it| it["state"]["terminated"]["exitCode"] != 0);
-        let containers = inits.chain(list(&status["containerStatuses"]));
-        let mut failures = containers.filter_map(of_container);
-        match (failures.next(), self.running(component).any(|running| running == pod)) {
-            (Some((cause, detail)), is_running) => Some((u32::from(!is_running), cause, detail)),
-            (None, true) => None,
-            (None, false) => {
-                match self.warning(pod).filter(|it| !it.contains("nodes are available")) {
-                    Some(warning) => reason(Cause::Setup, warning),
-                    None => reason(
-                        Cause::Starting,
-                        "the node pulls the image and creates the container",
-                    ),
-                }
+
+        let failure = first_container_failure(pod);
+        if is_running(pod, component) {
+            return failure.map(|reason| Reason { count: 0, ..reason });
+        }
+        if failure.is_some() {
+            return failure;
+        }
+
+        // The pod is no longer unschedulable, so a warning from the scheduler is outdated.
+        match self.warning(pod) {
+            Some(warning) if !warning.contains("nodes are available") => {
+                Some(Reason::for_one_pod(Cause::Setup, warning))
+            }
+            _ => {
+                let detail = "the node pulls the image and creates the container";
+                Some(Reason::for_one_pod(Cause::Starting, detail))
             }
         }
     }
 }
 
-/// The current failure of a container, or the one before its restart.
-fn of_container(container: &Value) -> Option<(Cause, String)> {
-    let ends = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
-    if let Some(end) = ends.into_iter().find(|end| end.is_object()) {
-        let last_lines: Vec<&str> = text(&end["message"]).trim().lines().rev().take(3).collect();
-        let last_lines: Vec<&str> = last_lines.into_iter().rev().collect();
-        return Some(match (text(&end["reason"]), text(&container["name"])) {
-            ("OOMKilled", WORKER) => (Cause::OutOfMemory, "raise --worker-memory".to_owned()),
-            ("OOMKilled", name) => (
-                Cause::OutOfMemory,
-                format!("raise the limit of the container `{name}` with --pod-patch"),
-            ),
-            _ => {
-                let output = last_lines.iter().map(|line| format!("; {line}")).collect::<String>();
-                (Cause::Crashed, format!("exit code {}{output}", end["exitCode"]))
-            }
-        });
+/// Returns a JSON string, or an empty string if the field is missing.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Returns the items of a JSON array, or nothing if the field is missing.
+pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn condition<'a>(object: &'a Value, kind: &str, status: &str) -> Option<&'a Value> {
+    list(&object["status"]["conditions"])
+        .find(|condition| condition["type"] == kind && condition["status"] == status)
+}
+
+fn is_deleted(object: &Value) -> bool {
+    !object["metadata"]["deletionTimestamp"].is_null()
+}
+
+/// Whether a pod's main container, which is named after its component, is running.
+fn is_running(pod: &Value, component: &str) -> bool {
+    !is_deleted(pod)
+        && list(&pod["status"]["containerStatuses"]).any(|container| {
+            container["name"] == component && container["state"]["running"].is_object()
+        })
+}
+
+/// A Job gets the condition `FailureTarget` while its pods terminate, and `Failed` afterwards.
+fn has_exceeded_deadline(job: &Value) -> bool {
+    ["Failed", "FailureTarget"]
+        .into_iter()
+        .filter_map(|kind| condition(job, kind, "True"))
+        .any(|failure| failure["reason"] == "DeadlineExceeded")
+}
+
+/// The explanation for a pod that was evicted or deleted.
+fn removal_message(pod: &Value) -> Option<&str> {
+    if let Some(disruption) = condition(pod, "DisruptionTarget", "True") {
+        return Some(text(&disruption["message"]));
     }
+    if is_deleted(pod) {
+        return Some("the pod was deleted");
+    }
+    let status = &pod["status"];
+    if status["phase"] == "Failed" { status["message"].as_str() } else { None }
+}
+
+fn first_container_failure(pod: &Value) -> Option<Reason> {
+    let status = &pod["status"];
+    // Unlike the other containers, an init container is expected to exit with 0.
+    let init_containers = list(&status["initContainerStatuses"])
+        .filter(|container| container["state"]["terminated"]["exitCode"] != 0);
+    init_containers.chain(list(&status["containerStatuses"])).find_map(container_failure)
+}
+
+/// The current failure of a container, or the one before its restart.
+fn container_failure(container: &Value) -> Option<Reason> {
+    for state in ["state", "lastState"] {
+        let termination = &container[state]["terminated"];
+        if termination.is_object() {
+            return Some(termination_reason(termination, text(&container["name"])));
+        }
+    }
+
     let waiting = &container["state"]["waiting"];
     let message = text(&waiting["message"]);
     let cause = match text(&waiting["reason"]) {
         "" | "ContainerCreating" | "PodInitializing" => return None,
         "InvalidImageName" | "ErrImageNeverPull" => Cause::Image,
-        "ErrImagePull" | "ImagePullBackOff" => {
-            let permanent = [
-                "not found",
-                "manifest unknown",
-                "denied",
-                "unauthorized",
-                "no match for platform",
-            ];
-            let message = message.to_lowercase();
-            if permanent.iter().any(|sign| message.contains(sign)) {
-                Cause::Image
-            } else {
-                Cause::Pull
-            }
-        }
+        "ErrImagePull" | "ImagePullBackOff" => pull_failure_cause(message),
         _ => Cause::Setup,
     };
-    Some((cause, message.to_owned()))
+    Some(Reason::for_one_pod(cause, message))
+}
+
+/// Explains why a container has terminated, with advice or with the end of its output.
+fn termination_reason(termination: &Value, container_name: &str) -> Reason {
+    const OUTPUT_LINES_MAX: usize = 3;
+
+    if termination["reason"] == "OOMKilled" {
+        let advice = match container_name {
+            WORKER => "raise --worker-memory".to_owned(),
+            name => format!("raise the limit of the container `{name}` with --pod-patch"),
+        };
+        return Reason::for_one_pod(Cause::OutOfMemory, &advice);
+    }
+
+    let mut detail = format!("exit code {}", termination["exitCode"]);
+    let lines: Vec<&str> = text(&termination["message"]).trim().lines().collect();
+    for line in &lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..] {
+        detail.push_str("; ");
+        detail.push_str(line);
+    }
+    Reason::for_one_pod(Cause::Crashed, &detail)
+}
+
+/// Distinguishes an image that can never be pulled from a failure that a retry may fix.
+fn pull_failure_cause(message: &str) -> Cause {
+    let permanent_failures =
+        ["not found", "manifest unknown", "denied", "unauthorized", "no match for platform"];
+    if contains_any(&message.to_lowercase(), &permanent_failures) {
+        Cause::Image
+    } else {
+        Cause::Pull
+    }
 }
 
 /// Pods that their controller has not created, with its error message if there is one.
 fn not_created(count: u32, error_message: Option<&str>) -> Reason {
-    let Some(error_message) = error_message else {
-        return (count, Cause::Starting, "the pod is not created yet".to_owned());
+    let Some(message) = error_message else {
+        let detail = "the pod is not created yet".to_owned();
+        return Reason { count, cause: Cause::Starting, detail };
     };
-    let cause = match error_message {
-        _ if error_message.contains("quota") => Cause::Quota,
+
+    let cause = if message.contains("quota") {
+        Cause::Quota
+    } else if message.contains("error looking up service account") {
         // A new namespace gets its service account with a short delay.
-        _ if error_message.contains("error looking up service account") => Cause::Setup,
-        _ if ["forbidden", "denied", "is invalid"].iter().any(|it| error_message.contains(it)) => {
-            Cause::Admission
-        }
-        _ => Cause::Setup,
+        Cause::Setup
+    } else if contains_any(message, &["forbidden", "denied", "is invalid"]) {
+        Cause::Admission
+    } else {
+        Cause::Setup
     };
-    (count, cause, error_message.trim_start_matches("Error creating: ").to_owned())
+    Reason { count, cause, detail: message.trim_start_matches("Error creating: ").to_owned() }
+}
+
+fn contains_any(message: &str, phrases: &[&str]) -> bool {
+    phrases.iter().any(|phrase| message.contains(phrase))
 }
 
 #[cfg(test)]
@@ -208,7 +273,7 @@ mod tests {
         let pod = |status| json!({ "kind": "Pod", "metadata": metadata, "status": status });
         let snapshot =
             Snapshot { objects: statuses.iter().map(pod).collect(), warnings: Vec::new() };
-        snapshot.workers(1).into_iter().map(|(count, cause, _)| (count, cause)).collect()
+        snapshot.worker_reasons(1).into_iter().map(|reason| (reason.count, reason.cause)).collect()
     }
 
     fn container(state: Value, last: Value) -> Value {

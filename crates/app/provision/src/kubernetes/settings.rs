@@ -30,6 +30,23 @@ pub struct Settings {
     pub client_timeout: Duration,
 }
 
+/// An invalid value for a setting. The caller adds the name of the flag and the value.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseSettingError {
+    /// The value is not a [`Context`].
+    #[error(
+        "expected CONTEXT, or DATACENTER=CONTEXT with only letters, digits, `-`, `_` and `.` in \
+         DATACENTER"
+    )]
+    Context,
+    /// The value is not a [`Cpu`] request.
+    #[error("expected cores such as 2, or thousandths of a core such as 500m")]
+    Cpu,
+    /// The value is not a [`Memory`] limit.
+    #[error("expected a size of at least 8Mi, such as 512Mi or 2Gi")]
+    Memory,
+}
+
 /// A kubeconfig context, and the datacenter that it represents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Context {
@@ -40,10 +57,10 @@ pub struct Context {
 }
 
 impl FromStr for Context {
-    type Err = String;
+    type Err = ParseSettingError;
 
     /// `CONTEXT` or `DATACENTER=CONTEXT`.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         let (datacenter, name) = match text.split_once('=') {
             Some((datacenter, name)) => (datacenter.to_owned(), name),
@@ -53,12 +70,9 @@ impl FromStr for Context {
                 (last.unwrap_or_default().replace(|c| !is_plain(c), "-"), text)
             }
         };
+
         if name.is_empty() || datacenter.is_empty() || !datacenter.chars().all(is_plain) {
-            return Err(
-                "expected CONTEXT, or DATACENTER=CONTEXT with only letters, digits, `-`, `_` \
-                        and `.` in DATACENTER"
-                    .to_owned(),
-            );
+            return Err(ParseSettingError::Context);
         }
         Ok(Self { name: Some(name.to_owned()), datacenter })
     }
@@ -77,14 +91,14 @@ impl Cpu {
 }
 
 impl FromStr for Cpu {
-    type Err = String;
+    type Err = ParseSettingError;
 
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "in the range")]
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (number, factor) = text.strip_suffix('m').map_or((text, 1e3), |number| (number, 1.0));
         match number.parse::<f64>().map(|number| (number * factor).round()) {
             Ok(millis) if (1.0..=1e7).contains(&millis) => Ok(Self(millis as u32)),
-            _ => Err("expected cores such as 2, or thousandths of a core such as 500m".to_owned()),
+            _ => Err(ParseSettingError::Cpu),
         }
     }
 }
@@ -94,18 +108,20 @@ impl FromStr for Cpu {
 pub struct Memory(pub(super) u64);
 
 impl FromStr for Memory {
-    type Err = String;
+    type Err = ParseSettingError;
 
     /// Accepts the notation of Kubernetes and that of test files.
-    fn from_str(text: &str) -> Result<Self, String> {
-        let bytes = match text.ends_with(['i', 'M', 'G', 'T']) {
-            true => hyperscale_plan::parse_size(&format!("{text}B")),
-            false => hyperscale_plan::parse_size(text),
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        // Kubernetes writes `2Gi` where a test file has `2GiB`.
+        let bytes = if text.ends_with(['i', 'M', 'G', 'T']) {
+            hyperscale_plan::parse_size(&format!("{text}B"))
+        } else {
+            hyperscale_plan::parse_size(text)
         };
         match bytes.map(|bytes| bytes.div_ceil(1 << 20)) {
             // The container runtime needs this much to start a container.
             Ok(mib) if mib >= 8 => Ok(Self(mib)),
-            _ => Err("expected a size of at least 8Mi, such as 512Mi or 2Gi".to_owned()),
+            _ => Err(ParseSettingError::Memory),
         }
     }
 }

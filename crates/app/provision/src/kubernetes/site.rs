@@ -1,38 +1,28 @@
 //! The lifecycle of one datacenter's objects.
+//!
+//! The objects are created in two steps. First comes the Job with its Secrets and Services. It runs
+//! the control pod, which has the manager and, in the first datacenter, also the gate. Once that
+//! pod is scheduled, the ReplicaSet of workers follows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_net::clock::wall_millis;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::deadline::{self, JobStart};
 use super::forward::Forward;
 use super::kubectl::{BackgroundKubectl, Kubectl, error_message};
 use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
 use super::objects::{LINK_PORT, Objects};
-use super::reasons::{Snapshot, text};
-use super::{Settings, mesh};
+use super::reasons::{Reason, Snapshot, list, text};
+use super::{Settings, mesh, permissions};
 use crate::transcript::Reader;
 use crate::{Cause, Error, Keys, NodeKind, Wait};
 
-/// The required permissions: API group, resource, and verbs. The role `edit` has all of them.
-const PERMISSIONS: &[(&str, &str, &[&str])] = &[
-    ("batch", "jobs", &["create", "get", "list", "patch", "delete"]),
-    ("apps", "replicasets", &["create", "list", "delete"]),
-    ("", "services", &["create", "list", "delete"]),
-    ("", "secrets", &["create", "delete"]),
-    ("", "pods", &["get", "list", "delete"]),
-    ("", "pods/log", &["get"]),
-    ("", "pods/portforward", &["create"]),
-    ("", "pods/exec", &["create"]),
-    ("", "events", &["list"]),
-];
-/// Only the check of the target needs it, so a test can run without it.
-const OPTIONAL_PERMISSION: &str = "create pods/exec";
-
+/// Maximum time for deleted pods to terminate.
 const GONE_WITHIN: Duration = Duration::from_secs(40);
 const POLL_EVERY: Duration = Duration::from_millis(400);
 
@@ -43,21 +33,52 @@ pub(super) struct Site {
     namespace: Option<String>,
     datacenter: String,
     objects: Objects,
-    /// Objects may exist in the cluster.
+    /// Set before the first object is created, because even a failed command may have created it.
     may_have_objects: bool,
-    /// The Job's UID, and the task that extends its deadline.
-    job: Option<(String, JoinHandle<()>)>,
-    /// The name and the address of the pod of the gate or manager, once it has run.
-    control: Option<(String, String)>,
+    job: Option<CreatedJob>,
+    /// The control pod, once it has run.
+    control: Option<ControlPod>,
     has_replica_set: bool,
-    /// The proxy of a service mesh was found beside a worker, and reported.
-    has_proxy: bool,
+    /// Whether the proxy of a service mesh was found beside a worker, and reported.
+    has_warned_of_proxy: bool,
     /// The address of the manager's load balancer.
     balancer: Option<String>,
-    /// The running worker pods, each with its restart count.
-    workers: BTreeSet<(String, String)>,
+    /// The workers that were running in the last snapshot.
+    workers: BTreeSet<WorkerContainer>,
+    /// Receives the workers' output, if the caller wants it.
     reader: Option<Arc<Reader>>,
+    /// The `kubectl logs --follow` that feeds `reader`.
     logs: Option<BackgroundKubectl>,
+}
+
+struct CreatedJob {
+    uid: String,
+    /// The task that keeps extending the Job's deadline.
+    keep_alive: JoinHandle<()>,
+}
+
+struct ControlPod {
+    name: String,
+    /// The pod's IP address, with the port for other nodes.
+    address: String,
+}
+
+/// Identifies the container of a worker. A restart creates a new container in the same pod.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WorkerContainer {
+    pod: String,
+    restart_count: Option<u64>,
+}
+
+impl WorkerContainer {
+    fn in_pod(pod: &Value) -> Self {
+        let status =
+            list(&pod["status"]["containerStatuses"]).find(|status| status["name"] == WORKER);
+        Self {
+            pod: text(&pod["metadata"]["name"]).to_owned(),
+            restart_count: status.and_then(|status| status["restartCount"].as_u64()),
+        }
+    }
 }
 
 impl Site {
@@ -78,7 +99,7 @@ impl Site {
             job: None,
             control: None,
             has_replica_set: false,
-            has_proxy: false,
+            has_warned_of_proxy: false,
             balancer: None,
             workers: BTreeSet::new(),
             reader,
@@ -90,140 +111,121 @@ impl Site {
         &self.datacenter
     }
 
-    /// The objects for display, with placeholders for keys.
-    pub(super) fn shown(&self, managers: &[String]) -> Vec<Value> {
-        let (objects, owner) = (&self.objects, "UID-OF-THE-JOB");
-        let workers = objects.replica_set(owner, &format!("IP-OF-THE-SERVICE:{LINK_PORT}"));
-        let mut all =
-            [vec![objects.job(managers)], objects.dependents(owner), vec![workers]].concat();
-        for object in &mut all {
-            let secrets = object.get_mut("stringData").and_then(Value::as_object_mut);
-            secrets
-                .into_iter()
-                .flatten()
-                .for_each(|(_, value)| *value = json!("MADE-FOR-EACH-RUN"));
+    /// The objects for display, with placeholders for keys and for values that Kubernetes assigns.
+    pub(super) fn dry_run_objects(&self, managers: &[String]) -> Vec<Value> {
+        let job_uid = "UID-OF-THE-JOB";
+        let mut objects = vec![self.objects.job(managers)];
+        objects.extend(self.objects.dependents(job_uid));
+        objects.push(self.objects.replica_set(job_uid, &with_port("IP-OF-THE-SERVICE")));
+
+        for object in &mut objects {
+            if let Some(Value::Object(secrets)) = object.get_mut("stringData") {
+                for secret in secrets.values_mut() {
+                    *secret = json!("MADE-FOR-EACH-RUN");
+                }
+            }
             if let Some(namespace) = &self.namespace {
                 object["metadata"]["namespace"] = json!(namespace);
             }
         }
-        all
+        objects
     }
 
     /// Reports all missing permissions at once, before anything is created.
     pub(super) async fn check_permissions(&self) -> Result<(), Error> {
-        let namespace = match &self.namespace {
-            Some(namespace) => namespace.clone(),
-            // Kubectl knows the namespace of a context, and that of the pod in which it runs.
-            None => {
-                let empty = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "none" } });
-                let arguments = ["create", "--dry-run=client", "--validate=false", "--filename=-"];
-                let placed = self.kubectl.objects(&self.reach(), &arguments, &[empty]).await?;
-                placed.first().map_or("default", |it| text(&it["metadata"]["namespace"])).to_owned()
-            }
-        };
-        let needs = PERMISSIONS
-            .iter()
-            .flat_map(|(group, what, verbs)| verbs.iter().map(move |verb| (group, *what, verb)));
-        let (mut names, mut reviews) = (Vec::new(), Vec::new());
-        for (group, what, verb) in needs {
-            let (resource, subresource) = what.split_once('/').unwrap_or((what, ""));
-            names.push(format!("{verb} {what}"));
-            reviews.push(json!({
-                "apiVersion": "authorization.k8s.io/v1",
-                "kind": "SelfSubjectAccessReview",
-                "spec": { "resourceAttributes": {
-                    "namespace": namespace, "group": group, "resource": resource, "subresource": subresource, "verb": verb,
-                } },
-            }));
-        }
-        let arguments = ["create", "--validate=false", "--filename=-"];
-        let responses = self.kubectl.objects(&self.reach(), &arguments, &reviews).await?;
-        let denied = names
-            .iter()
-            .zip(&responses)
-            .filter(|(_, response)| response["status"]["allowed"] != true);
-        let denied: Vec<&str> = denied.map(|(name, _)| name.as_str()).collect();
-        if denied == [OPTIONAL_PERMISSION] {
-            tracing::warn!(
-                permission = OPTIONAL_PERMISSION,
-                namespace,
-                "a permission is missing, so no worker can check the target before the test"
-            );
-        }
-        if denied.iter().all(|name| *name == OPTIONAL_PERMISSION) {
-            return Ok(());
-        }
-        Err(Error::Platform(format!(
-            "missing permission in the namespace {namespace} of {}: {}; the role `edit` has all that is \
-             needed, and --namespace chooses another namespace",
-            self.cluster(),
-            denied.join(", ")
-        )))
+        permissions::check(&self.kubectl, self.namespace.as_deref(), &self.describe_context()).await
     }
 
-    fn cluster(&self) -> String {
-        self.context
-            .as_ref()
-            .map_or("the current context".to_owned(), |name| format!("the context {name}"))
+    fn describe_context(&self) -> String {
+        match &self.context {
+            Some(name) => format!("the context {name}"),
+            None => "the current context".to_owned(),
+        }
     }
 
-    fn reach(&self) -> String {
-        format!("reach the cluster of {}", self.cluster())
-    }
-
-    /// Creates the objects that are due, and returns why nodes are not running. A gate dials the
-    /// other `managers`.
+    /// Creates the objects that are due, and returns why nodes are not running. `managers` are the
+    /// addresses in the other datacenters that a gate connects to.
     pub(super) async fn advance(&mut self, managers: &[String]) -> Result<Vec<Wait>, Error> {
-        let owner = match &self.job {
-            Some((owner, _)) => owner.clone(),
-            None => self.create(managers).await?,
+        let job_uid = match &self.job {
+            Some(job) => job.uid.clone(),
+            None => self.create_job(managers).await?,
         };
         let snapshot = self.snapshot().await?;
-        let kind = self.objects.kind;
-        let mut reasons =
-            Vec::from_iter(snapshot.control(self.has_replica_set).map(|it| (kind, it)));
-        if let Some(pod) = snapshot.running(CONTROL).find(|pod| pod["status"]["podIP"].is_string())
-        {
-            let (name, ip) = (text(&pod["metadata"]["name"]), text(&pod["status"]["podIP"]));
-            self.control = Some((name.to_owned(), with_port(ip)));
+        let mut waits = Vec::new();
+
+        let was_control_pod_scheduled = self.has_replica_set;
+        if let Some(reason) = snapshot.control_reason(was_control_pod_scheduled) {
+            waits.push(self.wait_from(self.objects.kind, reason));
         }
-        // Workers that start earlier could use up the quota or the nodes that the manager needs.
-        let is_placed = snapshot.all("Pod", CONTROL).any(|pod| pod["spec"]["nodeName"].is_string());
-        let service = snapshot.all("Service", CONTROL).next();
-        if let Some(service) = service.filter(|_| is_placed && !self.has_replica_set) {
-            let manager = with_port(text(&service["spec"]["clusterIP"]));
-            self.send("the workers", &[self.objects.replica_set(&owner, &manager)]).await?;
-            self.has_replica_set = true;
-        }
+        self.update_control_pod(&snapshot);
+
+        self.create_workers_if_due(&snapshot, &job_uid).await?;
         if self.has_replica_set {
-            let workers = snapshot.workers(self.objects.workers).into_iter();
-            reasons.extend(workers.map(|reason| (NodeKind::Worker, reason)));
+            for reason in snapshot.worker_reasons(self.objects.workers) {
+                waits.push(self.wait_from(NodeKind::Worker, reason));
+            }
             self.follow_logs(&snapshot)?;
             self.warn_of_proxy(&snapshot);
         }
-        if let Some(service) = snapshot.all("Service", BALANCER).next() {
-            let ingress = &service["status"]["loadBalancer"]["ingress"][0];
-            self.balancer = ingress["ip"].as_str().or(ingress["hostname"].as_str()).map(with_port);
-            if self.balancer.is_none() {
-                let detail =
-                    snapshot.warning(service).unwrap_or("its load balancer has no address yet");
-                reasons.push((kind, (1, Cause::Unreachable, detail.to_owned())));
-            }
+
+        if let Some(reason) = self.update_balancer(&snapshot) {
+            waits.push(self.wait_from(self.objects.kind, reason));
         }
-        let wait = |(kind, (count, cause, detail))| Wait {
-            datacenter: self.datacenter.clone(),
-            kind,
-            count,
-            cause,
-            detail,
-        };
-        Ok(reasons.into_iter().map(wait).collect())
+        Ok(waits)
+    }
+
+    fn wait_from(&self, kind: NodeKind, Reason { count, cause, detail }: Reason) -> Wait {
+        Wait { datacenter: self.datacenter.clone(), kind, count, cause, detail }
+    }
+
+    fn update_control_pod(&mut self, snapshot: &Snapshot) {
+        let pod = snapshot.running(CONTROL).find(|pod| pod["status"]["podIP"].is_string());
+        if let Some(pod) = pod {
+            self.control = Some(ControlPod {
+                name: text(&pod["metadata"]["name"]).to_owned(),
+                address: with_port(text(&pod["status"]["podIP"])),
+            });
+        }
+    }
+
+    /// Creates the ReplicaSet once the control pod is scheduled. Workers that start earlier could
+    /// use up the quota or the machines that the manager needs.
+    async fn create_workers_if_due(
+        &mut self,
+        snapshot: &Snapshot,
+        job_uid: &str,
+    ) -> Result<(), Error> {
+        let is_scheduled =
+            snapshot.all("Pod", CONTROL).any(|pod| pod["spec"]["nodeName"].is_string());
+        if self.has_replica_set || !is_scheduled {
+            return Ok(());
+        }
+        let Some(service) = snapshot.all("Service", CONTROL).next() else { return Ok(()) };
+
+        let manager = with_port(text(&service["spec"]["clusterIP"]));
+        self.create("the workers", &[self.objects.replica_set(job_uid, &manager)]).await?;
+        self.has_replica_set = true;
+        Ok(())
+    }
+
+    /// Records the address of the load balancer, or returns why it has none yet.
+    fn update_balancer(&mut self, snapshot: &Snapshot) -> Option<Reason> {
+        let service = snapshot.all("Service", BALANCER).next()?;
+        let ingress = &service["status"]["loadBalancer"]["ingress"][0];
+        self.balancer = ingress["ip"].as_str().or(ingress["hostname"].as_str()).map(with_port);
+        if self.balancer.is_some() {
+            return None;
+        }
+
+        let detail = snapshot.warning(service).unwrap_or("its load balancer has no address yet");
+        Some(Reason::for_one_pod(Cause::Unreachable, detail))
     }
 
     fn warn_of_proxy(&mut self, snapshot: &Snapshot) {
-        let found = snapshot.all("Pod", WORKER).find_map(mesh::proxy_of);
-        if let Some(container) = found.filter(|_| !self.has_proxy) {
-            self.has_proxy = true;
+        if !self.has_warned_of_proxy
+            && let Some(container) = snapshot.all("Pod", WORKER).find_map(mesh::proxy_of)
+        {
+            self.has_warned_of_proxy = true;
             tracing::warn!(
                 container,
                 datacenter = self.datacenter,
@@ -234,36 +236,48 @@ impl Site {
     }
 
     /// Creates the Job with its Secrets and Services, and returns its UID.
-    async fn create(&mut self, managers: &[String]) -> Result<String, Error> {
+    async fn create_job(&mut self, managers: &[String]) -> Result<String, Error> {
         self.may_have_objects = true;
-        let began = (Instant::now(), wall_millis());
-        let created = self.send("the Job", &[self.objects.job(managers)]).await?;
-        let owner = created.first().map_or("", |job| text(&job["metadata"]["uid"])).to_owned();
-        let (kubectl, name) = (self.kubectl.clone(), self.objects.name.clone());
-        let ahead = Duration::from_secs(self.objects.deadline_seconds);
-        self.job = Some((owner.clone(), tokio::spawn(keep_alive(kubectl, name, began, ahead))));
-        self.send("the Secrets and Services", &self.objects.dependents(&owner)).await?;
-        Ok(owner)
+        let start = JobStart::now();
+        let created = self.create("the Job", &[self.objects.job(managers)]).await?;
+        let uid = created.first().map_or("", |job| text(&job["metadata"]["uid"])).to_owned();
+
+        let keep_alive = tokio::spawn(deadline::keep_extending(
+            self.kubectl.clone(),
+            self.objects.name.clone(),
+            start,
+            Duration::from_secs(self.objects.deadline_seconds),
+        ));
+        self.job = Some(CreatedJob { uid: uid.clone(), keep_alive });
+
+        self.create("the Secrets and Services", &self.objects.dependents(&uid)).await?;
+        Ok(uid)
     }
 
-    async fn send(&self, what: &str, objects: &[Value]) -> Result<Vec<Value>, Error> {
-        let what = format!("create {what} in {}", self.cluster());
-        self.kubectl.objects(&what, &["create", "--filename=-"], objects).await
+    async fn create(&self, description: &str, objects: &[Value]) -> Result<Vec<Value>, Error> {
+        let action = format!("create {description} in {}", self.describe_context());
+        self.kubectl.objects(&action, &["create", "--filename=-"], objects).await
     }
 
+    /// The flag that selects this datacenter's objects, or only those of one component.
     fn selector(&self, component: Option<&str>) -> String {
-        let component = component.map_or_else(String::new, |it| format!(",{COMPONENT}={it}"));
-        format!("--selector={INSTANCE}={}{component}", self.objects.name)
+        let selector = format!("--selector={INSTANCE}={}", self.objects.name);
+        match component {
+            Some(component) => format!("{selector},{COMPONENT}={component}"),
+            None => selector,
+        }
     }
 
     async fn snapshot(&self) -> Result<Snapshot, Error> {
         let arguments = ["get", "jobs.batch,replicasets.apps,pods,services", &self.selector(None)];
         let objects = self.kubectl.objects("list the pods", &arguments, &[]).await?;
         let mut snapshot = Snapshot { objects, warnings: Vec::new() };
+
+        let expected = 1 + self.objects.workers as usize; // The control pod and the workers.
         let running = snapshot.running(CONTROL).count() + snapshot.running(WORKER).count();
         let has_address = !self.objects.has_balancer || self.balancer.is_some();
         // A busy namespace has many events, so they are read only if they can explain something.
-        if running <= self.objects.workers as usize || !has_address {
+        if running < expected || !has_address {
             let arguments = ["get", "events", "--field-selector=type=Warning"];
             snapshot.warnings = self.kubectl.objects("list the events", &arguments, &[]).await?;
         }
@@ -271,86 +285,96 @@ impl Site {
     }
 
     /// The address at which the gate reaches this manager, once it is known.
-    pub(super) fn address(&self) -> Option<String> {
-        let (_, address) = self.control.as_ref()?;
-        if self.objects.has_balancer { self.balancer.clone() } else { Some(address.clone()) }
+    pub(super) fn manager_address(&self) -> Option<String> {
+        let pod = self.control.as_ref()?;
+        if self.objects.has_balancer { self.balancer.clone() } else { Some(pod.address.clone()) }
     }
 
     /// Starts a port forward to the gate, if its pod has started.
     pub(super) fn forward(&self, token: &str) -> Option<Forward> {
-        let (pod, _) = self.control.as_ref()?;
+        let pod = &self.control.as_ref()?.name;
         Some(Forward::start(self.kubectl.clone(), format!("pod/{pod}"), token))
     }
 
-    /// Kubectl follows only the containers that run when it starts, so it is restarted for new
-    /// ones.
+    /// Records the running workers, and passes their output to the reader. Kubectl follows only the
+    /// containers that run when it starts, so it is restarted when a new one appears.
     fn follow_logs(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
-        let named = |pod: &Value| {
-            let mut all = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
-            let own = all.find(|container| container["name"] == WORKER);
-            let restarts = own.map(|own| own["restartCount"].to_string()).unwrap_or_default();
-            (text(&pod["metadata"]["name"]).to_owned(), restarts)
-        };
-        let workers: BTreeSet<_> = snapshot.running(WORKER).map(named).collect();
-        let has_new = !workers.is_subset(&self.workers);
+        let workers: BTreeSet<_> = snapshot.running(WORKER).map(WorkerContainer::in_pod).collect();
+        let has_new_worker = !workers.is_subset(&self.workers);
         self.workers = workers;
+
         let Some(reader) = self.reader.clone() else { return Ok(()) };
-        let is_up = self.logs.as_mut().is_some_and(|logs| logs.ended.is_empty());
-        if (has_new || !is_up) && !self.workers.is_empty() {
+        let is_following = self.logs.as_ref().is_some_and(|logs| logs.ended.is_empty());
+        if (has_new_worker || !is_following) && !self.workers.is_empty() {
             let selector = self.selector(Some(WORKER));
-            // Pods that are being replaced count too.
-            let most = format!("--max-log-requests={}", 2 * self.objects.workers + 100);
-            let arguments = [&logs(&selector)[..], &["--follow", &most]].concat();
+            // Pods that are being replaced also count against this limit.
+            let limit = format!("--max-log-requests={}", 2 * self.objects.workers + 100);
+            let arguments = [&log_arguments(&selector)[..], &["--follow", &limit]].concat();
             self.logs = Some(self.kubectl.start(&arguments, move |line| reader.read(line))?);
         }
         Ok(())
     }
 
+    /// Runs a `hyperscale` command in a worker's container, and returns its exit code and output.
     pub(super) async fn execute(
         &self,
         command: &str,
         input: Vec<u8>,
     ) -> Result<(i32, String), Error> {
-        let (pod, _) =
-            self.workers.first().ok_or_else(|| Error::Platform("no worker runs".to_owned()))?;
+        let WorkerContainer { pod, .. } = self
+            .workers
+            .first()
+            .ok_or_else(|| Error::Platform("no worker is running".to_owned()))?;
         let arguments =
             ["exec", "--stdin", pod, "--container", WORKER, "--", "hyperscale", command];
         let output = self.kubectl.output(&arguments, input).await?;
         match output.code {
-            // Kubectl's own failures.
+            // Kubectl itself has failed (1), or was killed (-1).
             1 | -1 => Err(Error::Platform(error_message(&output.stderr))),
             code => Ok((code, output.stdout)),
         }
     }
 
+    /// Reads the remaining output of the workers, and deletes them even if that fails.
     pub(super) async fn remove_workers(&mut self) -> Result<(), Error> {
-        let mut read = Ok(());
         self.logs = None;
-        if let Some(reader) = &self.reader {
-            let selector = self.selector(Some(WORKER));
-            let text = self
-                .kubectl
-                .run("read the logs of the workers", &logs(&selector), Vec::new())
-                .await;
-            read = text.map(|text| text.lines().for_each(|line| reader.read(line)));
-        }
-        self.delete(&[format!("replicaset.apps/{}-{WORKER}", self.objects.name)]).await.and(read)
+        let read_result = self.read_recent_logs().await;
+        self.delete(&[format!("replicaset.apps/{}-{WORKER}", self.objects.name)]).await?;
+        read_result
     }
 
+    async fn read_recent_logs(&self) -> Result<(), Error> {
+        let Some(reader) = &self.reader else { return Ok(()) };
+        let selector = self.selector(Some(WORKER));
+        let arguments = log_arguments(&selector);
+        let logs = self.kubectl.run("read the logs of the workers", &arguments, Vec::new()).await?;
+        for line in logs.lines() {
+            reader.read(line);
+        }
+        Ok(())
+    }
+
+    /// Deletes all objects, without waiting for the pods to terminate.
     pub(super) async fn remove(&mut self) -> Result<(), Error> {
         self.logs = None;
-        self.job.take().into_iter().for_each(|(_, keeping)| keeping.abort());
+        if let Some(job) = self.job.take() {
+            job.keep_alive.abort();
+        }
+
         let name = &self.objects.name;
         // Deleting the Job would suffice, but garbage collection removes its dependents only later.
-        let mut all = vec![
+        let mut objects = vec![
             format!("replicaset.apps/{name}-{WORKER}"),
             format!("job.batch/{name}"),
             format!("secret/{name}-{CONTROL}"),
             format!("secret/{name}-{WORKER}"),
             format!("service/{name}-{CONTROL}"),
         ];
-        all.extend(self.objects.has_balancer.then(|| format!("service/{name}-{BALANCER}")));
-        self.delete(&all).await?;
+        if self.objects.has_balancer {
+            objects.push(format!("service/{name}-{BALANCER}"));
+        }
+        self.delete(&objects).await?;
+
         // A worker that still has load would drain, although no other worker can take over.
         self.delete(&["pods".to_owned(), self.selector(None), "--grace-period=1".to_owned()]).await
     }
@@ -361,17 +385,19 @@ impl Site {
         }
         let mut arguments = vec!["delete", "--ignore-not-found", "--wait=false"];
         arguments.extend(objects.iter().map(String::as_str));
-        let what = format!("remove the objects of {}", self.objects.name);
-        self.kubectl.run(&what, &arguments, Vec::new()).await.map(drop)
+        let action = format!("remove the objects of {}", self.objects.name);
+        self.kubectl.run(&action, &arguments, Vec::new()).await.map(drop)
     }
 
+    /// Waits until all pods have terminated.
     pub(super) async fn until_gone(&self) -> Result<(), Error> {
-        let (limit, selector) = (Instant::now() + GONE_WITHIN, self.selector(None));
+        let deadline = Instant::now() + GONE_WITHIN;
+        let selector = self.selector(None);
         let arguments = ["get", "pods", &selector, "--output=name"];
         while self.may_have_objects
             && !self.kubectl.run("list the pods", &arguments, Vec::new()).await?.is_empty()
         {
-            if Instant::now() > limit {
+            if Instant::now() > deadline {
                 return Err(Error::Platform(format!(
                     "pods of {} are still terminating",
                     self.objects.name
@@ -383,31 +409,12 @@ impl Site {
     }
 }
 
-/// Rereads the last minute, to cover the time without a reader; duplicates are dropped.
-fn logs(selector: &str) -> [&str; 7] {
+/// The arguments for `kubectl logs`. It reads the last minute again, to cover the time in which no
+/// kubectl followed the logs. The [`Reader`] drops the duplicates.
+fn log_arguments(selector: &str) -> [&str; 7] {
     ["logs", selector, "--container", WORKER, "--since=60s", "--tail=-1", "--ignore-errors"]
 }
 
 fn with_port(host: &str) -> String {
     if host.contains(':') { format!("[{host}]:{LINK_PORT}") } else { format!("{host}:{LINK_PORT}") }
-}
-
-/// Keeps the deadline of a Job `ahead` of the present. `began` is its start, on the monotonic clock
-/// and on the wall clock.
-async fn keep_alive(kubectl: Kubectl, job: String, began: (Instant, u64), ahead: Duration) {
-    let (job, every) = (format!("job.batch/{job}"), (ahead / 5).min(Duration::from_secs(20)));
-    loop {
-        sleep(every).await;
-        // The monotonic clock pauses while a laptop sleeps.
-        let wall_elapsed = wall_millis().saturating_sub(began.1);
-        let elapsed = began.0.elapsed().max(Duration::from_millis(wall_elapsed));
-        let seconds = (elapsed + ahead).as_secs();
-        let patch = format!("--patch={}", json!({ "spec": { "activeDeadlineSeconds": seconds } }));
-        let arguments = ["patch", &job, "--type=merge", &patch];
-        if let Err(error) =
-            kubectl.run("move the deadline of the run", &arguments, Vec::new()).await
-        {
-            tracing::warn!("{error}");
-        }
-    }
 }
