@@ -10,10 +10,11 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 
 use crate::state::{PlaygroundState, state_file};
-use crate::{Error, Kind, cannot};
+use crate::{Error, Kind, path_error};
 
-/// Clients send their request immediately; killing or starting a node takes a moment.
+/// Clients send their request as soon as they have connected.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A response takes longer if the playground must kill or start a node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum number of queued requests.
@@ -35,22 +36,49 @@ pub enum ControlRequest {
     Heal,
 }
 
-/// A description of the action with the new state, or an error message.
-type ControlResponse = Result<(String, PlaygroundState), String>;
+/// The reason why a playground cannot execute a request.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ControlError {
+    #[error("unknown node `{name}`; expected one of {}", known.join(", "))]
+    UnknownNode { name: String, known: Vec<String> },
+    #[error("{name} is not running; `playground restart {name}` starts it")]
+    NotRunning { name: String },
+    #[error("{} have no connection to each other", names.join(" and "))]
+    NotConnected { names: Vec<String> },
+    /// A node cannot be suspended or resumed.
+    #[error(transparent)]
+    Signal(rustix::io::Errno),
+    /// A node cannot be started, or the state file cannot be written.
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
 
-fn socket(directory: &Path) -> PathBuf {
+/// A response, as it is sent over the socket.
+#[derive(Serialize, Deserialize)]
+enum ControlResponse {
+    /// A description of the action, and the state after it.
+    #[serde(rename = "Ok")]
+    Executed(String, PlaygroundState),
+    /// The message of a [`ControlError`].
+    #[serde(rename = "Err")]
+    Rejected(String),
+}
+
+fn socket_path(directory: &Path) -> PathBuf {
     directory.join("control")
 }
 
 /// The server end of the control socket.
 #[derive(Debug)]
+// RENAME: ControlServer
 pub struct Control(mpsc::Receiver<(ControlRequest, Responder)>);
 
 impl Control {
     /// Listens in the directory of a playground.
     pub fn listen(directory: &Path) -> Result<Self, Error> {
-        let path = socket(directory);
-        let listener = UnixListener::bind(&path).map_err(|error| cannot(&path, error))?;
+        let path = socket_path(directory);
+        let listener = UnixListener::bind(&path).map_err(|error| path_error(&path, error))?;
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         tokio::spawn(accept(listener, sender));
         Ok(Self(requests))
@@ -62,6 +90,7 @@ impl Control {
     }
 }
 
+/// Reads one request from each connection, and queues it.
 async fn accept(listener: UnixListener, requests: mpsc::Sender<(ControlRequest, Responder)>) {
     loop {
         let (stream, _) = match listener.accept().await {
@@ -72,6 +101,7 @@ async fn accept(listener: UnixListener, requests: mpsc::Sender<(ControlRequest, 
                 continue;
             }
         };
+
         let requests = requests.clone();
         tokio::spawn(async move {
             let mut stream = BufReader::new(stream);
@@ -92,7 +122,12 @@ pub struct Responder(BufReader<UnixStream>);
 
 impl Responder {
     /// Sends the response, and closes the connection.
-    pub async fn send(mut self, response: ControlResponse) {
+    pub async fn send(mut self, outcome: Result<(String, PlaygroundState), ControlError>) {
+        let response = match outcome {
+            Ok((description, state)) => ControlResponse::Executed(description, state),
+            Err(error) => ControlResponse::Rejected(error.to_string()),
+        };
+
         let sent = match serde_json::to_string(&response) {
             Ok(text) => self.0.write_all(format!("{text}\n").as_bytes()).await,
             Err(error) => Err(error.into()),
@@ -103,43 +138,51 @@ impl Responder {
     }
 }
 
-/// Sends a request to the playground in a directory.
+/// Sends a request to the playground in a directory. Returns a description of the action, and the
+/// state after it.
+// RENAME: send_request
 pub async fn ask(
     directory: &Path,
     request: &ControlRequest,
 ) -> Result<(String, PlaygroundState), Error> {
     let not_running = |error: std::io::Error| {
-        let what = format!(
+        let message = format!(
             "no playground runs in {}; `hyperscale playground` starts one, --dir chooses its directory",
             directory.display()
         );
-        Error::caused(Kind::Unreachable, &what, error)
+        Error::caused(Kind::Unreachable, &message, error)
     };
-    let stream = UnixStream::connect(socket(directory)).await.map_err(not_running)?;
-    let mut stream = BufReader::new(stream);
-    let exchange = async {
-        let text = serde_json::to_string(request)?;
-        stream.write_all(format!("{text}\n").as_bytes()).await?;
-        let mut line = String::new();
-        stream.read_line(&mut line).await?;
-        Ok::<ControlResponse, std::io::Error>(serde_json::from_str(&line)?)
-    };
-    match tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await {
-        Ok(Ok(Ok(response))) => Ok(response),
-        Ok(Ok(Err(why))) => Err(Error::new(Kind::Invalid, why)),
+    let stream = UnixStream::connect(socket_path(directory)).await.map_err(not_running)?;
+
+    match tokio::time::timeout(RESPONSE_TIMEOUT, exchange(stream, request)).await {
+        Ok(Ok(ControlResponse::Executed(description, state))) => Ok((description, state)),
+        Ok(Ok(ControlResponse::Rejected(message))) => Err(Error::new(Kind::Invalid, message)),
         Ok(Err(error)) => Err(Error::caused(Kind::Unreachable, "the playground has ended", error)),
         Err(_late) => Err(Error::new(Kind::Unreachable, "the playground does not respond")),
     }
 }
 
+async fn exchange(
+    mut stream: UnixStream,
+    request: &ControlRequest,
+) -> std::io::Result<ControlResponse> {
+    let text = serde_json::to_string(request)?;
+    stream.write_all(format!("{text}\n").as_bytes()).await?;
+
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).await?;
+    Ok(serde_json::from_str(&line)?)
+}
+
 /// Whether a playground runs in a directory.
 pub(super) async fn is_running(directory: &Path) -> bool {
-    UnixStream::connect(socket(directory)).await.is_ok()
+    UnixStream::connect(socket_path(directory)).await.is_ok()
 }
 
 /// Removes the control socket and the state file.
+// RENAME: remove_runtime_files
 pub fn forget(directory: &Path) {
-    for path in [socket(directory), state_file(directory)] {
+    for path in [socket_path(directory), state_file(directory)] {
         if let Err(error) = std::fs::remove_file(&path) {
             tracing::warn!(%error, path = %path.display(), "a file is left behind");
         }

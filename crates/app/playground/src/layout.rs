@@ -8,12 +8,13 @@ use hyperscale_model::Role;
 /// The name of a playground's cluster.
 pub(super) const CLUSTER: &str = "playground";
 /// The datacenter in the certificates of gates, which belong to none.
-pub(super) const OUTSIDE: &str = "local";
+const GATE_DATACENTER: &str = "local";
 /// Lower ports are left to other programs.
 const PORT_MIN: u16 = 20_000;
 
 /// The size of a playground.
 #[derive(Debug, Clone, Copy)]
+// RENAME: Topology
 pub struct Shape {
     /// Number of gates.
     pub gates: u16,
@@ -52,14 +53,35 @@ impl WorkerOptions {
     }
 }
 
+/// A node's place in the cluster.
 #[derive(Debug, Clone)]
 pub(super) struct NodeSpec {
     pub(super) name: String,
     pub(super) role: Role,
+    /// `None` for a gate.
     pub(super) datacenter: Option<String>,
     /// Indexes of the nodes that this one dials: the managers of its datacenter or, for a gate, the
     /// other gates and all managers.
     pub(super) dials: Vec<usize>,
+}
+
+/// The addresses on a node's command line.
+pub(super) struct NodeAddresses {
+    pub(super) listen: SocketAddr,
+    /// The relay to which other nodes send their gossip for this node.
+    pub(super) advertise: SocketAddr,
+    /// The address of a gate's API.
+    pub(super) api: Option<SocketAddr>,
+    /// The role of each node that this one dials, and the relay that leads to it.
+    pub(super) dialed: Vec<(Role, SocketAddr)>,
+}
+
+impl NodeAddresses {
+    /// The addresses of the dialed nodes with a role, separated by commas.
+    fn peers(&self, wanted: Role) -> String {
+        let peers = self.dialed.iter().filter(|(role, _)| *role == wanted);
+        peers.map(|(_, address)| address.to_string()).collect::<Vec<_>>().join(",")
+    }
 }
 
 impl Shape {
@@ -71,28 +93,18 @@ impl Shape {
         }
         for datacenter in (0..self.datacenters).map(|number| format!("dc-{number}")) {
             for (role, count) in [(Role::Manager, self.managers), (Role::Worker, self.workers)] {
-                let names = (0..count).map(|n| format!("{datacenter}-{}-{n}", role.as_str()));
-                nodes.extend(names.map(|name| node(name, role, Some(datacenter.clone()))));
+                for number in 0..count {
+                    let name = format!("{datacenter}-{}-{number}", role.as_str());
+                    nodes.push(node(name, role, Some(datacenter.clone())));
+                }
             }
         }
-        let indexes = |role, datacenter: Option<&str>| -> Vec<usize> {
-            let fits = |node: &NodeSpec| {
-                node.role == role
-                    && (datacenter.is_none() || node.datacenter.as_deref() == datacenter)
-            };
-            (0..nodes.len()).filter(|&index| fits(&nodes[index])).collect()
-        };
-        let dials: Vec<Vec<usize>> = (nodes.iter().enumerate())
-            .map(|(own, node)| {
-                let gates = match node.role {
-                    Role::Gate => indexes(Role::Gate, None),
-                    Role::Manager | Role::Worker => Vec::new(),
-                };
-                let managers = indexes(Role::Manager, node.datacenter.as_deref());
-                gates.into_iter().chain(managers).filter(|&index| index != own).collect()
-            })
-            .collect();
-        nodes.iter_mut().zip(dials).for_each(|(node, dials)| node.dials = dials);
+
+        for from in 0..nodes.len() {
+            nodes[from].dials = (0..nodes.len())
+                .filter(|&to| to != from && nodes[from].should_dial(&nodes[to]))
+                .collect();
+        }
         nodes
     }
 }
@@ -102,9 +114,17 @@ fn node(name: String, role: Role, datacenter: Option<String>) -> NodeSpec {
 }
 
 impl NodeSpec {
-    /// The name of the directory with its certificates.
-    pub(super) fn certificates(&self) -> &str {
-        self.datacenter.as_deref().unwrap_or(OUTSIDE)
+    fn should_dial(&self, other: &Self) -> bool {
+        match other.role {
+            Role::Gate => self.role == Role::Gate,
+            Role::Manager => self.role == Role::Gate || self.datacenter == other.datacenter,
+            Role::Worker => false,
+        }
+    }
+
+    /// The datacenter in the node's certificates, which is also the name of their directory.
+    pub(super) fn certificate_datacenter(&self) -> &str {
+        self.datacenter.as_deref().unwrap_or(GATE_DATACENTER)
     }
 
     /// Gates gossip with each other, and so do the nodes of a datacenter.
@@ -116,21 +136,14 @@ impl NodeSpec {
     pub(super) fn arguments(
         &self,
         directory: &Path,
-        listen: SocketAddr,
-        advertise: SocketAddr,
-        api: Option<SocketAddr>,
-        dialed: &[(Role, SocketAddr)],
+        addresses: &NodeAddresses,
         cores: u32,
     ) -> Vec<String> {
-        let within = |parts: &[&str]| {
-            let path = parts.iter().fold(directory.to_owned(), |path, part| path.join(part));
-            path.display().to_string()
-        };
-        let of = |role: Role| -> String {
-            let addresses = dialed.iter().filter(|(known, _)| *known == role);
-            addresses.map(|(_, address)| address.to_string()).collect::<Vec<_>>().join(",")
-        };
+        let certificates = directory.join("certificates").join(self.certificate_datacenter());
+        let data = directory.join("data").join(&self.name);
+
         let mut arguments = vec![self.role.as_str().to_owned()];
+        // A flag without a value is omitted, such as `--peers` for a single manager.
         let mut flag = |name: &str, value: String| {
             if !value.is_empty() {
                 arguments.extend([name.to_owned(), value]);
@@ -138,24 +151,25 @@ impl NodeSpec {
         };
         flag("--name", self.name.clone());
         flag("--cluster", CLUSTER.to_owned());
-        flag("--datacenter", self.certificates().to_owned());
-        flag("--certs", within(&["certificates", self.certificates()]));
-        flag("--data-dir", within(&["data", &self.name]));
+        flag("--datacenter", self.certificate_datacenter().to_owned());
+        flag("--certs", certificates.display().to_string());
+        flag("--data-dir", data.display().to_string());
         flag("--log", "info".to_owned());
-        flag("--listen", listen.to_string());
-        flag("--advertise", advertise.to_string());
-        flag("--api", api.map(|address| address.to_string()).unwrap_or_default());
+        flag("--listen", addresses.listen.to_string());
+        flag("--advertise", addresses.advertise.to_string());
+        flag("--api", addresses.api.map(|address| address.to_string()).unwrap_or_default());
+
         match self.role {
             Role::Gate => {
-                flag("--gates", of(Role::Gate));
-                flag("--join", of(Role::Manager));
+                flag("--gates", addresses.peers(Role::Gate));
+                flag("--join", addresses.peers(Role::Manager));
                 // Experiments may send requests faster than the default limit allows.
                 flag("--api-rate", "10000".to_owned());
                 flag("--api-burst", "10000".to_owned());
             }
-            Role::Manager => flag("--peers", of(Role::Manager)),
+            Role::Manager => flag("--peers", addresses.peers(Role::Manager)),
             Role::Worker => {
-                flag("--join", of(Role::Manager));
+                flag("--join", addresses.peers(Role::Manager));
                 flag("--cores", cores.to_string());
             }
         }
@@ -167,8 +181,10 @@ impl NodeSpec {
 /// node during its restart.
 pub(super) fn free_ports(count: usize, seed: u64) -> std::io::Result<Vec<TcpListener>> {
     let (first, last) = hyperscale_system::ephemeral_ports();
+    // Prefer the ports below the ephemeral range, if there are enough of them.
     let range = if first > PORT_MIN + 1_000 { PORT_MIN..first } else { last..u16::MAX };
     let size = u64::from(range.end - range.start).max(1);
+
     // A random start keeps concurrent playgrounds from competing for the same ports.
     let from = seed % size;
     let ports = (0..size).filter_map(|step| {
@@ -177,6 +193,7 @@ pub(super) fn free_ports(count: usize, seed: u64) -> std::io::Result<Vec<TcpList
         // Nodes use the same port for gossip.
         UdpSocket::bind(address).ok().and_then(|_free| TcpListener::bind(address).ok())
     });
+
     let found: Vec<TcpListener> = ports.take(count).collect();
     if found.len() < count {
         let message = format!("there are {} free ports, {count} are needed", found.len());
@@ -218,10 +235,10 @@ mod tests {
     fn arguments_list_the_peers_by_role() {
         let nodes = SHAPE.nodes();
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-        let dialed = [(Role::Gate, at(1)), (Role::Gate, at(2)), (Role::Manager, at(3))];
+        let dialed = vec![(Role::Gate, at(1)), (Role::Gate, at(2)), (Role::Manager, at(3))];
+        let addresses = NodeAddresses { listen: at(4), advertise: at(6), api: Some(at(5)), dialed };
 
-        let arguments =
-            nodes[0].arguments(Path::new("/p"), at(4), at(6), Some(at(5)), &dialed, 1).join(" ");
+        let arguments = nodes[0].arguments(Path::new("/p"), &addresses, 1).join(" ");
 
         assert!(arguments.starts_with("gate "), "{arguments}");
         assert!(

@@ -3,19 +3,24 @@
 //! One process starts, owns, and stops all nodes. It relays the traffic between them, so that it
 //! can be blocked, delayed, or dropped. Other processes control it through a socket in its
 //! directory, whose permissions restrict access.
+//!
+//! The owning process calls [`prepare_directory`], and starts a [`Playground`] of a given
+//! [`Topology`]. It then receives each [`ControlRequest`] from its [`ControlServer`], executes it,
+//! and responds with the new [`PlaygroundState`]. The other processes call [`send_request`].
 
-#![expect(clippy::missing_errors_doc, reason = "`Kind` lists the causes")]
+#![expect(clippy::missing_errors_doc, reason = "`ErrorKind` lists the causes")]
 
 mod control;
 mod directory;
 mod layout;
+mod node;
 mod relay;
 mod state;
 mod world;
 
 use std::path::Path;
 
-pub use crate::control::{Control, ControlRequest, Responder, ask, forget};
+pub use crate::control::{Control, ControlError, ControlRequest, Responder, ask, forget};
 pub use crate::directory::prepare;
 pub use crate::layout::{Shape, WorkerOptions};
 pub use crate::state::{Fault, NodeState, NodeStatus, PlaygroundState};
@@ -23,20 +28,22 @@ pub use crate::world::World;
 
 /// If this variable is set, a node leaves when its standard input closes, which happens however its
 /// parent process ends.
+// RENAME: OWNED_VARIABLE
 pub const OWNED: &str = "HYPERSCALE_OWNED";
 
 /// A failure of a playground.
 #[derive(Debug, thiserror::Error)]
-#[error("{what}")]
+#[error("{message}")]
 pub struct Error {
     /// Determines the exit code.
     pub kind: Kind,
-    what: String,
+    message: String,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
 /// The category of an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: ErrorKind
 pub enum Kind {
     /// The request is invalid.
     Invalid,
@@ -51,19 +58,19 @@ pub enum Kind {
 }
 
 impl Error {
-    fn new(kind: Kind, what: impl Into<String>) -> Self {
-        Self { kind, what: what.into(), source: None }
+    fn new(kind: Kind, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into(), source: None }
     }
 
     fn caused(
         kind: Kind,
-        what: &str,
+        message: &str,
         cause: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
-        Self { kind, what: what.to_owned(), source: Some(Box::new(cause)) }
+        Self { kind, message: message.to_owned(), source: Some(Box::new(cause)) }
     }
 }
 
-fn cannot(path: &Path, error: std::io::Error) -> Error {
+fn path_error(path: &Path, error: std::io::Error) -> Error {
     Error::caused(Kind::Io, &format!("cannot use {}", path.display()), error)
 }

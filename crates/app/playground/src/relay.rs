@@ -20,8 +20,9 @@ use tokio::time::Instant;
 const CHUNK_BYTES: usize = 16 << 10;
 /// Chunks in flight in one direction of a connection: up to 40 MiB/s at a delay of 100 ms.
 const CHUNKS_MAX: usize = 256;
-/// Delay after a failed `accept`, most likely for lack of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// Delay after a socket error, such as a lack of file descriptors, which would repeat at once.
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
+/// Room for the largest possible UDP datagram.
 const DATAGRAM_BYTES: usize = 64 << 10;
 /// Maximum number of datagrams in flight through one relay; more are dropped.
 const DATAGRAMS_MAX: usize = 1_024;
@@ -37,17 +38,16 @@ pub(super) struct LinkConditions {
     pub(super) loss: u8,
 }
 
-/// The indexes of two nodes, the lower one first.
+/// The indexes of two nodes. A fault affects both directions, so a pair has no direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Pair(usize, usize);
+pub(super) struct Pair {
+    pub(super) low: usize,
+    pub(super) high: usize,
+}
 
 impl Pair {
     pub(super) fn of(one: usize, other: usize) -> Self {
-        Self(one.min(other), one.max(other))
-    }
-
-    pub(super) const fn indexes(self) -> (usize, usize) {
-        (self.0, self.1)
+        Self { low: one.min(other), high: one.max(other) }
     }
 }
 
@@ -89,7 +89,7 @@ pub(super) async fn relay(
     let (listener, socket) = bind_tcp_and_udp().await?;
     let address = listener.local_addr()?;
     tokio::spawn(accept(listener, to, pair, network.clone()));
-    tokio::spawn(pass_datagrams(socket, to, network, move |_| Some(pair)));
+    tokio::spawn(relay_datagrams(socket, to, network, move |_| Some(pair)));
     Ok(address)
 }
 
@@ -104,7 +104,7 @@ pub(super) async fn gossip_relay(
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let address = socket.local_addr()?;
     let pair = move |from| senders.get(&from).map(|&from| Pair::of(own, from));
-    tokio::spawn(pass_datagrams(socket, to, network, pair));
+    tokio::spawn(relay_datagrams(socket, to, network, pair));
     Ok(address)
 }
 
@@ -123,16 +123,19 @@ async fn bind_tcp_and_udp() -> io::Result<(TcpListener, UdpSocket)> {
     }
 }
 
-/// Forwards datagrams, and drops those of unknown senders.
-async fn pass_datagrams(
+/// Forwards datagrams to `to` with the injected faults, until the sender of `network` is dropped.
+///
+/// `pair_of_sender` tells whose conditions apply. Datagrams from unknown senders are dropped.
+async fn relay_datagrams(
     socket: UdpSocket,
     to: SocketAddr,
     mut network: watch::Receiver<NetworkConditions>,
-    pair: impl Fn(SocketAddr) -> Option<Pair>,
+    pair_of_sender: impl Fn(SocketAddr) -> Option<Pair>,
 ) {
     let socket = Arc::new(socket);
-    let room = Arc::new(Semaphore::new(DATAGRAMS_MAX));
+    let in_flight = Arc::new(Semaphore::new(DATAGRAMS_MAX));
     let mut buffer = vec![0; DATAGRAM_BYTES];
+
     loop {
         let received = tokio::select! {
             received = socket.recv_from(&mut buffer) => received,
@@ -145,18 +148,21 @@ async fn pass_datagrams(
             Ok(received) => received,
             Err(error) => {
                 tracing::warn!(%error, "a relay cannot receive a datagram");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                tokio::time::sleep(ERROR_BACKOFF).await;
                 continue;
             }
         };
-        let Some(conditions) = pair(from).map(|pair| network.borrow().between(pair)) else {
-            continue;
-        };
-        let Ok(room) = Arc::clone(&room).try_acquire_owned() else { continue };
+
+        let Some(pair) = pair_of_sender(from) else { continue };
+        let conditions = network.borrow().between(pair);
+        let Ok(permit) = Arc::clone(&in_flight).try_acquire_owned() else { continue };
         if conditions.is_cut || is_lost(conditions.loss) {
             continue;
         }
-        let (socket, datagram) = (Arc::clone(&socket), buffer[..len].to_vec());
+
+        // Each datagram waits in its own task, so that the delays do not add up.
+        let socket = Arc::clone(&socket);
+        let datagram = buffer[..len].to_vec();
         tokio::spawn(async move {
             if !conditions.delay.is_zero() {
                 tokio::time::sleep(conditions.delay).await;
@@ -164,7 +170,7 @@ async fn pass_datagrams(
             if let Err(error) = socket.send_to(&datagram, to).await {
                 tracing::debug!(%error, %to, "relay destination unreachable");
             }
-            drop(room);
+            drop(permit);
         });
     }
 }
@@ -175,6 +181,7 @@ fn is_lost(loss: u8) -> bool {
     loss > 0 && getrandom::u32().is_ok_and(|random| random % 100 < u32::from(loss))
 }
 
+/// Relays each new connection, until the sender of `network` is dropped.
 async fn accept(
     listener: TcpListener,
     to: SocketAddr,
@@ -185,11 +192,11 @@ async fn accept(
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((client, _)) => {
-                    tokio::spawn(pass(client, to, pair, network.clone()));
+                    tokio::spawn(relay_connection(client, to, pair, network.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a relay cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                    tokio::time::sleep(ERROR_BACKOFF).await;
                 }
             },
             changed = network.changed() => if changed.is_err() { return },
@@ -202,7 +209,8 @@ async fn until_healed(pair: Pair, network: &mut watch::Receiver<NetworkCondition
     network.wait_for(|network| !network.between(pair).is_cut).await.ok().map(drop)
 }
 
-async fn pass(
+/// Connects to `to` once the pair is not cut, and copies bytes in both directions.
+async fn relay_connection(
     client: TcpStream,
     to: SocketAddr,
     pair: Pair,
@@ -211,6 +219,7 @@ async fn pass(
     if until_healed(pair, &mut network).await.is_none() {
         return;
     }
+
     let connected = async {
         let server = TcpStream::connect(to).await?;
         server.set_nodelay(true)?;
@@ -222,33 +231,40 @@ async fn pass(
         // Closing the client's connection shows it that the other node is down.
         Err(error) => return tracing::debug!(%error, %to, "relay destination unreachable"),
     };
+
     let (from_client, to_client) = client.into_split();
     let (from_server, to_server) = server.into_split();
     tokio::join!(
-        one_way(from_client, to_server, pair, network.clone()),
-        one_way(from_server, to_client, pair, network),
+        relay_direction(from_client, to_server, pair, network.clone()),
+        relay_direction(from_server, to_client, pair, network),
     );
 }
 
-async fn one_way(
+/// Copies one direction of a connection, and then passes its end on.
+///
+/// Reading and writing run concurrently, with a queue between them. Each chunk is written one
+/// delay after it was read, so the delays of consecutive chunks do not add up.
+async fn relay_direction(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     pair: Pair,
     mut network: watch::Receiver<NetworkConditions>,
 ) {
     let (sender, mut chunks) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
-    let known = network.clone();
+
+    let reader_network = network.clone();
     let reading = async move {
         loop {
             let mut chunk = vec![0; CHUNK_BYTES];
             let Ok(read @ 1..) = from.read(&mut chunk).await else { return };
             chunk.truncate(read);
-            let due = Instant::now() + known.borrow().between(pair).delay;
+            let due = Instant::now() + reader_network.borrow().between(pair).delay;
             if sender.send((due, chunk)).await.is_err() {
                 return;
             }
         }
     };
+
     let writing = async move {
         while let Some((due, chunk)) = chunks.recv().await {
             tokio::time::sleep_until(due).await;
@@ -262,6 +278,7 @@ async fn one_way(
             tracing::trace!(%error, "the other end of a relayed connection is gone already");
         }
     };
+
     tokio::join!(reading, writing);
 }
 

@@ -83,28 +83,40 @@ pub(crate) fn state_file(directory: &Path) -> PathBuf {
     directory.join("playground.json")
 }
 
-/// The nodes, with their process IDs, that a killed playground has left running.
-pub(crate) fn left_over(directory: &Path) -> Vec<String> {
-    let path = state_file(directory);
-    let state: Option<PlaygroundState> = match std::fs::read(&path) {
-        Ok(bytes) => serde_json::from_slice(&bytes)
-            .inspect_err(|error| {
-                tracing::warn!(%error, path = %path.display(), "this file names no playground");
-            })
-            .ok(),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+/// Describes the nodes that a killed playground has left running, such as `process 71 (gate-0)`.
+pub(crate) fn orphaned_nodes(directory: &Path) -> Vec<String> {
+    let Some(state) = read_state(&state_file(directory)) else { return Vec::new() };
+    let mut orphans = Vec::new();
+    for node in state.nodes {
+        if let Some(pid) = node.pid
+            && is_alive(pid)
+        {
+            orphans.push(format!("process {pid} ({})", node.name));
+        }
+    }
+    orphans
+}
+
+/// Reads a state file if it exists, and logs a warning if it is unreadable.
+fn read_state(path: &Path) -> Option<PlaygroundState> {
+    let bytes = match std::fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
         Err(error) => {
             tracing::warn!(%error, path = %path.display(), "this file cannot be read");
-            None
+            return None;
         }
     };
-    let is_alive = |pid: u32| {
-        let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-        pid.is_some_and(|pid| test_kill_process(pid).is_ok())
-    };
-    let nodes = state.into_iter().flat_map(|state| state.nodes);
-    nodes
-        .filter_map(|node| Some((node.name, node.pid.filter(|pid| is_alive(*pid))?)))
-        .map(|(name, pid)| format!("process {pid} ({name})"))
-        .collect()
+    match serde_json::from_slice(&bytes) {
+        Ok(state) => Some(state),
+        Err(error) => {
+            tracing::warn!(%error, path = %path.display(), "invalid playground state file");
+            None
+        }
+    }
+}
+
+fn is_alive(pid: u32) -> bool {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    pid.is_some_and(|pid| test_kill_process(pid).is_ok())
 }

@@ -1,6 +1,6 @@
 use super::*;
 
-const PAIR: Pair = Pair(0, 1);
+const PAIR: Pair = Pair { low: 0, high: 1 };
 
 fn change(network: &watch::Sender<NetworkConditions>, how: impl FnOnce(&mut LinkConditions)) {
     network.send_modify(|network| network.change(PAIR, how));
