@@ -39,6 +39,7 @@ pub(crate) struct Counters {
     seconds: Mutex<Seconds>,
 }
 
+/// The number of requests in each second after `since`.
 #[derive(Debug)]
 struct Seconds {
     since: Instant,
@@ -57,17 +58,18 @@ impl Counters {
         }
     }
 
-    pub(crate) fn connection(&self) {
+    pub(crate) fn count_connection(&self) {
         self.connections.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn messages(&self, number: usize) {
+    pub(crate) fn count_messages(&self, number: usize) {
         self.messages.fetch_add(number as u64, Relaxed);
     }
 
-    pub(crate) fn request(&self, bytes: usize) {
+    pub(crate) fn count_request(&self, bytes: usize) {
         self.requests.fetch_add(1, Relaxed);
         self.bytes_in.fetch_add(bytes as u64, Relaxed);
+
         let mut seconds = self.seconds();
         let second = clock::now().duration_since(seconds.since).as_secs();
         let second = usize::try_from(second).unwrap_or(SECONDS_MAX).min(SECONDS_MAX - 1);
@@ -77,7 +79,7 @@ impl Counters {
         seconds.counts[second] += 1;
     }
 
-    pub(crate) fn response(&self, bytes: usize) {
+    pub(crate) fn count_response(&self, bytes: usize) {
         self.bytes_out.fetch_add(bytes as u64, Relaxed);
     }
 
@@ -86,7 +88,9 @@ impl Counters {
         *seconds = Seconds { since: clock::now(), counts: Vec::new() };
         let counters =
             [&self.requests, &self.connections, &self.messages, &self.bytes_in, &self.bytes_out];
-        counters.into_iter().for_each(|counter| counter.store(0, Relaxed));
+        for counter in counters {
+            counter.store(0, Relaxed);
+        }
     }
 
     pub(crate) fn stats(&self) -> Stats {

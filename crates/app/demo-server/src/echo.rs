@@ -24,6 +24,7 @@ pub(crate) enum Protocol {
     WebSocket { key: String, rest: Vec<u8> },
 }
 
+/// Echoes what the client sends, until it closes the connection.
 pub(crate) async fn serve<S>(
     mut stream: S,
     protocol: Protocol,
@@ -35,13 +36,10 @@ where
     match protocol {
         Protocol::Http2(bytes) => http2(stream, bytes, counters).await.map_err(io::Error::other),
         Protocol::Lines(mut bytes) => loop {
-            // A Redis command has several lines, the first of which begins with `*`.
-            let is_redis = bytes.starts_with(b"*");
-            let lines = bytes.split_inclusive(|&byte| byte == b'\n');
-            let begins = |line: &&[u8]| !is_redis || line.starts_with(b"*");
-            counters.messages(lines.filter(|line| line.ends_with(b"\n") && begins(line)).count());
+            counters.count_messages(count_line_messages(&bytes));
             stream.write_all(&bytes).await?;
             stream.flush().await?;
+
             bytes.clear();
             bytes.reserve(READ_BYTES);
             if stream.read_buf(&mut bytes).await? == 0 {
@@ -56,16 +54,14 @@ where
             );
             stream.write_all(head.as_bytes()).await?;
             stream.flush().await?;
-            let role = Role::Server;
-            let mut socket = WebSocketStream::from_partially_read(stream, rest, role, None).await;
+
+            let mut socket =
+                WebSocketStream::from_partially_read(stream, rest, Role::Server, None).await;
             while let Some(Ok(message)) = socket.next().await {
-                if (message.is_text() || message.is_binary())
-                    && let Err(error) = {
-                        counters.messages(1);
-                        socket.send(message).await
-                    }
-                {
-                    return Err(io::Error::other(error));
+                // The library responds to control frames itself.
+                if message.is_text() || message.is_binary() {
+                    counters.count_messages(1);
+                    socket.send(message).await.map_err(io::Error::other)?;
                 }
             }
             Ok(())
@@ -73,7 +69,15 @@ where
     }
 }
 
-/// Each request gets its body back, as a gRPC call does.
+/// Counts the complete lines in `bytes`. A Redis command has several lines, and only its first one,
+/// which begins with `*`, is counted.
+fn count_line_messages(bytes: &[u8]) -> usize {
+    let is_redis = bytes.starts_with(b"*");
+    let lines = bytes.split_inclusive(|&byte| byte == b'\n');
+    lines.filter(|line| line.ends_with(b"\n") && (!is_redis || line.starts_with(b"*"))).count()
+}
+
+/// Serves an HTTP/2 connection, whose first `bytes` were read to detect the protocol.
 async fn http2<S>(stream: S, bytes: Vec<u8>, counters: &Counters) -> Result<(), h2::Error>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -82,12 +86,13 @@ where
     let stream = tokio::io::join(io::Cursor::new(bytes).chain(read), write);
     let mut connection = h2::server::handshake(stream).await?;
     let mut exchanges = FuturesUnordered::new();
+
     // All requests that have arrived are answered before the connection is polled again: it then
     // sends the responses in one write.
     std::future::poll_fn(|cx| {
         while let Poll::Ready(request) = connection.poll_accept(cx) {
             match request {
-                Some(request) => exchanges.push(exchange(request?, counters)),
+                Some(request) => exchanges.push(echo_request(request?, counters)),
                 None => return Poll::Ready(Ok(())),
             }
         }
@@ -98,43 +103,50 @@ where
     .await
 }
 
-async fn exchange(
+/// Responds with the request's own body and content type. A gRPC call also gets the status OK, in
+/// trailers, which then end the stream instead of the body.
+async fn echo_request(
     (request, mut respond): (http::Request<h2::RecvStream>, h2::server::SendResponse<Bytes>),
     counters: &Counters,
 ) -> Result<(), h2::Error> {
-    let kind = request.headers().get(CONTENT_TYPE).cloned();
-    let is_grpc =
-        kind.as_ref().is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    let content_type = request.headers().get(CONTENT_TYPE).cloned();
+    let is_grpc = content_type
+        .as_ref()
+        .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
+
     let mut stream = request.into_body();
     let mut body = Vec::new();
-    while let Some(piece) = stream.data().await {
-        let piece = piece?;
-        stream.flow_control().release_capacity(piece.len())?;
-        body.extend_from_slice(&piece);
+    while let Some(chunk) = stream.data().await {
+        let chunk = chunk?;
+        stream.flow_control().release_capacity(chunk.len())?;
+        body.extend_from_slice(&chunk);
     }
-    counters.request(body.len());
+    counters.count_request(body.len());
     if is_grpc {
-        counters.messages(1);
+        counters.count_messages(1);
     }
+
     let mut response = http::Response::new(());
-    response.headers_mut().extend(kind.map(|kind| (CONTENT_TYPE, kind)));
-    counters.response(body.len());
-    let mut out = respond.send_response(response, false)?;
-    out.send_data(body.into(), !is_grpc)?;
+    response.headers_mut().extend(content_type.map(|content_type| (CONTENT_TYPE, content_type)));
+    counters.count_response(body.len());
+    let mut response_body = respond.send_response(response, false)?;
+    response_body.send_data(body.into(), !is_grpc)?;
     if is_grpc {
         let status = HeaderName::from_static("grpc-status");
-        out.send_trailers([(status, HeaderValue::from_static("0"))].into_iter().collect())?;
+        response_body
+            .send_trailers([(status, HeaderValue::from_static("0"))].into_iter().collect())?;
     }
     Ok(())
 }
 
+/// Sends each datagram back to its sender.
 pub(crate) async fn datagrams(socket: Option<&UdpSocket>, counters: &Counters) {
     let Some(socket) = socket else { return };
     let mut buffer = vec![0; 64 << 10];
     loop {
         match socket.recv_from(&mut buffer).await {
             Ok((read, from)) => {
-                counters.messages(1);
+                counters.count_messages(1);
                 // Like any datagram, the echo may get lost.
                 drop(socket.send_to(&buffer[..read], from).await);
             }

@@ -1,5 +1,8 @@
 //! A fast target server for load tests that counts its traffic and misbehaves on request.
 //!
+//! [`Target`] binds an address and serves it, and its [`Handle`] reads the [`Stats`]. The server
+//! shares no code with the load generator, so its counts are an independent check of the results.
+//!
 //! | path | response |
 //! |---|---|
 //! | `/` | `200`, two bytes |
@@ -7,6 +10,8 @@
 //! | `/delay/MS` | `200` after MS milliseconds |
 //! | `/status/CODE` | that status |
 //! | `/json` | `200`, a small JSON document |
+//! | `/graphql` | `200`, a small GraphQL response |
+//! | `/events/N` | `200`, N server-sent events (at most 10,000), and then `[DONE]` |
 //! | `/v1/chat/completions` | `200`, a stream of two tokens in OpenAI's format |
 //! | `/echo` | `200`, the request's body |
 //! | `/headers` | `200`, the request's head |
@@ -25,8 +30,10 @@
 //! datagrams.
 
 mod clock;
+mod connection;
 mod count;
 mod echo;
+mod request;
 mod response;
 mod shop;
 mod tls;
@@ -37,29 +44,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio_rustls::TlsAcceptor;
 
 pub use crate::count::Stats;
 pub use crate::tls::{TlsError, acceptor};
 
 use crate::count::Counters;
-use crate::echo::Protocol;
-use crate::response::{Delivery, respond};
 
-/// Maximum size of a request's head, and of its body.
-const REQUEST_BYTES_MAX: usize = 64 << 20;
-const HEADERS_MAX: usize = 64;
 /// Listen backlog: thousands of VUs connect at once, and one that finds the queue full retries only
 /// after a second. The system may allow fewer.
 const BACKLOG: u32 = 16 << 10;
+/// Minimum free space in a buffer before each read.
 const READ_BYTES: usize = 16 << 10;
 
 /// A bound target.
 pub struct Target {
     listener: TcpListener,
-    /// At the same port, unless another program has it.
+    /// The UDP socket at the listener's port, unless another program has bound it.
     datagrams: Option<UdpSocket>,
     counters: Arc<Counters>,
     tls: Option<TlsAcceptor>,
@@ -132,181 +134,15 @@ impl Target {
                     continue;
                 }
             };
-            let (counters, tls) = (Arc::clone(&self.counters), self.tls.clone());
+
+            let counters = Arc::clone(&self.counters);
+            let tls = self.tls.clone();
             let any_path = self.any_path;
             tokio::spawn(async move {
-                counters.connection();
+                counters.count_connection();
                 // A client that disconnects is not the target's failure, so errors are ignored.
-                drop(serve(stream, tls, &counters, any_path).await);
+                drop(connection::serve(stream, tls, &counters, any_path).await);
             });
         }
     }
-}
-
-async fn serve(
-    stream: TcpStream,
-    tls: Option<TlsAcceptor>,
-    counters: &Counters,
-    any_path: bool,
-) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    match tls {
-        None => {
-            let ends = exchange_all(stream, counters, any_path).await?;
-            match ends {
-                End::Closed => {}
-                End::Reset(stream) => stream.set_zero_linger()?,
-                End::Other(stream, protocol) => echo::serve(stream, protocol, counters).await?,
-            }
-        }
-        Some(tls) => {
-            let ends = exchange_all(tls.accept(stream).await?, counters, any_path).await?;
-            match ends {
-                End::Closed => {}
-                End::Reset(stream) => stream.get_ref().0.set_zero_linger()?,
-                End::Other(stream, protocol) => echo::serve(stream, protocol, counters).await?,
-            }
-        }
-    }
-    Ok(())
-}
-
-enum End<S> {
-    Closed,
-    Reset(S),
-    /// The client continues with another protocol.
-    Other(S, Protocol),
-}
-
-async fn exchange_all<S>(mut stream: S, counters: &Counters, any_path: bool) -> io::Result<End<S>>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let mut input = Vec::with_capacity(READ_BYTES);
-    let mut output = Vec::with_capacity(1 << 10);
-    let mut has_request = false;
-    loop {
-        input.reserve(READ_BYTES);
-        if stream.read_buf(&mut input).await? == 0 {
-            return Ok(End::Closed);
-        }
-        // A TLS handshake does not begin with a printable character, and must not be echoed.
-        let is_text = input.first().is_some_and(u8::is_ascii_graphic);
-        if !has_request && is_text && parse(&input).is_err() {
-            let is_http2 = input.starts_with(b"PRI * HTTP/2");
-            let protocol = if is_http2 { Protocol::Http2(input) } else { Protocol::Lines(input) };
-            return Ok(End::Other(stream, protocol));
-        }
-        let mut begin = 0;
-        while let Some(request) = parse(&input[begin..])? {
-            has_request = true;
-            let refuses = ["/status/", "/delay/", "/stall", "/reset"];
-            let is_refused = refuses.iter().any(|path| request.path.starts_with(path));
-            if let Some(key) = request.websocket_key.clone().filter(|_| !is_refused) {
-                let rest = input.split_off(begin + request.len);
-                return Ok(End::Other(stream, Protocol::WebSocket { key, rest }));
-            }
-            let (head, body) = input[begin..begin + request.len].split_at(request.head_len);
-            let is_keep_alive = request.is_keep_alive;
-            let delivery = respond(counters, &request, (head, body), any_path, &mut output);
-            begin += request.len;
-            match delivery {
-                Delivery::Now => {}
-                Delivery::After(delay) => {
-                    flush(&mut stream, &mut output, 0).await?;
-                    tokio::time::sleep(delay).await;
-                    response::empty(counters, &mut output);
-                }
-                Delivery::Never => std::future::pending().await,
-                Delivery::Reset => return Ok(End::Reset(stream)),
-            }
-            if !is_keep_alive {
-                flush(&mut stream, &mut output, 0).await?;
-                return Ok(End::Closed);
-            }
-        }
-        input.drain(..begin);
-        flush(&mut stream, &mut output, 1 << 20).await?;
-    }
-}
-
-async fn flush<S>(stream: &mut S, output: &mut Vec<u8>, keep: usize) -> io::Result<()>
-where
-    S: AsyncWrite + Unpin,
-{
-    stream.write_all(output).await?;
-    stream.flush().await?;
-    output.clear();
-    if keep > 0 {
-        output.shrink_to(keep);
-    }
-    Ok(())
-}
-
-/// A whole request at the start of a buffer.
-pub(crate) struct Request {
-    pub(crate) method: String,
-    pub(crate) path: String,
-    head_len: usize,
-    len: usize,
-    is_keep_alive: bool,
-    /// Whether the response must include `connection: keep-alive`; HTTP/1.0 closes otherwise.
-    pub(crate) promises_keep_alive: bool,
-    /// Set if it asks for a WebSocket.
-    websocket_key: Option<String>,
-}
-
-fn parse(bytes: &[u8]) -> io::Result<Option<Request>> {
-    let bad = |message: &str| io::Error::new(io::ErrorKind::InvalidData, message.to_owned());
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut request = httparse::Request::new(&mut headers);
-    let head_len = match request.parse(bytes) {
-        Ok(httparse::Status::Complete(len)) => len,
-        Ok(httparse::Status::Partial) if bytes.len() > REQUEST_BYTES_MAX => {
-            return Err(bad("the request is too large"));
-        }
-        Ok(httparse::Status::Partial) => return Ok(None),
-        Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
-    };
-    let (mut body_len, mut websocket_key) = (0, None);
-    let mut is_keep_alive = request.version == Some(1);
-    for header in request.headers.iter() {
-        if header.name.eq_ignore_ascii_case("content-length") {
-            let text = std::str::from_utf8(header.value).unwrap_or_default().trim();
-            body_len = text.parse().map_err(|error| bad(&format!("`{text}`: {error}")))?;
-        } else if header.name.eq_ignore_ascii_case("connection") {
-            is_keep_alive = !header.value.eq_ignore_ascii_case(b"close")
-                && (is_keep_alive || header.value.eq_ignore_ascii_case(b"keep-alive"));
-        } else if header.name.eq_ignore_ascii_case("sec-websocket-key") {
-            websocket_key = std::str::from_utf8(header.value).ok().map(str::to_owned);
-        } else if header.name.eq_ignore_ascii_case("transfer-encoding") {
-            return Err(bad("request bodies need a content length here"));
-        }
-    }
-    if body_len > REQUEST_BYTES_MAX {
-        return Err(bad("the request is too large"));
-    }
-    let len = head_len + body_len;
-    if bytes.len() < len {
-        return Ok(None);
-    }
-    let method = request.method.unwrap_or_default().to_owned();
-    let path = match request.path.unwrap_or_default() {
-        // A request to a proxy has an absolute URL (RFC 9112, section 3.2.2).
-        url if url.starts_with("http://") => {
-            let path = url["http://".len()..].find('/').map(|at| &url["http://".len() + at..]);
-            path.unwrap_or("/").to_owned()
-        }
-        path => path.to_owned(),
-    };
-    let promises_keep_alive = is_keep_alive && request.version != Some(1);
-    Ok(Some(Request {
-        method,
-        path,
-        head_len,
-        len,
-        is_keep_alive,
-        promises_keep_alive,
-        websocket_key,
-    }))
 }

@@ -7,16 +7,18 @@ use rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::TlsAcceptor;
 
 /// The certificate could not be generated.
-#[derive(Debug)]
-pub struct TlsError(String);
-
-impl std::fmt::Display for TlsError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "a certificate for the target could not be made: {}", self.0)
-    }
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// The certificate cannot be signed, for example because a name is invalid.
+    #[error("a certificate for the target could not be made: {0}")]
+    Certificate(#[from] rcgen::Error),
+    /// The private key has a format that rustls does not know.
+    #[error("a certificate for the target could not be made: {0}")]
+    KeyFormat(&'static str),
+    /// Rustls rejects the certificate or its key.
+    #[error("a certificate for the target could not be made: {0}")]
+    Config(#[from] rustls::Error),
 }
-
-impl std::error::Error for TlsError {}
 
 /// A TLS acceptor with a new self-signed certificate for `names`, and its PEM for clients.
 ///
@@ -24,16 +26,14 @@ impl std::error::Error for TlsError {}
 ///
 /// If a name is not valid in a certificate.
 pub fn acceptor(names: Vec<String>) -> Result<(TlsAcceptor, String), TlsError> {
-    let made =
-        rcgen::generate_simple_self_signed(names).map_err(|error| TlsError(error.to_string()))?;
-    let key = PrivateKeyDer::try_from(made.signing_key.serialize_der())
-        .map_err(|error| TlsError(error.to_owned()))?;
+    let certified = rcgen::generate_simple_self_signed(names)?;
+    let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der())
+        .map_err(TlsError::KeyFormat)?;
+
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .and_then(|builder| {
-            builder.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key)
-        })
-        .map_err(|error| TlsError(error.to_string()))?;
-    Ok((TlsAcceptor::from(Arc::new(config)), made.cert.pem()))
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(vec![certified.cert.der().clone()], key)?;
+    Ok((TlsAcceptor::from(Arc::new(config)), certified.cert.pem()))
 }
