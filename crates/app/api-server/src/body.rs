@@ -40,18 +40,18 @@ impl Budget {
     }
 
     /// Reserves memory for received bytes. An announced length reserves nothing.
-    fn take(&self, bytes: usize, reservation: &mut Reservation) -> Result<(), Problem> {
-        let taken = u32::try_from(bytes)
+    fn reserve(&self, bytes: usize, reservation: &mut Reservation) -> Result<(), Problem> {
+        let permit = u32::try_from(bytes)
             .ok()
             .and_then(|bytes| Arc::clone(&self.0).try_acquire_many_owned(bytes).ok());
-        let Some(taken) = taken else {
+        let Some(permit) = permit else {
             let message = "the gate is receiving too many large submissions at once; try again";
             let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", message);
             return Err(problem.retry_after(5));
         };
         match &mut reservation.0 {
-            Some(reservation) => reservation.merge(taken),
-            none => *none = Some(taken),
+            Some(reservation) => reservation.merge(permit),
+            none => *none = Some(permit),
         }
         Ok(())
     }
@@ -76,8 +76,8 @@ pub(crate) async fn read_large<T: DeserializeOwned>(
     // Most tests are small, and must not wait for the uploads of other clients.
     let is_small =
         request.body().size_hint().upper().is_some_and(|size| size <= SMALL_BYTES_MAX as u64);
-    let take = |bytes| if is_small { Ok(()) } else { budget.take(bytes, &mut reservation) };
-    let bytes = receive(request, limits.body_bytes, limits.body_time, take).await?;
+    let reserve = |bytes| if is_small { Ok(()) } else { budget.reserve(bytes, &mut reservation) };
+    let bytes = receive(request, limits.body_bytes, limits.body_time, reserve).await?;
     Ok((parse(&bytes)?, reservation))
 }
 
@@ -105,12 +105,13 @@ pub(crate) fn check_content_type(request: &Request) -> Result<(), Problem> {
     if request.body().size_hint().exact() == Some(0) && !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
+
     let text = headers.get(header::CONTENT_TYPE);
     let text = text.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let essence = text.as_deref().and_then(|text| text.split(';').next()).unwrap_or_default();
-    let essence = essence.trim().to_ascii_lowercase();
-    if essence == "application/json"
-        || (essence.starts_with("application/") && essence.ends_with("+json"))
+    let media_type = text.as_deref().and_then(|text| text.split(';').next()).unwrap_or_default();
+    let media_type = media_type.trim().to_ascii_lowercase();
+    if media_type == "application/json"
+        || (media_type.starts_with("application/") && media_type.ends_with("+json"))
     {
         return Ok(());
     }
@@ -125,47 +126,53 @@ pub(crate) fn check_content_type(request: &Request) -> Result<(), Problem> {
 #[derive(Debug)]
 struct BodyDeadline {
     due: Instant,
+    /// Total number of bytes that must have arrived by `due`.
     bytes_when_due: usize,
-    time: Duration,
+    interval: Duration,
 }
 
 impl BodyDeadline {
-    fn new(now: Instant, time: Duration) -> Self {
-        let mut deadline = Self { due: now, bytes_when_due: 0, time };
+    fn new(now: Instant, interval: Duration) -> Self {
+        let mut deadline = Self { due: now, bytes_when_due: 0, interval };
         deadline.extend(0);
         deadline
     }
 
     /// Called at the deadline. Returns whether enough bytes have arrived, and extends the deadline.
-    fn is_on_time(&mut self, bytes: usize) -> bool {
+    fn check_and_extend(&mut self, bytes: usize) -> bool {
         let is_on_time = bytes >= self.bytes_when_due;
         self.extend(bytes);
         is_on_time
     }
 
     fn extend(&mut self, bytes: usize) {
-        let millis = usize::try_from(self.time.as_millis()).unwrap_or(usize::MAX);
+        let millis = usize::try_from(self.interval.as_millis()).unwrap_or(usize::MAX);
         let more = BYTES_PER_SECOND_MIN.saturating_mul(millis) / 1_000;
-        (self.due, self.bytes_when_due) = (self.due + self.time, bytes + more.max(1));
+        self.due += self.interval;
+        self.bytes_when_due = bytes + more.max(1);
     }
 }
 
-/// Receives a body of at most `max` bytes. `take` must approve the size of each chunk.
+/// Receives a body of at most `max` bytes, which must keep the minimum rate in each `interval`.
+/// `reserve` gets the size of each chunk before it is stored, and fails if memory is short.
 async fn receive(
     request: Request,
     max: usize,
-    time: Duration,
-    mut take: impl FnMut(usize) -> Result<(), Problem>,
+    interval: Duration,
+    mut reserve: impl FnMut(usize) -> Result<(), Problem>,
 ) -> Result<Vec<u8>, Problem> {
     let too_large = || {
         let message = format!("the body exceeds the limit of {max} bytes");
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", &message)
     };
     let mut body: Body = request.into_body();
+    // A body whose announced length is too large is rejected without reading it.
     if body.size_hint().lower() > max as u64 {
         return Err(too_large());
     }
-    let (mut bytes, mut deadline) = (Vec::new(), BodyDeadline::new(Instant::now(), time));
+
+    let mut bytes = Vec::new();
+    let mut deadline = BodyDeadline::new(Instant::now(), interval);
     loop {
         let frame = match tokio::time::timeout_at(deadline.due, body.frame()).await {
             Ok(Some(Ok(frame))) => frame,
@@ -175,17 +182,18 @@ async fn receive(
                     format!("the connection closed before the whole body was received: {error}");
                 return Err(Problem::new(StatusCode::BAD_REQUEST, "broken-body", &message));
             }
-            Err(_due) if deadline.is_on_time(bytes.len()) => continue,
+            Err(_due) if deadline.check_and_extend(bytes.len()) => continue,
             Err(_due) => {
-                let message = format!("the body was not received within {time:?}");
+                let message = format!("the body was not received within {interval:?}");
                 return Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too-slow", &message));
             }
         };
+
         let Ok(chunk) = frame.into_data() else { continue }; // Trailers are ignored.
         if bytes.len() + chunk.len() > max {
             return Err(too_large());
         }
-        take(chunk.len())?;
+        reserve(chunk.len())?;
         bytes.extend_from_slice(&chunk);
     }
 }
@@ -209,7 +217,8 @@ mod tests {
             let start = Instant::now();
             let mut deadline = BodyDeadline::new(start, Duration::from_secs(10));
 
-            let kept: Vec<bool> = arrived.iter().map(|&bytes| deadline.is_on_time(bytes)).collect();
+            let kept: Vec<bool> =
+                arrived.iter().map(|&bytes| deadline.check_and_extend(bytes)).collect();
 
             let (last, before) = kept.split_last().unwrap();
             assert!(before.iter().all(|is_on_time| *is_on_time), "{what}: {kept:?}");

@@ -34,21 +34,25 @@ struct Table {
 struct Entry {
     network: IpAddr,
     state: State,
+    /// Tells the connection's task that it was evicted.
     closed: Arc<Notify>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// `since` is a reading of the table's logical clock.
     Idle { since: u64 },
+    /// `is_ordinary` is set once the request has claimed one of the slots for non-vital requests.
     Busy { is_ordinary: bool },
 }
 
-/// Counts as open until it is dropped.
+/// A client's connection, which counts as open until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Connection {
     id: u64,
     all: Arc<Connections>,
     closed: Arc<Notify>,
+    /// Whether any request has arrived on this connection.
     has_request: AtomicBool,
 }
 
@@ -64,9 +68,9 @@ pub(crate) struct Opened {
 }
 
 /// Maximum number of connections that non-vital requests may keep busy.
-const fn ordinary(max: usize) -> usize {
-    let kept = if max >= 20 { max / 10 } else { 1 };
-    if max > kept { max - kept } else { max }
+const fn ordinary_max(max: usize) -> usize {
+    let reserved = if max >= 20 { max / 10 } else { 1 };
+    if max > reserved { max - reserved } else { max }
 }
 
 /// IPv6 addresses are grouped by /64, because one client usually controls the whole prefix.
@@ -74,6 +78,27 @@ fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address @ IpAddr::V4(_) => address,
+    }
+}
+
+impl Table {
+    /// Advances the logical clock, and returns its new value.
+    fn tick(&mut self) -> u64 {
+        self.clock += 1;
+        self.clock
+    }
+
+    /// The ID of the connection that has been idle the longest, in one network or in all.
+    fn longest_idle(&self, network: Option<IpAddr>) -> Option<u64> {
+        let candidates = self
+            .open
+            .iter()
+            .filter(|(_, entry)| network.is_none_or(|network| entry.network == network));
+        let idle = candidates.filter_map(|(&id, entry)| match entry.state {
+            State::Idle { since } => Some((since, id)),
+            State::Busy { .. } => None,
+        });
+        idle.min().map(|(_since, id)| id)
     }
 }
 
@@ -94,26 +119,24 @@ impl Connections {
     pub(crate) fn open(self: &Arc<Self>, from: IpAddr) -> Option<Opened> {
         let network = network_of(from);
         let mut table = self.table();
+
         let same_network = table.open.values().filter(|entry| entry.network == network).count();
         let is_network_full = same_network >= self.network_max();
         let has_displaced = is_network_full || table.open.len() >= self.max;
         if has_displaced {
-            let waiting = table.open.iter().filter_map(|(&id, entry)| match entry.state {
-                State::Idle { since } if !is_network_full || entry.network == network => {
-                    Some((since, id))
-                }
-                State::Idle { .. } | State::Busy { .. } => None,
-            });
-            let (_, longest) = waiting.min()?;
+            // A network at its limit can displace only its own connections.
+            let longest = table.longest_idle(is_network_full.then_some(network))?;
             if let Some(displaced) = table.open.remove(&longest) {
                 displaced.closed.notify_one();
             }
         }
-        table.clock += 1;
-        let (id, closed) = (table.clock, Arc::new(Notify::new()));
+
+        let id = table.tick();
+        let closed = Arc::new(Notify::new());
         let state = State::Idle { since: id };
         table.open.insert(id, Entry { network, state, closed: Arc::clone(&closed) });
         drop(table);
+
         let all = Arc::clone(self);
         let connection =
             Arc::new(Connection { id, all, closed, has_request: AtomicBool::new(false) });
@@ -130,17 +153,18 @@ impl Connection {
     }
 
     /// Claims a slot for a non-vital request, until its response is sent.
-    pub(crate) fn claim_room(&self) -> bool {
+    pub(crate) fn claim_ordinary_slot(&self) -> bool {
         let mut table = self.all.table();
         let Some(network) = table.open.get(&self.id).map(|entry| entry.network) else {
             return false;
         };
+
         let is_ordinary = |entry: &&Entry| entry.state == State::Busy { is_ordinary: true };
         let all = table.open.values().filter(is_ordinary).count();
         let same_network = table.open.values().filter(|entry| entry.network == network);
         let same_network = same_network.filter(is_ordinary).count();
         let has_room =
-            all < ordinary(self.all.max) && same_network < ordinary(self.all.network_max());
+            all < ordinary_max(self.all.max) && same_network < ordinary_max(self.all.network_max());
         if has_room && let Some(entry) = table.open.get_mut(&self.id) {
             entry.state = State::Busy { is_ordinary: true };
         }
@@ -166,8 +190,7 @@ impl Drop for Connection {
 impl Drop for Busy {
     fn drop(&mut self) {
         let mut table = self.0.all.table();
-        table.clock += 1;
-        let since = table.clock;
+        let since = table.tick();
         if let Some(entry) = table.open.get_mut(&self.0.id) {
             entry.state = State::Idle { since };
         }
@@ -235,7 +258,7 @@ mod tests {
             for connection in connections {
                 let busy = connection.begin().unwrap();
                 // A rejected request ends immediately.
-                if connection.claim_room() {
+                if connection.claim_ordinary_slot() {
                     served.push(busy);
                 }
             }
@@ -244,10 +267,10 @@ mod tests {
         assert_eq!(served.len(), 36);
         let operator = open(&all, 5);
         let vital = operator.begin().unwrap();
-        assert!(!operator.claim_room(), "only for what is vital");
+        assert!(!operator.claim_ordinary_slot(), "only for what is vital");
         drop((served.pop(), vital));
         let next = operator.begin().unwrap();
-        assert!(operator.claim_room());
+        assert!(operator.claim_ordinary_slot());
         drop(next);
     }
 }

@@ -9,7 +9,7 @@ use axum::extract::{Extension, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use compiler::{Outcome, Test, compile};
-use hyperscale_api::{Accepted, Checked, DatacenterView, Draft, KnownTest, Needed, Problem};
+use hyperscale_api::{Checked, DatacenterView, Draft, KnownTest, Needed, Problem, Submission};
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_model::JobId;
 use hyperscale_plan::{Datacenters, Plan, Split};
@@ -17,54 +17,76 @@ use hyperscale_report::{Assumptions, outline};
 use hyperscale_results::{ChartPlan, Share};
 use hyperscale_yaml::TEMPLATES;
 
-use crate::handlers::unexpected;
+use crate::handlers::{submit_to_gate, unexpected_reply};
 use crate::{Api, Caller, body};
 
 /// Assumed request latency, for estimating the number of cores.
-const LATENCY: Duration = Duration::from_millis(100);
+const ASSUMED_LATENCY: Duration = Duration::from_millis(100);
 /// Maximum number of recent tests that are offered.
 const RECENT_MAX: usize = 20;
 
 type HandlerResult = Result<Response, Problem>;
 
-/// The datacenters that a test would use, with their shares of the load.
-fn needed(plan: &Plan, cores: u32, known: &[DatacenterView]) -> Vec<Needed> {
-    let mut views: Vec<&DatacenterView> = known.iter().filter(|view| view.is_fresh).collect();
-    match &plan.run.datacenters {
-        Datacenters::All => {}
-        Datacenters::Choose(most) => {
-            views.sort_by_key(|view| std::cmp::Reverse(view.free_cores));
-            views.truncate(usize::from(*most));
-        }
-        Datacenters::Named(names) => {
-            views.retain(|view| names.iter().any(|name| name == view.datacenter.as_str()));
-        }
-    }
-    let weight = |view: &DatacenterView| match &plan.run.split {
-        Split::Weighted => f64::from(view.free_cores),
-        Split::Even | Split::Each => 1.0,
-        Split::Shares(shares) => {
-            let own = shares.iter().find(|(name, _)| name.as_str() == view.datacenter.as_str());
-            own.map_or(0.0, |(_, share)| f64::from(*share))
-        }
-    };
-    let all: f64 = views.iter().map(|view| weight(view)).sum();
-    let of = |view: &&DatacenterView| {
-        let share = if all > 0.0 { weight(view) / all } else { 0.0 };
-        let part = if plan.run.split == Split::Each { 1.0 } else { share };
+/// Predicts the datacenters that a test would use, each with its fraction of the load and the cores
+/// that it needs. `total_cores` is the estimate for the whole load.
+fn estimate_datacenters(plan: &Plan, total_cores: u32, known: &[DatacenterView]) -> Vec<Needed> {
+    let views = select_datacenters(&plan.run.datacenters, known);
+    let split = &plan.run.split;
+    let total_weight: f64 = views.iter().map(|view| load_weight(split, view)).sum();
+
+    let mut estimates = Vec::new();
+    for view in views {
+        let share = if total_weight > 0.0 { load_weight(split, view) / total_weight } else { 0.0 };
+        // With `Each`, the load is not divided: every datacenter runs all of it.
+        let fraction_of_cores = if *split == Split::Each { 1.0 } else { share };
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
             reason = "at most all cores"
         )]
-        let cores = (f64::from(cores) * part).ceil().max(1.0) as u32;
+        let cores = (f64::from(total_cores) * fraction_of_cores).ceil().max(1.0) as u32;
         let name = view.datacenter.as_str().to_owned();
-        Needed { name, share, cores, free_cores: view.free_cores }
-    };
-    views.iter().map(of).collect()
+        estimates.push(Needed { name, share, cores, free_cores: view.free_cores });
+    }
+    estimates
 }
 
-fn checked(Outcome { test, problems, variables }: Outcome, known: &[DatacenterView]) -> Checked {
+/// Selects among the datacenters that the gate has current data about. If the test gives only a
+/// number, this assumes that the gate will choose those with the most free cores.
+fn select_datacenters<'a>(
+    wanted: &Datacenters,
+    known: &'a [DatacenterView],
+) -> Vec<&'a DatacenterView> {
+    let mut views: Vec<&DatacenterView> = known.iter().filter(|view| view.is_fresh).collect();
+    match wanted {
+        Datacenters::All => {}
+        Datacenters::Choose(count) => {
+            views.sort_by_key(|view| std::cmp::Reverse(view.free_cores));
+            views.truncate(usize::from(*count));
+        }
+        Datacenters::Named(names) => {
+            views.retain(|view| names.iter().any(|name| name == view.datacenter.as_str()));
+        }
+    }
+    views
+}
+
+/// How much of the load a datacenter gets, relative to the others.
+fn load_weight(split: &Split, view: &DatacenterView) -> f64 {
+    match split {
+        Split::Weighted => f64::from(view.free_cores),
+        Split::Even | Split::Each => 1.0,
+        Split::Shares(weights) => {
+            weights.get(view.datacenter.as_str()).copied().map_or(0.0, f64::from)
+        }
+    }
+}
+
+/// Builds the response to a check: the draft's problems and, if it is valid, its planned load.
+fn check_response(
+    Outcome { test, problems, variables }: Outcome,
+    known: &[DatacenterView],
+) -> Checked {
     let mut checked = Checked {
         problems,
         variables,
@@ -73,25 +95,29 @@ fn checked(Outcome { test, problems, variables }: Outcome, known: &[DatacenterVi
         is_exact: false,
         datacenters: Vec::new(),
     };
+
     if let Ok(Test { plan, .. }) = test {
-        let outline = outline(&plan, Assumptions::new(LATENCY, 1));
-        (checked.requests, checked.is_exact) = (outline.requests.count, outline.requests.exact);
-        checked.datacenters = needed(&plan, outline.cores, known);
+        let outline = outline(&plan, Assumptions::new(ASSUMED_LATENCY, 1));
+        checked.requests = outline.requests.count;
+        checked.is_exact = outline.requests.exact;
+        checked.datacenters = estimate_datacenters(&plan, outline.cores, known);
+
         let views = checked.datacenters.iter();
         let shares =
             views.map(|view| Share { name: view.name.clone(), share: view.share }).collect();
-        // The client has the text already.
+        // There is no job yet, so its ID is a placeholder. The client has the file already.
         let plan = ChartPlan::of(JobId::from_u128(0), &plan, None, shares);
         checked.plan = Some(ChartPlan { file: None, ..plan });
     }
     checked
 }
 
-async fn read(request: Request, api: &Api) -> Result<(Draft, body::Reservation), Problem> {
-    let (draft, held) = body::read_large::<Draft>(request, &api.shared.limits, &api.budget).await?;
+async fn read_draft(request: Request, api: &Api) -> Result<(Draft, body::Reservation), Problem> {
+    let (draft, reservation) =
+        body::read_large::<Draft>(request, &api.shared.limits, &api.budget).await?;
     let message = "the body is empty; set `text` to a test file";
     let missing = || Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message);
-    Ok((draft.ok_or_else(missing)?, held))
+    Ok((draft.ok_or_else(missing)?, reservation))
 }
 
 async fn run_blocking<T: Send + 'static>(
@@ -106,6 +132,7 @@ fn internal(error: &dyn std::error::Error) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
 }
 
+/// Lists the test files that ran last, followed by the templates.
 pub(crate) async fn list(State(api): State<Api>) -> HandlerResult {
     let recent = api.read_history(|history| history.files(RECENT_MAX)).await?;
     let recent = recent.into_iter().map(|(name, text)| KnownTest { name, about: None, text });
@@ -117,42 +144,36 @@ pub(crate) async fn list(State(api): State<Api>) -> HandlerResult {
     Ok(Json(recent.chain(templates).collect::<Vec<_>>()).into_response())
 }
 
+/// Compiles a draft without running it. An invalid draft also gets a successful response.
 pub(crate) async fn check(
     State(api): State<Api>,
     Extension(Caller { client, .. }): Extension<Caller>,
     request: Request,
 ) -> HandlerResult {
-    let (draft, _reservation) = read(request, &api).await?;
+    let (draft, _reservation) = read_draft(request, &api).await?;
     let outcome = compile(draft, api.compiler).await?;
     let Reply::Datacenters(known) = api.ask(client, GateRequest::Datacenters).await? else {
-        return Err(unexpected());
+        return Err(unexpected_reply());
     };
-    Ok(Json(run_blocking(move || checked(outcome, &known)).await?).into_response())
+    Ok(Json(run_blocking(move || check_response(outcome, &known)).await?).into_response())
 }
 
+/// Compiles a draft, and submits it as a job. Its idempotency `key` makes a retry safe.
 pub(crate) async fn submit(
     State(api): State<Api>,
     Extension(Caller { client, .. }): Extension<Caller>,
     request: Request,
 ) -> HandlerResult {
-    let (draft, _reservation) = read(request, &api).await?;
+    let (draft, _reservation) = read_draft(request, &api).await?;
     let key = draft.key.clone();
     if key.is_empty() {
         let message = "set `key` to something that no other submission has";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
     }
-    let Test { plan, blobs, secrets } =
-        compile(draft, api.compiler).await?.test.map_err(|errors| {
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", errors.trim())
-        })?;
-    let blobs = blobs.into_iter().map(|blob| blob.0.into()).collect();
-    match api
-        .ask(client, GateRequest::Submit { key, plan: plan.to_bytes(), blobs, secrets })
-        .await?
-    {
-        Reply::Accepted { job } => {
-            Ok((StatusCode::CREATED, Json(Accepted { job })).into_response())
-        }
-        _ => Err(unexpected()),
-    }
+
+    let outcome = compile(draft, api.compiler).await?;
+    let Test { plan, blobs, secrets } = outcome.test.map_err(|invalid| {
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", invalid.rendered_errors.trim())
+    })?;
+    submit_to_gate(&api, client, Submission { key, plan, blobs, secrets }).await
 }

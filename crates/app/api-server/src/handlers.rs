@@ -1,4 +1,7 @@
-//! Handlers of the operations.
+//! Handlers for jobs, their results, and the cluster.
+//!
+//! A request has been authorized by the time it gets here. Most handlers pass it to the gate, and
+//! encode the reply as JSON. `operations.rs` has the route and the description of each.
 
 use std::sync::Arc;
 
@@ -8,7 +11,8 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use hyperscale_api::{
-    Accepted, Cancellation, Login, NodeRef, Problem, RequestErrorKind, Resize, Steering, Submission,
+    Accepted, Cancellation, JobView, Login, NodeRef, Problem, RequestErrorKind, Resize, Steering,
+    Submission,
 };
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
@@ -20,7 +24,7 @@ use hyperscale_wire::StopMode;
 use crate::connections::Peer;
 use crate::query::is_set;
 use crate::submitted::MigratedPlan;
-use crate::{Access, Api, Caller, as_metrics, body};
+use crate::{Access, Api, Caller, body, metrics_response};
 
 type HandlerResult = Result<Response, Problem>;
 
@@ -40,11 +44,13 @@ impl<S: Send + Sync> FromRequestParts<S> for JobPath {
     }
 }
 
-pub(crate) fn unexpected() -> Problem {
+/// The error for a reply that does not match its request, which would be a bug in the gate.
+pub(crate) fn unexpected_reply() -> Problem {
     let message = "unexpected response from the gate; please report it";
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
 }
 
+/// Submits a test that the client has compiled, possibly with an earlier release.
 pub(crate) async fn submit(
     State(api): State<Api>,
     Extension(Caller { client, .. }): Extension<Caller>,
@@ -54,22 +60,33 @@ pub(crate) async fn submit(
     // The reservation lasts until the gate has accepted or rejected the submission.
     let (submission, _reservation) =
         body::read_large::<Submission<MigratedPlan>>(request, limits, &api.budget).await?;
-    let Some(submission) = submission else {
+    let Some(Submission { key, plan: MigratedPlan(plan), blobs, secrets }) = submission else {
         let message = "the body is empty; expected a submission in JSON";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
     };
-    // The gate checks the rest; it does not know the protocols.
-    hyperscale_protocol_http::check(&submission.plan.0).map_err(|problem| {
+
+    // The gate validates the rest of the plan, but it does not know the protocols.
+    hyperscale_protocol_http::check(&plan).map_err(|problem| {
         let message = format!("the plan is invalid: {problem}");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", &message)
     })?;
-    let blobs = submission.blobs.into_iter().map(|blob| blob.0.into()).collect();
-    let (key, plan, secrets) = (submission.key, submission.plan.0.to_bytes(), submission.secrets);
+    submit_to_gate(&api, client, Submission { key, plan, blobs, secrets }).await
+}
+
+/// Passes a submission to the gate, and responds with the ID of its job.
+pub(crate) async fn submit_to_gate(
+    api: &Api,
+    client: ClientId,
+    submission: Submission,
+) -> HandlerResult {
+    let Submission { key, plan, blobs, secrets } = submission;
+    let blobs = blobs.into_iter().map(|blob| blob.0.into()).collect();
+    let plan = plan.to_bytes();
     match api.ask(client, GateRequest::Submit { key, plan, blobs, secrets }).await? {
         Reply::Accepted { job } => {
             Ok((StatusCode::CREATED, Json(Accepted { job })).into_response())
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -79,7 +96,7 @@ pub(crate) async fn list(
 ) -> HandlerResult {
     match api.ask(client, GateRequest::List).await? {
         Reply::Jobs(jobs) => Ok(Json(jobs).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -95,15 +112,15 @@ pub(crate) async fn check_owner(api: &Api, caller: &Caller, job: JobId) -> Resul
                 format!("the job belongs to `{owner}`; use an `admin` token to change it");
             Err(Problem::new(StatusCode::FORBIDDEN, "not-yours", &message))
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
 /// Sends a request about a job, and responds with the job's resulting state.
-async fn job_after(api: &Api, client: ClientId, ask: GateRequest) -> HandlerResult {
-    match api.ask(client, ask).await? {
+async fn respond_with_job(api: &Api, client: ClientId, request: GateRequest) -> HandlerResult {
+    match api.ask(client, request).await? {
         Reply::Job(view) => Ok(Json(view).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -112,7 +129,7 @@ pub(crate) async fn job(
     Extension(Caller { client, .. }): Extension<Caller>,
     JobPath(job): JobPath,
 ) -> HandlerResult {
-    job_after(&api, client, GateRequest::Get { job }).await
+    respond_with_job(&api, client, GateRequest::Get { job }).await
 }
 
 pub(crate) async fn cancel(
@@ -126,7 +143,7 @@ pub(crate) async fn cancel(
     // An empty body means a graceful stop of the whole job.
     let Cancellation { workflow, now } = input.unwrap_or_default();
     let mode = if now { StopMode::Now } else { StopMode::Graceful };
-    job_after(&api, caller.client, GateRequest::Cancel { job, workflow, mode }).await
+    respond_with_job(&api, caller.client, GateRequest::Cancel { job, workflow, mode }).await
 }
 
 pub(crate) async fn steer(
@@ -143,9 +160,11 @@ pub(crate) async fn steer(
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
     }
     let scale = scale.into_iter().collect();
-    job_after(&api, caller.client, GateRequest::Steer { job, pause, scale }).await
+    respond_with_job(&api, caller.client, GateRequest::Steer { job, pause, scale }).await
 }
 
+/// Responds with the result of a finished job. `?notes` adds the notes written after its end, and
+/// `?interim` asks for the result of a running job so far.
 pub(crate) async fn results(
     State(api): State<Api>,
     Extension(Caller { client, .. }): Extension<Caller>,
@@ -156,10 +175,10 @@ pub(crate) async fn results(
     let result = if wants("interim") {
         match api.ask(client, GateRequest::Interim { job }).await? {
             Reply::Results(result) => result,
-            _ => return Err(unexpected()),
+            _ => return Err(unexpected_reply()),
         }
     } else if wants("notes") {
-        with_notes(&api, client, job).await?
+        result_with_notes(&api, client, job).await?
     } else {
         result_of(&api, client, job).await?
     };
@@ -171,6 +190,7 @@ pub(crate) async fn results(
     Ok(([(axum::http::header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 
+/// Returns the result of a finished job, from this gate or else from the cluster's history.
 pub(crate) async fn result_of(
     api: &Api,
     client: ClientId,
@@ -178,30 +198,36 @@ pub(crate) async fn result_of(
 ) -> Result<Arc<JobResult>, Problem> {
     let problem = match api.ask(client, GateRequest::Results { job }).await {
         Ok(Reply::Results(mut result)) => {
-            // The history has these verdicts, but a result in memory is as it was at its end.
+            // A client can change the verdict with a note, for example after a comparison with a
+            // baseline. The history includes such verdicts, but a result in memory does not.
             let notes = api.read_history(move |history| history.notes(job)).await?;
             for verdict in Vec::from_iter(ClientVerdict::noted(&result, &notes)) {
                 verdict.apply(&mut Arc::make_mut(&mut result).summary);
             }
             return Ok(result);
         }
-        Ok(_) => return Err(unexpected()),
+        Ok(_) => return Err(unexpected_reply()),
         Err(problem) => problem,
     };
-    let doubtful =
+
+    let may_be_outdated =
         [RequestErrorKind::NotFound, RequestErrorKind::NotReady, RequestErrorKind::NotEnded];
-    if !doubtful.into_iter().any(|kind| problem.is(kind)) {
+    if !may_be_outdated.into_iter().any(|kind| problem.is(kind)) {
         return Err(problem);
     }
     // Another gate may have what this one has missed, or has not applied yet.
-    let found = api.gate.query_result(job).await.map_err(|error| api.problem_of(error))?;
+    let found = api.gate.query_result(job).await.map_err(|error| api.history_problem(error))?;
     found.map(Arc::new).ok_or(problem)
 }
 
 /// The results of a job, with the notes added after its end among the events.
-async fn with_notes(api: &Api, client: ClientId, job: JobId) -> Result<Arc<JobResult>, Problem> {
+async fn result_with_notes(
+    api: &Api,
+    client: ClientId,
+    job: JobId,
+) -> Result<Arc<JobResult>, Problem> {
     let mut result = result_of(api, client, job).await?;
-    let notes: Vec<Annotation> = api.consult(HistoryRequest::Notes(job)).await?;
+    let notes: Vec<Annotation> = api.query_history(HistoryRequest::Notes(job)).await?;
     let notes: Vec<_> = notes_as_events(&notes, &result.events).collect();
     if !notes.is_empty() {
         Arc::make_mut(&mut result).events.extend(notes);
@@ -214,9 +240,9 @@ pub(crate) async fn report(
     Extension(Caller { client, .. }): Extension<Caller>,
     JobPath(job): JobPath,
 ) -> HandlerResult {
-    let result = with_notes(&api, client, job).await?;
+    let result = result_with_notes(&api, client, job).await?;
     let page = tokio::task::spawn_blocking(move || hyperscale_page::html(&result)).await;
-    let page = page.map_err(|_panicked| unexpected())?;
+    let page = page.map_err(|_panicked| unexpected_reply())?;
     // Sent as a download: shown inline, the report would run in the origin of this gate.
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8".to_owned()),
@@ -231,7 +257,7 @@ pub(crate) async fn datacenters(
 ) -> HandlerResult {
     match api.ask(client, GateRequest::Datacenters).await? {
         Reply::Datacenters(views) => Ok(Json(views).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -241,7 +267,7 @@ pub(crate) async fn nodes(
 ) -> HandlerResult {
     match api.ask(client, GateRequest::Nodes).await? {
         Reply::Nodes(views) => Ok(Json(views).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -251,7 +277,7 @@ pub(crate) async fn cluster(
 ) -> HandlerResult {
     match api.ask(client, GateRequest::Cluster).await? {
         Reply::Cluster(view) => Ok(Json(view).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -263,7 +289,7 @@ pub(crate) async fn remove_node(
     let node = node_in_body(request, &api).await?;
     match api.ask(client, GateRequest::Remove { node }).await? {
         Reply::Removed { node } => Ok(Json(NodeRef { node }).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -278,7 +304,7 @@ pub(crate) async fn resize(
     })?;
     match api.ask(client, GateRequest::Resize(input.clone())).await? {
         Reply::Resized => Ok((StatusCode::ACCEPTED, Json(input)).into_response()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -292,7 +318,7 @@ pub(crate) async fn drain_node(
         Reply::Draining { node } => {
             Ok((StatusCode::ACCEPTED, Json(NodeRef { node })).into_response())
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -305,6 +331,7 @@ async fn node_in_body(request: Request, api: &Api) -> Result<NodeId, Problem> {
     })
 }
 
+/// Exchanges a token for the cookie with which the web UI authenticates.
 pub(crate) async fn login(State(api): State<Api>, request: Request) -> HandlerResult {
     let has_tls = request.extensions().get::<Peer>().is_some_and(|peer| peer.has_tls);
     let Login { token } =
@@ -320,15 +347,30 @@ pub(crate) async fn health() -> StatusCode {
     StatusCode::OK
 }
 
-/// Responds even if the gate does not, but then without the job metrics.
+/// Serves the metrics. If the gate does not respond, those of jobs and datacenters are left out.
 pub(crate) async fn metrics(State(api): State<Api>) -> Response {
-    let jobs = match api.ask(ClientId::from("metrics"), GateRequest::List).await {
+    let jobs = jobs_for_metrics(&api).await;
+    let mut text = api.shared.observer.prometheus_text();
+    text += &api.shared.counts.prometheus_text(jobs.as_deref());
+
+    // A gate that has not responded is not asked again.
+    if jobs.is_some()
+        && let Ok(Reply::Datacenters(views)) =
+            api.ask(ClientId::from("metrics"), GateRequest::Datacenters).await
+    {
+        crate::counts::write_datacenters(&mut text, &views);
+    }
+    metrics_response(text)
+}
+
+/// Lists the gate's jobs, or logs why that is not possible.
+async fn jobs_for_metrics(api: &Api) -> Option<Vec<JobView>> {
+    match api.ask(ClientId::from("metrics"), GateRequest::List).await {
         Ok(Reply::Jobs(jobs)) => Some(jobs),
         Ok(_) => None,
         Err(Problem { kind, detail, .. }) => {
-            if let Some(held_back) =
-                api.shared.observer.record_error(Component::Web, "metrics", &kind)
-            {
+            let observer = &api.shared.observer;
+            if let Some(held_back) = observer.record_error(Component::Web, "metrics", &kind) {
                 tracing::warn!(
                     kind,
                     detail,
@@ -338,14 +380,5 @@ pub(crate) async fn metrics(State(api): State<Api>) -> Response {
             }
             None
         }
-    };
-    let mut text = api.shared.observer.prometheus_text() + &api.shared.counts.text(jobs.as_deref());
-    // A gate that does not respond has been reported above.
-    if jobs.is_some()
-        && let Ok(Reply::Datacenters(views)) =
-            api.ask(ClientId::from("metrics"), GateRequest::Datacenters).await
-    {
-        crate::counts::write_datacenters(&mut text, &views);
     }
-    as_metrics(text)
 }

@@ -5,7 +5,17 @@
 //! the OpenAPI document (`docs/openapi.json`) are derived from it.
 //!
 //! Errors are `application/problem+json` (RFC 9457) with a stable `type`.
+//!
+//! [`serve`] is the main entry point. A request passes through three layers:
+//!
+//! 1. `server` accepts the connection, and enforces the connection and time [`Limits`].
+//! 2. `admission` checks the request against the [`Tokens`], the rate limits, and the gate's load.
+//! 3. A handler reads the body, asks the gate or its history, and encodes the reply.
+//!
+//! The gate makes all decisions about jobs. Tests that arrive as text are compiled by a
+//! [`DraftCompiler`] that the caller supplies, so this crate needs no script engine.
 
+mod admission;
 mod backups;
 mod body;
 mod connections;
@@ -28,32 +38,28 @@ mod tokens;
 mod updates;
 mod write_timeout;
 
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
 use axum::extract::{FromRef, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyperscale_api::Problem;
 use hyperscale_gate::{Reply, Request as GateRequest};
-use hyperscale_model::{ClientId, PriorityClass};
+use hyperscale_model::ClientId;
 use hyperscale_node::{ApiCertificate, GateHandle, Observer};
 pub use hyperscale_resilience::Rate;
-use hyperscale_resilience::{Shed, ShedReason, Shedder, ShedderConfig};
+use hyperscale_resilience::{Shedder, ShedderConfig};
 use tokio::net::TcpListener;
 
 use crate::body::Budget;
-use crate::connections::Peer;
 pub use crate::drafts::compiler::{COMPILE_DRAFT, CompiledDraft, DraftCompiler, compile_draft};
 pub use crate::limits::Limits;
-use crate::limits::{RateLimitKey, RateLimiter};
+use crate::limits::RateLimiter;
 pub use crate::mirror::mirror;
 pub use crate::openapi::document as openapi;
-use crate::operations::{OPERATIONS, Operation, methods_of};
+use crate::operations::{OPERATIONS, methods_of};
 use crate::pages::page;
 use crate::server::ServerState;
 pub use crate::submitted::MigratedPlan;
@@ -72,8 +78,11 @@ pub(crate) struct Api {
     gate: GateHandle,
     compiler: DraftCompiler,
     tokens: Arc<Tokens>,
+    /// `None` if rate limits are turned off.
     limiter: Option<Arc<Mutex<RateLimiter>>>,
+    /// Rejects requests of low priority while the gate is overloaded.
     shedder: Arc<Mutex<Shedder>>,
+    /// The memory that remains for large request bodies.
     budget: Budget,
     pending_updates: Arc<PendingUpdates>,
     shared: Arc<ServerState>,
@@ -136,7 +145,9 @@ pub async fn serve_metrics(
     let shared = ServerState::new(limits, Arc::clone(&observer));
     let probes = probes::router(Arc::clone(&observer));
     let show = async move |headers: HeaderMap| {
-        tokens.check(&headers, Access::View).map(|_caller| as_metrics(observer.prometheus_text()))
+        tokens
+            .check(&headers, Access::View)
+            .map(|_caller| metrics_response(observer.prometheus_text()))
     };
     let router = probes.route("/metrics", get(show)).fallback(async || {
         let message = "unknown path; this address only serves /metrics, /livez, and /readyz";
@@ -162,66 +173,29 @@ pub async fn serve_health(listener: TcpListener, observer: Arc<Observer>) -> std
 }
 
 /// A response in Prometheus' text format.
-pub(crate) fn as_metrics(text: String) -> Response {
+pub(crate) fn metrics_response(text: String) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
 fn router(api: &Api) -> axum::Router {
     let mut router = axum::Router::new();
     for operation in OPERATIONS {
-        let guarded = from_fn_with_state((api.clone(), operation), guard);
+        let guarded = from_fn_with_state((api.clone(), operation), admission::guard);
         router = router.route(operation.path, (operation.handler)().route_layer(guarded));
     }
     router
-        .fallback(no_path)
-        .method_not_allowed_fallback(no_method)
+        .fallback(page_or_not_found)
+        .method_not_allowed_fallback(method_not_allowed)
         // Bodies have their own limits, which may exceed axum's default.
         .layer(axum::extract::DefaultBodyLimit::disable())
         .with_state(api.clone())
 }
 
-/// Middleware for authorization, rate limits, and load shedding.
-async fn guard(
-    State((api, operation)): State<(Api, &'static Operation)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let admitted = api.admit(operation, &request);
-    let admitted = admitted.and_then(|caller| {
-        let peer = request.extensions().get::<Peer>();
-        if !operation.is_vital() && peer.is_some_and(|peer| !peer.connection.claim_room()) {
-            api.shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
-            return Err(server::too_many());
-        }
-        Ok((caller, api.shed_or_admit(operation.class)?))
-    });
-    let response = match admitted {
-        Ok((caller, _in_flight)) => {
-            request.extensions_mut().insert(caller);
-            next.run(request).await
-        }
-        Err(problem) => problem.into_response(),
-    };
-    api.shared.counts.count_response(Some(operation.id), response.status());
-    response
-}
-
-/// Counts an admitted request until it is dropped.
-#[derive(Debug)]
-struct InFlight {
-    shedder: Arc<Mutex<Shedder>>,
-    class: PriorityClass,
-}
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        self.shedder.lock().unwrap_or_else(PoisonError::into_inner).finish(self.class);
-    }
-}
-
 /// Serves a file of the web UI, or responds with 404.
-async fn no_path(State(api): State<Api>, request: Request) -> Response {
-    if let Some(page) = page(request.uri().path()).filter(|_| request.method() == Method::GET) {
+async fn page_or_not_found(State(api): State<Api>, request: Request) -> Response {
+    if request.method() == Method::GET
+        && let Some(page) = page(request.uri().path())
+    {
         api.shared.counts.count_response(None, page.status());
         return page;
     }
@@ -231,7 +205,7 @@ async fn no_path(State(api): State<Api>, request: Request) -> Response {
     response
 }
 
-async fn no_method(State(api): State<Api>, request: Request) -> Response {
+async fn method_not_allowed(State(api): State<Api>, request: Request) -> Response {
     let allowed = methods_of(request.uri().path()).join(", ");
     let message =
         format!("{} supports {allowed}, but not {}", request.uri().path(), request.method());
@@ -246,94 +220,43 @@ async fn no_method(State(api): State<Api>, request: Request) -> Response {
 
 impl Api {
     fn new(gate: GateHandle, compiler: DraftCompiler, tokens: Tokens, limits: Limits) -> Self {
-        let limiter =
-            limits.rate.map(|rate| Arc::new(Mutex::new(RateLimiter::new(rate, BUCKETS_MAX))));
+        let limiter = limits.rate.map(|rate| RateLimiter::new(rate, BUCKETS_MAX));
         let shared = ServerState::new(limits, Arc::clone(gate.observer()));
-        let shedder = Arc::new(Mutex::new(Shedder::new(ShedderConfig::DEFAULT)));
-        let budget = Budget::new(limits.all_body_bytes);
-        let (tokens, pending_updates) = (Arc::new(tokens), Arc::default());
-        Self { gate, compiler, tokens, limiter, shedder, budget, pending_updates, shared }
-    }
-
-    /// Admits a request, unless it must be shed because of overload.
-    fn shed_or_admit(&self, class: PriorityClass) -> Result<InFlight, Problem> {
-        let state = self.shared.observer.overload();
-        let mut shedder = self.shedder.lock().unwrap_or_else(PoisonError::into_inner);
-        match shedder.admit(state, class) {
-            Ok(()) => Ok(InFlight { shedder: Arc::clone(&self.shedder), class }),
-            Err(Shed { reason, retry_after }) => {
-                self.shared.counts.shed.fetch_add(1, Ordering::Relaxed);
-                let message = match reason {
-                    ShedReason::Overload(state) => {
-                        format!(
-                            "the gate is overloaded ({state:?}); try again, or use another gate"
-                        )
-                    }
-                    ShedReason::ClassFull | ShedReason::AllFull => {
-                        "the gate is processing too many requests; try again".to_owned()
-                    }
-                };
-                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", &message)
-                    .retry_after(retry_after.as_secs().max(1)))
-            }
+        Self {
+            gate,
+            compiler,
+            tokens: Arc::new(tokens),
+            limiter: limiter.map(|limiter| Arc::new(Mutex::new(limiter))),
+            shedder: Arc::new(Mutex::new(Shedder::new(ShedderConfig::DEFAULT))),
+            budget: Budget::new(limits.all_body_bytes),
+            pending_updates: Arc::default(),
+            shared,
         }
-    }
-
-    /// Authorizes and rate-limits a request, and returns its caller.
-    fn admit(&self, operation: &'static Operation, request: &Request) -> Result<Caller, Problem> {
-        let peer = request.extensions().get::<Peer>();
-        let peer = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address);
-        let from_peer = RateLimitKey::Address(peer);
-        let (caller, key) = match operation.needs.map(|n| self.tokens.check(request.headers(), n)) {
-            None => {
-                let client = ClientId::from("anonymous");
-                (Caller { client, access: Access::View }, from_peer)
-            }
-            Some(Ok(caller)) if self.tokens.0.is_empty() => (caller, from_peer),
-            Some(Ok(caller)) => (caller.clone(), RateLimitKey::Client(caller.client)),
-            Some(Err(problem)) => {
-                // Failed attempts are rate-limited too, against token guessing.
-                self.take(from_peer, "refused")?;
-                return Err(problem);
-            }
-        };
-        if operation.is_limited {
-            self.take(key, operation.id)?;
-        }
-        if operation.method == "post" {
-            body::check_content_type(request)?;
-        }
-        Ok(caller)
-    }
-
-    fn take(&self, key: RateLimitKey, operation: &'static str) -> Result<(), Problem> {
-        let Some(limiter) = &self.limiter else { return Ok(()) };
-        let now = self.shared.observer.clock().now();
-        let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
-        limiter.take(now, (key, operation)).map_err(|wait: Duration| {
-            self.shared.counts.rate_limited.fetch_add(1, Ordering::Relaxed);
-            let message = format!("too many requests for this operation; try again in {wait:?}");
-            // Rounded up, so that the client does not retry too early.
-            let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-            Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-fast", &message).retry_after(seconds)
-        })
     }
 
     /// Sends a request to the gate, with a timeout.
-    pub(crate) async fn ask(&self, client: ClientId, ask: GateRequest) -> Result<Reply, Problem> {
-        match tokio::time::timeout(self.shared.limits.answer_time, self.watch(client, ask)).await {
+    pub(crate) async fn ask(
+        &self,
+        client: ClientId,
+        request: GateRequest,
+    ) -> Result<Reply, Problem> {
+        let timeout = self.shared.limits.answer_time;
+        match tokio::time::timeout(timeout, self.ask_without_timeout(client, request)).await {
             Ok(reply) => reply,
             Err(_late) => {
-                let message =
-                    format!("the gate did not respond within {:?}", self.shared.limits.answer_time);
+                let message = format!("the gate did not respond within {timeout:?}");
                 Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "no-answer", &message).retry_after(1))
             }
         }
     }
 
     /// Sends a request to the gate without a timeout, for replies that wait for an event.
-    pub(crate) async fn watch(&self, client: ClientId, ask: GateRequest) -> Result<Reply, Problem> {
-        match self.gate.ask(client, ask).await {
+    pub(crate) async fn ask_without_timeout(
+        &self,
+        client: ClientId,
+        request: GateRequest,
+    ) -> Result<Reply, Problem> {
+        match self.gate.ask(client, request).await {
             Ok(Reply::Error(error)) => Err(Problem::from(error)),
             Ok(reply) => Ok(reply),
             Err(error) => {

@@ -1,4 +1,4 @@
-//! Rate limits: one token bucket for each client and operation.
+//! The limits for clients. Rate limits use one token bucket for each client and operation.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -31,6 +31,7 @@ pub struct Limits {
     /// KiB per second or more.
     pub body_time: Duration,
     /// Maximum time for the gate to respond, except for event streams.
+    // RENAME: response_time
     pub answer_time: Duration,
     /// Maximum time for which a client may read none of the data sent to it.
     pub stall_time: Duration,

@@ -1,4 +1,7 @@
-//! The live page of one job at an address of its own. Visitors need no token, and can only watch.
+//! The web UI for one job, at an address of its own. Visitors need no token, and can only watch.
+//!
+//! This server is a proxy that calls the gate with the user's own token. It therefore forwards only
+//! the few requests that the job's page needs.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -34,7 +37,7 @@ where
 }
 
 /// A response that the page shows as a message.
-fn with_detail(status: StatusCode, detail: &str) -> BoxedResponse {
+fn message_response(status: StatusCode, detail: &str) -> BoxedResponse {
     let mut response =
         Response::new(Full::from(serde_json::json!({ "detail": detail }).to_string()));
     *response.status_mut() = status;
@@ -51,11 +54,14 @@ pub async fn mirror(api: Api, job: JobId, listener: TcpListener) -> std::io::Res
     let is_loopback = listener.local_addr()?.ip().is_loopback();
     let mut connections = JoinSet::new();
     loop {
+        // Connections that have ended must not count against the limit.
         while connections.try_join_next().is_some() {}
         if connections.len() >= CONNECTIONS_MAX {
             connections.join_next().await;
         }
-        let ((stream, _), api) = (listener.accept().await?, api.clone());
+
+        let (stream, _) = listener.accept().await?;
+        let api = api.clone();
         let service = service_fn(move |request| {
             let api = api.clone();
             async move { Ok::<_, Infallible>(respond(&api, job, is_loopback, request).await) }
@@ -71,6 +77,7 @@ pub async fn mirror(api: Api, job: JobId, listener: TcpListener) -> std::io::Res
     }
 }
 
+/// Serves a file of the web UI, or forwards an allowed request to the gate.
 async fn respond(
     api: &Api,
     job: JobId,
@@ -78,19 +85,16 @@ async fn respond(
     request: Request<Incoming>,
 ) -> BoxedResponse {
     let (head, _) = request.into_parts();
-    let refused = || with_detail(StatusCode::FORBIDDEN, "This page only shows the running test.");
+    let refused =
+        || message_response(StatusCode::FORBIDDEN, "This page only shows the running test.");
+    // A listener on the loopback is private, so other websites must not reach it through a browser.
     if head.method != Method::GET || (is_loopback && !is_local(&head.headers)) {
         return refused();
     }
+
     let path = head.uri.path();
     let Some(operation) = path.strip_prefix("/api/v1") else {
-        let file = page(path).filter(|_| path != "/" && path != "/index.html");
-        return file.map(boxed).unwrap_or_else(|| {
-            let mut response = with_detail(StatusCode::FOUND, "");
-            let location = HeaderValue::try_from(format!("/run.html?run={job}"));
-            response.headers_mut().extend(location.map(|location| (LOCATION, location)));
-            response
-        });
+        return file_or_redirect(path, job);
     };
     let upstream_path = match operation.strip_prefix(&format!("/jobs/{job}")) {
         Some("/events") => format!("{operation}?charts"),
@@ -98,10 +102,25 @@ async fn respond(
         None if operation == "/datacenters" => operation.to_owned(),
         Some(_) | None => return refused(),
     };
+
     let last_event = head.headers.get("last-event-id");
     let last_event = last_event.and_then(|id| id.to_str().ok()?.parse().ok());
     match api.send(Method::GET, &upstream_path, last_event, None).await {
         Ok(response) => boxed(response),
-        Err(error) => with_detail(StatusCode::BAD_GATEWAY, &error.to_string()),
+        Err(error) => message_response(StatusCode::BAD_GATEWAY, &error.to_string()),
     }
+}
+
+/// Serves a file of the web UI. The start page and unknown paths redirect to the job's page.
+fn file_or_redirect(path: &str, job: JobId) -> BoxedResponse {
+    let is_start_page = path == "/" || path == "/index.html";
+    if !is_start_page && let Some(file) = page(path) {
+        return boxed(file);
+    }
+
+    let mut response = message_response(StatusCode::FOUND, "");
+    if let Ok(location) = HeaderValue::try_from(format!("/run.html?run={job}")) {
+        response.headers_mut().insert(LOCATION, location);
+    }
+    response
 }

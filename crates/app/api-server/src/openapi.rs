@@ -3,7 +3,7 @@
 use axum::Json;
 use serde_json::{Map, Value, json};
 
-use crate::operations::{Content, OPERATIONS, Operation};
+use crate::operations::{Content, OPERATIONS, Operation, Success};
 use crate::tokens::Access;
 
 /// The OpenAPI 3.1 document of the API.
@@ -15,7 +15,7 @@ pub fn document() -> Value {
     let mut paths = Map::new();
     for operation in OPERATIONS {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
-        path[operation.method] = of(operation, job_id_schema);
+        path[operation.method] = describe_operation(operation, job_id_schema);
     }
 
     json!({
@@ -46,25 +46,44 @@ fn schemas() -> Value {
     serde_json::from_str(include_str!("schemas.json")).expect("schemas.json is valid JSON")
 }
 
-fn of(operation: &Operation, job_id_schema: &Value) -> Value {
-    let reference = |name: &str| json!({ "$ref": format!("#/components/schemas/{name}") });
-    let content = match operation.response.content {
-        Content::Nothing => json!({}),
-        Content::Json(name) => json!({ "application/json": { "schema": reference(name) } }),
-        Content::List(name) => json!({
-            "application/json": { "schema": { "type": "array", "items": reference(name) } },
-        }),
-        Content::Other(kind) => json!({ kind: {} }),
-    };
-    let mut good = json!({ "description": operation.response.text });
-    if content.as_object().is_some_and(|content| !content.is_empty()) {
-        good["content"] = content;
+/// Builds the Operation Object of OpenAPI for a row in the table of operations.
+fn describe_operation(operation: &Operation, job_id_schema: &Value) -> Value {
+    let mut described = json!({
+        "operationId": operation.id,
+        "summary": operation.summary,
+        "responses": describe_responses(operation),
+    });
+
+    if let Some(access) = operation.needs {
+        described["x-role"] = json!(role_name(access));
+        described["security"] = json!([{ "token": [] }]);
+    } else {
+        described["security"] = json!([]);
     }
+
+    let parameters = describe_parameters(operation, job_id_schema);
+    if !parameters.is_empty() {
+        described["parameters"] = json!(parameters);
+    }
+    if let Some(name) = operation.body {
+        described["requestBody"] = json!({
+            // A job can be cancelled without a body.
+            "required": operation.id != "cancel_job",
+            "content": { "application/json": { "schema": reference(name) } },
+        });
+    }
+    described
+}
+
+/// Describes the successful response and the errors of an operation, by status code.
+fn describe_responses(operation: &Operation) -> Map<String, Value> {
+    let mut responses = Map::new();
+    responses.insert(operation.response.status.to_string(), describe_success(&operation.response));
+
     let problem = json!({
         "description": "Error.",
         "content": { "application/problem+json": { "schema": reference("Problem") } },
     });
-    let mut responses = Map::from_iter([(operation.response.status.to_string(), good)]);
     if operation.is_limited {
         let mut too_fast = problem.clone();
         too_fast["description"] = json!("This client sent too many requests for this operation.");
@@ -76,31 +95,35 @@ fn of(operation: &Operation, job_id_schema: &Value) -> Value {
         });
         responses.insert("429".to_owned(), too_fast);
     }
+
+    // The health check has no failure of its own, and the probes explain theirs in plain text.
     match operation.id {
         "health" => {}
         "liveness" | "readiness" => {
             let failed = json!({ "description": "The reason.", "content": { "text/plain": {} } });
             responses.insert("503".to_owned(), failed);
         }
-        _ => drop(responses.insert("default".to_owned(), problem)),
-    }
-    let mut described = json!({
-        "operationId": operation.id,
-        "summary": operation.summary,
-        "responses": responses,
-    });
-    described["security"] = match operation.needs {
-        None => json!([]),
-        Some(access) => {
-            let role = match access {
-                Access::View => "view",
-                Access::Run => "run",
-                Access::Admin => "admin",
-            };
-            described["x-role"] = json!(role);
-            json!([{ "token": [] }])
+        _ => {
+            responses.insert("default".to_owned(), problem);
         }
+    }
+    responses
+}
+
+fn describe_success(success: &Success) -> Value {
+    let content = match success.content {
+        Content::Nothing => return json!({ "description": success.text }),
+        Content::Json(name) => json!({ "application/json": { "schema": reference(name) } }),
+        Content::List(name) => json!({
+            "application/json": { "schema": { "type": "array", "items": reference(name) } },
+        }),
+        Content::Other(media_type) => json!({ media_type: {} }),
     };
+    json!({ "description": success.text, "content": content })
+}
+
+/// Describes the parameters in the path, the query, and the headers.
+fn describe_parameters(operation: &Operation, job_id_schema: &Value) -> Vec<Value> {
     let mut parameters = Vec::new();
     if operation.path.contains("{job}") {
         parameters.push(json!({
@@ -118,15 +141,17 @@ fn of(operation: &Operation, job_id_schema: &Value) -> Value {
             "name": "Last-Event-ID", "in": "header", "schema": { "type": "integer" },
         }));
     }
-    if !parameters.is_empty() {
-        described["parameters"] = json!(parameters);
+    parameters
+}
+
+const fn role_name(access: Access) -> &'static str {
+    match access {
+        Access::View => "view",
+        Access::Run => "run",
+        Access::Admin => "admin",
     }
-    if let Some(name) = operation.body {
-        described["requestBody"] = json!({
-            // A job can be cancelled without a body.
-            "required": operation.id != "cancel_job",
-            "content": { "application/json": { "schema": reference(name) } },
-        });
-    }
-    described
+}
+
+fn reference(schema_name: &str) -> Value {
+    json!({ "$ref": format!("#/components/schemas/{schema_name}") })
 }

@@ -7,6 +7,7 @@ use hyperscale_model::PriorityClass;
 use crate::tokens::Access;
 use crate::{Api, backups, drafts, events, handlers, letters, openapi, probes, runs};
 
+/// An HTTP method at a path, with the rules for calling it.
 pub(crate) struct Operation {
     /// Identifies the operation in metrics and in the OpenAPI document.
     pub(crate) id: &'static str,
@@ -595,16 +596,21 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 /// The methods that a path supports, for the `Allow` header.
 pub(crate) fn methods_of(path: &str) -> Vec<String> {
-    let fits = |known: &str| {
-        let (mut ours, mut theirs) = (known.split('/'), path.split('/'));
-        loop {
-            match (ours.next(), theirs.next()) {
-                (None, None) => return true,
-                (Some(ours), Some(theirs)) if ours == theirs || ours.starts_with('{') => {}
-                _ => return false,
-            }
+    OPERATIONS
+        .iter()
+        .filter(|operation| matches_route(operation.path, path))
+        .map(|operation| operation.method.to_ascii_uppercase())
+        .collect()
+}
+
+/// Whether a path matches a route, in which a placeholder such as `{job}` stands for one segment.
+fn matches_route(route: &str, path: &str) -> bool {
+    let mut segments = path.split('/');
+    for expected in route.split('/') {
+        let Some(segment) = segments.next() else { return false };
+        if segment != expected && !expected.starts_with('{') {
+            return false;
         }
-    };
-    let fitting = OPERATIONS.iter().filter(|operation| fits(operation.path));
-    fitting.map(|operation| operation.method.to_ascii_uppercase()).collect()
+    }
+    segments.next().is_none()
 }

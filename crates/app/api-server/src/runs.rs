@@ -14,7 +14,7 @@ use hyperscale_results::compare::{Comparison, Tolerance};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::handlers::{JobPath, unexpected};
+use crate::handlers::{JobPath, unexpected_reply};
 use crate::query::query;
 use crate::{Access, Api, Caller, body};
 
@@ -25,7 +25,7 @@ type HandlerResult = Result<Response, Problem>;
 /// Query parameters of a comparison.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct With {
+struct CompareQuery {
     with: Option<JobId>,
     tolerance: Option<Tolerance>,
 }
@@ -34,33 +34,38 @@ fn not_found(what: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, "not-found", what)
 }
 
+fn message_with_cause(error: &dyn std::error::Error) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
+    }
+}
+
 impl Api {
     /// Reads this gate's history, which may be incomplete, on a thread that may block on the disk.
     pub(crate) async fn read_history<T: Send + 'static>(
         &self,
-        ask: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
+        read: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
     ) -> Result<T, Problem> {
         let history = self.gate.history().clone();
-        let error = match tokio::task::spawn_blocking(move || ask(&history)).await {
+        let error = match tokio::task::spawn_blocking(move || read(&history)).await {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(error)) => match std::error::Error::source(&error) {
-                Some(cause) => format!("{error}: {cause}"),
-                None => error.to_string(),
-            },
+            Ok(Err(error)) => message_with_cause(&error),
             Err(error) => error.to_string(),
         };
-        Err(self.unreadable(&error))
+        Err(self.unreadable_history(&error))
     }
 
     /// Queries the cluster's history. Every gate returns the same result, or an error.
-    pub(crate) async fn consult<T: DeserializeOwned>(
+    pub(crate) async fn query_history<T: DeserializeOwned>(
         &self,
-        question: HistoryRequest,
+        request: HistoryRequest,
     ) -> Result<T, Problem> {
-        self.gate.query_history(question).await.map_err(|error| self.problem_of(error))
+        self.gate.query_history(request).await.map_err(|error| self.history_problem(error))
     }
 
-    pub(crate) fn problem_of(&self, error: HistoryQueryError) -> Problem {
+    /// Turns a failed history query into an error response.
+    pub(crate) fn history_problem(&self, error: HistoryQueryError) -> Problem {
         let unavailable =
             |kind| Problem::new(StatusCode::SERVICE_UNAVAILABLE, kind, &error.to_string());
         match &error {
@@ -68,15 +73,13 @@ impl Api {
             HistoryQueryError::Unanswered { .. } => unavailable("not-ready").retry_after(1),
             HistoryQueryError::Stopped => unavailable("stopped"),
             HistoryQueryError::History(_) | HistoryQueryError::Unreadable(_) => {
-                let cause = std::error::Error::source(&error);
-                self.unreadable(
-                    &cause.map_or(error.to_string(), |cause| format!("{error}: {cause}")),
-                )
+                self.unreadable_history(&message_with_cause(&error))
             }
         }
     }
 
-    fn unreadable(&self, error: &str) -> Problem {
+    /// Logs why the history cannot be read, and returns an error response without those details.
+    fn unreadable_history(&self, error: &str) -> Problem {
         if let Some(held_back) = self.shared.observer.record_error(Component::Web, "history", "") {
             tracing::error!(error, held_back, "cannot read the history");
         }
@@ -84,11 +87,12 @@ impl Api {
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
     }
 
-    async fn run(&self, job: JobId) -> Result<Option<Run>, Problem> {
-        self.consult(HistoryRequest::Run(job)).await
+    async fn finished_run(&self, job: JobId) -> Result<Option<Run>, Problem> {
+        self.query_history(HistoryRequest::Run(job)).await
     }
 
-    async fn mark(
+    /// Asks the gates to commit a note or a baseline for a run.
+    async fn annotate(
         &self,
         client: ClientId,
         job: JobId,
@@ -96,42 +100,46 @@ impl Api {
     ) -> Result<(), Problem> {
         match self.ask(client, GateRequest::Mark { job, what }).await? {
             Reply::Marked => Ok(()),
-            _ => Err(unexpected()),
+            _ => Err(unexpected_reply()),
         }
     }
 }
 
 pub(crate) async fn list(State(api): State<Api>, uri: Uri) -> HandlerResult {
     let query = query(&uri)?;
-    let page: Page = api.consult(HistoryRequest::List(query)).await?;
+    let page: Page = api.query_history(HistoryRequest::List(query)).await?;
     Ok(Json(page).into_response())
 }
 
+/// Compares a run with the one in `?with`, or else with its baseline or the run before it.
 pub(crate) async fn compare(
     State(api): State<Api>,
     JobPath(job): JobPath,
     uri: Uri,
 ) -> HandlerResult {
-    let With { with, tolerance } = query(&uri)?;
-    let question = HistoryRequest::Compare { before: with, after: job, tolerance };
-    let comparison: Option<Comparison> = api.consult(question).await?;
-    // The first run of a test has nothing to be compared with.
-    if comparison.is_none() && (with.is_some() || api.run(job).await?.is_none()) {
+    let CompareQuery { with, tolerance } = query(&uri)?;
+    let request = HistoryRequest::Compare { before: with, after: job, tolerance };
+    let comparison: Option<Comparison> = api.query_history(request).await?;
+    // The first run of a test has nothing to be compared with, which is not an error.
+    if comparison.is_none() && (with.is_some() || api.finished_run(job).await?.is_none()) {
         return Err(not_found("this gate does not know both runs"));
     }
     Ok(Json(comparison).into_response())
 }
 
+/// Makes a run the baseline of its test. This replaces the current baseline, so a client other than
+/// an admin must own both.
 pub(crate) async fn set_baseline(
     State(api): State<Api>,
     Extension(Caller { client, access }): Extension<Caller>,
     JobPath(job): JobPath,
 ) -> HandlerResult {
-    let run = api.run(job).await?;
+    let run = api.finished_run(job).await?;
     let mut run = run.ok_or_else(|| not_found("this gate knows no finished run with this ID"))?;
+
     if access != Access::Admin {
         let owner: Option<ClientId> =
-            api.consult(HistoryRequest::BaselineOwner(run.name.clone())).await?;
+            api.query_history(HistoryRequest::BaselineOwner(run.name.clone())).await?;
         let owners = [("run", Some(&run.client)), ("baseline of this test", owner.as_ref())];
         for (what, owner) in owners {
             if let Some(owner) = owner.filter(|owner| **owner != client) {
@@ -142,7 +150,8 @@ pub(crate) async fn set_baseline(
             }
         }
     }
-    api.mark(client, job, AnnotationContent::Baseline { name: run.name.clone() }).await?;
+
+    api.annotate(client, job, AnnotationContent::Baseline { name: run.name.clone() }).await?;
     run.is_baseline = true;
     Ok(Json(run).into_response())
 }
@@ -159,10 +168,12 @@ pub(crate) async fn add_note(
         let message = format!("set `text` to a note of at most {NOTE_CHARS_MAX} characters");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", &message)
     })?;
-    if api.run(job).await?.is_none() {
-        // The job may still be running.
+
+    if api.finished_run(job).await?.is_none() {
+        // The job may still be running. This request fails if the job does not exist at all.
         api.ask(client.clone(), GateRequest::Get { job }).await?;
     }
-    api.mark(client, job, AnnotationContent::Note { at_ms, text: text.trim().to_owned() }).await?;
+    api.annotate(client, job, AnnotationContent::Note { at_ms, text: text.trim().to_owned() })
+        .await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

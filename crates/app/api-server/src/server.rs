@@ -1,4 +1,7 @@
 //! Accepts client connections, and closes those that are too slow.
+//!
+//! Clients can cause errors at any rate, so [`Observer::record_error`] decides which are logged. It
+//! returns `held_back`, the number of similar errors that were not logged since the last line.
 
 use std::convert::Infallible;
 use std::io;
@@ -35,7 +38,7 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Delay after a failed `accept`.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The response to a connection beyond the limit.
-const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
+const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     content-type: application/problem+json\r\ncontent-length: 109\r\nretry-after: 1\r\n\
     connection: close\r\n\r\n\
     {\"type\":\"too-many-connections\",\"status\":503,\"detail\":\"too many connections are open\",\
@@ -108,7 +111,8 @@ impl Drop for GaugeGuard<'_> {
     }
 }
 
-/// Serves connections until the future is dropped, which closes them.
+/// Serves connections until the future is dropped, which closes them. At the connection limit, a
+/// new connection displaces an idle one, or is refused if there is none.
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<ApiCertificate>,
@@ -117,6 +121,7 @@ pub(crate) async fn serve(
 ) -> io::Result<()> {
     let connections = Connections::new(shared.limits.connections);
     let mut running = JoinSet::new();
+
     loop {
         let (stream, from) = tokio::select! {
             accepted = listener.accept() => match accepted {
@@ -139,30 +144,32 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        match connections.open(from.ip()) {
-            Some(Opened { connection, has_displaced }) => {
-                if has_displaced {
-                    shared.counts.connections_displaced.fetch_add(1, Ordering::Relaxed);
-                }
-                let (router, shared) = (router.clone(), Arc::clone(&shared));
-                let tls = tls.clone();
-                running.spawn(async move {
-                    serve_connection(stream, tls, from, connection, router, &shared).await
-                });
+
+        let Some(Opened { connection, has_displaced }) = connections.open(from.ip()) else {
+            shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
+            // The server spends no time on an excess connection: it neither waits until it can
+            // write, nor runs the handshake that a response over TLS would need.
+            if tls.is_none()
+                && let Err(error) = stream.try_write(TOO_MANY_CONNECTIONS)
+            {
+                tracing::debug!(%from, %error, "excess connection already closed");
             }
-            None => {
-                shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
-                // Best effort: the server does not wait for an excess connection.
-                if tls.is_none()
-                    && let Err(error) = stream.try_write(FULL)
-                {
-                    tracing::debug!(%from, %error, "excess connection already closed");
-                }
-            }
+            continue;
+        };
+        if has_displaced {
+            shared.counts.connections_displaced.fetch_add(1, Ordering::Relaxed);
         }
+
+        let router = router.clone();
+        let shared = Arc::clone(&shared);
+        let tls = tls.clone();
+        running.spawn(async move {
+            serve_connection(stream, tls, from, connection, router, &shared).await
+        });
     }
 }
 
+/// Serves a connection until it ends, its first request is overdue, or it is evicted while idle.
 async fn serve_connection(
     stream: TcpStream,
     tls: Option<ApiCertificate>,
@@ -176,58 +183,80 @@ async fn serve_connection(
         tracing::debug!(%from, %error, "client already disconnected");
         return;
     }
-    let Limits { stall_time, idle_time, .. } = shared.limits;
-    let has_tls = tls.is_some();
-    let peer = Peer { address: from.ip(), connection: Arc::clone(&connection), has_tls };
-    let service = service_fn(move |request| serve_request(request, peer.clone(), router.clone()));
-    // The handshake counts towards the time for the first request.
-    let served = async {
-        let stream = match &tls {
-            Some(tls) => accept_tls(stream, tls, stall_time).await?,
-            None => Some(Box::new(WriteTimeout::new(stream, stall_time)) as Box<dyn Stream>),
-        };
-        let Some(stream) = stream else { return io::Result::Ok(Ok(())) };
-        let served = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(idle_time)
-            .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service);
-        Ok(served.await)
-    };
-    let is_silent = async {
-        tokio::time::sleep(shared.limits.head_time).await;
-        if connection.has_request() {
-            std::future::pending::<()>().await;
-        }
-    };
-    let served = tokio::select! {
-        served = served => match served {
-            Ok(served) => served,
-            Err(error) => {
-                if let Some(held_back) = shared.observer.record_error(Component::Web, "tls", from.ip()) {
-                    tracing::info!(%from, %error, held_back, "TLS handshake with a client failed");
-                }
-                return;
+
+    let peer =
+        Peer { address: from.ip(), connection: Arc::clone(&connection), has_tls: tls.is_some() };
+    // The TLS handshake counts towards the time for the first request.
+    tokio::select! {
+        served = serve_http(stream, tls.as_ref(), peer, router, &shared.limits) => {
+            if let Err(failure) = served {
+                log_failure(failure, from, &shared.observer);
             }
-        },
-        () = is_silent => {
+        }
+        () = until_first_request_is_overdue(&connection, shared.limits.head_time) => {
             tracing::debug!(%from, "connection closed without a request");
-            return;
         }
         () = connection.until_displaced() => {
             tracing::debug!(%from, "idle connection closed to make room for another");
-            return;
         }
+    }
+}
+
+/// The layer in which a connection has failed.
+enum ConnectionFailure {
+    Tls(io::Error),
+    Http(hyper::Error),
+}
+
+/// Runs the TLS handshake if there is a certificate, and then serves HTTP/1 requests.
+async fn serve_http(
+    stream: TcpStream,
+    tls: Option<&ApiCertificate>,
+    peer: Peer,
+    router: Router,
+    limits: &Limits,
+) -> Result<(), ConnectionFailure> {
+    let stream: Box<dyn Stream> = match tls {
+        Some(tls) => match accept_tls(stream, tls, limits.stall_time).await {
+            Ok(Some(stream)) => stream,
+            Ok(None) => return Ok(()),
+            Err(error) => return Err(ConnectionFailure::Tls(error)),
+        },
+        None => Box::new(WriteTimeout::new(stream, limits.stall_time)),
     };
-    match served {
-        Ok(()) => {}
+
+    let service = service_fn(move |request| serve_request(request, peer.clone(), router.clone()));
+    let served = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(limits.idle_time)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    served.await.map_err(ConnectionFailure::Http)
+}
+
+/// Returns after `timeout` if no request has arrived by then. Otherwise, it never returns.
+async fn until_first_request_is_overdue(connection: &Connection, timeout: Duration) {
+    tokio::time::sleep(timeout).await;
+    if connection.has_request() {
+        std::future::pending::<()>().await;
+    }
+}
+
+fn log_failure(failure: ConnectionFailure, from: SocketAddr, observer: &Observer) {
+    match failure {
+        ConnectionFailure::Tls(error) => {
+            if let Some(held_back) = observer.record_error(Component::Web, "tls", from.ip()) {
+                tracing::info!(%from, %error, held_back, "TLS handshake with a client failed");
+            }
+        }
         // The client was idle, too slow, or has disconnected, which is not a server error.
-        Err(error) if error.is_timeout() || error.is_incomplete_message() || error.is_closed() => {
+        ConnectionFailure::Http(error)
+            if error.is_timeout() || error.is_incomplete_message() || error.is_closed() =>
+        {
             tracing::debug!(%from, %error, "connection closed");
         }
-        Err(error) => {
-            if let Some(held_back) =
-                shared.observer.record_error(Component::Web, "connection", from.ip())
+        ConnectionFailure::Http(error) => {
+            if let Some(held_back) = observer.record_error(Component::Web, "connection", from.ip())
             {
                 tracing::info!(%from, %error, held_back, "client connection failed");
             }
@@ -250,6 +279,7 @@ async fn accept_tls(
             tls.acceptor().accept(WriteTimeout::new(stream, stall_time)).await?,
         )));
     }
+
     stream.write_all(NEEDS_TLS).await?;
     stream.shutdown().await?;
     // A connection that is closed with unread data is reset, and the response may be lost.
@@ -263,7 +293,9 @@ async fn serve_request(
     mut router: Router,
 ) -> Result<Response, Infallible> {
     // The connection has just been evicted, so a request would be interrupted.
-    let Some(busy) = peer.connection.begin() else { return Ok(too_many().into_response()) };
+    let Some(busy) = peer.connection.begin() else {
+        return Ok(too_many_connections().into_response());
+    };
     let mut request = request.map(Body::new);
     request.extensions_mut().insert(peer);
     let response = router.call(request).await?;
@@ -271,7 +303,7 @@ async fn serve_request(
 }
 
 /// The error for a request that gets no connection slot.
-pub(crate) fn too_many() -> Problem {
+pub(crate) fn too_many_connections() -> Problem {
     let message = "too many connections are open";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too-many-connections", message).retry_after(1)
 }
@@ -284,7 +316,9 @@ mod tests {
     fn fixed_responses_are_whole() {
         let needs_tls = "this gate uses TLS; use https:// here";
         let needs_tls = Problem::new(StatusCode::BAD_REQUEST, "needs-tls", needs_tls);
-        for (bytes, expected) in [(FULL, too_many()), (NEEDS_TLS, needs_tls)] {
+        for (bytes, expected) in
+            [(TOO_MANY_CONNECTIONS, too_many_connections()), (NEEDS_TLS, needs_tls)]
+        {
             let (head, body) = std::str::from_utf8(bytes).unwrap().split_once("\r\n\r\n").unwrap();
 
             let length = body.len();

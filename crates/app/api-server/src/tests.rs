@@ -1,13 +1,14 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use hyperscale_api::{
     Accepted, Cancellation, DatacenterView, JobView, NodeView, PROBLEM_KINDS, RequestError,
     RequestErrorKind,
 };
 use hyperscale_model::{
-    DatacenterId, EndStatus, FailureCause, JobId, JobState, NodeId, OverloadState, Role, Verdict,
-    WallTime,
+    DatacenterId, EndStatus, FailureCause, JobId, JobState, NodeId, OverloadState, PriorityClass,
+    Role, Verdict, WallTime,
 };
 use hyperscale_node::{Node, NodeConfig};
 use hyperscale_wire::NodeState;
@@ -17,6 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::*;
+use crate::admission::InFlight;
 
 /// Compiles in the gate's process. Drafts that need one of their own are tested end to end.
 const COMPILER: DraftCompiler = DraftCompiler {
@@ -407,7 +409,8 @@ fn met_02_the_page_of_metrics_is_current() {
         | Metric | Type | Labels | Description |\n|---|---|---|---|\n"
         .to_owned();
     let counts = counts::Counts::new(OPERATIONS.iter().map(|operation| operation.id));
-    let mut text = hyperscale_node::Observer::start().prometheus_text() + &counts.text(Some(&[]));
+    let mut text =
+        hyperscale_node::Observer::start().prometheus_text() + &counts.prometheus_text(Some(&[]));
     counts::write_datacenters(&mut text, &[]);
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
@@ -466,6 +469,7 @@ fn api_06_the_page_of_the_api_is_current_and_knows_every_problem() {
     );
     let sources = [
         include_str!("lib.rs"),
+        include_str!("admission.rs"),
         include_str!("body.rs"),
         include_str!("server.rs"),
         include_str!("handlers.rs"),

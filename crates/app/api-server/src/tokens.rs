@@ -53,7 +53,7 @@ impl Tokens {
     fn find(&self, given: &str) -> Option<&Token> {
         let mut found = None;
         for token in &self.0 {
-            if is_same(token.secret.as_bytes(), given.as_bytes()) {
+            if constant_time_eq(token.secret.as_bytes(), given.as_bytes()) {
                 found = Some(token);
             }
         }
@@ -66,7 +66,7 @@ impl Tokens {
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "bad-token", "unknown token"));
         }
         let value = URL_SAFE_NO_PAD.encode(given);
-        Ok(format!("{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict; Max-Age=604800"))
+        Ok(format!("{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict; Max-Age={COOKIE_SECONDS}"))
     }
 
     /// Authenticates a request, and checks that it has the `needed` access.
@@ -75,14 +75,9 @@ impl Tokens {
             check_origin(headers)?;
             return Ok(Caller { client: ClientId::from("anonymous"), access: Access::Admin });
         }
-        let bearer = headers
-            .get(header::AUTHORIZATION)
-            .and_then(|value| value.to_str().ok())
-            .and_then(|value| value.split_once(' '))
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-            .map(|(_, token)| token.trim_start().to_owned());
-        let given = match bearer {
-            Some(token) => Some(token),
+
+        let given = match bearer_token(headers) {
+            Some(token) => Some(token.to_owned()),
             None => cookie_token(headers)?,
         };
         let Some(given) = given else {
@@ -90,6 +85,7 @@ impl Tokens {
                            TOKEN`";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no-token", message));
         };
+
         match self.find(&given) {
             None => Err(Problem::new(StatusCode::UNAUTHORIZED, "bad-token", "unknown token")),
             Some(token) if token.access < needed => {
@@ -104,6 +100,15 @@ impl Tokens {
     }
 }
 
+/// The token in the header `Authorization: Bearer TOKEN`.
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_start())
+}
+
+/// A browser stays signed in for a week.
+const COOKIE_SECONDS: u32 = 7 * 24 * 3_600;
+
 /// The cookie that holds the token of a signed-in browser.
 const COOKIE: &str = "hyperscale_token";
 
@@ -112,14 +117,16 @@ const COOKIE: &str = "hyperscale_token";
 fn cookie_token(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut cookies =
-        cookies.flat_map(|value| value.split(';')).filter_map(|one| one.split_once('='));
+        cookies.flat_map(|value| value.split(';')).filter_map(|cookie| cookie.split_once('='));
     let Some((_, value)) = cookies.find(|(name, _)| name.trim() == COOKIE) else { return Ok(None) };
+
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let from = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
     if from.is_some_and(|(_, from)| Some(from) != text(header::HOST)) {
         let message = "the request comes from another web page";
         return Err(Problem::new(StatusCode::FORBIDDEN, "foreign-origin", message));
     }
+
     let no_token = |why: String| {
         let message = format!("the cookie `{COOKIE}` contains no token: {why}");
         Problem::new(StatusCode::UNAUTHORIZED, "bad-token", &message)
@@ -129,6 +136,8 @@ fn cookie_token(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     String::from_utf8(token).map(Some).map_err(|error| no_token(error.to_string()))
 }
 
+/// Rejects requests that another website makes through the user's browser.
+///
 /// Without tokens, every client has full access. The API then listens only on loopback, but any web
 /// page can reach it through a local browser: by DNS rebinding, or with a cross-origin request
 /// whose response the page cannot read.
@@ -138,6 +147,7 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
         let message = format!("{what}; without tokens, this gate only accepts local requests");
         Err(Problem::new(StatusCode::FORBIDDEN, "foreign-origin", &message))
     };
+
     let host = text(header::HOST).unwrap_or_default();
     if !is_loopback(&host) {
         return refuse(format!("`{host}` is not a loopback address or `localhost`"));
@@ -165,7 +175,8 @@ fn is_loopback(host: &str) -> bool {
         || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-fn is_same(one: &[u8], other: &[u8]) -> bool {
+/// Compares two secrets in a time that does not depend on where they differ.
+fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     let difference = one.iter().zip(other).fold(0, |sum, (a, b)| sum | (a ^ b));
     one.len() == other.len() && difference == 0
 }

@@ -16,7 +16,7 @@ use hyperscale_results::LiveView;
 use serde::Serialize;
 
 use crate::Api;
-use crate::handlers::unexpected;
+use crate::handlers::unexpected_reply;
 
 /// A batch of encoded events of a job.
 #[derive(Debug, Default)]
@@ -28,6 +28,7 @@ pub(crate) struct JobUpdate {
     pub(crate) missed: u64,
     /// The client's position in the charts after this batch, if it has requested them.
     pub(crate) charts: Option<ChartCursor>,
+    /// Whether the job has ended, so that no update follows.
     pub(crate) is_over: bool,
 }
 
@@ -35,6 +36,7 @@ pub(crate) struct JobUpdate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Cursor {
     pub(crate) job: JobId,
+    /// ID of the last event that the client has received, or 0.
     pub(crate) after: u64,
     pub(crate) charts: Option<ChartCursor>,
 }
@@ -71,12 +73,16 @@ impl PendingUpdates {
         ask: impl FnOnce() -> BoxFuture<'static, UpdateResult>,
     ) -> Shared<BoxFuture<'static, UpdateResult>> {
         let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_open = |response: &Shared<_>| response.peek().is_none();
-        if let Some(response) = pending.get(&cursor).and_then(WeakShared::upgrade).filter(is_open) {
+        let is_pending = |response: &Shared<_>| response.peek().is_none();
+        if let Some(response) =
+            pending.get(&cursor).and_then(WeakShared::upgrade).filter(is_pending)
+        {
             return response;
         }
+
         // Drops the requests that have finished or were abandoned.
-        pending.retain(|_, response| response.upgrade().is_some_and(|response| is_open(&response)));
+        pending
+            .retain(|_, response| response.upgrade().is_some_and(|response| is_pending(&response)));
         let response = ask().shared();
         pending.extend(response.downgrade().map(|weak| (cursor, weak)));
         response
@@ -87,32 +93,39 @@ impl Api {
     /// Waits for the next update after a cursor.
     pub(crate) async fn next_update(&self, client: &ClientId, cursor: Cursor) -> UpdateResult {
         let ask = || {
-            let (api, client) = (self.clone(), client.clone());
+            let api = self.clone();
+            let client = client.clone();
             async move { api.request_update(client, cursor).await.map(Arc::new) }.boxed()
         };
         self.pending_updates.join(cursor, ask).await
     }
 
+    /// Waits until the gate has something after the cursor, and encodes it as server-sent events:
+    /// first the chart data, then the job's log, and last the live view of its metrics.
     async fn request_update(&self, client: ClientId, cursor: Cursor) -> Result<JobUpdate, Problem> {
         let Cursor { job, after, charts } = cursor;
-        let reply = self.watch(client, Request::Watch { job, after, charts }).await?;
-        let Reply::JobUpdate { events, view, charts: new, is_over } = reply else {
-            return Err(unexpected());
+        let reply = self.ask_without_timeout(client, Request::Watch { job, after, charts }).await?;
+        let Reply::JobUpdate { events, view, charts: delta, is_over } = reply else {
+            return Err(unexpected_reply());
         };
+
         let mut update = JobUpdate { is_over, charts, ..JobUpdate::default() };
         let encoded = &mut update.events;
-        if let Some(new) = new {
-            update.charts = Some(new.seen);
-            encoded.extend(new.plan.iter().map(|plan| self.sse_event(job, "plan", plan)));
-            encoded.extend(new.windows.iter().map(|window| self.sse_event(job, "window", window)));
-            encoded.extend(new.target.iter().map(|target| self.sse_event(job, "target", target)));
+        if let Some(delta) = delta {
+            update.charts = Some(delta.seen);
+            encoded.extend(delta.plan.iter().map(|plan| self.sse_event(job, "plan", plan)));
+            encoded
+                .extend(delta.windows.iter().map(|window| self.sse_event(job, "window", window)));
+            encoded.extend(delta.target.iter().map(|target| self.sse_event(job, "target", target)));
         }
+
         for event in events {
             // A gap in the IDs means dropped events.
             update.missed += event.id.saturating_sub(update.last.unwrap_or(after) + 1);
             update.last = Some(event.id);
             encoded.push(self.sse_event(job, "event", &event).id(event.id.to_string()));
         }
+
         if let Some(view) = view.as_deref() {
             let error_table = charts.is_some().then(|| error_table(&view.errors));
             encoded.push(self.sse_event(job, "view", &ViewEvent { view, error_table }));

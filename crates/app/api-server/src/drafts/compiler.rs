@@ -1,4 +1,5 @@
-//! Compiles drafts. Those with code or files get a process of their own.
+//! Compiles drafts, which are tests that a client sends as text. A draft with code or files gets a
+//! process of its own.
 //!
 //! Init code can loop, a workbook can unpack to gigabytes, and nested code can overflow the stack
 //! of its parser. A thread cannot be killed, and the other two would take the whole gate down.
@@ -6,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Read as _, Write};
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -48,11 +49,19 @@ pub type CompiledDraft = (Result<Compiled, Diagnostics>, BTreeSet<String>);
 /// A compiled draft.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Outcome {
-    /// The test, or all its errors as text.
-    pub(super) test: Result<Test, String>,
+    pub(super) test: Result<Test, InvalidDraft>,
+    /// The errors and warnings, with their locations.
     pub(super) problems: Vec<Mistake>,
     /// Names of the variables that the test reads.
     pub(super) variables: Vec<String>,
+}
+
+/// A draft that does not compile, as the compiler process reports it to the gate.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct InvalidDraft {
+    /// All errors, formatted for the client. [`Outcome::problems`] has them as data.
+    pub(super) rendered_errors: String,
 }
 
 /// The parts of a submission.
@@ -64,13 +73,15 @@ pub(super) struct Test {
 }
 
 impl Outcome {
-    fn of(draft: Draft, compiler: DraftCompiler) -> Self {
+    /// Compiles a draft on the current thread.
+    fn compile(draft: Draft, compiler: DraftCompiler) -> Self {
         let (compiled, variables) = (compiler.compile)(draft);
         let variables = variables.into_iter().collect();
         match compiled {
             Err(errors) => {
                 let problems = errors.items.iter().map(mistake_of).collect();
-                Self { test: Err(errors.to_string()), problems, variables }
+                let test = Err(InvalidDraft { rendered_errors: errors.to_string() });
+                Self { test, problems, variables }
             }
             Ok(Compiled { plan, blobs, secrets, warnings, .. }) => {
                 if let Err(why) = hyperscale_protocol_http::check(&plan) {
@@ -84,6 +95,7 @@ impl Outcome {
         }
     }
 
+    /// An outcome with one error, which has no location in the draft.
     fn refused(text: &str, notes: &[&str]) -> Self {
         let mistake = Mistake {
             text: text.to_owned(),
@@ -94,7 +106,7 @@ impl Outcome {
             width: 0,
             fix: None,
         };
-        let test = Err([&[text], notes].concat().join("; "));
+        let test = Err(InvalidDraft { rendered_errors: [&[text], notes].concat().join("; ") });
         Self { test, problems: vec![mistake], variables: Vec::new() }
     }
 
@@ -115,9 +127,9 @@ fn mistake_of(diagnostic: &Diagnostic) -> Mistake {
         text: diagnostic.message.clone(),
         notes: diagnostic.notes.iter().map(ToString::to_string).collect(),
         is_error: diagnostic.severity == Severity::Error,
-        line: location.map(|at| at.line),
-        column: location.map_or(1, |at| at.column),
-        width: location.map_or(0, |at| at.width),
+        line: location.map(|location| location.line),
+        column: location.map_or(1, |location| location.column),
+        width: location.map_or(0, |location| location.width),
         fix: diagnostic.fix().map(str::to_owned),
     }
 }
@@ -136,21 +148,22 @@ pub fn compile_draft(compiler: DraftCompiler) -> io::Result<()> {
     io::stdin().read_to_end(&mut input)?;
     let size = input.len() as u64;
     limits::confine(CPU_SECONDS + (size >> 22), MEMORY_BYTES + 8 * size)?;
+
     let draft: Draft = serde_json::from_slice(&input)?;
     drop(input);
-    write(io::stdout().lock(), &Outcome::of(draft, compiler))
+    write_json(io::stdout().lock(), &Outcome::compile(draft, compiler))
 }
 
-fn write(pipe: impl Write, value: &impl Serialize) -> io::Result<()> {
+fn write_json(pipe: impl Write, value: &impl Serialize) -> io::Result<()> {
     let mut pipe = BufWriter::new(pipe);
     serde_json::to_writer(&mut pipe, value)?;
     pipe.flush()
 }
 
 /// Ends the wait for a process when it is dropped.
-struct Wake(SyncSender<()>);
+struct WakeOnDrop(SyncSender<()>);
 
-impl Drop for Wake {
+impl Drop for WakeOnDrop {
     fn drop(&mut self) {
         // If this fails, the wait has ended already.
         let (Ok(()) | Err(_)) = self.0.try_send(());
@@ -160,23 +173,32 @@ impl Drop for Wake {
 /// Compiles a draft off the threads that serve requests. Its process ends if the future is dropped.
 pub(super) async fn compile(draft: Draft, compiler: DraftCompiler) -> Result<Outcome, Problem> {
     if (compiler.is_plain)(&draft) {
-        return run_blocking(move || Outcome::of(draft, compiler)).await;
+        return run_blocking(move || Outcome::compile(draft, compiler)).await;
     }
     let Ok(Ok(permit)) = tokio::time::timeout(WAIT_MAX, PROCESSES.acquire()).await else {
         let message = "the gate is loading too many tests at once; try again";
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", message);
         return Err(problem.retry_after(5));
     };
+
     let (wake, woken) = sync_channel(1);
-    let _when_abandoned = Wake(wake.clone());
+    let _when_abandoned = WakeOnDrop(wake.clone());
     let outcome = run_blocking(move || {
         let _permit = permit;
-        in_subprocess(&draft, Wake(wake), &woken)
+        compile_in_subprocess(&draft, WakeOnDrop(wake), &woken)
     });
     outcome.await?.map_err(|error| internal(&error))
 }
 
-fn in_subprocess(draft: &Draft, on_response: Wake, woken: &Receiver<()>) -> io::Result<Outcome> {
+/// Compiles a draft in a new process of this program, which sees none of the gate's variables.
+///
+/// The process is killed after [`TIME_MAX`], or as soon as `woken` gets a message. That happens
+/// when the response has been read, which drops `on_response`, or when the request is abandoned.
+fn compile_in_subprocess(
+    draft: &Draft,
+    on_response: WakeOnDrop,
+    woken: &Receiver<()>,
+) -> io::Result<Outcome> {
     let mut child = Command::new(own_program()?)
         .arg(COMPILE_DRAFT)
         .env_clear()
@@ -185,6 +207,8 @@ fn in_subprocess(draft: &Draft, on_response: Wake, woken: &Receiver<()>) -> io::
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
+
+    // Another thread blocks on the pipes, so that this one can kill the process to unblock it.
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (is_late, killed, response) = std::thread::scope(|scope| {
         let exchange = scope.spawn(move || {
@@ -196,26 +220,35 @@ fn in_subprocess(draft: &Draft, on_response: Wake, woken: &Receiver<()>) -> io::
     });
     let ended = child.wait_with_output()?;
     killed?;
-    let is = |signal: Signal| ended.status.signal() == Some(signal.as_raw());
+
     match response.map_err(|_panic| io::Error::other("the exchange panicked"))? {
         Ok(outcome) => Ok(outcome),
-        Err(_) if is_late || is(Signal::XCPU) => Ok(Outcome::too_slow()),
-        // A failed allocation aborts, a full stack faults, and the kernel kills for lack of memory.
-        Err(error)
-            if error.kind() != io::ErrorKind::InvalidData
-                && [Signal::ABORT, Signal::SEGV, Signal::KILL].into_iter().any(is) =>
-        {
-            Ok(Outcome::too_large())
-        }
-        Err(error) => {
-            let stderr_text = String::from_utf8_lossy(&ended.stderr);
-            Err(io::Error::other(format!("{error}; {}: {}", ended.status, stderr_text.trim())))
-        }
+        Err(_) if is_late => Ok(Outcome::too_slow()),
+        Err(error) => explain_missing_response(&error, &ended),
     }
 }
 
+/// Blames the draft if the process has exceeded a limit. Any other failure is an internal error.
+fn explain_missing_response(error: &io::Error, process: &Output) -> io::Result<Outcome> {
+    let ended_by = |signal: Signal| process.status.signal() == Some(signal.as_raw());
+    if ended_by(Signal::XCPU) {
+        return Ok(Outcome::too_slow());
+    }
+
+    // A failed allocation aborts, a full stack faults, and the kernel kills for lack of memory.
+    // These cut the response short. After a malformed response, the signal may be the gate's own.
+    let is_malformed = error.kind() == io::ErrorKind::InvalidData;
+    if !is_malformed && [Signal::ABORT, Signal::SEGV, Signal::KILL].into_iter().any(ended_by) {
+        return Ok(Outcome::too_large());
+    }
+
+    let stderr = String::from_utf8_lossy(&process.stderr);
+    Err(io::Error::other(format!("{error}; {}: {}", process.status, stderr.trim())))
+}
+
+/// Sends a draft to the compiler process, and reads the outcome.
 fn exchange(draft: &Draft, (input, mut output): (ChildStdin, ChildStdout)) -> io::Result<Outcome> {
-    write(input, draft)?;
+    write_json(input, draft)?;
     let mut response = Vec::new();
     output.read_to_end(&mut response)?;
     Ok(serde_json::from_slice(&response)?)

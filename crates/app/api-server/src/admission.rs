@@ -1,0 +1,137 @@
+//! Decides whether a request reaches its handler. All checks run before the body is read.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use hyperscale_api::Problem;
+use hyperscale_model::{ClientId, PriorityClass};
+use hyperscale_resilience::{Shed, ShedReason, Shedder};
+
+use crate::connections::Peer;
+use crate::limits::RateLimitKey;
+use crate::operations::Operation;
+use crate::{Access, Api, Caller, body, server};
+
+/// Middleware that runs the handler of an admitted request, and counts every response.
+pub(crate) async fn guard(
+    State((api, operation)): State<(Api, &'static Operation)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let response = match api.admit(operation, &mut request) {
+        Ok(_in_flight) => next.run(request).await,
+        Err(problem) => problem.into_response(),
+    };
+    api.shared.counts.count_response(Some(operation.id), response.status());
+    response
+}
+
+/// Counts an admitted request until it is dropped.
+#[derive(Debug)]
+pub(crate) struct InFlight {
+    shedder: Arc<Mutex<Shedder>>,
+    class: PriorityClass,
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.shedder.lock().unwrap_or_else(PoisonError::into_inner).finish(self.class);
+    }
+}
+
+impl Api {
+    /// Runs all checks, and attaches the [`Caller`] to the request for its handler.
+    fn admit(&self, operation: &Operation, request: &mut Request) -> Result<InFlight, Problem> {
+        let peer = request.extensions().get::<Peer>();
+        let address = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address);
+        let caller = self.authorize(operation, request, address)?;
+
+        if operation.is_limited {
+            // All callers without a token have the same name, so their address tells them apart.
+            let has_token = operation.needs.is_some() && !self.tokens.0.is_empty();
+            let key = if has_token {
+                RateLimitKey::Client(caller.client.clone())
+            } else {
+                RateLimitKey::Address(address)
+            };
+            self.check_rate_limit(key, operation.id)?;
+        }
+        if operation.method == "post" {
+            body::check_content_type(request)?;
+        }
+
+        // Some connections are reserved for vital operations, such as stopping a job.
+        if !operation.is_vital() && peer.is_some_and(|peer| !peer.connection.claim_ordinary_slot())
+        {
+            self.shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
+            return Err(server::too_many_connections());
+        }
+        let in_flight = self.shed_or_admit(operation.class)?;
+
+        request.extensions_mut().insert(caller);
+        Ok(in_flight)
+    }
+
+    /// Identifies the caller, and checks that it has the access that the operation needs.
+    fn authorize(
+        &self,
+        operation: &Operation,
+        request: &Request,
+        address: IpAddr,
+    ) -> Result<Caller, Problem> {
+        let Some(needed) = operation.needs else {
+            return Ok(Caller { client: ClientId::from("anonymous"), access: Access::View });
+        };
+
+        let caller = self.tokens.check(request.headers(), needed);
+        if caller.is_err() {
+            // Failed attempts are rate-limited too, against token guessing.
+            self.check_rate_limit(RateLimitKey::Address(address), "refused")?;
+        }
+        caller
+    }
+
+    /// Counts a request against the rate limit of one caller and operation.
+    fn check_rate_limit(&self, key: RateLimitKey, operation: &'static str) -> Result<(), Problem> {
+        let Some(limiter) = &self.limiter else { return Ok(()) };
+        let now = self.shared.observer.clock().now();
+        let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
+        limiter.take(now, (key, operation)).map_err(|wait: Duration| {
+            self.shared.counts.rate_limited.fetch_add(1, Ordering::Relaxed);
+            let message = format!("too many requests for this operation; try again in {wait:?}");
+            // Rounded up, so that the client does not retry too early.
+            let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+            Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-fast", &message).retry_after(seconds)
+        })
+    }
+
+    /// Admits a request, unless it must be shed because of overload.
+    pub(crate) fn shed_or_admit(&self, class: PriorityClass) -> Result<InFlight, Problem> {
+        let state = self.shared.observer.overload();
+        let mut shedder = self.shedder.lock().unwrap_or_else(PoisonError::into_inner);
+        match shedder.admit(state, class) {
+            Ok(()) => Ok(InFlight { shedder: Arc::clone(&self.shedder), class }),
+            Err(Shed { reason, retry_after }) => {
+                self.shared.counts.shed.fetch_add(1, Ordering::Relaxed);
+                let message = match reason {
+                    ShedReason::Overload(state) => {
+                        format!(
+                            "the gate is overloaded ({state:?}); try again, or use another gate"
+                        )
+                    }
+                    ShedReason::ClassFull | ShedReason::AllFull => {
+                        "the gate is processing too many requests; try again".to_owned()
+                    }
+                };
+                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", &message)
+                    .retry_after(retry_after.as_secs().max(1)))
+            }
+        }
+    }
+}
