@@ -100,7 +100,7 @@ where
                     // The responses to earlier requests must not wait for this one.
                     flush(&mut stream, &mut output).await?;
                     tokio::time::sleep(delay).await;
-                    response::write_delayed(counters, &mut output);
+                    response::write_delayed(counters, &request, &mut output);
                 }
                 Delivery::Never => std::future::pending().await,
                 Delivery::Reset => return Ok(End::Reset(stream)),

@@ -133,9 +133,12 @@ fn insert_keep_alive_header(output: &mut Vec<u8>, start: usize) {
 }
 
 /// Writes the minimal response that follows a delay.
-pub(crate) fn write_delayed(counters: &Counters, output: &mut Vec<u8>) {
+pub(crate) fn write_delayed(counters: &Counters, request: &Request, output: &mut Vec<u8>) {
     let start = output.len();
-    ResponseWriter { output, omits_body: false }.write(200, &[], b"ok");
+    ResponseWriter { output, omits_body: request.method == "HEAD" }.write(200, &[], b"ok");
+    if request.promises_keep_alive {
+        insert_keep_alive_header(output, start);
+    }
     counters.count_response(output.len() - start);
 }
 
