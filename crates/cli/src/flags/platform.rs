@@ -128,7 +128,10 @@ fn contexts(given: &[Context], run: &mut RunSettings) -> Result<Vec<Context>, St
         _ => Vec::new(),
     };
     let contexts = match (given, &named[..]) {
-        ([], [only]) => vec![Context { name: None, ..format!("{only}=-").parse()? }],
+        ([], [only]) => vec![Context {
+            name: None,
+            ..format!("{only}=-").parse::<Context>().map_err(|error| error.to_string())?
+        }],
         ([], _) => vec![Context { name: None, datacenter: "kubernetes".to_owned() }],
         _ => given.to_vec(),
     };

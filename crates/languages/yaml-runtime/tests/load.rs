@@ -255,6 +255,22 @@ fn work(plan: Plan, cores: u32) -> Work {
     }
 }
 
+#[tokio::test]
+async fn the_demo_server_honors_head_and_keep_alive_after_a_delay() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let target = Target::bind("127.0.0.1:0".parse().unwrap(), None).await.unwrap();
+    let mut client = tokio::net::TcpStream::connect(target.address().unwrap()).await.unwrap();
+    tokio::spawn(target.serve());
+
+    client.write_all(b"HEAD /delay/1 HTTP/1.0\r\nconnection: keep-alive\r\n\r\n").await.unwrap();
+    client.shutdown().await.unwrap();
+    let mut response = String::new();
+    client.read_to_string(&mut response).await.unwrap();
+
+    assert_eq!(response, "HTTP/1.1 200 -\r\nconnection: keep-alive\r\ncontent-length: 2\r\n\r\n");
+}
+
 #[test]
 fn shared_iterations_are_run_exactly_over_several_cores() {
     let world = World::new();
