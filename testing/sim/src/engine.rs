@@ -4,6 +4,9 @@
 //! iteration times and request outcomes. Its record of sent load is the ground truth for all
 //! metrics.
 
+pub(crate) mod draws;
+pub(crate) mod open_requests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +18,8 @@ use hyperscale_plan::{Arrivals, LoadKind, LoadSteering, StepIndex, Supply, Workf
 use hyperscale_wire::{AttemptEnd, StopMode};
 use hyperscale_worker::{EngineCommand, EngineEvent, Preparation};
 
-use crate::draws::{Draw, Draws};
-use crate::open_requests::OpenRequests;
+use crate::engine::draws::{Draw, Draws};
+use crate::engine::open_requests::OpenRequests;
 use crate::sharing::{Quirk, Quirks};
 use crate::target::Route;
 

@@ -1,6 +1,8 @@
 //! Fault injection. Faults are drawn one at a time from the kinds that the seed enables, until the
 //! calm phase begins.
 
+pub(crate) mod clones;
+
 use std::time::Duration;
 
 use hyperscale_gate::{Request, RequestId};

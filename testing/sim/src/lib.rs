@@ -10,17 +10,12 @@
 //! assert_eq!(outcome.violation, None);
 //! ```
 
-mod account;
 mod changes;
 mod client;
 mod clock;
-mod clones;
-mod committed;
-mod departed;
 #[cfg(test)]
 mod directed;
 mod disk;
-mod draws;
 mod engine;
 mod faults;
 mod histories;
@@ -28,14 +23,12 @@ mod host;
 mod lost_ledgers;
 mod mutation;
 mod network;
-mod open_requests;
 mod oracle;
 mod scenario;
 mod sharing;
 mod staged;
 mod target;
 mod twins;
-mod work;
 mod world;
 
 use std::fmt;

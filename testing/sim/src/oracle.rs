@@ -1,5 +1,10 @@
 //! The ground truth, recorded independently of the roles, and the invariants that compare the two.
 
+pub(crate) mod account;
+pub(crate) mod committed;
+pub(crate) mod departed;
+pub(crate) mod work;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -18,14 +23,14 @@ use hyperscale_results::{JobResult, RowsView};
 use hyperscale_wire::{GateToManager, ManagerToWorker, Message, decode_value};
 use hyperscale_worker::Preparation;
 
-use crate::account::{IterationCounts, check_account};
 use crate::client::Observation;
-use crate::committed::{DecisionChecker, SteeringChange, Trouble};
-use crate::departed::DepartedNodes;
 use crate::engine::SentLoad;
 use crate::host::{Host, Node, is_barrier};
 use crate::lost_ledgers::LostLedgers;
 use crate::mutation::fence_of;
+use crate::oracle::account::{IterationCounts, check_account};
+use crate::oracle::committed::{DecisionChecker, SteeringChange, Trouble};
+use crate::oracle::departed::DepartedNodes;
 use crate::scenario::{Scenario, datacenter_name};
 use crate::sharing::{CheckContext, Quirks, Sharing, SharingChecker};
 
@@ -665,7 +670,7 @@ impl Oracle {
         self.check_reach(now, hosts)?;
         self.gone.check(now, hosts)?;
         self.lost_ledgers.check((now, trouble.all), &self.gates)?;
-        crate::work::check_supply((now, trouble.all), &self.gates, hosts)?;
+        crate::oracle::work::check_supply((now, trouble.all), &self.gates, hosts)?;
         let awake = || hosts.values().filter(|host| host.is_up() && !host.is_frozen);
         for (id, since) in awake().flat_map(|host| &host.owed) {
             if now > *since + RESPONDED_WITHIN {

@@ -15,8 +15,6 @@ use crate::Options;
 use crate::changes::Changes;
 use crate::client::{Client, GateRequest, Observation};
 use crate::clock::Clock;
-use crate::committed::Trouble;
-use crate::departed::FORGOTTEN_AFTER;
 use crate::disk::Results;
 use crate::engine::Engine;
 use crate::histories::Histories;
@@ -24,6 +22,8 @@ use crate::host::{Effect, Host, Node, Settings, Stimulus};
 use crate::mutation::{Mutation, Tampering, fence_of};
 use crate::network::{Frame, Network};
 use crate::oracle::Oracle;
+use crate::oracle::committed::Trouble;
+use crate::oracle::departed::FORGOTTEN_AFTER;
 use crate::scenario::{Scenario, pick};
 use crate::target::Route;
 

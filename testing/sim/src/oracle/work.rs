@@ -9,7 +9,7 @@ use hyperscale_model::{AttemptId, NodeId, PartId, Time};
 use hyperscale_plan::{LoadKind, Supply, WorkPool};
 use hyperscale_worker::Preparation;
 
-use crate::draws::Draws;
+use crate::engine::draws::Draws;
 use crate::host::{Host, Node};
 
 /// Time for work to reach a VU, also from an attempt in a far datacenter.
