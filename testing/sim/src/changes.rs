@@ -1,5 +1,8 @@
 //! A simulated operator that resizes ledgers and restores old disk copies, and the related
 //! invariants.
+//!
+//! The operator makes one change at a time. A node detects that its disk is an old copy when it
+//! meets a *witness*: a peer to which it has reported more entries than its log now has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,10 +13,13 @@ use hyperscale_model::{DatacenterId, JobId, NodeId, Role, SplitMix, Time};
 use hyperscale_wire::{BetweenPeers, Message};
 
 use crate::disk::OldCopy;
+use crate::event::Event;
 use crate::host::{Host, Stimulus};
+use crate::invariant::{CheckResult, violation};
 use crate::mutation::Mutation;
+use crate::random::pick;
 use crate::scenario::datacenter_name;
-use crate::world::{Event, World};
+use crate::world::World;
 
 /// Minimum time between two changes: longer than a frozen gate can delay a request of the first.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(30);
@@ -37,6 +43,7 @@ pub(crate) struct Changes {
     pub(crate) random: SplitMix,
     current: Option<(ClusterKey, Change)>,
     next_step: Time,
+    /// The backup that the next restore puts back.
     copy: Option<(NodeId, OldCopy)>,
     /// The node that detected that its disk is outdated.
     outdated: Option<NodeId>,
@@ -63,13 +70,13 @@ impl Changes {
         self.current.as_ref().is_some_and(|(known, _)| *known == dc_index)
     }
 
-    /// Whether a node has stopped permanently because its disk is outdated.
-    pub(crate) fn has_refused(&mut self, node: NodeId) -> bool {
+    /// Returns true, once, if a node has stopped permanently because its disk is outdated.
+    pub(crate) fn take_outdated(&mut self, node: NodeId) -> bool {
         self.outdated.take_if(|outdated| *outdated == node).is_some()
     }
 
     pub(crate) fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {
-        all.get(usize::try_from(self.random.below(all.len() as u64)).ok()?).copied()
+        all.get(pick(&mut self.random, all.len())).copied()
     }
 }
 
@@ -78,42 +85,59 @@ const fn role_at(dc_index: ClusterKey) -> Role {
 }
 
 impl World {
+    /// One step of the operator: it follows up on the current change, or begins a new one.
     pub(crate) fn operate(&mut self) {
         if !self.scenario.faults.resize && !self.scenario.faults.restore {
             return;
         }
         self.read_history();
+
         if let Some((dc_index, _)) = self.changes.current {
-            self.trouble_at(dc_index);
+            self.excuse_cluster_delays(dc_index);
             self.follow_change();
         } else if !self.is_calm && self.now >= self.changes.next_step {
-            self.changes.next_step = self.now + RETRY_INTERVAL;
-            let places = (0..self.scenario.datacenters.len()).map(Some);
-            let places: Vec<ClusterKey> = places.chain([None, None]).collect();
-            let dc_index = self.changes.pick(&places).flatten();
-            let faults = &self.scenario.faults;
-            if faults.resize && (!faults.restore || self.changes.random.chance(0.5)) {
-                self.resize(dc_index);
-            } else if let Some((node, copy)) = self.changes.copy.take() {
-                self.restore(node, copy);
-            } else {
-                // An old copy of a sole voter would commit on its own until it meets a witness.
-                let all = self.peers_at(role_at(dc_index), dc_index);
-                let is_one_of_many = |node: &NodeId| all.len() > 1 && self.votes_among(*node, &all);
-                let able: Vec<NodeId> = all.iter().copied().filter(is_one_of_many).collect();
-                let node = self.changes.pick(&able);
-                let host = node.and_then(|node| self.hosts.get(&node));
-                self.changes.copy = host.map(|host| (host.id, host.disk.0.borrow().copy()));
-                self.changes.next_step = self.now + CHANGE_INTERVAL;
-            }
+            self.begin_change();
         }
+    }
+
+    /// Resizes a random cluster, restores the backup, or makes a backup if there is none.
+    fn begin_change(&mut self) {
+        self.changes.next_step = self.now + RETRY_INTERVAL;
+
+        // The gates are chosen twice as often as each datacenter.
+        let clusters = (0..self.scenario.datacenters.len()).map(Some);
+        let clusters: Vec<ClusterKey> = clusters.chain([None, None]).collect();
+        let dc_index = self.changes.pick(&clusters).flatten();
+
+        let faults = &self.scenario.faults;
+        if faults.resize && (!faults.restore || self.changes.random.chance(0.5)) {
+            self.resize(dc_index);
+        } else if let Some((node, copy)) = self.changes.copy.take() {
+            self.restore(node, copy);
+        } else {
+            self.back_up_disk(dc_index);
+        }
+    }
+
+    fn back_up_disk(&mut self, dc_index: ClusterKey) {
+        // An old copy of a sole voter would commit on its own until it meets a witness.
+        let all = self.peers_at(role_at(dc_index), dc_index);
+        let is_one_of_many = |node: &NodeId| all.len() > 1 && self.votes_among(*node, &all);
+        let candidates: Vec<NodeId> = all.iter().copied().filter(is_one_of_many).collect();
+
+        let node = self.changes.pick(&candidates);
+        let host = node.and_then(|node| self.hosts.get(&node));
+        self.changes.copy = host.map(|host| (host.id, host.disk.content().copy()));
+        self.changes.next_step = self.now + CHANGE_INTERVAL;
     }
 
     /// Sends a request to a random gate, if that gate is up.
     pub(crate) fn ask_any_gate(&mut self, request: Request) -> Option<RequestId> {
         let gate = self.changes.pick(&self.peers_at(Role::Gate, None))?;
         let boot = self.hosts.get(&gate).filter(|host| host.is_up())?.boot;
+
         self.changes.requests += 1;
+        // These IDs are far from those of the client and of requests to remove a node.
         let id = RequestId(u64::MAX / 2 - self.changes.requests);
         let stimulus = Stimulus::Request { id, request };
         self.schedule(
@@ -123,15 +147,19 @@ impl World {
         Some(id)
     }
 
+    /// Chooses new voters for a healthy cluster, and schedules the start of any new nodes.
+    /// `follow_resize` sends the request.
     fn resize(&mut self, dc_index: ClusterKey) {
         let role = role_at(dc_index);
         let mut voters = self.peers_at(role, dc_index);
-        let counts: Vec<usize> = [1, 3, 5].into_iter().filter(|it| *it != voters.len()).collect();
-        let is_whole = voters.iter().all(|voter| self.votes_among(*voter, &voters));
+        let counts: Vec<usize> =
+            [1, 3, 5].into_iter().filter(|count| *count != voters.len()).collect();
+        let are_all_voting = voters.iter().all(|voter| self.votes_among(*voter, &voters));
         let Some(count) = self.changes.pick(&counts) else { return };
-        if !is_whole || self.lost.contains_key(&dc_index) {
+        if !are_all_voting || self.lost.contains_key(&dc_index) {
             return;
         }
+
         while voters.len() > count {
             let dropped = self.changes.pick(&voters);
             voters.retain(|voter| Some(*voter) != dropped);
@@ -145,44 +173,54 @@ impl World {
             voters.push(node);
         }
         self.note(|| format!("{voters:?} are to vote"));
+
+        // Half of all resizes happen during a partition.
         if self.changes.random.chance(0.5) {
             self.cut_some();
         }
+        // Only gates store results.
         let stored =
             if dc_index.is_none() { self.histories.stored.clone() } else { BTreeSet::new() };
         self.changes.current = Some((dc_index, Change::Resize { voters, stored }));
         self.changes.next_step = self.now;
     }
 
+    /// Crashes a node, and puts an old copy of its disk back.
+    ///
     /// Acts only while all peers have the node's whole log: otherwise, an old copy that meets no
     /// witness may help to elect a leader that lacks entries.
     fn restore(&mut self, node: NodeId, copy: OldCopy) {
         let Some(host) = self.hosts.get(&node).filter(|host| !host.is_leaving) else { return };
-        let (dc_index, all) = (host.dc_index, self.peers_at(host.role, host.dc_index));
+        let dc_index = host.dc_index;
+        let all = self.peers_at(host.role, dc_index);
         let ledger = |node: &NodeId| self.hosts.get(node).and_then(Host::ledger);
         let Some(index) = ledger(&node).map(hyperscale_ledger::Ledger::last_index) else { return };
+
         let is_caught_up = |peer: &NodeId| {
             self.votes_among(*peer, &all)
-                && ledger(peer).is_some_and(|it| it.status().applied >= index)
+                && ledger(peer).is_some_and(|ledger| ledger.status().applied >= index)
                 && !self.hosts.get(peer).is_some_and(Host::is_about_to_crash)
         };
         if all.len() < 3 || self.lost.contains_key(&dc_index) || !all.iter().all(is_caught_up) {
             return;
         }
+
         self.note(|| format!("{node} gets an old copy of its disk"));
         self.changes.current = Some((dc_index, Change::Restore { node, index }));
         self.crash(node);
         if let Some(host) = self.hosts.get(&node) {
-            host.disk.0.borrow_mut().put_back(copy);
+            host.disk.content_mut().put_back(copy);
         }
     }
 
+    /// Ends the current change if it is complete. A restored node must catch up or leave.
     fn follow_change(&mut self) {
         let Some((dc_index, change)) = self.changes.current.take() else { return };
         let is_done = match &change {
             Change::Resize { voters, stored } => self.follow_resize(dc_index, voters, stored),
             Change::Restore { node, index } => self.hosts.get(node).is_none_or(|host| {
-                host.is_leaving || host.ledger().is_some_and(|it| it.status().applied >= *index)
+                host.is_leaving
+                    || host.ledger().is_some_and(|ledger| ledger.status().applied >= *index)
             }),
         };
         if is_done {
@@ -192,6 +230,8 @@ impl World {
         }
     }
 
+    /// Repeats the request for a resize, and returns true when the resize is complete.
+    ///
     /// Once any voter reports the change as complete, the other nodes are removed with their disks.
     fn follow_resize(
         &mut self,
@@ -203,9 +243,11 @@ impl World {
             if self.now >= self.changes.next_step {
                 self.changes.next_step = self.now + RETRY_INTERVAL;
                 let datacenter =
-                    dc_index.map(|it| DatacenterId::from(datacenter_name(it).as_str()));
+                    dc_index.map(|index| DatacenterId::from(datacenter_name(index).as_str()));
                 let is_shrinking = voters.len() < self.peers_at(role_at(dc_index), dc_index).len();
-                let nodes = voters.iter().copied().filter(|_| is_shrinking).collect();
+                // When the ledger shrinks, the request names the voters that stay.
+                let nodes =
+                    if is_shrinking { voters.iter().copied().collect() } else { BTreeSet::new() };
                 self.ask_any_gate(Request::Resize(Resize {
                     datacenter,
                     voters: voters.len(),
@@ -214,11 +256,17 @@ impl World {
             }
             return false;
         }
+
         self.note(|| format!("{voters:?} vote"));
-        let holders = |job: &JobId| voters.iter().filter(|gate| self.holds(**gate, *job)).count();
+        let holders =
+            |job: &JobId| voters.iter().filter(|gate| self.holds_result(**gate, *job)).count();
         if let Some(job) = stored.iter().find(|job| holders(job) <= voters.len() / 2) {
-            self.fail(format!("INV-17: no majority of the new voters holds the result of {job}"));
+            self.fail(violation!(
+                VoterChange,
+                "no majority of the new voters holds the result of {job}"
+            ));
         }
+
         let all = self.peers_at(role_at(dc_index), dc_index);
         all.into_iter().filter(|node| !voters.contains(node)).for_each(|node| self.retire(node));
         if dc_index.is_none() {
@@ -234,9 +282,10 @@ impl World {
             Some((_, Change::Restore { node: restored, .. })) if restored == node => {
                 self.changes.outdated = Some(node);
             }
-            _ => {
-                self.fail(format!("INV-19: {node} takes its disk for an old copy, and it is none"))
-            }
+            _ => self.fail(violation!(
+                OldDiskDetected,
+                "{node} takes its disk for an old copy, and it is none"
+            )),
         }
     }
 
@@ -245,7 +294,8 @@ impl World {
     /// peer.
     pub(crate) fn on_peer_status(
         &mut self,
-        (from, sender_boot): (NodeId, u64),
+        from: NodeId,
+        sender_boot: u64,
         to: NodeId,
         message: &mut Message,
     ) -> bool {
@@ -253,19 +303,22 @@ impl World {
         let (Some(progress), Some(host)) = (&mut status.progress, self.hosts.get(&to)) else {
             return false;
         };
+
         if host.has(Mutation::ForgetWitness) {
             progress.witnessed = 0;
         } else if host.has(Mutation::ChangeUnsettled) {
             progress.settled = Some(host.electorate_version);
         }
+
         let reported = self.changes.reported.entry((from, to, host.boot)).or_default();
         *reported = progress.applied.max(*reported);
         let own = self.changes.reported.get(&(to, from, sender_boot));
         own.zip(host.ledger()).is_some_and(|(own, ledger)| *own > ledger.last_index())
     }
 
-    pub(crate) fn check_changes_over(&self) -> Result<(), String> {
+    pub(crate) fn check_changes_over(&self) -> CheckResult {
         let current = self.changes.current.as_ref();
-        current.map_or(Ok(()), |change| Err(format!("INV-17: {change:?} is never completed")))
+        current
+            .map_or(Ok(()), |change| Err(violation!(VoterChange, "{change:?} is never completed")))
     }
 }

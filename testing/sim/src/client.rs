@@ -1,6 +1,5 @@
 //! The simulated client: it submits, watches, and cancels jobs, and retries lost requests.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
@@ -8,7 +7,8 @@ use hyperscale_gate::{Reply, Request, RequestId};
 use hyperscale_model::{JobId, SplitMix, Time};
 use hyperscale_plan::Secrets;
 
-use crate::scenario::Test;
+use crate::random::pick;
+use crate::scenario::jobs::Test;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,6 +21,16 @@ pub(crate) enum Purpose {
     /// Sends the job's next steering change.
     Steer,
     Results,
+}
+
+/// A request that has no response yet.
+#[derive(Debug)]
+struct PendingRequest {
+    id: RequestId,
+    purpose: Purpose,
+    /// Index of the gate that it went to.
+    gate: usize,
+    sent_at: Time,
 }
 
 /// The client's state for one job.
@@ -36,7 +46,7 @@ pub(crate) struct Submission {
     cancels: Vec<usize>,
     /// Number of acknowledged steering changes.
     steered: usize,
-    waiting: Vec<(Purpose, RequestId, Time)>,
+    waiting: Vec<PendingRequest>,
     next_try: Time,
     /// Index of the gate to use, until a request to it fails.
     gate: usize,
@@ -48,7 +58,7 @@ impl Submission {
     }
 }
 
-/// A response's content that the oracle has to check.
+/// A response's content that the oracle has to check. Its `Debug` form is part of the trace.
 #[derive(Debug)]
 pub(crate) enum Observation {
     Accepted(JobId),
@@ -66,13 +76,20 @@ pub(crate) struct GateRequest {
     pub(crate) request: Request,
 }
 
+/// What the client does in one step.
+#[derive(Default)]
+pub(crate) struct ClientActions {
+    pub(crate) requests: Vec<GateRequest>,
+    /// The requests that have timed out, each with the index of its gate.
+    pub(crate) abandoned: Vec<(usize, RequestId)>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) submissions: Vec<Submission>,
     random: SplitMix,
     last_request: u64,
-    /// The submission index and the gate index of each open request.
-    sent: BTreeMap<RequestId, (usize, usize)>,
+    /// Number of gates that the client knows.
     pub(crate) gates: usize,
 }
 
@@ -95,69 +112,68 @@ impl Client {
             }
         };
         let submissions = tests.into_iter().map(submission).collect();
-        Self { submissions, random, last_request: 0, sent: BTreeMap::new(), gates }
-    }
-
-    fn any_gate(&mut self) -> usize {
-        usize::try_from(self.random.below(self.gates as u64)).unwrap_or(0)
+        Self { submissions, random, last_request: 0, gates }
     }
 
     /// Returns the requests that are due, and those that have timed out.
-    pub(crate) fn tick(&mut self, now: Time) -> (Vec<GateRequest>, Vec<(usize, RequestId)>) {
-        let mut requests = Vec::new();
-        let mut abandoned = Vec::new();
-        for index in 0..self.submissions.len() {
-            let (other, another) = (self.any_gate(), self.any_gate());
-            let Some(submission) = self.submissions.get_mut(index) else { continue };
-            let (late, waiting) = submission
-                .waiting
-                .drain(..)
-                .partition(|(.., sent)| now >= *sent + RESPONSE_TIMEOUT);
-            submission.waiting = waiting;
-            let late: Vec<(Purpose, RequestId, Time)> = late;
-            if !late.is_empty() {
-                submission.gate = other;
+    pub(crate) fn tick(&mut self, now: Time) -> ClientActions {
+        let mut actions = ClientActions::default();
+        for submission in &mut self.submissions {
+            let fallback_gate = pick(&mut self.random, self.gates);
+            let random_gate = pick(&mut self.random, self.gates);
+
+            let has_timed_out =
+                |request: &mut PendingRequest| now >= request.sent_at + RESPONSE_TIMEOUT;
+            for request in submission.waiting.extract_if(.., has_timed_out) {
+                actions.abandoned.push((request.gate, request.id));
+                submission.gate = fallback_gate;
             }
-            let gates = &self.sent;
-            let given_up = late.iter().filter_map(|(_, id, _)| Some((gates.get(id)?.1, *id)));
-            abandoned.extend(given_up);
-            self.sent.retain(|id, _| !late.iter().any(|(_, known, _)| known == id));
-            for (purpose, request) in submission.due(now) {
+
+            for (purpose, request) in submission.due_requests(now) {
                 // Simulates a user who submits twice.
                 let times =
                     if purpose == Purpose::Submit && self.random.chance(0.1) { 2 } else { 1 };
                 for time in 0..times {
                     self.last_request += 1;
                     let id = RequestId(self.last_request);
-                    // The duplicate may go to another gate.
+                    // Duplicates and steering requests may go to another gate.
                     let is_usual = time == 0 && purpose != Purpose::Steer;
-                    let gate = if is_usual { submission.gate } else { another };
-                    submission.waiting.push((purpose, id, now));
-                    self.sent.insert(id, (index, gate));
-                    requests.push(GateRequest { gate, id, request: request.clone() });
+                    let gate = if is_usual { submission.gate } else { random_gate };
+                    submission.waiting.push(PendingRequest { id, purpose, gate, sent_at: now });
+                    actions.requests.push(GateRequest { gate, id, request: request.clone() });
                 }
             }
         }
-        (requests, abandoned)
+        actions
     }
 
+    /// Handles a response. Responses to abandoned requests and to the operator are ignored.
     pub(crate) fn on_reply(&mut self, now: Time, id: RequestId, reply: &Reply) -> Observation {
-        let Some((index, _)) = self.sent.remove(&id) else { return Observation::Nothing };
-        let other = self.any_gate();
-        let pause = Duration::from_millis(200 + self.random.below(800));
-        let Some(submission) = self.submissions.get_mut(index) else { return Observation::Nothing };
-        let Some(position) = submission.waiting.iter().position(|(_, known, _)| *known == id)
-        else {
-            return Observation::Nothing;
-        };
-        let (purpose, ..) = submission.waiting.remove(position);
-        submission.next_try = now + pause;
-        if let Reply::Error(_) = reply {
-            submission.gate = other;
+        for submission in &mut self.submissions {
+            let Some(position) = submission.waiting.iter().position(|request| request.id == id)
+            else {
+                continue;
+            };
+            let request = submission.waiting.remove(position);
+
+            let fallback_gate = pick(&mut self.random, self.gates);
+            if let Reply::Error(_) = reply {
+                submission.gate = fallback_gate;
+            }
+            submission.next_try = now + Duration::from_millis(200 + self.random.below(800));
+            return submission.apply_reply(request.purpose, reply);
         }
+        Observation::Nothing
+    }
+}
+
+impl Submission {
+    /// Updates the job's state from a response. If the state stays the same, as after a transient
+    /// error, the request is due again.
+    fn apply_reply(&mut self, purpose: Purpose, reply: &Reply) -> Observation {
         match (purpose, reply) {
             (Purpose::Submit, Reply::Accepted { job }) => {
-                submission.job = Some(*job);
+                self.job = Some(*job);
                 Observation::Accepted(*job)
             }
             (Purpose::Submit, Reply::Error(error)) => {
@@ -166,19 +182,20 @@ impl Client {
                     RequestErrorKind::NotReady | RequestErrorKind::NoDatacenter
                 );
                 if !is_transient {
-                    submission.refused = Some(error.clone());
+                    self.refused = Some(error.clone());
                 }
                 Observation::Nothing
             }
+
             (Purpose::Cancel(which), Reply::Job(view)) => {
-                submission.cancels.retain(|known| *known != which);
-                let cancel = submission.test.cancel.as_ref();
+                self.cancels.retain(|known| *known != which);
+                let cancel = self.test.cancel.as_ref();
                 let workflow = cancel.and_then(|cancel| cancel.workflows.get(which).cloned());
                 Observation::Cancelled { job: view.job, workflow }
             }
             (Purpose::Steer, Reply::Job(view)) => {
-                let steer = submission.test.steers.get(submission.steered);
-                submission.steered += 1;
+                let steer = self.test.steers.get(self.steered);
+                self.steered += 1;
                 steer.map_or(Observation::Nothing, |steer| Observation::Steered {
                     job: view.job,
                     pause: steer.pause,
@@ -186,16 +203,17 @@ impl Client {
                 })
             }
             (Purpose::Steer, Reply::Error(error)) if error.kind != RequestErrorKind::NotReady => {
-                submission.steered = submission.test.steers.len(); // It is stopping or has ended.
+                self.steered = self.test.steers.len(); // It is stopping or has ended.
                 Observation::Nothing
             }
+
             (Purpose::Watch, Reply::JobUpdate { events, is_over, .. }) => {
                 if let Some(last) = events.last() {
-                    submission.last_event = last.id;
+                    self.last_event = last.id;
                 }
-                let has_just_ended = *is_over && !submission.is_over;
-                submission.is_over |= is_over;
-                match submission.job.filter(|_| has_just_ended) {
+                let has_just_ended = *is_over && !self.is_over;
+                self.is_over |= is_over;
+                match self.job.filter(|_| has_just_ended) {
                     Some(job) => Observation::Final(job),
                     None => Observation::Nothing,
                 }
@@ -204,41 +222,33 @@ impl Client {
                 if error.kind == RequestErrorKind::NotFound =>
             {
                 // The job ended and expired while the client was not watching.
-                submission.is_over = true;
-                submission.cancels.clear();
+                self.is_over = true;
+                self.cancels.clear();
                 Observation::Nothing
             }
             (Purpose::Results, Reply::Results(_)) => {
-                submission.has_results = true;
+                self.has_results = true;
                 Observation::Nothing
             }
             _ => Observation::Nothing,
         }
     }
-}
 
-impl Submission {
-    fn due(&self, now: Time) -> Vec<(Purpose, Request)> {
+    /// The requests to send now. Only one request for each purpose is open at a time.
+    fn due_requests(&self, now: Time) -> Vec<(Purpose, Request)> {
         let mut due = Vec::new();
         if now < self.next_try || self.is_done() {
             return due;
         }
-        let is_waiting = |wanted: Purpose| self.waiting.iter().any(|(known, ..)| *known == wanted);
+        let is_waiting = |purpose| self.waiting.iter().any(|request| request.purpose == purpose);
+
         let Some(job) = self.job else {
             if !is_waiting(Purpose::Submit) {
-                let values = self.test.secret.then(|| ("token".to_owned(), "s3cret".to_owned()));
-                due.push((
-                    Purpose::Submit,
-                    Request::Submit {
-                        key: self.test.plan.name.clone(),
-                        plan: self.test.plan.to_bytes(),
-                        blobs: self.test.blobs.clone(),
-                        secrets: Secrets(values.into_iter().collect()),
-                    },
-                ));
+                due.push((Purpose::Submit, self.submit_request()));
             }
             return due;
         };
+
         if !self.is_over && !is_waiting(Purpose::Watch) {
             due.push((
                 Purpose::Watch,
@@ -248,14 +258,16 @@ impl Submission {
         if self.is_over && !is_waiting(Purpose::Results) {
             due.push((Purpose::Results, Request::Results { job }));
         }
+
         if let Some(steer) = self.test.steers.get(self.steered)
             && now >= self.test.submit_at + steer.after
             && !self.is_over
             && !is_waiting(Purpose::Steer)
         {
-            let (pause, scale) = (steer.pause, steer.scale.clone());
-            due.push((Purpose::Steer, Request::Steer { job, pause, scale }));
+            let request = Request::Steer { job, pause: steer.pause, scale: steer.scale.clone() };
+            due.push((Purpose::Steer, request));
         }
+
         if let Some(cancel) = &self.test.cancel
             && now >= self.test.submit_at + cancel.after
         {
@@ -268,5 +280,16 @@ impl Submission {
             }
         }
         due
+    }
+
+    /// The test's name is its idempotency key, so a repeated submission creates no second job.
+    fn submit_request(&self) -> Request {
+        let values = self.test.secret.then(|| ("token".to_owned(), "s3cret".to_owned()));
+        Request::Submit {
+            key: self.test.plan.name.clone(),
+            plan: self.test.plan.to_bytes(),
+            blobs: self.test.blobs.clone(),
+            secrets: Secrets(values.into_iter().collect()),
+        }
     }
 }

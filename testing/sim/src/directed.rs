@@ -7,10 +7,13 @@ use hyperscale_model::{Fence, NodeId, Role, Time};
 use hyperscale_plan::{Datacenters, Distribution, Load};
 use hyperscale_wire::{ManagerToWorker, Message, encode_frame};
 
+use crate::event::Event;
 use crate::host::Node;
-use crate::scenario::{Datacenter, Faults, Scenario, Test};
+use crate::scenario::faults::Faults;
+use crate::scenario::jobs::Test;
+use crate::scenario::{Datacenter, Scenario};
 use crate::staged::{at, scenario, seconds, test};
-use crate::world::{Event, World};
+use crate::world::World;
 use crate::{Mutation, Options};
 
 mod clocks;
@@ -63,8 +66,8 @@ impl World {
     fn heal(&mut self) {
         let cuts = std::mem::take(&mut self.network.cuts);
         self.schedule(Duration::ZERO, Event::Heal { edges: cuts.into_iter().collect() });
-        self.trouble_until = self.now + seconds(30);
-        self.control_trouble_until = self.trouble_until;
+        self.excused_until.all = self.now + seconds(30);
+        self.excused_until.control = self.excused_until.all;
     }
 
     fn all(&self, role: Role) -> Vec<NodeId> {
@@ -137,15 +140,16 @@ impl World {
     #[track_caller]
     fn finish(&mut self) -> BTreeMap<String, JobOutcome> {
         let limit = self.now + seconds(120);
-        while !self.is_quiet() && self.broken().is_none() {
-            assert!(self.now < limit, "{} is not over", self.oracle.open());
+        while !self.is_quiet() && self.violation().is_none() {
+            assert!(self.now < limit, "{} is not over", self.oracle.open_jobs());
             let next = self.now + seconds(1);
             self.run_until(next);
         }
-        assert_eq!(self.broken(), None, "at {}", self.now);
+        assert_eq!(self.violation(), None, "at {}", self.now);
+
         let gates = self.all(Role::Gate);
         let results = gates.iter().flat_map(|gate| {
-            let disk = self.hosts[gate].disk.0.borrow();
+            let disk = self.hosts[gate].disk.content();
             disk.results.values().cloned().collect::<Vec<_>>()
         });
         let mut outcome = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! A simulated disk. Durable writes survive any crash of its node.
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
@@ -17,7 +17,10 @@ pub(crate) type Results = BTreeMap<JobId, Arc<JobResult>>;
 
 /// A backup of a disk's ledger and history.
 #[derive(Debug)]
-pub(crate) struct OldCopy(MemoryStore, Results);
+pub(crate) struct OldCopy {
+    ledger: MemoryStore,
+    results: Results,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Content {
@@ -36,6 +39,7 @@ pub(crate) struct Content {
     pub(crate) incarnation: u64,
     /// Set by a mutation: a crash loses the last batch written to the ledger.
     pub(crate) forgets_batches: bool,
+    /// The ledger before its last batch, if `forgets_batches` is set.
     before_last: Option<MemoryStore>,
 }
 
@@ -48,11 +52,14 @@ impl Content {
     }
 
     pub(crate) fn copy(&self) -> OldCopy {
-        OldCopy(self.misplaced.as_ref().unwrap_or(&self.ledger).clone(), self.results.clone())
+        let ledger = self.misplaced.as_ref().unwrap_or(&self.ledger).clone();
+        OldCopy { ledger, results: self.results.clone() }
     }
 
-    pub(crate) fn put_back(&mut self, OldCopy(ledger, results): OldCopy) {
-        (self.ledger, self.misplaced, self.results) = (ledger, None, results);
+    pub(crate) fn put_back(&mut self, copy: OldCopy) {
+        self.ledger = copy.ledger;
+        self.misplaced = None;
+        self.results = copy.results;
     }
 
     /// Hides the ledger, and nothing else, from the node's next start.
@@ -86,23 +93,34 @@ impl Content {
 
 /// A disk handle, shared by the node and the world.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Disk(pub(crate) Rc<RefCell<Content>>);
+pub(crate) struct Disk(Rc<RefCell<Content>>);
+
+impl Disk {
+    pub(crate) fn content(&self) -> Ref<'_, Content> {
+        self.0.borrow()
+    }
+
+    pub(crate) fn content_mut(&self) -> RefMut<'_, Content> {
+        self.0.borrow_mut()
+    }
+}
 
 impl Store for Disk {
     fn recover(&mut self) -> io::Result<Recovered> {
-        self.0.borrow_mut().ledger.recover()
+        self.content_mut().ledger.recover()
     }
 
     fn write(&mut self, batch: &[Write]) -> io::Result<()> {
-        let mut content = self.0.borrow_mut();
+        let mut content = self.content_mut();
         if content.forgets_batches {
             content.before_last = Some(content.ledger.clone());
         }
+
         let Some(left) = content.writes_left else { return content.ledger.write(batch) };
-        let through = left.min(batch.len());
-        content.ledger.write(&batch[..through])?;
-        content.writes_left = Some(left - through);
-        if through < batch.len() {
+        let written = left.min(batch.len());
+        content.ledger.write(&batch[..written])?;
+        content.writes_left = Some(left - written);
+        if written < batch.len() {
             return Err(io::Error::other("the power went"));
         }
         Ok(())

@@ -9,21 +9,36 @@
 //! let outcome = hyperscale_sim::run(1, &hyperscale_sim::Options::default());
 //! assert_eq!(outcome.violation, None);
 //! ```
+//!
+//! [`run`] draws a `scenario` from the seed, and builds a `world` from it. The world's event loop
+//! drives one `host` for each node, and reports what the nodes do to the `oracle`. The roles do not
+//! know that they are simulated, and nothing here may depend on real time or on hash map order.
+//!
+//! | to add | start in |
+//! |---|---|
+//! | an invariant | `oracle.rs`, which lists the hooks; its ID goes into `invariant.rs` |
+//! | a job shape | `scenario/jobs.rs`, or `twins/draw.rs` for twin runs |
+//! | a kind of fault | `faults.rs` |
+//! | a deliberate bug | `mutation.rs` |
+//! | a test with scripted faults | `directed/` |
 
 mod changes;
 mod client;
 mod clock;
+mod commands;
 #[cfg(test)]
 mod directed;
 mod disk;
 mod engine;
+mod event;
 mod faults;
 mod histories;
 mod host;
-mod lost_ledgers;
+mod invariant;
 mod mutation;
 mod network;
 mod oracle;
+mod random;
 mod scenario;
 mod sharing;
 mod staged;
@@ -38,9 +53,10 @@ use std::time::Duration;
 
 use hyperscale_model::Time;
 
-pub use crate::mutation::Mutation;
+pub use crate::mutation::{Mutation, UnknownMutation};
+use crate::scenario::faults::Faults;
 pub use crate::twins::Twins;
-use crate::world::World;
+use crate::world::{Failure, RunRecord, World};
 
 /// The shape of the simulated cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -94,7 +110,7 @@ pub struct Options {
 /// The kinds of fault, in the order of the bits of [`Options::without`].
 #[must_use]
 pub const fn fault_names() -> &'static [&'static str] {
-    &crate::scenario::Faults::NAMES
+    &Faults::NAMES
 }
 
 /// Searches for a smaller schedule with which a seed still fails: an earlier calm phase, fewer
@@ -102,28 +118,25 @@ pub const fn fault_names() -> &'static [&'static str] {
 #[must_use]
 pub fn shrink(seed: u64, options: &Options) -> Options {
     let fails = |options: &Options| run(seed, options).violation.is_some();
-    let mut best = *options;
-    let attempt = |changed: Options, best: &mut Options| {
-        let is_better = fails(&changed);
-        if is_better {
-            *best = changed;
-        }
-        is_better
-    };
-    for second in [5, 10, 20, 40, 60, 90, 120, 180, 240, 300, 360] {
-        if attempt(Options { calm: Some(second), ..best }, &mut best) {
-            break;
-        }
-    }
+
+    let calm_times = [5, 10, 20, 40, 60, 90, 120, 180, 240, 300, 360];
+    let shorter = calm_times.map(|second| Options { calm: Some(second), ..*options });
+    let mut best = shorter.into_iter().find(fails).unwrap_or(*options);
+
     for kind in 0..fault_names().len() {
-        attempt(Options { without: best.without | 1 << kind, ..best }, &mut best);
+        let candidate = Options { without: best.without | 1 << kind, ..best };
+        if fails(&candidate) {
+            best = candidate;
+        }
     }
+
+    // Skip blocks of consecutive faults, from large blocks down to single faults.
     for width in [32, 16, 8, 4, 2, 1] {
-        for from in (0..u128::BITS as usize).step_by(width) {
-            let all = if width == 128 { u128::MAX } else { (1u128 << width) - 1 };
-            let skip = best.skip | all << from;
-            if skip != best.skip {
-                attempt(Options { skip, ..best }, &mut best);
+        let block = (1u128 << width) - 1;
+        for first in (0..u128::BITS).step_by(width) {
+            let candidate = Options { skip: best.skip | block << first, ..best };
+            if candidate != best && fails(&candidate) {
+                best = candidate;
             }
         }
     }
@@ -172,6 +185,7 @@ pub fn on_every_core<T>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) 
             work(item);
         }
     };
+
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     std::thread::scope(|scope| {
         for _ in 0..cores {
@@ -187,25 +201,28 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
         Kind::Twins => twins::run(seed, options),
         Kind::Local | Kind::Cluster | Kind::Reference => (World::new(seed, options).run(), None),
     };
+
     // A world that panicked is never used again.
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(simulate)) {
-        Ok(((broken, ended, trace), twins)) => {
-            let replay = replay(seed, options);
-            let violation = broken.map(|(at, what)| Violation { seed, at, what, replay });
+        Ok((RunRecord { failure, ended, trace }, twins)) => {
+            let replay = replay_command(seed, options);
+            let violation =
+                failure.map(|Failure { at, what }| Violation { seed, at, what, replay });
             Outcome { violation, virtual_time: ended - Time::ZERO, trace, twins }
         }
         Err(panic) => {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
             let what = format!("a role panicked: {text}");
-            let replay = replay(seed, options);
+            let replay = replay_command(seed, options);
             let violation = Some(Violation { seed, at: Time::ZERO, what, replay });
             Outcome { violation, virtual_time: Duration::ZERO, trace: 0, twins: None }
         }
     }
 }
 
-fn replay(seed: u64, options: &Options) -> String {
+/// The command line that runs one seed with these options.
+fn replay_command(seed: u64, options: &Options) -> String {
     let mut command =
         format!("cargo run --profile sweeps -p hyperscale-sim -- --seeds {seed}..{}", seed + 1);
     if options.kind != Kind::Local {
@@ -220,6 +237,8 @@ fn replay(seed: u64, options: &Options) -> String {
     if !options.faults {
         command += " --no-faults";
     }
+
+    // The options that shrinking sets.
     if let Some(calm) = options.calm {
         command += &format!(" --calm {calm}");
     }

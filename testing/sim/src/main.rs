@@ -6,12 +6,15 @@
 #![expect(clippy::disallowed_methods, reason = "its own speed is measured")]
 
 use std::collections::BTreeMap;
+use std::num::{ParseFloatError, ParseIntError};
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use hyperscale_sim::{Kind, Mutation, Options, fault_names, on_every_core, run, shrink};
+use hyperscale_sim::{
+    Kind, Mutation, Options, Outcome, UnknownMutation, fault_names, on_every_core, run, shrink,
+};
 
 const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins] \
                      [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] \
@@ -20,74 +23,104 @@ const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--wor
 
 struct Arguments {
     seeds: Range<u64>,
+    /// No seed starts after this much real time.
     limit: Option<Duration>,
     options: Options,
-    is_shrunk: bool,
-    are_mutations: bool,
+    shrinks_failures: bool,
+    tries_mutations: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ArgumentError {
+    #[error("{USAGE}")]
+    MissingSeeds,
+    #[error("{flag} wants a value\n{USAGE}")]
+    MissingValue { flag: String },
+    #[error("`{flag}` is not known\n{USAGE}")]
+    UnknownFlag { flag: String },
+    #[error("there is no world `{name}`\n{USAGE}")]
+    UnknownWorld { name: String },
+    #[error("there is no fault `{name}`: {}", fault_names().join(", "))]
+    UnknownFault { name: String },
+    #[error(transparent)]
+    UnknownMutation(#[from] UnknownMutation),
+    #[error("`{text}` is no range of seeds such as 0..200")]
+    InvalidSeeds { text: String },
+    #[error("--minutes: {0}")]
+    InvalidMinutes(#[source] ParseFloatError),
+    #[error("--calm: {0}")]
+    InvalidCalm(#[source] ParseIntError),
+    #[error("--skip: {0}")]
+    InvalidSkip(#[source] ParseIntError),
 }
 
 fn main() -> ExitCode {
-    match arguments(std::env::args().skip(1)) {
-        Ok(arguments) if arguments.are_mutations => mutations(&arguments),
+    match parse_arguments(std::env::args().skip(1)) {
+        Ok(arguments) if arguments.tries_mutations => try_mutations(&arguments),
         Ok(arguments) => sweep(&arguments),
-        Err(message) => {
-            eprintln!("{message}");
+        Err(error) => {
+            eprintln!("{error}");
             ExitCode::from(2)
         }
     }
 }
 
-fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
+fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, ArgumentError> {
     let mut seeds = None;
-    let (mut limit, mut is_shrunk, mut are_mutations) = (None, false, false);
+    let mut limit = None;
+    let mut shrinks_failures = false;
+    let mut tries_mutations = false;
     let mut options = Options { faults: true, ..Options::default() };
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} wants a value\n{USAGE}"));
-        match word.as_str() {
-            "--seeds" => seeds = Some(range(&value()?)?),
+
+    while let Some(flag) = words.next() {
+        let mut value =
+            || words.next().ok_or_else(|| ArgumentError::MissingValue { flag: flag.clone() });
+        match flag.as_str() {
+            "--seeds" => seeds = Some(parse_seeds(&value()?)?),
             "--minutes" => {
-                let minutes: f64 =
-                    value()?.parse().map_err(|error| format!("--minutes: {error}"))?;
+                let minutes: f64 = value()?.parse().map_err(ArgumentError::InvalidMinutes)?;
                 limit = Some(Duration::from_secs_f64(minutes.clamp(0.0, 1e6) * 60.0));
             }
-            "--world" => match value()?.as_str() {
-                "local" => options.kind = Kind::Local,
-                "cluster" => options.kind = Kind::Cluster,
-                "reference" => options.kind = Kind::Reference,
-                "twins" => options.kind = Kind::Twins,
-                other => return Err(format!("there is no world `{other}`\n{USAGE}")),
-            },
+            "--world" => options.kind = parse_world(value()?)?,
             "--mutation" => options.mutation = Some(value()?.parse()?),
             "--falls" => options.falls = true,
             "--no-faults" => options.faults = false,
-            "--calm" => {
-                let second = value()?.parse().map_err(|error| format!("--calm: {error}"))?;
-                options.calm = Some(second);
-            }
-            "--without" => {
-                for name in value()?.split(',') {
-                    let bit = fault_names().iter().position(|known| *known == name);
-                    let known =
-                        || format!("there is no fault `{name}`: {}", fault_names().join(", "));
-                    options.without |= 1 << bit.ok_or_else(known)?;
-                }
-            }
+            "--calm" => options.calm = Some(value()?.parse().map_err(ArgumentError::InvalidCalm)?),
+            "--without" => options.without |= parse_fault_mask(&value()?)?,
             "--skip" => {
-                options.skip = u128::from_str_radix(&value()?, 16)
-                    .map_err(|error| format!("--skip: {error}"))?;
+                options.skip =
+                    u128::from_str_radix(&value()?, 16).map_err(ArgumentError::InvalidSkip)?;
             }
-            "--shrink" => is_shrunk = true,
-            "--mutations" => are_mutations = true,
+            "--shrink" => shrinks_failures = true,
+            "--mutations" => tries_mutations = true,
             "--trace" => options.trace = true,
-            other => return Err(format!("`{other}` is not known\n{USAGE}")),
+            _ => return Err(ArgumentError::UnknownFlag { flag }),
         }
     }
-    let seeds = seeds.ok_or_else(|| USAGE.to_owned())?;
-    Ok(Arguments { seeds, limit, options, is_shrunk, are_mutations })
+
+    let seeds = seeds.ok_or(ArgumentError::MissingSeeds)?;
+    Ok(Arguments { seeds, limit, options, shrinks_failures, tries_mutations })
 }
 
-fn range(text: &str) -> Result<Range<u64>, String> {
-    let wrong = || format!("`{text}` is no range of seeds such as 0..200");
+fn parse_world(name: String) -> Result<Kind, ArgumentError> {
+    let kinds = [Kind::Local, Kind::Cluster, Kind::Reference, Kind::Twins];
+    kinds.into_iter().find(|kind| kind.as_str() == name).ok_or(ArgumentError::UnknownWorld { name })
+}
+
+/// Converts comma-separated kinds of fault to the bits of [`Options::without`].
+fn parse_fault_mask(names: &str) -> Result<u32, ArgumentError> {
+    let mut mask = 0;
+    for name in names.split(',') {
+        let Some(bit) = fault_names().iter().position(|known| *known == name) else {
+            return Err(ArgumentError::UnknownFault { name: name.to_owned() });
+        };
+        mask |= 1 << bit;
+    }
+    Ok(mask)
+}
+
+fn parse_seeds(text: &str) -> Result<Range<u64>, ArgumentError> {
+    let wrong = || ArgumentError::InvalidSeeds { text: text.to_owned() };
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     match (from.parse(), to.parse()) {
         (Ok(from), Ok(to)) => Ok(from..to),
@@ -96,7 +129,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// Injects each mutation in turn, and prints how many seeds it takes to detect it.
-fn mutations(arguments: &Arguments) -> ExitCode {
+fn try_mutations(arguments: &Arguments) -> ExitCode {
     let mut unseen = 0u8;
     for &mutation in Mutation::ALL {
         let found = arguments.seeds.clone().zip(1u64..).find_map(|(seed, count)| {
@@ -108,6 +141,7 @@ fn mutations(arguments: &Arguments) -> ExitCode {
             };
             run(seed, &options).violation.map(|violation| (count, violation))
         });
+
         match found {
             Some((count, violation)) => {
                 println!("{mutation}: seen after {count} seeds: {}", violation.what);
@@ -118,6 +152,7 @@ fn mutations(arguments: &Arguments) -> ExitCode {
             }
         }
     }
+
     println!("mutations={} unseen={unseen}", Mutation::ALL.len());
     ExitCode::from(u8::from(unseen > 0))
 }
@@ -131,21 +166,12 @@ struct SweepTotals {
     twins: BTreeMap<String, u64>,
 }
 
+/// Runs the seeds until the time limit, and prints each violation and the totals.
 fn sweep(arguments: &Arguments) -> ExitCode {
     let start = Instant::now();
     let totals = Mutex::new(SweepTotals::default());
     let run_seed = |seed| {
-        let outcome = run(seed, &arguments.options);
-        if let Some(violation) = &outcome.violation {
-            println!("{violation}");
-            if arguments.is_shrunk {
-                let shrunk = run(seed, &shrink(seed, &arguments.options));
-                shrunk.violation.iter().for_each(|violation| println!("shrunk: {violation}"));
-            }
-        }
-        if arguments.options.trace {
-            println!("trace={:016x}", outcome.trace);
-        }
+        let outcome = run_and_report(seed, arguments);
         let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
         totals.seeds += 1;
         totals.violations += u64::from(outcome.violation.is_some());
@@ -154,6 +180,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
             *totals.twins.entry(twins.to_string()).or_default() += 1;
         }
     };
+
     let is_time_left = |_: &u64| arguments.limit.is_none_or(|limit| start.elapsed() < limit);
     let seeds = arguments.seeds.clone().take_while(is_time_left);
     if arguments.options.trace {
@@ -162,10 +189,26 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     } else {
         on_every_core(seeds, run_seed);
     }
+
     let SweepTotals { seeds, violations, simulated, twins } =
         totals.into_inner().unwrap_or_else(PoisonError::into_inner);
     twins.iter().for_each(|(ending, count)| println!("{count:>6} {ending}"));
     let speed = simulated.as_secs_f64() / start.elapsed().as_secs_f64().max(1e-9);
     println!("seeds={seeds} violations={violations} virtual_seconds_per_second={speed:.0}");
     ExitCode::from(u8::from(violations > 0))
+}
+
+fn run_and_report(seed: u64, arguments: &Arguments) -> Outcome {
+    let outcome = run(seed, &arguments.options);
+    if let Some(violation) = &outcome.violation {
+        println!("{violation}");
+        if arguments.shrinks_failures {
+            let shrunk = run(seed, &shrink(seed, &arguments.options));
+            shrunk.violation.iter().for_each(|violation| println!("shrunk: {violation}"));
+        }
+    }
+    if arguments.options.trace {
+        println!("trace={:016x}", outcome.trace);
+    }
+    outcome
 }

@@ -9,6 +9,10 @@ use std::time::Duration;
 
 use hyperscale_model::{NodeId, SplitMix, Time};
 
+/// An ordered pair of nodes: the dialer and acceptor of a link, or the sender and receiver of one
+/// of its directions.
+pub(crate) type Edge = (NodeId, NodeId);
+
 /// A frame in flight.
 #[derive(Debug, Clone)]
 pub(crate) struct Frame {
@@ -19,7 +23,7 @@ pub(crate) struct Frame {
     pub(crate) receiver_boot: u64,
     pub(crate) bytes: Vec<u8>,
     /// The frame is a late copy that arrives outside its connection's order.
-    pub(crate) is_straggler: bool,
+    pub(crate) is_late_copy: bool,
 }
 
 /// A link between two nodes, the first of which dials.
@@ -40,9 +44,9 @@ pub(crate) struct Link {
 /// All links and their faults.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    pub(crate) links: BTreeMap<(NodeId, NodeId), Link>,
+    pub(crate) links: BTreeMap<Edge, Link>,
     /// Directions in which nothing passes.
-    pub(crate) cuts: BTreeSet<(NodeId, NodeId)>,
+    pub(crate) cuts: BTreeSet<Edge>,
     /// Broken connections, even if their ends have not noticed yet.
     pub(crate) broken: BTreeSet<u64>,
     /// The boot number at each end of each connection: a restarted node never receives its frames.
@@ -69,7 +73,7 @@ impl Network {
         self.cuts.contains(&(from, to))
     }
 
-    /// The link between two nodes, with its ends in order and the direction of `from`.
+    /// The link between two nodes, and the index of the direction: 0 if `from` is the dialer.
     fn edge(&mut self, from: NodeId, to: NodeId) -> Option<(&mut Link, usize)> {
         if self.links.contains_key(&(from, to)) {
             return self.links.get_mut(&(from, to)).map(|link| (link, 0));
@@ -99,12 +103,14 @@ impl Network {
     ) -> Option<Time> {
         let loss = self.loss;
         let (link, direction) = self.edge(from, to)?;
+
         let mut delay = link.delay + link.slowness;
         let spread = u64::try_from(link.delay.as_nanos()).unwrap_or(u64::MAX);
         delay += Duration::from_nanos(random.below(spread));
         if loss > 0.0 && random.chance(loss) {
             delay += Duration::from_millis(200 + random.below(1_300)); // A retransmission.
         }
+
         let arrival = (now + delay).max(link.last_arrival[direction] + Duration::from_nanos(1));
         link.last_arrival[direction] = arrival;
         Some(arrival)
@@ -121,8 +127,10 @@ impl Network {
     pub(crate) fn release(&mut self) -> Vec<Frame> {
         let cuts = &self.cuts;
         let mut released = Vec::new();
-        for (&(a, b), link) in &mut self.links {
-            for (direction, edge) in [(a, b), (b, a)].into_iter().enumerate() {
+        for (&(dialer, acceptor), link) in &mut self.links {
+            for (direction, edge) in
+                [(dialer, acceptor), (acceptor, dialer)].into_iter().enumerate()
+            {
                 if !cuts.contains(&edge) {
                     released.append(&mut link.held[direction]);
                 }

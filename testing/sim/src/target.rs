@@ -58,6 +58,7 @@ pub(crate) struct Target {
     symptom: Symptom,
     /// The start of the first load.
     pub(crate) zero: Option<Time>,
+    /// Number of requests at each time since the start of the load.
     arrivals: BTreeMap<Duration, u32>,
     /// The worker that each shard started on.
     homes: BTreeMap<ShardId, NodeId>,
@@ -76,6 +77,8 @@ impl Target {
         }
     }
 
+    /// Decides the outcome and latency of a request, and logs it. `worker` is the worker on which
+    /// the request's shard started.
     fn respond(
         &mut self,
         now: Time,
@@ -88,6 +91,7 @@ impl Target {
         let until = at.saturating_sub(REACTS_AFTER);
         let second = self.arrivals.range(until.saturating_sub(Duration::from_secs(1))..until);
         let load = second.map(|(_, count)| count).sum();
+
         let is_bad = match &self.weakness {
             Weakness::None => false,
             Weakness::Above(limit) => f64::from(load) > *limit,
@@ -102,6 +106,8 @@ impl Target {
             Some(Symptom::SlowError) => (Outcome::Http5xx, 3_000),
             Some(Symptom::Hang) => (Outcome::Timeout, u64::MAX / 2),
         };
+
+        // Latencies vary by up to 39 ms, without a random draw.
         let jitter = self.log.len() as u64 * 7 % 40;
         let latency = Duration::from_millis(millis + jitter).min(TIMEOUT);
         let logged = LoggedRequest { at, step, dc_index, load, outcome, latency };

@@ -14,7 +14,10 @@ use hyperscale_results::{JobResult, max_missing};
 use self::case::{Case, CaseRun};
 use self::margin::{fails_clearly, fails_with_less_load, is_healthy};
 use crate::Options;
-use crate::mutation::verdict_under;
+use crate::invariant::{CheckResult, violation};
+use crate::mutation::Mutation;
+use crate::mutation::tampering::verdict_under;
+use crate::world::RunRecord;
 
 /// How the two runs of a seed ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,73 +44,134 @@ impl fmt::Display for Twins {
     }
 }
 
-/// The first violation, the time that both runs took, and the hash of their traces.
-type RunRecord = (Option<(Time, String)>, Time, u64);
-
+/// Runs the case of a seed without and with its faults, and compares the verdicts. The record
+/// covers both runs. There is no comparison if a run violates another invariant.
 pub(crate) fn run(seed: u64, options: &Options) -> (RunRecord, Option<Twins>) {
     let mut case = Case::draw(seed);
-    let kept = case.faults.iter().zip(0..).filter(|(_, bit)| options.skip >> bit & 1 == 0);
-    case.faults = kept.map(|(fault, _)| *fault).filter(|_| options.faults).collect();
+    let kept = case
+        .faults
+        .iter()
+        .zip(0..)
+        .filter(|(_, bit)| options.faults && options.skip >> bit & 1 == 0);
+    case.faults = kept.map(|(fault, _)| *fault).collect();
     if options.trace {
         crate::trace_line(Time::ZERO, &format!("{case:?}"));
     }
+
     let runs = case
         .run(&[], seed, options)
         .and_then(|calm| Ok((calm, case.run(&case.faults, seed, options)?)));
     let (calm, faulty) = match runs {
         Ok(runs) => runs,
-        Err((at, what)) => return ((Some((at, what)), at, 0), None),
+        Err(failure) => {
+            return (RunRecord { ended: failure.at, failure: Some(failure), trace: 0 }, None);
+        }
     };
-    let (twins, broken) = compare(&case, &calm, &faulty, options);
-    let (elapsed, trace) =
-        (calm.ended + (faulty.ended - Time::ZERO), calm.trace ^ faulty.trace.rotate_left(1));
-    ((broken.map(|what| (faulty.ended, what)), elapsed, trace), Some(twins))
+
+    let comparison =
+        TwinRuns { case: &case, calm: &calm, faulty: &faulty, mutation: options.mutation };
+    let record = RunRecord {
+        failure: comparison.check().err().map(|error| case.failure(faulty.ended, &error)),
+        ended: calm.ended + (faulty.ended - Time::ZERO),
+        // The rotation keeps two equal traces from cancelling each other out.
+        trace: calm.trace ^ faulty.trace.rotate_left(1),
+    };
+    (record, Some(comparison.summary()))
 }
 
-fn compare(
-    case: &Case,
-    calm: &CaseRun,
-    faulty: &CaseRun,
-    options: &Options,
-) -> (Twins, Option<String>) {
-    let verdict = |ran: &CaseRun| verdict_under(options.mutation, &ran.result);
-    let thresholds = || case.plan.thresholds.iter();
-    let clear: Vec<_> =
-        thresholds().filter(|it| fails_with_less_load(case, it, &calm.log)).collect();
-    let binding = clear.iter().find(|it| !is_excused(it, &faulty.result));
-    let twins = Twins {
-        is_clear: !clear.is_empty(),
-        is_healthy: is_healthy(&calm.log),
-        is_excused: !clear.is_empty() && binding.is_none(),
-        verdict: verdict(faulty),
-    };
-    let passed = [(calm, "without"), (faulty, "with")].into_iter();
-    let against_log =
-        passed.filter(|(ran, _)| verdict(ran) == Verdict::Passed).find_map(|(ran, which)| {
-            let mut binding = thresholds().filter(|it| !is_excused(it, &ran.result));
-            let broken = binding.find(|it| fails_clearly(case, it, &ran.log))?;
-            Some(format!(
-                "VER-2: the run {which} faults passed, but its target's log breaks {}",
-                label(broken)
-            ))
-        });
-    let against_twin = binding.filter(|_| twins.verdict == Verdict::Passed).map(|broken| {
-        format!("VER-1: the run with faults passed, but its twin clearly breaks {}", label(broken))
-    });
-    let against_health = (twins.is_healthy && verdict(calm) != Verdict::Passed).then(|| {
-        let summary = &calm.result.summary;
-        format!("VER-3: a healthy run is {:?}: {:?}", summary.verdict, summary.inconclusive)
-    });
-    let broken = against_twin.or(against_log).or(against_health);
-    (twins, broken.map(|what| format!("{what}\n{case}")))
+/// Both runs of a case.
+struct TwinRuns<'a> {
+    case: &'a Case,
+    /// The run without faults.
+    calm: &'a CaseRun,
+    faulty: &'a CaseRun,
+    mutation: Option<Mutation>,
+}
+
+impl TwinRuns<'_> {
+    /// Checks the invariants of verdicts.
+    fn check(&self) -> CheckResult {
+        if self.verdict(self.faulty) == Verdict::Passed
+            && let Some(failed) = self.unexcused_failure()
+        {
+            return Err(violation!(
+                NoHiddenFailure,
+                "the run with faults passed, but its twin clearly breaks {}",
+                label(failed)
+            ));
+        }
+
+        self.check_against_log(self.calm, "without")?;
+        self.check_against_log(self.faulty, "with")?;
+
+        if is_healthy(&self.calm.log) && self.verdict(self.calm) != Verdict::Passed {
+            let summary = &self.calm.result.summary;
+            return Err(violation!(
+                HealthyRunPasses,
+                "a healthy run is {:?}: {:?}",
+                summary.verdict,
+                summary.inconclusive
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that a run has not passed although its own target's log shows a clear failure.
+    fn check_against_log(&self, run: &CaseRun, which: &str) -> CheckResult {
+        if self.verdict(run) != Verdict::Passed {
+            return Ok(());
+        }
+        for threshold in &self.case.plan.thresholds {
+            if !is_excused(threshold, &run.result) && fails_clearly(self.case, threshold, &run.log)
+            {
+                return Err(violation!(
+                    VerdictMatchesLog,
+                    "the run {which} faults passed, but its target's log breaks {}",
+                    label(threshold)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn summary(&self) -> Twins {
+        let is_clear = self.clear_failures().next().is_some();
+        Twins {
+            is_clear,
+            is_healthy: is_healthy(&self.calm.log),
+            is_excused: is_clear && self.unexcused_failure().is_none(),
+            verdict: self.verdict(self.faulty),
+        }
+    }
+
+    fn verdict(&self, run: &CaseRun) -> Verdict {
+        verdict_under(self.mutation, &run.result)
+    }
+
+    /// The thresholds that fail by a clear margin in the run without faults.
+    fn clear_failures(&self) -> impl Iterator<Item = &Threshold> {
+        let thresholds = self.case.plan.thresholds.iter();
+        thresholds.filter(|threshold| fails_with_less_load(self.case, threshold, &self.calm.log))
+    }
+
+    /// The first clear failure that forbids the run with faults to pass.
+    fn unexcused_failure(&self) -> Option<&Threshold> {
+        self.clear_failures().find(|threshold| !is_excused(threshold, &self.faulty.result))
+    }
 }
 
 /// Whether the test's own settings allow a threshold to pass without evidence.
 fn is_excused(threshold: &Threshold, result: &JobResult) -> bool {
-    let is_named = |name: &String| matches!(&threshold.filter.datacenter, DatacenterFilter::Named(names) if names.contains(name));
-    let lost: Vec<_> = result.summary.datacenters.iter().filter(|it| it.missing).collect();
-    let does_without = !lost.is_empty() && !lost.iter().any(|it| is_named(&it.name));
-    max_missing(&result.plan) >= 1.0 || (result.plan.run.best_effort.is_some() && does_without)
+    let is_named = |name: &String| match &threshold.filter.datacenter {
+        DatacenterFilter::Named(names) => names.contains(name),
+        DatacenterFilter::All | DatacenterFilter::Each => false,
+    };
+    let lost: Vec<_> =
+        result.summary.datacenters.iter().filter(|datacenter| datacenter.missing).collect();
+    let lacks_only_unnamed =
+        !lost.is_empty() && !lost.iter().any(|datacenter| is_named(&datacenter.name));
+    max_missing(&result.plan) >= 1.0
+        || (result.plan.run.best_effort.is_some() && lacks_only_unnamed)
 }
 
 fn label(threshold: &Threshold) -> String {

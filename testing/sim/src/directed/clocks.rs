@@ -84,7 +84,7 @@ fn clk_04_a_frozen_leader_loses_leadership_and_is_not_obeyed() {
 
     world.run_until(at(26));
 
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     assert_ne!(world.fence_of_leader(old), Some(fence), "it knows within a second");
     let late = world.delivered_from(old, at(25), grants_load);
     assert_eq!(late, [], "it gave load before it had made sure");
@@ -108,7 +108,7 @@ fn clk_04_a_frozen_gate_owns_and_decides_nothing_when_it_resumes() {
     world.freeze(gate, seconds(15));
     world.run_until(at(26));
 
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     assert_ne!(world.leading_gate(), Some(gate), "another leads the ledger");
     let kept: Vec<_> = owned(&world).intersection(&before).copied().collect();
     assert_eq!(kept, [], "what it owned is another's, or its own again under a higher fence");

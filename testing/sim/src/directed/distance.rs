@@ -23,7 +23,7 @@ fn tmo_07_distant_nodes_are_not_considered_late_or_dead() {
     let term = world.term(leader);
 
     world.run_until(at(60));
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     let outcome = world.finish();
 
     assert_eq!(outcome.len(), 8);

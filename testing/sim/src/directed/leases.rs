@@ -84,7 +84,7 @@ fn orp_05_mutations_that_send_load_twice_are_detected() {
         world.heal();
         let end = world.now + seconds(20);
         world.run_until(end);
-        world.broken().map(str::to_owned)
+        world.violation().map(str::to_owned)
     });
 
     for what in broken {
@@ -119,7 +119,7 @@ fn a_cloned_worker_is_a_separate_worker_and_adds_no_load() {
 fn a_clone_that_keeps_the_node_id_exceeds_the_planned_load() {
     let world = clone_busy_worker(Some(Mutation::TrustCopiedIdentity));
 
-    let violation = world.broken();
+    let violation = world.violation();
 
     assert!(violation.is_some_and(|text| text.starts_with("INV-15")), "{violation:?}");
 }

@@ -3,7 +3,7 @@
 use hyperscale_wire::StopMode;
 
 use super::*;
-use crate::scenario::Cancel;
+use crate::scenario::jobs::Cancel;
 
 fn owner(world: &World) -> NodeId {
     let owns = |host: &&crate::host::Host| match &host.node {
@@ -33,7 +33,7 @@ fn can_07_a_cancel_reaches_the_datacenters_of_a_job_that_was_taken_over() {
 
     let mut world = cancelled_after_a_takeover(Some(Mutation::LoseCancel));
     world.run_until(at(130));
-    let broken = world.broken().unwrap();
+    let broken = world.violation().unwrap();
     assert!(broken.contains("and its datacenter does not"), "{broken}");
 }
 
@@ -57,7 +57,7 @@ fn can_06_a_cancel_waits_a_minute_for_a_datacenter_that_no_gate_reaches() {
 
     let mut world = cancelled_while_unreachable(Some(Mutation::AwaitSilent));
     world.run_until(at(130));
-    let broken = world.broken().unwrap();
+    let broken = world.violation().unwrap();
     assert!(broken.contains("CAN-06"), "{broken}");
 }
 
@@ -88,7 +88,7 @@ fn a_part_result_is_kept_until_a_gate_that_knows_the_job_receives_it() {
 
     let mut world = ends_at_an_uninformed_gate(Some(Mutation::ForgetUnheard));
     world.run_until(at(300));
-    let is_whole = world.broken().is_none() && world.finish()["test-0"] == *outcome;
+    let is_whole = world.violation().is_none() && world.finish()["test-0"] == *outcome;
     assert!(!is_whole, "nothing shows that its end was thrown away");
 }
 
@@ -100,7 +100,8 @@ fn out_of_its_owners_reach(mutation: Option<Mutation>) -> World {
         Some(Cancel { after: seconds(20), workflows: Vec::new(), mode: StopMode::Graceful });
     let mut world = world(scenario(3, vec![datacenter(1, &[2])], vec![job]), 14, mutation);
     world.run_until(at(8));
-    let (gate, manager) = (owner(&world), world.all(Role::Manager)[0]);
+    let gate = owner(&world);
+    let manager = world.all(Role::Manager)[0];
     world.cut(gate, manager);
     world
 }

@@ -9,8 +9,11 @@ impl World {
     /// The stored result of a test.
     pub(super) fn result(&self, name: &str) -> JobResult {
         let stored = self.hosts.values().find_map(|host| {
-            let disk = host.disk.0.borrow();
-            disk.results.values().find(|it| it.plan.name == name).map(|it| JobResult::clone(it))
+            let disk = host.disk.content();
+            disk.results
+                .values()
+                .find(|result| result.plan.name == name)
+                .map(|result| JobResult::clone(result))
         });
         stored.unwrap()
     }
@@ -22,21 +25,21 @@ impl World {
             Some(Node::Gate { .. } | Node::Manager { .. }) | None => false,
         };
         let busy = self.hosts.values().filter(is_busy);
-        busy.min_by_key(|it| it.token().is_multiple_of(3)).unwrap().id
+        busy.min_by_key(|host| host.token().is_multiple_of(3)).unwrap().id
     }
 
     /// Ends a worker for good; its peers notice at once.
     fn kill(&mut self, worker: NodeId) {
         let edges = self.edges_of(worker);
         edges.into_iter().for_each(|edge| self.break_link(edge, Duration::ZERO));
-        self.trouble(seconds(20));
+        self.excuse_delays(seconds(20));
         self.run_until(self.now + Duration::from_millis(30));
         self.retire(worker);
     }
 }
 
 fn missing(result: &JobResult) -> Vec<(LoadCause, f64)> {
-    result.summary.account[0].causes.iter().map(|it| (it.cause, it.amount)).collect()
+    result.summary.account[0].causes.iter().map(|missing| (missing.cause, missing.amount)).collect()
 }
 
 fn events(result: &JobResult) -> String {
@@ -78,7 +81,7 @@ fn a_closed_link_proves_nothing() {
         world.edges_of(worker).into_iter().for_each(|edge| world.break_link(edge, Duration::ZERO));
         world.split(|node| usize::from(node == worker));
         world.run_until(at(40));
-        world.broken().map(str::to_owned)
+        world.violation().map(str::to_owned)
     };
 
     assert_eq!(cut_off(None), None);
@@ -86,7 +89,11 @@ fn a_closed_link_proves_nothing() {
 }
 
 /// A job of 150 s whose datacenter loses its ledger at 20 s, and gets new managers after `pause`.
-fn bereft(is_named: bool, (is_whole, pause): (bool, u64), mutation: Option<Mutation>) -> World {
+fn with_lost_ledger(
+    is_named: bool,
+    (is_whole, pause): (bool, u64),
+    mutation: Option<Mutation>,
+) -> World {
     let mut job = test(0, 5, arrivals(10.0, seconds(150)));
     job.plan.run.deadline = seconds(300);
     job.plan.run.datacenters = match is_named {
@@ -105,7 +112,7 @@ fn bereft(is_named: bool, (is_whole, pause): (bool, u64), mutation: Option<Mutat
 
 #[test]
 fn a_datacenter_with_a_new_ledger_is_given_up_and_takes_new_jobs() {
-    let mut world = bereft(true, (true, 5), None);
+    let mut world = with_lost_ledger(true, (true, 5), None);
 
     let outcomes = world.finish();
 
@@ -123,7 +130,7 @@ fn a_datacenter_with_a_new_ledger_is_given_up_and_takes_new_jobs() {
 #[test]
 fn the_load_of_a_lost_ledger_continues_in_another_datacenter() {
     for (loss, seconds_lost) in [((true, 5), 10.0..30.0), ((false, 100), 60.0..80.0)] {
-        let mut world = bereft(false, loss, None);
+        let mut world = with_lost_ledger(false, loss, None);
         world.run_until(at(120));
 
         let outcome = world.finish().remove("test-0").unwrap();
@@ -143,15 +150,19 @@ fn the_load_of_a_lost_ledger_continues_in_another_datacenter() {
 
 #[test]
 fn inv_20_no_job_waits_for_a_lost_ledger() {
-    let mut world = bereft(true, (false, 200), Some(Mutation::AwaitLostLedger));
+    let mut world = with_lost_ledger(true, (false, 200), Some(Mutation::AwaitLostLedger));
 
     world.run_until(at(130));
 
-    assert!(world.broken().is_some_and(|what| what.starts_with("INV-20")), "{:?}", world.broken());
+    assert!(
+        world.violation().is_some_and(|what| what.starts_with("INV-20")),
+        "{:?}",
+        world.violation()
+    );
 }
 
 /// The seconds between the starts of a job's two datacenters, one of which is busy for `busy`.
-fn lead(busy: u64) -> u64 {
+fn start_gap(busy: u64) -> u64 {
     let mut other = test(0, 3, users(1, seconds(busy)));
     other.plan.workflows[0].cores = Some(1);
     other.plan.run.datacenters = Datacenters::Named(vec![crate::scenario::datacenter_name(1)]);
@@ -176,6 +187,6 @@ fn lead(busy: u64) -> u64 {
 
 #[test]
 fn a_datacenter_waits_two_minutes_for_the_cores_of_another() {
-    assert_eq!(lead(60), 0);
-    assert!((25..=30).contains(&lead(150)), "{}", lead(150));
+    assert_eq!(start_gap(60), 0);
+    assert!((25..=30).contains(&start_gap(150)), "{}", start_gap(150));
 }

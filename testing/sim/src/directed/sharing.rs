@@ -5,7 +5,7 @@ use hyperscale_model::OverloadState;
 use hyperscale_wire::ManagerToGate;
 
 use super::*;
-use crate::scenario::SteerRequest;
+use crate::scenario::jobs::SteerRequest;
 use crate::sharing::{Quirks, Sharing};
 
 /// A second by which faults during startup have stopped excusing delays.
@@ -13,7 +13,8 @@ const CALM: u64 = 30;
 
 fn by_need(workers: &[u32], tests: Vec<Test>, quirks: Quirks) -> Scenario {
     let mut scenario = scenario(1, vec![datacenter(1, workers)], tests);
-    (scenario.sharing.sizing, scenario.behavior.quirks) = (Sizing::Need, quirks);
+    scenario.sharing.sizing = Sizing::Need;
+    scenario.behavior.quirks = quirks;
     scenario
 }
 
@@ -26,7 +27,11 @@ fn run_after_detecting(
 ) -> (World, BTreeMap<String, JobOutcome>) {
     let mut broken = world(scenario.clone(), 1, Some(mutation));
     broken.run_until(at(CALM + 100));
-    assert!(broken.broken().is_some_and(|it| it.starts_with(invariant)), "{:?}", broken.broken());
+    assert!(
+        broken.violation().is_some_and(|what| what.starts_with(invariant)),
+        "{:?}",
+        broken.violation()
+    );
     let mut world = world(scenario, 1, None);
     world.run_until(at(CALM + 20));
     let outcome = world.finish();
@@ -57,12 +62,15 @@ fn a_lost_core_takes_at_most_one_window_with_it() {
     let [sound, broken] = [None, Some(Mutation::HoardWindows)].map(|mutation| {
         let mut world = world(scenario.clone(), 1, mutation);
         world.run_until(at(90));
-        assert!(world.oracle.is_over(), "{}", world.oracle.open());
-        world.oracle.check_rest(&world.hosts)
+        assert!(world.oracle.is_over(), "{}", world.oracle.open_jobs());
+        world.oracle.check_final_state(&world.hosts)
     });
 
     assert_eq!(sound, Ok(()));
-    assert!(broken.as_ref().is_err_and(|it| it.starts_with("INV-16")), "{broken:?}");
+    assert!(
+        broken.as_ref().is_err_and(|error| error.to_string().starts_with("INV-16")),
+        "{broken:?}"
+    );
 }
 
 #[test]
@@ -72,9 +80,12 @@ fn thirty_small_jobs_run_at_once_on_four_cores() {
 
     world.run_until(at(27));
 
-    assert!(world.oracle.is_over(), "{}", world.oracle.open());
+    assert!(world.oracle.is_over(), "{}", world.oracle.open_jobs());
     let outcome = world.finish();
-    assert_eq!(outcome.values().filter(|it| (it.requests, it.partial) == (100, false)).count(), 30);
+    assert_eq!(
+        outcome.values().filter(|job| (job.requests, job.partial) == (100, false)).count(),
+        30
+    );
 }
 
 #[test]
@@ -162,15 +173,17 @@ fn bpr_05_an_overloaded_leader_gets_longer_windows_refuses_new_parts_and_loses_n
         delivered.map(|(.., message)| message)
     };
     let spans = |from, to| -> BTreeSet<u32> {
-        let deltas = during(from, to)
-            .filter_map(|it| if let Message::Delta(it) = it { Some(it.span) } else { None });
+        let deltas = during(from, to).filter_map(|message| match message {
+            Message::Delta(delta) => Some(delta.span),
+            _ => None,
+        });
         deltas.collect()
     };
     assert_eq!(
         [spans(5, CALM), spans(CALM + 5, CALM + 30), spans(CALM + 34, CALM + 40)],
         [[1], [5], [1]].map(BTreeSet::from)
     );
-    let count = |name| during(CALM + 4, CALM + 30).filter(|it| it.name() == name).count();
+    let count = |name| during(CALM + 4, CALM + 30).filter(|message| message.name() == name).count();
     assert_eq!(count("part_accepted"), 0);
     assert!(count("part_refused") > 0 && count("part_report") < 12, "{}", count("part_report"));
     assert_eq!((outcome["test-0"].requests, outcome["test-0"].partial), (630, false));

@@ -19,7 +19,7 @@ fn wide(number: usize, submit_at: u64, length: u64) -> Test {
 #[track_caller]
 fn run_and_finish(world: &mut World, until: u64) -> BTreeMap<String, JobOutcome> {
     world.run_until(at(until));
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     world.finish()
 }
 
@@ -81,7 +81,7 @@ fn dsp_07_a_waiting_job_gets_its_cores_at_the_predicted_time() {
 fn dsp_07_a_waiting_job_moves_to_free_cores_and_counts_once() {
     // Both datacenters are booked for a long time, but the one without a queue frees up early.
     let mut jobs = vec![wide(0, 4, 200), wide(1, 7, 200), wide(2, 12, 10), wide(3, 18, 10)];
-    jobs[0].cancel = Some(crate::scenario::Cancel {
+    jobs[0].cancel = Some(crate::scenario::jobs::Cancel {
         after: seconds(30),
         workflows: Vec::new(),
         mode: hyperscale_wire::StopMode::Graceful,
@@ -89,7 +89,7 @@ fn dsp_07_a_waiting_job_moves_to_free_cores_and_counts_once() {
     let datacenters = vec![datacenter(1, &[2]), datacenter(1, &[2])];
     let mut world = world(scenario(3, datacenters, jobs), 2, None);
     world.run_until(at(100));
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
 
     let asked_back: BTreeSet<(NodeId, JobId)> = (world.delivered.iter())
         .filter_map(|(_, _, to, message)| match message {

@@ -35,7 +35,7 @@ fn ldr_06_of_five_gates_only_the_side_with_three_decides_and_all_agree_when_it_h
     let before = numbers(&world, &small);
     let large = numbers(&world, &[3, 4, 5]);
     world.run_until(at(26));
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     assert_eq!(numbers(&world, &small), before, "two of five decided something");
     let after = numbers(&world, &[3, 4, 5]);
     assert!(after[0].1 > large[0].1 + 5, "three of five went on: {after:?}");
@@ -63,7 +63,7 @@ fn ldr_06_of_two_two_and_one_no_side_decides_until_it_heals() {
     world.run_until(at(10));
     let decided = world.oracle.gate_entries();
     world.run_until(at(22));
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     assert_eq!(world.oracle.gate_entries(), decided, "a minority decided something");
     assert_eq!(world.leading_gate(), None, "nobody is followed by a majority");
     world.heal();
@@ -85,7 +85,7 @@ fn ldr_07_when_managers_split_only_the_majority_gives_load() {
 
     world.split(|node| usize::from(with_old.contains(&node)));
     world.run_until(at(24));
-    assert_eq!(world.broken(), None);
+    assert_eq!(world.violation(), None);
     let new = world.leading_manager().unwrap();
     assert_ne!(new, old, "the majority has another leader within 14 s");
     assert!(world.fence_of_leader(new) > Some(fence));
@@ -119,7 +119,8 @@ fn ldr_04_a_leader_that_loses_gates_one_by_one_commits_while_it_has_a_quorum() {
         let until = world.now + seconds(4);
         world.run_until(until);
         assert_eq!(world.leading_gate(), Some(leader), "three of five are enough");
-        let (before, term) = (world.applied(leader), world.term(leader));
+        let before = world.applied(leader);
+        let term = world.term(leader);
         let until = world.now + seconds(4);
         world.run_until(until);
         assert!(world.applied(leader) > before, "it decides with {count} lost");
@@ -206,7 +207,8 @@ fn syn_09_a_manager_that_was_cut_off_catches_up_with_what_it_missed_and_little_m
 
     world.split(|node| usize::from(node == cut));
     world.run_until(at(30));
-    let (behind, ahead) = (world.applied(cut), world.applied(leader));
+    let behind = world.applied(cut);
+    let ahead = world.applied(leader);
     assert!(ahead > behind + 40, "{ahead} entries, {behind} of them known");
     let missed = world.oracle.entry_bytes(0, behind + 1..=ahead);
     world.heal();

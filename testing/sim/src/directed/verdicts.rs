@@ -77,7 +77,8 @@ fn a_threshold_on_one_datacenter_needs_the_peak_of_the_other() {
     threshold.filter.datacenter = DatacenterFilter::Named(vec!["dc0".to_owned()]);
     let mut case = case(2, 1, load, threshold);
     case.weakness = Weakness::Above(52.0);
-    let (victim, harm) = (Victim::Worker(1, 0), Harm::Freeze(seconds(7)));
+    let victim = Victim::Worker(1, 0);
+    let harm = Harm::Freeze(seconds(7));
     let CaseRun { result, .. } =
         run(&case, Verdict::Failed, Fault { at: Some(seconds(59)), victim, harm });
     let why = not_judged_reason(&result.summary);
@@ -92,7 +93,8 @@ fn a_datacenter_that_is_left_out_stays_in_the_plan() {
     case.plan.run.split = Split::Each;
     let fault = Fault { at: None, victim: Victim::Datacenter(1), harm: Harm::CutOff(seconds(200)) };
     let CaseRun { result, .. } = run(&case, Verdict::Passed, fault);
-    let (summary, account) = (&result.summary, &result.summary.account[0]);
+    let summary = &result.summary;
+    let account = &result.summary.account[0];
     assert_eq!(summary.verdict, Verdict::Inconclusive);
     assert_eq!((account.planned, account.done), (200.0, 100.0));
     assert_eq!(account.causes[0].cause, LoadCause::DatacenterLeftOut);
@@ -102,7 +104,8 @@ fn a_datacenter_that_is_left_out_stays_in_the_plan() {
 
 #[test]
 fn iterations_that_find_no_time_after_a_loss_are_missing_because_of_it() {
-    let (vus, max_duration) = (2, seconds(20));
+    let vus = 2;
+    let max_duration = seconds(20);
     let shared = Load::SharedIterations { vus, total: 60, max_duration: seconds(17) };
     for load in [shared, Load::PerVuIterations { vus, iterations: 30, max_duration }] {
         let case = case(1, 2, load, latency_below_limit(95.0));
@@ -117,7 +120,8 @@ fn iterations_that_find_no_time_after_a_loss_are_missing_because_of_it() {
 
 #[test]
 fn vus_with_fixed_iterations_are_missing_while_they_are_stalled() {
-    let (vus, max_duration) = (20, seconds(120));
+    let vus = 20;
+    let max_duration = seconds(120);
     let loads = [
         Load::SharedIterations { vus, total: 2_400, max_duration },
         Load::PerVuIterations { vus, iterations: 120, max_duration },
@@ -149,7 +153,8 @@ fn requests_that_are_lost_with_a_worker_could_break_a_threshold() {
         case.plan.workflows[0].graceful_stop = seconds(5);
         let fault = Fault { at: Some(killed), ..kill_a_worker(0) };
         let CaseRun { result, log, .. } = run(&case, Verdict::Failed, fault);
-        let failed = log.iter().filter(|it| it.outcome != hyperscale_model::Outcome::Ok).count();
+        let failed =
+            log.iter().filter(|request| request.outcome != hyperscale_model::Outcome::Ok).count();
         assert!(failed * 100 > log.len(), "{failed} of {}", log.len());
         assert_eq!(result.summary.thresholds[0].value, Some(0.0));
         let why = not_judged_reason(&result.summary);
@@ -163,7 +168,8 @@ fn best_effort_does_without_a_datacenter_unless_a_threshold_names_it() {
     case.plan.run.best_effort = Some(BestEffort { min_datacenters: 1, deadline: seconds(60) });
     case.weakness = Weakness::OfDatacenter(1, seconds(7)..Duration::MAX);
     case.symptom = Symptom::Error;
-    let (victim, harm) = (Victim::Datacenter(1), Harm::CutOff(seconds(600)));
+    let victim = Victim::Datacenter(1);
+    let harm = Harm::CutOff(seconds(600));
     let fault = Fault { at: Some(seconds(6)), victim, harm };
     assert_eq!(run(&case, Verdict::Failed, fault).result.summary.verdict, Verdict::Passed);
 

@@ -10,11 +10,12 @@ fn assert_detected(mutation: Mutation, invariants: &[&str], gates: usize, faults
     let broken = |seed, mutation| {
         let tests = vec![test(0, 4, users(1, seconds(1)))];
         let mut scenario = scenario(gates, vec![datacenter(1, &[1])], tests);
-        (scenario.retention, scenario.snapshot_after) = (seconds(2), 5);
+        scenario.retention = seconds(2);
+        scenario.snapshot_after = 5;
         scenario.faults = faults.clone();
         let mut world = world(scenario, seed, mutation);
         world.run_until(at(70));
-        world.broken().map(str::to_owned)
+        world.violation().map(str::to_owned)
     };
 
     let (seed, what) =
@@ -26,18 +27,18 @@ fn assert_detected(mutation: Mutation, invariants: &[&str], gates: usize, faults
 
 #[test]
 fn voters_change_only_once_the_next_ones_hold_the_results() {
-    let faults = Faults { resize: true, pause: 1, ..Faults::default() };
+    let faults = Faults { resize: true, mean_interval_ms: 1, ..Faults::default() };
     assert_detected(Mutation::ChangeUnsettled, &["INV-17"], 1, &faults);
 }
 
 #[test]
 fn a_new_gate_gets_the_results_that_the_ledger_has_forgotten() {
-    let faults = Faults { resize: true, pause: 1, ..Faults::default() };
+    let faults = Faults { resize: true, mean_interval_ms: 1, ..Faults::default() };
     assert_detected(Mutation::FetchNothing, &["INV-17", "INV-18"], 1, &faults);
 }
 
 #[test]
 fn a_node_with_an_old_copy_of_its_disk_stops() {
-    let faults = Faults { restore: true, pause: 1, ..Faults::default() };
+    let faults = Faults { restore: true, mean_interval_ms: 1, ..Faults::default() };
     assert_detected(Mutation::ForgetWitness, &["INV-19"], 3, &faults);
 }

@@ -11,7 +11,7 @@ fn sharing(workers: &[&[u32]], mutation: Option<Mutation>) -> World {
     let load = Load::SharedIterations { vus: 3, total: 300, max_duration: seconds(56) };
     let datacenters = workers.iter().map(|cores| datacenter(1, cores)).collect();
     let mut world = world(scenario(1, datacenters, vec![test(0, 3, load)]), 31, mutation);
-    world.trouble_until = Time::ZERO;
+    world.excused_until.all = Time::ZERO;
     world
 }
 
@@ -42,12 +42,13 @@ fn the_last_rows_are_too_few_and_not_late() {
         let datacenters = vec![datacenter(1, &[1, 1]), datacenter(1, &[1])];
         let job = reading_rows(arrivals(60.0, seconds(15)), rows);
         let mut world = world(scenario(1, datacenters, vec![job]), 34, None);
-        world.trouble_until = Time::ZERO;
+        world.excused_until.all = Time::ZERO;
 
         world.finish();
 
         let account = &world.result("test-0").summary.account[0];
-        let is_late = |it: &hyperscale_results::MissingView| it.cause == LoadCause::RowsLate;
+        let is_late =
+            |missing: &hyperscale_results::MissingView| missing.cause == LoadCause::RowsLate;
         assert!(account.iterations == rows && !account.causes.iter().any(is_late), "{account:?}");
     }
 }
@@ -75,7 +76,11 @@ fn wrk_2_work_that_is_left_reaches_a_free_vu() {
 
     world.run_until(at(70));
 
-    assert!(world.broken().is_some_and(|what| what.starts_with("WRK-2")), "{:?}", world.broken());
+    assert!(
+        world.violation().is_some_and(|what| what.starts_with("WRK-2")),
+        "{:?}",
+        world.violation()
+    );
 }
 
 #[test]
@@ -89,9 +94,9 @@ fn wrk_2_unused_draws_are_taken_from_a_slow_workflow() {
         let mut scenario = scenario(1, vec![datacenter(1, &[1, 1])], vec![job]);
         scenario.behavior.pace = 0.1;
         let mut world = world(scenario, 32, mutation);
-        world.trouble_until = Time::ZERO;
+        world.excused_until.all = Time::ZERO;
         world.run_until(at(60));
-        world.broken().map(str::to_owned)
+        world.violation().map(str::to_owned)
     };
 
     assert_eq!(broken(None), None);
@@ -105,7 +110,7 @@ fn the_wait_for_a_datacenter_that_has_no_work_left_is_not_part_of_the_test() {
     let mut world = world(scenario(1, datacenters, vec![test(0, 3, load)]), 33, None);
     world.run_until(at(6));
     let away: BTreeSet<_> =
-        world.hosts.values().filter(|it| it.dc_index == Some(1)).map(|it| it.id).collect();
+        world.hosts.values().filter(|host| host.dc_index == Some(1)).map(|host| host.id).collect();
     world.split(|node| usize::from(away.contains(&node)));
     world.run_until(at(40));
     world.heal();

@@ -40,8 +40,9 @@ impl OpenRequests {
 
     /// The number of open requests, and the age of the oldest.
     pub(crate) fn open(&self, now: Time) -> (u32, Duration) {
-        let count: usize = self.iterations.iter().map(|it| it.open.len()).sum();
-        let oldest = self.iterations.first().map_or(Duration::ZERO, |it| now - it.began);
+        let count: usize = self.iterations.iter().map(|iteration| iteration.open.len()).sum();
+        let oldest =
+            self.iterations.first().map_or(Duration::ZERO, |iteration| now - iteration.began);
         (u32::try_from(count).unwrap_or(u32::MAX), oldest)
     }
 
@@ -61,7 +62,7 @@ impl OpenRequests {
     pub(crate) fn finish(&mut self, recorder: &mut Recorder, now: Time) {
         self.iterations.retain_mut(|Iteration { began, window, open }| {
             recorder.set_due_window(Some(*window));
-            for ended in open.extract_if(.., |it| *began + it.latency <= now) {
+            for ended in open.extract_if(.., |request| *began + request.latency <= now) {
                 recorder.request(ended.step, &sample(ended.outcome, ended.latency));
             }
             if open.is_empty() {
@@ -92,7 +93,8 @@ impl OpenRequests {
     }
 }
 
-fn sample(outcome: Outcome, latency: Duration) -> Sample {
+/// The measurements of a request, with arbitrary sizes.
+pub(super) fn sample(outcome: Outcome, latency: Duration) -> Sample {
     let status = match outcome {
         Outcome::Ok => Some(200),
         Outcome::Http5xx => Some(500),

@@ -19,12 +19,13 @@ impl World {
         let dc_index = host.dc_index;
 
         let stored_lock = LockId::new("original machine", 1, 1);
-        let held_lock = match self.random.chance(0.5) {
-            true => LockId::new("cloned machine", 1, 1),
-            false => LockId::new("original machine", 1, 2),
+        let held_lock = if self.random.chance(0.5) {
+            LockId::new("cloned machine", 1, 1)
+        } else {
+            LockId::new("original machine", 1, 2)
         };
 
-        self.trouble(Duration::ZERO);
+        self.excuse_delays(Duration::ZERO);
         if may_keep_node_id(Some(&stored_lock), Some(&held_lock))
             || self.tampering.is(Mutation::TrustCopiedIdentity)
         {
@@ -37,17 +38,17 @@ impl World {
     /// The clone's links replace those of the original, which runs on until its lease ends. Hosts
     /// are stored by ID, so the original moves to an ID that has no links.
     fn start_with_same_id(&mut self, node: NodeId) {
-        let unused_id = NodeId(self.hosts.keys().next_back().map_or(0, |id| id.0) + 1);
+        let unused_id = self.unused_id();
         let Some(mut original) = self.hosts.remove(&node) else { return };
 
-        self.add(node, Role::Worker, original.dc_index, original.cores);
+        self.add_host(node, Role::Worker, original.dc_index, original.cores);
         if let Some(clone) = self.hosts.get_mut(&node) {
             clone.boot = original.boot;
-            clone.disk.0.borrow_mut().incarnation = original.incarnation().0;
+            clone.disk.content_mut().incarnation = original.incarnation().0;
         }
 
         original.id = unused_id;
-        original.open.clear();
+        original.connections.clear();
         self.hosts.insert(unused_id, original);
 
         for edge in self.edges_of(node) {

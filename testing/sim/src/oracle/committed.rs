@@ -1,41 +1,29 @@
-//! Invariants of the managers' committed state, and deadlines for the progress of both ledgers.
+//! Invariants of the state that the managers of a datacenter have committed.
+//!
+//! *Steering* is the state of a job's pauses and scaling. A *slice* is the share of a workflow's
+//! numbered VUs or iterations that a part or shard has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_gate::state::State as GateState;
 use hyperscale_manager::state::{CloseReason, Closed, Part, State, Workflow, shard_id};
 use hyperscale_model::{
     AttemptId, AttemptNumber, EndStatus, JobId, NodeId, PartId, Time, WorkflowIndex,
 };
 use hyperscale_plan::{LoadKind, Plan, Steering, UniqueRows};
-use hyperscale_wire::{AttemptEnd, StopMode};
+use hyperscale_wire::AttemptEnd;
 
-use crate::host::Host;
+use crate::host::Hosts;
+use crate::invariant::{CheckResult, violation};
 
-type CheckResult = Result<(), String>;
-
-/// Time allowed beyond the plan's limits, enough for a few retransmissions.
-const SLACK: Duration = Duration::from_secs(6);
 /// Maximum time that load may continue after a stop is committed. A worker that misses the stop
 /// ends with its lease, one that receives it has 30 s, and one that ignores that limit gets no new
 /// lease.
-const STOPPED_WITHIN: Duration = Duration::from_secs(30 + 5 + 12);
-/// Maximum time for a steering change to reach a datacenter.
-const STEERED_WITHIN: Duration = Duration::from_secs(2);
-/// Maximum time that an attempt may wait for its start.
-const STARTED_WITHIN: Duration = Duration::from_secs(60);
-
-/// The times until which faults excuse delays.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Trouble {
-    /// Faults of any node or link.
-    pub(crate) all: Time,
-    /// Faults of gates, managers, and the links between them.
-    pub(crate) control: Time,
-    /// Faults of gates and the links between them.
-    pub(crate) gates: Time,
-}
+pub(super) const STOPPED_WITHIN: Duration = Duration::from_secs(30 + 5 + 12);
+/// An arbitrary count with which slices are checked if a load has no fixed number of iterations.
+const SAMPLE_UNITS: u64 = 97;
+/// A workflow that ends this close to its time limit may have been ended by the limit.
+const TIME_LIMIT_MARGIN: Duration = Duration::from_millis(300);
 
 /// One version of a part's steering.
 #[derive(Debug, Clone)]
@@ -47,13 +35,9 @@ pub(crate) struct SteeringChange {
     pub(crate) steering: Steering,
 }
 
-fn is_still_open(part: Option<&Part>) -> bool {
-    part.is_some_and(|part| part.ended.is_none())
-}
-
 /// Committed facts of one datacenter, which must not change afterwards.
 #[derive(Debug, Default)]
-pub(crate) struct DecisionChecker {
+pub(crate) struct CommittedFacts {
     closed: BTreeMap<AttemptId, Closed>,
     /// The time at which each part's stop was committed in its datacenter.
     stopped: BTreeMap<PartId, Time>,
@@ -61,89 +45,62 @@ pub(crate) struct DecisionChecker {
     parts: BTreeMap<PartId, EndStatus>,
     /// Placed workflows, once for each shard count that they have had.
     placed: BTreeSet<(PartId, WorkflowIndex, usize)>,
-    /// Parts that were paused while others ran. They may have to wait for cores to resume.
-    lenders: BTreeSet<PartId>,
     /// Workflows that have ended, including those that had no load.
     ended: BTreeSet<(PartId, WorkflowIndex)>,
-    /// The time at which a stop was first seen, for a job or for one workflow.
-    stops: BTreeMap<(JobId, Option<WorkflowIndex>), Time>,
-    /// The time at which an immediate stop was first seen. Until then, cleanup workflows may run.
-    immediate_stops: BTreeMap<JobId, Time>,
-    waiting: BTreeMap<AttemptId, Time>,
     /// The steering history of each part.
-    turns: BTreeMap<PartId, Vec<SteeringChange>>,
-    /// The steering version that the gates have committed for each part's job, and since when.
-    unsteered: BTreeMap<PartId, (u64, Time)>,
+    steering_changes: BTreeMap<PartId, Vec<SteeringChange>>,
 }
 
-impl DecisionChecker {
-    pub(crate) fn on_manager(
+impl CommittedFacts {
+    /// Records and checks the state of any manager, which may lag behind states seen earlier.
+    pub(super) fn on_manager<'a>(
         &mut self,
         now: Time,
         state: &State,
-        hosts: &BTreeMap<NodeId, Host>,
-        plans: impl Fn(JobId) -> Option<Plan>,
+        hosts: &Hosts,
+        plans: impl Fn(JobId) -> Option<&'a Plan>,
     ) -> CheckResult {
-        let mut used: BTreeMap<NodeId, u32> = BTreeMap::new();
-        let mut seats = BTreeMap::new();
-        for (id, attempt) in state.open_attempts() {
-            let host = hosts.get(&attempt.worker);
-            let cores = host.map_or(u32::MAX, |host| host.cores);
-            // Attempts from before the worker's restart hold no cores.
-            if host.is_some_and(|host| host.incarnation() != attempt.incarnation) {
-                continue;
-            }
-            // Attempts of one part, and portions of several, may share cores, which count once.
-            let (holder, part) = ((attempt.worker, attempt.cores), id.shard.part_id());
-            if let Some((known, other, is_portion)) =
-                seats.insert(attempt.allocation, (holder, part, attempt.portion.is_some()))
-            {
-                if known != holder || (other != part && !(is_portion && attempt.portion.is_some()))
-                {
-                    return Err(format!(
-                        "INV-5: {id} shares the cores of {} wrongly",
-                        attempt.allocation
-                    ));
-                }
-                continue;
-            }
-            let sum = used.entry(attempt.worker).or_default();
-            *sum += attempt.cores;
-            if *sum > cores {
-                let worker = attempt.worker;
-                return Err(format!("INV-5: {sum} of {cores} cores of {worker} are given, {id}"));
-            }
-        }
+        check_allocations(state, hosts)?;
+
         for (&id, part) in &state.parts {
-            self.on_turn(now, id, part)?;
+            self.record_steering(now, id, part)?;
             if part.stop.is_some() {
                 self.stopped.entry(id).or_insert(now);
             }
             if let Some(end) = &part.ended {
                 let known = self.parts.entry(id).or_insert_with(|| end.clone());
                 if known != end {
-                    return Err(format!("INV-2: part {id} ended as {known:?}, then as {end:?}"));
+                    return Err(violation!(
+                        OneFinalStatus,
+                        "part {id} ended as {known:?}, then as {end:?}"
+                    ));
                 }
             }
+
             for (workflow, index) in part.workflows.iter().zip(0..) {
-                self.on_workflow(id, part, WorkflowIndex(index), workflow, &plans)?;
+                self.on_workflow(id, part, WorkflowIndex(index), workflow, plans(id.job))?;
             }
         }
         Ok(())
     }
 
-    fn on_turn(&mut self, now: Time, id: PartId, part: &Part) -> CheckResult {
-        let turns = self.turns.entry(id).or_default();
-        let known = turns.last().map_or(0, |turn| turn.number);
-        if part.load_version <= known {
-            return Ok(()); // This manager is behind.
+    /// Records a new steering of a part. The gates' version in it must not go back.
+    fn record_steering(&mut self, now: Time, id: PartId, part: &Part) -> CheckResult {
+        let changes = self.steering_changes.entry(id).or_default();
+        if part.load_version <= changes.last().map_or(0, |change| change.number) {
+            return Ok(()); // Nothing has changed, or this manager is behind.
         }
-        let version = turns.last().map_or(0, |turn| turn.steering.version);
-        if part.steering.version < version {
-            let now = part.steering.version;
-            return Err(format!("INV-15: part {id} is steered by {now} after {version}"));
+
+        let previous = changes.last().map_or(0, |change| change.steering.version);
+        let version = part.steering.version;
+        if version < previous {
+            return Err(violation!(
+                LoadWithinPlan,
+                "part {id} is steered by {version} after {previous}"
+            ));
         }
-        turns.push(SteeringChange {
+
+        changes.push(SteeringChange {
             number: part.load_version,
             at: now,
             steering: part.steering.clone(),
@@ -151,33 +108,50 @@ impl DecisionChecker {
         Ok(())
     }
 
-    /// Checks that no load is sent long after a stop, regardless of faults.
-    pub(crate) fn check_stopped(&self, attempt: AttemptId, at: Time) -> CheckResult {
-        let stopped = self.stopped.get(&attempt.shard.part_id());
-        match stopped.filter(|stopped| at > **stopped + STOPPED_WITHIN) {
-            Some(stopped) => Err(format!(
-                "INV-16: {attempt} sends load at {at}, and its part was stopped at {stopped}"
-            )),
-            None => Ok(()),
-        }
-    }
-
-    /// The steering history of a part, if it runs in this datacenter.
-    pub(crate) fn turns(&self, part: PartId) -> Option<&[SteeringChange]> {
-        self.turns.get(&part).map(Vec::as_slice)
-    }
-
+    /// Checks a workflow's attempts, each new placement of its shards, and its end.
     fn on_workflow(
         &mut self,
         id: PartId,
         part: &Part,
         index: WorkflowIndex,
         workflow: &Workflow,
-        plans: &impl Fn(JobId) -> Option<Plan>,
+        plan: Option<&Plan>,
     ) -> CheckResult {
         if workflow.ended.is_some() {
             self.ended.insert((id, index));
         }
+        self.record_attempts(id, index, workflow)?;
+
+        if workflow.shards.is_empty() {
+            return Ok(());
+        }
+        let Some(plan) = plan else { return Ok(()) };
+        let Some(planned) = plan.workflow(index) else { return Ok(()) };
+        let placed = PlacedWorkflow { id, part, index, workflow, planned };
+        if self.placed.insert((id, index, workflow.shards.len())) {
+            placed.check_slices()?;
+            placed.check_dependencies()?;
+        }
+
+        let Some((status, at)) = &workflow.ended else { return Ok(()) };
+        let known = self.workflows.entry((id, index)).or_insert_with(|| status.clone());
+        if known != status {
+            return Err(violation!(
+                OneFinalStatus,
+                "{id}/{index} ended as {known:?}, then as {status:?}"
+            ));
+        }
+        placed.check_iterations_done(plan, status, *at)
+    }
+
+    /// Checks that a shard has one open attempt, beside any that hand over to it, and that a closed
+    /// attempt never changes.
+    fn record_attempts(
+        &mut self,
+        id: PartId,
+        index: WorkflowIndex,
+        workflow: &Workflow,
+    ) -> CheckResult {
         for (shard_index, shard) in workflow.shards() {
             let shard_id = shard_id(id, index, shard_index);
             for (attempt, number) in shard.attempts.iter().zip(1u32..) {
@@ -185,171 +159,35 @@ impl DecisionChecker {
                 let Some(closed) = &attempt.closed else {
                     let is_newest = usize::try_from(number).ok() == Some(shard.attempts.len());
                     if !is_newest && attempt.handed_over_at.is_none() {
-                        return Err(format!("INV-4: {id} is open beside a later one"));
+                        return Err(violation!(OneAttempt, "{id} is open beside a later one"));
                     }
                     continue;
                 };
+
                 let known = self.closed.entry(id).or_insert_with(|| closed.clone());
                 if known != closed {
-                    return Err(format!("INV-4: {id} was closed twice"));
+                    return Err(violation!(OneAttempt, "{id} was closed twice"));
                 }
-            }
-        }
-        if workflow.shards.is_empty() {
-            return Ok(());
-        }
-        let Some(plan) = plans(id.job) else { return Ok(()) };
-        let Some(planned) = plan.workflow(index) else { return Ok(()) };
-        if self.placed.insert((id, index, workflow.shards.len())) {
-            for units in
-                [u64::from(planned.load.vus_max()), planned.load.iterations().unwrap_or(97)]
-            {
-                let last = workflow.shards.iter().filter(|shard| shard.split_at.is_none());
-                let sum: u64 = last.map(|shard| shard.slice.count(units)).sum();
-                if sum != part.slice.count(units) {
-                    return Err(format!(
-                        "INV-15: the shards of {id}/{index} hold {sum} of {units}"
-                    ));
-                }
-            }
-            for needed in &planned.after.workflows {
-                let end = part.end_of(*needed);
-                let fits = end.is_some_and(|(status, _)| {
-                    planned.after.any_end || *status == EndStatus::Completed
-                });
-                if !fits {
-                    return Err(format!("{id}/{index} was placed after {needed}: {end:?}"));
-                }
-            }
-        }
-        let Some((status, at)) = &workflow.ended else { return Ok(()) };
-        let known = self.workflows.entry((id, index)).or_insert_with(|| status.clone());
-        if known != status {
-            return Err(format!("INV-2: {id}/{index} ended as {known:?}, then as {status:?}"));
-        }
-        let (Some(_), Some(started)) = (planned.load.iterations(), workflow.started) else {
-            return Ok(());
-        };
-        let is_in_time = *at + Duration::from_millis(300) < started + planned.load.duration();
-        for shard in &workflow.shards {
-            let (done, wanted) =
-                (shard.iterations_used(&planned.load), planned.load.total_due(&shard.slice));
-            // VUs stop when the unique rows are used up.
-            let draws = shard.slice.within(&part.rows);
-            let has_rows = match part.free_draws(index) {
-                // What others held may have come back since; WRK-2 covers these loads.
-                Some(_) => false,
-                None => shard.rows_end() < UniqueRows::of(&plan, index).draws(&draws),
-            };
-            let is_whole = planned.load.kind() == LoadKind::Iterations
-                && has_rows
-                && *status == EndStatus::Completed
-                && is_in_time;
-            if is_whole && done < wanted {
-                return Err(format!(
-                    "{id}/{index} ended as {status:?} with {done} of {wanted} iterations of {shard:?}"
-                ));
             }
         }
         Ok(())
     }
 
-    /// Checks liveness: everything that is due by `now`, counted from the end of the last fault.
-    pub(crate) fn on_time(
-        &mut self,
-        now: Time,
-        trouble: Trouble,
-        gates: &GateState,
-        datacenter: &str,
-        state: &State,
-        plans: impl Fn(JobId) -> Option<Plan>,
-    ) -> CheckResult {
-        let is_here = |job: &hyperscale_gate::state::Job| {
-            let mut parts = job.parts.iter();
-            parts.any(|(target, end)| target.datacenter.as_str() == datacenter && end.is_none())
-        };
-        let live = gates.jobs.iter().filter(|(_, job)| job.ended.is_none() && is_here(job));
-        for (&id, job) in live {
-            let Some(plan) = plans(id) else { continue };
-            if job.is_stopping() {
-                self.stops.entry((id, None)).or_insert(now);
-            }
-            for (workflow, _) in &job.stopped_workflows {
-                self.stops.entry((id, Some(*workflow))).or_insert(now);
-            }
-            let is_immediate = job.cancel.as_ref().is_some_and(|(_, mode)| *mode == StopMode::Now);
-            let immediate_since =
-                is_immediate.then(|| *self.immediate_stops.entry(id).or_insert(now));
-            let part = state.parts.iter().find(|(part, _)| part.job == id);
-            if let Some((&part_id, part)) = part {
-                let wanted = job.steering_version();
-                let (known, since) = self.unsteered.entry(part_id).or_insert((wanted, now));
-                if part.steering.is_paused && state.parts.len() > 1 {
-                    self.lenders.insert(part_id);
-                }
-                let may_wait = self.lenders.contains(&part_id) || prepares_moved_load(part);
-                if *known != wanted || (part.steering.is_paused && may_wait) {
-                    (*known, *since) = (wanted, now);
-                }
-                let is_stopping = job.is_stopping();
-                let is_done = is_stopping || part.stop.is_some() || part.ended.is_some();
-                let has_time = now <= trouble.all.max(*since) + STEERED_WITHIN;
-                if !is_done && !has_time && part.steering.version < wanted {
-                    let has = part.steering.version;
-                    return Err(format!(
-                        "INV-15: {part_id} is steered by {has}, and by {wanted} since {since}"
-                    ));
-                }
-            }
-            let part = part.map(|(_, part)| part);
-            for ((known, of), since) in self.stops.iter().filter(|((known, _), _)| *known == id) {
-                let is_notified =
-                    part.is_none_or(|part| part.stop.is_some() || part.ended.is_some());
-                if of.is_none() && !is_notified && now > trouble.control.max(*since) + SLACK {
-                    return Err(format!(
-                        "{known} stops since {since}, and its datacenter does not"
-                    ));
-                }
-                let by = trouble.all.max(*since) + SLACK;
-                for (planned, index) in plan.workflows.iter().zip(0..) {
-                    let workflow = part.and_then(|part| part.workflows.get(usize::from(index)));
-                    let due = match of {
-                        Some(of) => (*of == WorkflowIndex(index)).then_some(by),
-                        None if planned.after.any_end => {
-                            immediate_since.map(|it| by.max(it + SLACK))
-                        }
-                        None => Some(by),
-                    };
-                    let is_open = workflow.is_some_and(|workflow| workflow.ended.is_none());
-                    let allowed = match planned.finally.is_empty() {
-                        true => planned.graceful_stop,
-                        false => STOPPED_WITHIN,
-                    };
-                    if is_open && due.is_some_and(|due| now > due + allowed) {
-                        let name = &planned.name;
-                        return Err(format!(
-                            "{known}: `{name}` should have stopped since {since}, and has not"
-                        ));
-                    }
-                }
-                if of.is_none() && is_still_open(part) && now > by + STOPPED_WITHIN + SLACK {
-                    return Err(format!("{known} should have stopped since {since}, and has not"));
-                }
-            }
+    /// Checks that no load is sent long after a stop, regardless of faults.
+    pub(crate) fn check_stopped(&self, attempt: AttemptId, at: Time) -> CheckResult {
+        let stopped = self.stopped.get(&attempt.shard.part_id());
+        match stopped.filter(|stopped| at > **stopped + STOPPED_WITHIN) {
+            Some(stopped) => Err(violation!(
+                LoadAccounted,
+                "{attempt} sends load at {at}, and its part was stopped at {stopped}"
+            )),
+            None => Ok(()),
         }
-        self.waiting.retain(|id, _| state.attempt(*id).is_some_and(|a| a.closed.is_none()));
-        for (id, attempt) in state.open_attempts() {
-            if attempt.started.is_some() {
-                self.waiting.remove(&id);
-                continue;
-            }
-            let since = *self.waiting.entry(id).or_insert(now);
-            let others = state.parts.get(&id.shard.part_id()).map(|part| part.start_wait);
-            if now > trouble.all.max(since) + STARTED_WITHIN + others.unwrap_or_default() {
-                return Err(format!("{id} has waited for its start since {since}"));
-            }
-        }
-        Ok(())
+    }
+
+    /// The steering history of a part, if it runs in this datacenter.
+    pub(crate) fn steering_changes(&self, part: PartId) -> Option<&[SteeringChange]> {
+        self.steering_changes.get(&part).map(Vec::as_slice)
     }
 
     /// Attempts that were closed because their worker was declared lost.
@@ -367,24 +205,142 @@ impl DecisionChecker {
     pub(crate) fn has_ended(&self, attempt: AttemptId) -> bool {
         let closed = self.closed.get(&attempt);
         closed.is_some_and(
-            |it| matches!(&it.why, CloseReason::Ended(end) if *end != AttemptEnd::Stalled),
+            |closed| matches!(&closed.why, CloseReason::Ended(end) if *end != AttemptEnd::Stalled),
         )
     }
 
     pub(crate) fn has_lost_core(&self, attempt: AttemptId) -> bool {
         let closed = self.closed.get(&attempt);
-        closed.is_some_and(|it| matches!(it.why, CloseReason::Ended(AttemptEnd::CoreLost { .. })))
+        closed.is_some_and(|closed| {
+            matches!(closed.why, CloseReason::Ended(AttemptEnd::CoreLost { .. }))
+        })
     }
 }
 
-/// Whether the successor of a moved attempt has its cores, but still starts its VUs. A paused part
-/// resumes after that, so that none of its load is missing.
-fn prepares_moved_load(part: &Part) -> bool {
-    let mut shards = part.workflows.iter().flat_map(|workflow| &workflow.shards);
-    shards.any(|shard| {
-        let [.., before, last] = &shard.attempts[..] else { return false };
-        let why = before.closed.as_ref().map(|closed| &closed.why);
-        why == Some(&CloseReason::Ended(AttemptEnd::Moved))
-            && (last.started.is_none() && last.closed.is_none())
-    })
+/// Checks that open attempts hold no more cores than their workers have.
+///
+/// Attempts with the same `allocation` share their cores, which count once. They must belong to one
+/// part, or each need only a `portion` of the core.
+fn check_allocations(state: &State, hosts: &Hosts) -> CheckResult {
+    let mut used: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut allocations = BTreeMap::new();
+
+    for (id, attempt) in state.open_attempts() {
+        let host = hosts.get(&attempt.worker);
+        let cores = host.map_or(u32::MAX, |host| host.cores);
+        // Attempts from before the worker's restart hold no cores.
+        if host.is_some_and(|host| host.incarnation() != attempt.incarnation) {
+            continue;
+        }
+
+        if let Some((other_id, other)) = allocations.insert(attempt.allocation, (id, attempt)) {
+            let has_same_cores = other.worker == attempt.worker && other.cores == attempt.cores;
+            let may_share = other_id.shard.part_id() == id.shard.part_id()
+                || (other.portion.is_some() && attempt.portion.is_some());
+            if !has_same_cores || !may_share {
+                return Err(violation!(
+                    CoreAllocation,
+                    "{id} shares the cores of {} wrongly",
+                    attempt.allocation
+                ));
+            }
+            continue;
+        }
+
+        let sum = used.entry(attempt.worker).or_default();
+        *sum += attempt.cores;
+        if *sum > cores {
+            let worker = attempt.worker;
+            return Err(violation!(
+                CoreAllocation,
+                "{sum} of {cores} cores of {worker} are given, {id}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A workflow that has shards, with its part and its definition in the plan.
+struct PlacedWorkflow<'a> {
+    id: PartId,
+    part: &'a Part,
+    index: WorkflowIndex,
+    workflow: &'a Workflow,
+    planned: &'a hyperscale_plan::Workflow,
+}
+
+impl PlacedWorkflow<'_> {
+    /// Checks that the shards together have exactly the part's share of the VUs and iterations.
+    fn check_slices(&self) -> CheckResult {
+        let Self { id, part, index, workflow, planned } = *self;
+        let vus = u64::from(planned.load.vus_max());
+        let iterations = planned.load.iterations().unwrap_or(SAMPLE_UNITS);
+
+        for units in [vus, iterations] {
+            // A shard that was split has passed its share on to others.
+            let last = workflow.shards.iter().filter(|shard| shard.split_at.is_none());
+            let sum: u64 = last.map(|shard| shard.slice.count(units)).sum();
+            if sum != part.slice.count(units) {
+                return Err(violation!(
+                    LoadWithinPlan,
+                    "the shards of {id}/{index} hold {sum} of {units}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the workflows that this one waits for have ended as it requires.
+    fn check_dependencies(&self) -> CheckResult {
+        let Self { id, part, index, planned, .. } = *self;
+        for needed in &planned.after.workflows {
+            let end = part.end_of(*needed);
+            let fits = end.is_some_and(|(status, _)| {
+                planned.after.any_end || *status == EndStatus::Completed
+            });
+            if !fits {
+                return Err(violation!(
+                    Unnumbered,
+                    "{id}/{index} was placed after {needed}: {end:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a workflow with a fixed number of iterations has run all of them, if it
+    /// completed with time and rows to spare.
+    fn check_iterations_done(
+        &self,
+        plan: &Plan,
+        status: &EndStatus,
+        ended_at: Duration,
+    ) -> CheckResult {
+        let Self { id, part, index, workflow, planned } = *self;
+        let load = &planned.load;
+        let Some(started) = workflow.started else { return Ok(()) };
+
+        let has_completed_early = load.iterations().is_some()
+            && load.kind() == LoadKind::Iterations
+            && *status == EndStatus::Completed
+            && ended_at + TIME_LIMIT_MARGIN < started + load.duration();
+        // With work pools, what others held may have come back since; WRK-2 covers these loads.
+        if !has_completed_early || part.free_draws(index).is_some() {
+            return Ok(());
+        }
+
+        for shard in &workflow.shards {
+            let done = shard.iterations_used(load);
+            let wanted = load.total_due(&shard.slice);
+            // VUs stop when the unique rows are used up.
+            let available_rows = UniqueRows::of(plan, index).draws(&shard.slice.within(&part.rows));
+            if shard.rows_end() < available_rows && done < wanted {
+                return Err(violation!(
+                    Unnumbered,
+                    "{id}/{index} ended as {status:?} with {done} of {wanted} iterations of {shard:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
 }

@@ -1,77 +1,125 @@
 //! Checks that counted work is never withheld from a free VU.
+//!
+//! Shared iterations and unique rows are numbers in *work pools*. Leaders lease them to attempts.
+//! To start an iteration, a VU makes a *draw*: it takes one number from each pool of its workflow.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_gate::state::State as GateState;
 use hyperscale_manager::state::State;
-use hyperscale_model::{AttemptId, NodeId, PartId, Time};
+use hyperscale_model::{AttemptId, PartId, PartIndex, Time};
 use hyperscale_plan::{LoadKind, Supply, WorkPool};
 use hyperscale_worker::Preparation;
 
-use crate::engine::draws::Draws;
-use crate::host::{Host, Node};
+use super::WorldView;
+use crate::engine::PoolReader;
+use crate::host::{Host, Hosts};
+use crate::invariant::{CheckResult, violation};
 
 /// Time for work to reach a VU, also from an attempt in a far datacenter.
 const SUPPLIED_WITHIN: Duration = Duration::from_secs(5);
 
-/// WRK-2: a VU neither waits nor ends while each of its stocks has numbers left that are not lost.
-pub(crate) fn check_supply(
-    (now, trouble): (Time, Time),
-    gates: &GateState,
-    hosts: &BTreeMap<NodeId, Host>,
-) -> Result<(), String> {
-    let engines = hosts.values().filter_map(|host| match &host.node {
-        Some(Node::Worker { engine, .. }) => Some((host, engine)),
-        Some(Node::Gate { .. } | Node::Manager { .. }) | None => None,
-    });
-    let drawing = || engines.clone().flat_map(|(host, it)| it.drawing().map(move |it| (host, it)));
-    let leaders = hosts.values().filter_map(|host| match &host.node {
-        Some(Node::Manager { manager, .. }) => {
-            manager.leading_at(host.clock.local(now)).map(|_| manager.state())
-        }
-        Some(Node::Gate { .. } | Node::Worker { .. }) | None => None,
-    });
-    let leaders: Vec<&State> = leaders.collect();
-    let counts = |part: PartId| {
-        let end = gates.jobs.get(&part.job).and_then(|it| it.parts.get(usize::from(part.part.0)));
-        end.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| !end.is_missing))
-    };
-    let is_open = |id: AttemptId| {
-        leaders.iter().any(|state| state.attempt(id).is_some_and(|it| it.closed.is_none()))
-    };
-    for (host, (own, draws, since)) in drawing().filter(|_| now > trouble) {
-        let id = own.assignment.attempt;
-        let is_starved =
-            since.is_some_and(|since| now > host.clock.world(since).max(trouble) + SUPPLIED_WITHIN);
-        let is_dismissed = draws.lease.supply == Supply::UsedUp;
-        if !(is_starved || is_dismissed) || !counts(id.shard.part_id()) || !is_open(id) {
-            continue;
-        }
-        let stocks = WorkPool::of(&own.plan).into_iter().enumerate();
-        let mut stocks = stocks.filter(|(_, stock)| stock.readers.contains(&id.shard.workflow));
-        let is_left = stocks.all(|(index, stock)| {
-            let is_shared = gates.jobs[&id.shard.job].parts[0].0.work_pools[index].is_shared;
-            let reaches = |part: PartId| {
-                part == id.shard.part_id()
-                    || (is_shared && part.job == id.shard.job && counts(part))
-            };
-            let mut parts = leaders.iter().flat_map(|state| &state.parts);
-            let can_spare = |other: &Preparation, draws: &Draws| {
-                let attempt = other.assignment.attempt;
-                let load = other.plan.workflow(attempt.shard.workflow).map(|it| it.load.kind());
-                reaches(attempt.shard.part_id())
-                    && stock.readers.contains(&attempt.shard.workflow)
-                    && is_open(attempt)
-                    && draws.unused() > u64::from(load == Some(LoadKind::Arrivals) && !is_dismissed)
-            };
-            parts.any(|(part, it)| reaches(*part) && it.work_pools[index].free.count() > 0)
-                || drawing().any(|(_, (other, draws, _))| can_spare(other, draws))
+/// WRK-2: a VU neither waits nor ends while each of its pools has numbers left that are not lost.
+pub(super) fn check_supply(world: WorldView<'_>, gates: &GateState) -> CheckResult {
+    let WorldView { now, excused_until, hosts, .. } = world;
+    if now <= excused_until.all {
+        return Ok(());
+    }
+
+    let supplies = Supplies::new(now, hosts, gates);
+    for (host, reader) in &supplies.readers {
+        let id = reader.preparation.assignment.attempt;
+        let is_starved = reader.starved_since.is_some_and(|since| {
+            now > host.clock.world(since).max(excused_until.all) + SUPPLIED_WITHIN
         });
-        if is_left {
+        let is_dismissed = reader.draws.lease.supply == Supply::UsedUp;
+
+        if (is_starved || is_dismissed)
+            && supplies.is_part_of_job(id.shard.part_id())
+            && supplies.is_open(id)
+            && supplies.has_work_for(reader)
+        {
             let what = if is_dismissed { "was told that no work is left" } else { "starves" };
-            return Err(format!("WRK-2: {id} {what}, and some is"));
+            return Err(violation!(WorkSupplied, "{id} {what}, and some is"));
         }
     }
     Ok(())
+}
+
+/// All places that can hold numbers of a work pool.
+struct Supplies<'a> {
+    gates: &'a GateState,
+    /// The committed state of each confirmed leader.
+    leaders: Vec<&'a State>,
+    readers: Vec<(&'a Host, PoolReader<'a>)>,
+}
+
+impl<'a> Supplies<'a> {
+    fn new(now: Time, hosts: &'a Hosts, gates: &'a GateState) -> Self {
+        let mut leaders = Vec::new();
+        let mut readers = Vec::new();
+        for host in hosts.values() {
+            if let Some(engine) = host.engine() {
+                readers.extend(engine.pool_readers().map(|reader| (host, reader)));
+            } else if let Some(manager) = host.manager()
+                && manager.leading_at(host.clock.local(now)).is_some()
+            {
+                leaders.push(manager.state());
+            }
+        }
+        Self { gates, leaders, readers }
+    }
+
+    /// Whether the gates know a part, and have not given it up.
+    fn is_part_of_job(&self, PartId { job, part: PartIndex(index) }: PartId) -> bool {
+        let part = self.gates.jobs.get(&job).and_then(|job| job.parts.get(usize::from(index)));
+        part.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| !end.is_missing))
+    }
+
+    fn is_open(&self, id: AttemptId) -> bool {
+        self.leaders
+            .iter()
+            .filter_map(|state| state.attempt(id))
+            .any(|attempt| attempt.closed.is_none())
+    }
+
+    /// Whether each pool of an attempt has a number that the attempt could get.
+    fn has_work_for(&self, reader: &PoolReader<'_>) -> bool {
+        let Preparation { plan, assignment, .. } = reader.preparation;
+        WorkPool::of(plan)
+            .iter()
+            .enumerate()
+            .filter(|(_, pool)| pool.readers.contains(&assignment.attempt.shard.workflow))
+            .all(|(index, pool)| self.has_number_for(reader, index, pool))
+    }
+
+    /// Whether a leader has a free number of a pool, or an open attempt can spare one.
+    fn has_number_for(&self, reader: &PoolReader<'_>, index: usize, pool: &WorkPool) -> bool {
+        let own_part = reader.preparation.assignment.attempt.shard.part_id();
+        let (first_target, _) = &self.gates.jobs[&own_part.job].parts[0];
+        let is_shared = first_target.work_pools[index].is_shared;
+        let can_supply = |part: PartId| {
+            part == own_part || (is_shared && part.job == own_part.job && self.is_part_of_job(part))
+        };
+
+        let mut parts = self.leaders.iter().flat_map(|state| &state.parts);
+        if parts.any(|(id, part)| can_supply(*id) && part.work_pools[index].free.count() > 0) {
+            return true;
+        }
+
+        // An arrival rate may keep one draw for its next start, but the pool is not used up then.
+        let is_dismissed = reader.draws.lease.supply == Supply::UsedUp;
+        self.readers.iter().any(|(_, holder)| {
+            let attempt = holder.preparation.assignment.attempt;
+            let workflow = holder.preparation.plan.workflow(attempt.shard.workflow);
+            let is_rate =
+                workflow.is_some_and(|workflow| workflow.load.kind() == LoadKind::Arrivals);
+            let may_keep = u64::from(is_rate && !is_dismissed);
+
+            can_supply(attempt.shard.part_id())
+                && pool.readers.contains(&attempt.shard.workflow)
+                && self.is_open(attempt)
+                && holder.draws.unused() > may_keep
+        })
+    }
 }

@@ -14,18 +14,23 @@ use hyperscale_plan::{
 use hyperscale_results::{JobResult, threshold_label};
 
 use crate::Options;
+use crate::event::Event;
 use crate::host::Node;
-use crate::scenario::{Datacenter, Test};
+use crate::invariant::violation;
+use crate::scenario::jobs::{Test, plain_workflow};
+use crate::scenario::{Datacenter, Scenario};
 use crate::staged::{at, scenario, seconds, test};
 use crate::target::{LoggedRequest, Symptom, TIMEOUT, Target, Weakness};
-use crate::world::{Event, World};
+use crate::world::{Failure, World};
 
 /// The limit of every latency threshold.
 pub(crate) const LATENCY_LIMIT: Duration = Duration::from_millis(300);
 /// Iterations per VU per second.
 pub(crate) const PACE: f64 = 2.0;
-/// The second at which a test is submitted: normally, and if a datacenter is cut off beforehand.
-const SUBMIT_AT: (u64, u64) = (4, 20);
+/// The second at which a test is submitted.
+const SUBMIT_AT: u64 = 4;
+/// The same if a datacenter is cut off beforehand.
+const SUBMIT_AFTER_CUT_AT: u64 = 20;
 /// The second at which that datacenter is cut off; the gates know the datacenter by then.
 const CUT_BEFORE_AT: u64 = 4;
 /// The second by which each job must have a result.
@@ -87,13 +92,14 @@ pub(crate) struct CaseRun {
 }
 
 pub(crate) fn latency_below_limit(percent: f64) -> Threshold {
-    let (limit, text) =
-        (LATENCY_LIMIT.as_secs_f64(), format!("latency.p{percent} < {LATENCY_LIMIT:?}"));
+    let limit = LATENCY_LIMIT.as_secs_f64();
+    let text = format!("latency.p{percent} < {LATENCY_LIMIT:?}");
     Threshold::of(BuiltIn::Latency, Aggregate::Percentile(percent), Comparison::Less, limit, &text)
 }
 
 pub(crate) fn failed_below(percent: u32) -> Threshold {
-    let (share, text) = (f64::from(percent) / 100.0, format!("failed < {percent}%"));
+    let share = f64::from(percent) / 100.0;
+    let text = format!("failed < {percent}%");
     Threshold::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, share, &text)
 }
 
@@ -106,29 +112,40 @@ impl Case {
     /// faults.
     pub(crate) fn new(datacenters: usize, workers: u32) -> Self {
         let mut plan = Plan { workflows: Vec::new(), steps: Vec::new(), ..any_test().plan };
-        (plan.run.workers, plan.run.deadline) = (Some(workers), seconds(400));
-        let (weakness, symptom, faults) = (Weakness::None, Symptom::Slow, Vec::new());
-        Self { gates: 1, datacenters, managers: 1, workers, plan, weakness, symptom, faults }
+        plan.run.workers = Some(workers);
+        plan.run.deadline = seconds(400);
+        Self {
+            gates: 1,
+            datacenters,
+            managers: 1,
+            workers,
+            plan,
+            weakness: Weakness::None,
+            symptom: Symptom::Slow,
+            faults: Vec::new(),
+        }
     }
 
     /// Adds the workflow `w0` or `w1`, with `requests` requests per iteration.
     pub(crate) fn add_workflow(&mut self, load: Load, requests: u64, start_after: Duration) {
         let workflow = WorkflowIndex(u16::try_from(self.plan.workflows.len()).unwrap_or(0));
         let name = format!("w{}", workflow.0);
-        let steps = (0..requests).map(|number| {
+
+        let mut steps = Vec::new();
+        for number in 0..requests {
             let step = StepIndex(u16::try_from(self.plan.steps.len()).unwrap_or(0));
             let name = format!("{name}/s{number}");
             self.plan.steps.push(StepName { workflow, name, tags: Default::default() });
-            let keys = JsonTemplate::Constant("{}".to_owned());
-            let call = Call { protocol: "http".to_owned(), keys, files: Vec::new() };
-            let (checks, captures) = (Vec::new(), Vec::new());
-            let request =
-                RequestStep { step, call, checks, captures, timeout: TIMEOUT, retry: None };
-            Step { name: None, when: None, action: Action::Request(Box::new(request)) }
+            steps.push(request_step(step));
+        }
+
+        let cores = Some(self.workers);
+        self.plan.workflows.push(Workflow {
+            steps,
+            cores,
+            start_after,
+            ..plain_workflow(name, load)
         });
-        let (steps, cores) = (steps.collect(), Some(self.workers));
-        let plain = any_test().plan.workflows.swap_remove(0);
-        self.plan.workflows.push(Workflow { name, load, steps, cores, start_after, ..plain });
     }
 
     /// Runs the test with these faults until a gate has its result, or an invariant is violated.
@@ -137,51 +154,83 @@ impl Case {
         faults: &[Fault],
         seed: u64,
         options: &Options,
-    ) -> Result<CaseRun, (Time, String)> {
+    ) -> Result<CaseRun, Failure> {
         let target = Rc::new(RefCell::new(Target::new(self.weakness.clone(), self.symptom)));
-        let is_late = faults.iter().any(|fault| fault.at.is_none());
-        let submit_at = at(if is_late { SUBMIT_AT.1 } else { SUBMIT_AT.0 });
-        let test = Test { plan: self.plan.clone(), submit_at, ..any_test() };
-        // Each worker has enough cores to take over from another one.
-        let workers = (0..self.workers).map(|_| 4).collect();
-        let datacenters = vec![Datacenter { managers: self.managers, workers }; self.datacenters];
-        let mut scenario = scenario(self.gates, datacenters, vec![test]);
-        (scenario.behavior.pace, scenario.target) = (PACE, Some(Rc::clone(&target)));
-        let mut world = World::of(scenario, seed, options);
+        let mut world = World::of(self.to_scenario(faults, &target), seed, options);
         let mut faults = faults.iter().peekable();
+
         loop {
             world.run_until(world.now + STEP);
             // The client only submits, because live views would take much of the run time.
-            for submission in
-                world.client.submissions.iter_mut().filter(|submission| submission.job.is_some())
-            {
-                (submission.is_over, submission.has_results) = (true, true);
+            for submission in &mut world.client.submissions {
+                if submission.job.is_some() {
+                    submission.is_over = true;
+                    submission.has_results = true;
+                }
             }
-            if let Some(what) = world.broken() {
-                return Err((world.now, format!("{what}\n{self}")));
+
+            if let Some(violation) = world.violation() {
+                return Err(self.failure(world.now, &violation));
             }
             if let Some(result) = world.stored_result() {
                 let log = std::mem::take(&mut target.borrow_mut().log);
                 return Ok(CaseRun { result, log, ended: world.now, trace: world.trace() });
             }
             if world.now > at(OVER_BY) {
-                let refused = world
-                    .client
-                    .submissions
-                    .iter()
-                    .find_map(|submission| submission.refused.as_ref());
-                return Err((world.now, format!("INV-6: no result; refused: {refused:?}\n{self}")));
+                let mut submissions = world.client.submissions.iter();
+                let refused = submissions.find_map(|submission| submission.refused.as_ref());
+                let error = violation!(JobsEnd, "no result; refused: {refused:?}");
+                return Err(self.failure(world.now, &error));
             }
-            let (zero, now) = (target.borrow().zero, world.now);
-            let is_due = |fault: &&Fault| match fault.at {
-                Some(after) => zero.is_some_and(|zero| now >= zero + after),
-                None => now >= at(CUT_BEFORE_AT),
-            };
-            while let Some(fault) = faults.next_if(is_due) {
+
+            let load_start = target.borrow().zero;
+            while let Some(fault) = faults.next_if(|fault| fault.is_due(world.now, load_start)) {
                 world.inflict(fault);
             }
         }
     }
+
+    fn to_scenario(&self, faults: &[Fault], target: &Rc<RefCell<Target>>) -> Scenario {
+        let is_late = faults.iter().any(|fault| fault.at.is_none());
+        let submit_at = at(if is_late { SUBMIT_AFTER_CUT_AT } else { SUBMIT_AT });
+        let test = Test { plan: self.plan.clone(), submit_at, ..any_test() };
+
+        // Each worker has enough cores to take over from another one.
+        let workers = (0..self.workers).map(|_| 4).collect();
+        let datacenters = vec![Datacenter { managers: self.managers, workers }; self.datacenters];
+        let mut scenario = scenario(self.gates, datacenters, vec![test]);
+        scenario.behavior.pace = PACE;
+        scenario.target = Some(Rc::clone(target));
+        scenario
+    }
+
+    /// The report of a violation, followed by a description of this case.
+    pub(super) fn failure(&self, at: Time, violation: &dyn fmt::Display) -> Failure {
+        Failure { at, what: format!("{violation}\n{self}") }
+    }
+}
+
+impl Fault {
+    fn is_due(&self, now: Time, load_start: Option<Time>) -> bool {
+        match self.at {
+            Some(after) => load_start.is_some_and(|start| now >= start + after),
+            None => now >= at(CUT_BEFORE_AT),
+        }
+    }
+}
+
+fn request_step(step: StepIndex) -> Step {
+    let keys = JsonTemplate::Constant("{}".to_owned());
+    let call = Call { protocol: "http".to_owned(), keys, files: Vec::new() };
+    let request = RequestStep {
+        step,
+        call,
+        checks: Vec::new(),
+        captures: Vec::new(),
+        timeout: TIMEOUT,
+        retry: None,
+    };
+    Step { name: None, when: None, action: Action::Request(Box::new(request)) }
 }
 
 impl fmt::Display for Case {
@@ -193,8 +242,12 @@ impl fmt::Display for Case {
             "  gates={gates} datacenters={datacenters} managers={managers} workers={workers}"
         )?;
         writeln!(f, "  {:?} max_missing={:?} {:?}", run.split, run.max_missing, run.best_effort)?;
-        for it in &plan.workflows {
-            writeln!(f, "  {} after {:?}: {:?}", it.name, it.start_after, it.load)?;
+        for workflow in &plan.workflows {
+            writeln!(
+                f,
+                "  {} after {:?}: {:?}",
+                workflow.name, workflow.start_after, workflow.load
+            )?;
         }
         let thresholds: Vec<_> = plan.thresholds.iter().map(threshold_label).collect();
         write!(f, "  {thresholds:?}\n  {symptom:?} {weakness:?}\n  {faults:?}")
@@ -204,7 +257,7 @@ impl fmt::Display for Case {
 impl World {
     fn stored_result(&self) -> Option<Arc<JobResult>> {
         let mut gates = self.gates.iter().filter_map(|gate| self.hosts.get(gate));
-        gates.find_map(|gate| gate.disk.0.borrow().results.values().next().cloned())
+        gates.find_map(|gate| gate.disk.content().results.values().next().cloned())
     }
 
     fn nodes_of(&self, victim: Victim) -> Vec<NodeId> {
@@ -237,8 +290,9 @@ impl World {
                 self.schedule(period, Event::Heal { edges });
             }
         }
-        self.trouble(seconds(OVER_BY));
-        (self.control_trouble_until, self.gate_trouble_until) =
-            (self.trouble_until, self.trouble_until);
+
+        // Some of these faults never end, so they excuse all delays for the rest of the run.
+        self.excuse_control_delays(seconds(OVER_BY));
+        self.excused_until.gates = self.excused_until.all;
     }
 }

@@ -1,4 +1,7 @@
-//! Generates a case from a seed.
+//! Generates a case from a seed. New shapes of load for twin runs go into [`draw_load`].
+//!
+//! The order of the draws defines the case of each seed, and `tests/` names some seeds. A value
+//! that is drawn and then not used still affects all later draws.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,7 +10,8 @@ use hyperscale_model::SplitMix;
 use hyperscale_plan::{BestEffort, DatacenterFilter, Distribution, Load, Split, Stage, Threshold};
 
 use super::case::{Case, Fault, Harm, PACE, Victim, failed_below, latency_below_limit};
-use crate::scenario::{between, datacenter_name, pick, small};
+use crate::random::{between, between_u32, one_of, pick};
+use crate::scenario::datacenter_name;
 use crate::staged::seconds;
 use crate::target::{Symptom, Weakness};
 use crate::world::World;
@@ -21,45 +25,51 @@ struct Times {
     watched: Range<u64>,
 }
 
-fn one_of<T: Clone>(random: &mut SplitMix, all: &[T]) -> T {
-    all[pick(random, all.len())].clone()
-}
-
 impl Case {
+    /// Draws a cluster, a test, faults, and a weakness of the target. Odd seeds are *aimed*: their
+    /// fault is chosen to hide the weakness.
     pub(super) fn draw(seed: u64) -> Self {
         let random = &mut SplitMix::new(seed);
         let is_aimed = seed % 2 == 1;
-        let mut case = match is_aimed {
-            true => Self::new(one_of(random, &[1, 1, 2]), 2),
-            false => Self::new(one_of(random, &[1, 1, 1, 2, 2, 3]), small(random, 2, 4)),
+        let mut case = if is_aimed {
+            Self::new(one_of(random, &[1, 1, 2]), 2)
+        } else {
+            Self::new(one_of(random, &[1, 1, 1, 2, 2, 3]), between_u32(random, 2, 4))
         };
-        (case.gates, case.managers) =
-            (one_of(random, &[1, 1, 1, 3]), one_of(random, &[1, 1, 1, 3]));
-        let run = &mut case.plan.run;
-        run.max_missing =
-            one_of(random, &[0.02, 0.2, 0.2, 1.0].map(Some)).filter(|_| random.chance(0.3));
-        if case.datacenters > 1 {
-            run.split = one_of(random, &[Split::Even, Split::Each]);
-            let effort = BestEffort { min_datacenters: 1, deadline: seconds(300) };
-            run.best_effort = random.chance(0.3).then_some(effort);
-        }
+        case.gates = one_of(random, &[1, 1, 1, 3]);
+        case.managers = one_of(random, &[1, 1, 1, 3]);
+        case.draw_run_settings(random);
+
         let times = if is_aimed { Times::draw_narrow(random) } else { Times::draw(random) };
         let highest = case.draw_workflows(random, &times);
         case.plan.thresholds =
-            (0..between(random, 1, 2)).map(|_| case.threshold(random, &times)).collect();
-        let first = case.fault(random, &times);
-        case.faults = [first]
-            .into_iter()
-            .chain(random.chance(0.3).then(|| case.fault(random, &times)))
-            .collect();
+            (0..between(random, 1, 2)).map(|_| case.draw_threshold(random, &times)).collect();
+
+        let first = case.draw_fault(random, &times);
+        case.faults.push(first);
+        if random.chance(0.3) {
+            case.faults.push(case.draw_fault(random, &times));
+        }
         case.faults.sort_by_key(|fault| fault.at);
-        case.weakness = weakness(random, &times, highest, &first);
+
+        case.weakness = draw_weakness(random, &times, highest, &first);
         case.symptom =
             one_of(random, &[Symptom::Slow, Symptom::Error, Symptom::SlowError, Symptom::Hang]);
         if is_aimed {
             case.aim(random, &times, highest);
         }
         case
+    }
+
+    fn draw_run_settings(&mut self, random: &mut SplitMix) {
+        let run = &mut self.plan.run;
+        let max_missing = one_of(random, &[0.02, 0.2, 0.2, 1.0]);
+        run.max_missing = random.chance(0.3).then_some(max_missing);
+        if self.datacenters > 1 {
+            run.split = one_of(random, &[Split::Even, Split::Each]);
+            let effort = BestEffort { min_datacenters: 1, deadline: seconds(300) };
+            run.best_effort = random.chance(0.3).then_some(effort);
+        }
     }
 
     /// Makes a fault remove half of the load during the whole peak, with a target that can handle
@@ -74,13 +84,15 @@ impl Case {
         let at = seconds(peak.start) - Duration::from_millis(between(random, 500, 2_500));
         self.faults = vec![Fault { at: Some(at), victim, harm: one_of(random, &harms) }];
         self.weakness = Weakness::Above(highest * (0.56 + 0.1 * random.unit()));
-        let has_peak =
-            self.plan.workflows.iter().all(|it| {
-                matches!(it.load, Load::RampingVus { .. } | Load::RampingArrivalRate { .. })
-            });
+
+        let has_peak = self.plan.workflows.iter().all(|workflow| {
+            matches!(workflow.load, Load::RampingVus { .. } | Load::RampingArrivalRate { .. })
+        });
         // Without a `during`, a steady load would show the failure regardless of the fault.
-        for threshold in self.plan.thresholds.iter_mut().filter(|_| !has_peak) {
-            threshold.during = Some((seconds(peak.start), seconds(peak.end)));
+        if !has_peak {
+            for threshold in &mut self.plan.thresholds {
+                threshold.during = Some((seconds(peak.start), seconds(peak.end)));
+            }
         }
     }
 
@@ -88,27 +100,33 @@ impl Case {
     fn draw_workflows(&mut self, random: &mut SplitMix, times: &Times) -> f64 {
         let datacenters = u32::try_from(self.datacenters).unwrap_or(1);
         let copies = if self.plan.run.split == Split::Each { datacenters } else { 1 };
-        let (mut highest, graceful_stop) = (0.0, seconds(one_of(random, &[0, 2, 5])));
+        let graceful_stop = seconds(one_of(random, &[0, 2, 5]));
+
+        let mut highest = 0.0;
         for number in 0..one_of(random, &[1, 1, 2]) {
-            let vus = self.workers * datacenters / copies * small(random, 2, 4);
-            let requests = small(random, 1, 2);
+            // Each worker gets two to four VUs.
+            let vus = self.workers * datacenters / copies * between_u32(random, 2, 4);
+            let requests = between_u32(random, 1, 2);
             if number > 0 && random.chance(0.3) {
-                let (rate, duration) =
-                    (f64::from(vus) * PACE, seconds(times.peak.end - times.peak.start));
+                // The second workflow runs only during the peak.
+                let rate = f64::from(vus) * PACE;
+                let duration = seconds(times.peak.end - times.peak.start);
                 let distribution = Distribution::Even;
                 let burst =
                     Load::ConstantArrivalRate { rate, duration, max_vus: 1_000, distribution };
                 self.add_workflow(burst, requests.into(), seconds(times.peak.start));
             } else {
-                self.add_workflow(load(random, times, vus), requests.into(), Duration::ZERO);
+                self.add_workflow(draw_load(random, times, vus), requests.into(), Duration::ZERO);
             }
             highest += f64::from(vus * requests * copies) * PACE;
         }
-        self.plan.workflows.iter_mut().for_each(|it| it.graceful_stop = graceful_stop);
+
+        self.plan.workflows.iter_mut().for_each(|workflow| workflow.graceful_stop = graceful_stop);
         highest
     }
 
-    fn threshold(&self, random: &mut SplitMix, times: &Times) -> Threshold {
+    /// Draws a threshold, which may be limited to a step or workflow, a time, and datacenters.
+    fn draw_threshold(&self, random: &mut SplitMix, times: &Times) -> Threshold {
         let all = [
             latency_below_limit(95.0),
             latency_below_limit(99.0),
@@ -116,6 +134,7 @@ impl Case {
             failed_below(5),
         ];
         let mut threshold = one_of(random, &all);
+
         let step = one_of(random, &self.plan.steps);
         let workflow = &self.plan.workflows[usize::from(step.workflow.0)];
         match random.below(5) {
@@ -123,6 +142,8 @@ impl Case {
             1 => threshold.filter.workflow = vec![workflow.name.clone()],
             _ => {}
         }
+
+        // A workflow that starts late has requests only during the peak.
         let is_burst = !threshold.filter.is_everything() && !workflow.start_after.is_zero();
         let range = if is_burst { &times.peak } else { &times.watched };
         threshold.during = random.chance(0.4).then(|| (seconds(range.start), seconds(range.end)));
@@ -134,7 +155,8 @@ impl Case {
         threshold
     }
 
-    fn fault(&self, random: &mut SplitMix, times: &Times) -> Fault {
+    /// Draws a fault, which most often hits a worker just before the peak or the watched time.
+    fn draw_fault(&self, random: &mut SplitMix, times: &Times) -> Fault {
         let dc_index = pick(random, self.datacenters);
         if self.datacenters > 1 && random.chance(0.12) {
             return Fault {
@@ -143,9 +165,11 @@ impl Case {
                 harm: Harm::CutOff(seconds(200)),
             };
         }
+
         let worker = Victim::Worker(dc_index, pick(random, self.workers as usize));
         let others = [Victim::Leader(dc_index), Victim::Gate, Victim::Datacenter(dc_index)];
         let victim = if random.chance(0.6) { worker } else { one_of(random, &others) };
+
         let longest = one_of(random, &[8_000, 25_000, 120_000]);
         let period = Duration::from_millis(between(random, 1_000, longest));
         let harm = match one_of(
@@ -158,6 +182,8 @@ impl Case {
             }
             harm => harm,
         };
+
+        // Most faults occur from 2.5 s before the chosen time to 0.5 s after it.
         let aim = one_of(random, &[times.peak.start, times.watched.start]) * 1_000;
         let millis = if random.chance(0.7) {
             aim + 500 - random.below(3_000)
@@ -170,10 +196,13 @@ impl Case {
 
 impl Times {
     fn draw(random: &mut SplitMix) -> Self {
-        let (length, width) = (between(random, 30, 90), between(random, 5, 10));
+        let length = between(random, 30, 90);
+        let width = between(random, 5, 10);
         let start =
             if random.chance(0.5) { length - width } else { between(random, 10, length - width) };
-        let (peak, from) = (start..start + width, between(random, 5, length - 10));
+        let peak = start..start + width;
+
+        let from = between(random, 5, length - 10);
         let other = from..between(random, from + 5, length);
         Self { length, watched: if random.chance(0.6) { peak.clone() } else { other }, peak }
     }
@@ -181,17 +210,21 @@ impl Times {
     /// A peak shorter than one lease, in a test so long that losing the peak is a small share of
     /// the load.
     fn draw_narrow(random: &mut SplitMix) -> Self {
-        let (length, width) = (between(random, 55, 70), between(random, 5, 7));
+        let length = between(random, 55, 70);
+        let width = between(random, 5, 7);
         let start = between(random, 10, length - width);
         Self { length, watched: start..start + width, peak: start..start + width }
     }
 }
 
 /// A random load whose peak equals that of `vus` VUs.
-fn load(random: &mut SplitMix, Times { length, peak, .. }: &Times, vus: u32) -> Load {
-    let (duration, rate, distribution) =
-        (seconds(*length), f64::from(vus) * PACE, Distribution::Even);
-    let base = vus.div_ceil(small(random, 2, 4));
+fn draw_load(random: &mut SplitMix, Times { length, peak, .. }: &Times, vus: u32) -> Load {
+    let duration = seconds(*length);
+    let rate = f64::from(vus) * PACE;
+    let distribution = Distribution::Even;
+
+    // A ramp holds a base load, rises or jumps to the peak, holds it, and drops back at once.
+    let base = vus.div_ceil(between_u32(random, 2, 4));
     let rise = if random.chance(0.5) { 0 } else { between(random, 1, peak.start) };
     let stages = [
         (base, peak.start - rise),
@@ -201,7 +234,11 @@ fn load(random: &mut SplitMix, Times { length, peak, .. }: &Times, vus: u32) -> 
         (base, length - peak.end),
     ];
     let stages = stages.map(|(to, over)| Stage { to, over: seconds(over) });
-    let (iterations, max_duration) = (length * 2, duration + seconds(between(random, 3, 20)));
+
+    // At `PACE`, two per second, these iterations take a VU the length of the test.
+    let iterations = length * 2;
+    let max_duration = duration + seconds(between(random, 3, 20));
+
     match random.below(10) {
         0 => Load::ConstantArrivalRate { rate, duration, max_vus: 1_000, distribution },
         1 => Load::ConstantVus { vus, duration },
@@ -226,10 +263,12 @@ fn load(random: &mut SplitMix, Times { length, peak, .. }: &Times, vus: u32) -> 
     }
 }
 
-fn weakness(random: &mut SplitMix, times: &Times, highest: f64, fault: &Fault) -> Weakness {
+/// Draws the requests that the target handles badly. `highest` is the peak rate of requests.
+fn draw_weakness(random: &mut SplitMix, times: &Times, highest: f64, fault: &Fault) -> Weakness {
     let lost_at = fault.at.unwrap_or_default();
     let before = Duration::from_millis(random.below(3_000));
     let around = lost_at.saturating_sub(before)..lost_at + seconds(between(random, 1, 30));
+
     match (random.below(20), fault.victim) {
         (0 | 1, _) => Weakness::None,
         (2 | 3, _) => Weakness::During(

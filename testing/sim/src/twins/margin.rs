@@ -12,14 +12,14 @@ use crate::target::{LoggedRequest, Weakness};
 
 /// The ends of a `during` are rounded to windows, so requests this near to them may be on either
 /// side.
-const BLUR: Duration = Duration::from_secs(1);
+const WINDOW_MARGIN: Duration = Duration::from_secs(1);
 /// A request that began this shortly before the end of the load may be cancelled before it is slow.
-const YOUNG: Duration = Duration::from_secs(2);
+const END_MARGIN: Duration = Duration::from_secs(2);
 /// Minimum number of bad requests for a clear failure, regardless of their share.
 const BAD_MIN: u32 = 5;
 
 pub(super) fn is_healthy(log: &[LoggedRequest]) -> bool {
-    log.iter().all(|it| it.outcome == Outcome::Ok && it.latency < LATENCY_LIMIT)
+    log.iter().all(|request| request.outcome == Outcome::Ok && request.latency < LATENCY_LIMIT)
 }
 
 /// Whether a log has twice the bad requests that a threshold allows.
@@ -39,7 +39,8 @@ pub(super) fn fails_with_less_load(
     if let Weakness::Above(limit) = case.weakness {
         // To fall below the limit, the load must lose over twice the allowed share. It can do that
         // for less than half of the time.
-        let is_far_above = |it: &LoggedRequest| f64::from(it.load) * (0.9 - 2.0 * missing) > limit;
+        let is_far_above =
+            |request: &LoggedRequest| f64::from(request.load) * (0.9 - 2.0 * missing) > limit;
         bad_share(case, threshold, log, is_far_above) >= 3.0 * allowed(threshold)
     } else {
         // All missing requests could be bad ones.
@@ -63,28 +64,35 @@ fn bad_share(
     log: &[LoggedRequest],
     counts: impl Fn(&LoggedRequest) -> bool,
 ) -> f64 {
+    // Requests near the ends of the range count toward the total, but never as bad ones.
     let (from, to) = threshold.during.unwrap_or((Duration::ZERO, Duration::MAX));
-    let blur = threshold.during.map_or(Duration::ZERO, |_| BLUR);
-    let (outer, inner) =
-        (from.saturating_sub(blur)..to.saturating_add(blur), from + blur..to - blur);
-    let mut ends = vec![Duration::ZERO; case.plan.steps.len()];
-    log.iter().for_each(|it| ends[it.step.get()] = ends[it.step.get()].max(it.at));
-    let is_bad = |it: &LoggedRequest| {
-        let is_slow = it.latency > LATENCY_LIMIT;
-        let is_young = is_slow && it.at + YOUNG > ends[it.step.get()];
-        let is_of_latency = matches!(threshold.aggregate, Aggregate::Percentile(_));
-        !is_young && if is_of_latency { is_slow } else { it.outcome != Outcome::Ok }
-    };
-    let share = |is_there: &dyn Fn(usize) -> bool| {
-        let (mut bad, mut all) = (0, 0);
-        for it in log.iter().filter(|it| is_there(it.dc_index) && outer.contains(&it.at)) {
-            if threshold.filter.matches_step(&case.plan.steps[it.step.get()]) {
+    let margin = threshold.during.map_or(Duration::ZERO, |_| WINDOW_MARGIN);
+    let outer = from.saturating_sub(margin)..to.saturating_add(margin);
+    let inner = from + margin..to - margin;
+
+    let mut last_request_at = vec![Duration::ZERO; case.plan.steps.len()];
+    for request in log {
+        let last = &mut last_request_at[request.step.get()];
+        *last = request.at.max(*last);
+    }
+
+    let share = |includes_datacenter: &dyn Fn(usize) -> bool| {
+        let mut bad = 0;
+        let mut all = 0;
+        for request in log {
+            let step = request.step.get();
+            if includes_datacenter(request.dc_index)
+                && outer.contains(&request.at)
+                && threshold.filter.matches_step(&case.plan.steps[step])
+            {
+                let is_bad = is_certainly_bad(threshold, request, last_request_at[step]);
                 all += 1;
-                bad += u32::from(inner.contains(&it.at) && is_bad(it) && counts(it));
+                bad += u32::from(inner.contains(&request.at) && is_bad && counts(request));
             }
         }
         if bad < BAD_MIN { 0.0 } else { f64::from(bad) / f64::from(all) }
     };
+
     match &threshold.filter.datacenter {
         DatacenterFilter::All => share(&|_| true),
         DatacenterFilter::Named(names) => {
@@ -93,5 +101,17 @@ fn bad_share(
         DatacenterFilter::Each => {
             (0..case.datacenters).map(|one| share(&|dc_index| dc_index == one)).fold(0.0, f64::max)
         }
+    }
+}
+
+/// Whether a request counts against a threshold, even if the end of the load interrupts requests.
+fn is_certainly_bad(threshold: &Threshold, request: &LoggedRequest, load_end: Duration) -> bool {
+    let is_slow = request.latency > LATENCY_LIMIT;
+    if is_slow && request.at + END_MARGIN > load_end {
+        return false;
+    }
+    match threshold.aggregate {
+        Aggregate::Percentile(_) => is_slow,
+        _ => request.outcome != Outcome::Ok,
     }
 }

@@ -1,0 +1,122 @@
+//! The driver of a simulated worker, which connects the role to its modeled engine and the world.
+
+use hyperscale_model::Time;
+use hyperscale_wire::ProcessIdentity;
+use hyperscale_worker::{EngineCommand, Input, Output, Worker, WorkerConfig};
+
+use super::{Effect, Host, Node, PumpResult, Stimulus};
+use crate::engine::Engine;
+
+impl Host {
+    pub(super) fn start_worker(&self, engine: Engine) -> Node {
+        // Workers share two machine names, so that one can confirm the exit of another.
+        let host = (self.id.0 % 2).to_string();
+        let process = Some(ProcessIdentity { host, token: self.token(), container: None });
+        let worker = Worker::new(WorkerConfig { process, ..WorkerConfig::new(self.cores) });
+        Node::Worker { worker: Box::new(worker), engine: Box::new(engine) }
+    }
+
+    /// Translates a stimulus into inputs of the worker and its engine. `now` is on their clock.
+    pub(super) fn stimulate_worker(
+        &mut self,
+        now: Time,
+        stimulus: Stimulus,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(Node::Worker { worker, engine }) = &mut self.node else { return };
+
+        match stimulus {
+            Stimulus::Opened { peer, .. } => {
+                worker.handle(now, Input::Connected { manager: peer });
+            }
+            Stimulus::Closed { peer } => {
+                worker.handle(now, Input::Disconnected { manager: peer });
+            }
+            Stimulus::Message { from, message } => {
+                worker.handle(now, Input::Message { from, message });
+            }
+            Stimulus::Request { .. }
+            | Stimulus::Abandoned { .. }
+            | Stimulus::HistoryFetched { .. }
+            | Stimulus::Gone { .. } => {}
+            Stimulus::Drain => worker.handle(now, Input::Drain),
+            Stimulus::Tick => {
+                if worker.next_deadline().is_some_and(|at| at <= now) {
+                    worker.handle(now, Input::Tick);
+                }
+                // The engine gets the worker's commands before it sends more load.
+                forward_outputs(worker, engine, now, effects);
+                if engine.next_deadline().is_some_and(|at| at <= now) {
+                    engine.tick(now);
+                }
+            }
+        }
+    }
+
+    /// Handles the pending outputs of the worker, and then those of the engine.
+    pub(super) fn pump_worker(
+        &mut self,
+        now: Time,
+        worker: &mut Worker,
+        engine: &mut Engine,
+        effects: &mut Vec<Effect>,
+    ) -> PumpResult {
+        let has_outputs = forward_outputs(worker, engine, now, effects);
+        if has_outputs && self.crashes_at_output() {
+            return PumpResult::Stopped;
+        }
+
+        let (sent, events) = engine.drain();
+        effects.extend(sent.into_iter().map(Effect::SentLoad));
+        let has_events = !events.is_empty();
+        for event in events {
+            worker.handle(now, Input::Engine(event));
+        }
+        if has_outputs || has_events { PumpResult::Progressed } else { PumpResult::Idle }
+    }
+}
+
+/// Passes the worker's outputs to the world and the engine. Returns true if there were any.
+fn forward_outputs(
+    worker: &mut Worker,
+    engine: &mut Engine,
+    now: Time,
+    effects: &mut Vec<Effect>,
+) -> bool {
+    let outputs: Vec<Output> = worker.drain().collect();
+    let has_outputs = !outputs.is_empty();
+
+    for output in outputs {
+        match output {
+            Output::Send { to, message } => effects.push(Effect::Send { to, message }),
+            Output::ConfirmExit { process, asked_by } => {
+                effects.push(Effect::ConfirmExit { token: process.token, asked_by });
+            }
+            Output::Engine(command) => {
+                effects.extend(effect_of(&command));
+                engine.command(now, command);
+            }
+            Output::Event(_) => {}
+            Output::Drained => effects.push(Effect::Drained),
+        }
+    }
+    has_outputs
+}
+
+/// The effect by which the checks learn of a command that starts, changes, or ends an attempt.
+fn effect_of(command: &EngineCommand) -> Option<Effect> {
+    match command {
+        EngineCommand::Prepare(preparation) => {
+            Some(Effect::Prepared { preparation: preparation.clone() })
+        }
+        EngineCommand::Start { attempt, .. }
+        | EngineCommand::Steer { attempt, .. }
+        | EngineCommand::HandOver { attempt, .. }
+        | EngineCommand::Stop { attempt, .. }
+        | EngineCommand::Discard { attempt } => Some(Effect::Commanded { attempt: *attempt }),
+        EngineCommand::Lease { .. }
+        | EngineCommand::LeaseRows { .. }
+        | EngineCommand::Supply { .. }
+        | EngineCommand::TakeBack { .. } => None,
+    }
+}

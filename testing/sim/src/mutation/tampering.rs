@@ -1,0 +1,366 @@
+//! Implements mutations by changing, dropping, or forging messages, so that a correct role behaves
+//! as if it had the bug that the [`Mutation`] describes. There is one function for each direction.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyperscale_metrics::{LoadCause, WindowStats};
+use hyperscale_model::{
+    AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, SlowWork, Time, Verdict,
+};
+use hyperscale_plan::Supply;
+use hyperscale_results::{JobResult, max_missing, verdict};
+use hyperscale_wire::{
+    Assignment, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate, GateToManager,
+    ManagerToGate, ManagerToWorker, Message, PartResult, RefusePart, StopReason, WorkerReport,
+    WorkerToManager,
+};
+
+use super::Mutation;
+use crate::commands::fence_of;
+use crate::host::Host;
+
+/// The state that mutations need between messages.
+#[derive(Debug, Default)]
+pub(crate) struct Tampering {
+    pub(crate) mutation: Option<Mutation>,
+    /// The last sequence number given to a report.
+    reports: u64,
+    /// The fencing token of each job's first owner.
+    first_fences: BTreeMap<JobId, Fence>,
+    /// The last status from each datacenter's leader.
+    statuses: BTreeMap<NodeId, DatacenterStatus>,
+    /// Each attempt's last delta that reached the gate, and duplicate metrics to count again.
+    deltas: BTreeMap<AttemptId, (DeltaSeq, Option<WindowStats>)>,
+}
+
+/// A response that the receiver of a message never sent.
+pub(crate) struct ForgedResponse {
+    pub(crate) response: Message,
+    /// The message that it responds to is not delivered.
+    pub(crate) drops_original: bool,
+}
+
+impl Tampering {
+    pub(crate) fn new(mutation: Option<Mutation>) -> Self {
+        Self { mutation, ..Self::default() }
+    }
+
+    pub(crate) fn is(&self, mutation: Mutation) -> bool {
+        self.mutation == Some(mutation)
+    }
+
+    /// Modifies an incoming message, or returns `None` to drop it. `held` is the highest fencing
+    /// token that the receiver knows, and `now` is the receiver's time.
+    pub(crate) fn tamper(
+        &mut self,
+        mut message: Message,
+        held: Option<Fence>,
+        now: Time,
+    ) -> Option<Message> {
+        let Some(mutation) = self.mutation else { return Some(message) };
+        if mutation == Mutation::AcceptLowerFence
+            && let Some(fence) = fence_of(&mut message)
+            && let Some(held) = held
+        {
+            *fence = held.max(*fence);
+        }
+
+        match message {
+            Message::GateToManager(command) => {
+                return self.tamper_gate_command(mutation, command).map(Message::GateToManager);
+            }
+            Message::ManagerToGate(report) => {
+                return self.tamper_manager_report(mutation, report).map(Message::ManagerToGate);
+            }
+            Message::ManagerToWorker(ref mut command) => {
+                tamper_manager_command(mutation, command, now)
+            }
+            Message::WorkerToManager(WorkerToManager::RenewLease { ref mut report, .. }) => {
+                tamper_worker_report(mutation, report)
+            }
+            Message::Delta(ref mut delta) => tamper_metrics(mutation, &mut delta.stats),
+            Message::BetweenPeers(BetweenPeers::PeerStatus(ref mut status))
+                if mutation == Mutation::KeepJobs =>
+            {
+                status.reached.clear()
+            }
+            _ => {}
+        }
+        Some(message)
+    }
+
+    /// Modifies a message from a gate to a manager, or returns `None` to drop it.
+    fn tamper_gate_command(
+        &mut self,
+        mutation: Mutation,
+        mut message: GateToManager,
+    ) -> Option<GateToManager> {
+        match (mutation, &mut message) {
+            (
+                Mutation::ForgetAbort,
+                GateToManager::StopPart { reason: StopReason::Threshold { .. }, .. },
+            ) => return None,
+            (Mutation::IgnoreAllowance, GateToManager::OfferPart(offer)) => {
+                offer.tenant.cores_max = None;
+            }
+            (Mutation::KeepStocks, GateToManager::SupplyPart { orders, .. }) => {
+                orders.iter_mut().for_each(|order| order.transfer_request = None);
+            }
+            (Mutation::WaitAlone, GateToManager::OfferPart(offer)) => offer.is_shared = false,
+
+            // A stop with a higher fencing token than the first offer comes from a later owner.
+            (Mutation::LoseCancel, GateToManager::OfferPart(offer)) => {
+                self.first_fences.entry(offer.part.job).or_insert(offer.fence);
+            }
+            (Mutation::LoseCancel, GateToManager::StopPart { part, fence, .. })
+                if self.first_fences.get(&part.job).is_some_and(|first| *first < *fence) =>
+            {
+                return None;
+            }
+            _ => {}
+        }
+        Some(message)
+    }
+
+    /// Modifies a message from a manager to a gate, or returns `None` to drop it.
+    fn tamper_manager_report(
+        &mut self,
+        mutation: Mutation,
+        mut message: ManagerToGate,
+    ) -> Option<ManagerToGate> {
+        match (mutation, &mut message) {
+            (Mutation::ForgetGaps, ManagerToGate::PartEnded(result)) => {
+                result.report.gaps.clear();
+            }
+            (Mutation::IgnoreLostRequests, ManagerToGate::PartEnded(result)) => {
+                let lost = result.report.gaps.iter_mut().filter(|gap| gap.cause.hides_requests());
+                lost.for_each(|gap| gap.cause = LoadCause::NotPlaced);
+            }
+            (Mutation::ForgetLostRows, ManagerToGate::PartReport(report)) => {
+                report.rows.iter_mut().for_each(|rows| rows.possibly_sent = 0);
+            }
+            (Mutation::ForgetLostRows, ManagerToGate::PartEnded(result)) => {
+                result.report.rows.iter_mut().for_each(|rows| rows.possibly_sent = 0);
+            }
+
+            // Gates learn of a lost majority from `stranded`, and of a new ledger from a refusal.
+            (
+                Mutation::AwaitLostLedger,
+                ManagerToGate::DatacenterStatus(status) | ManagerToGate::ProbeAck { status, .. },
+            ) => status.stranded = None,
+            (
+                Mutation::AwaitLostLedger,
+                ManagerToGate::PartRefused { why: RefusePart::Unknown, .. },
+            ) => return None,
+
+            (Mutation::ProgressByFence, ManagerToGate::PartReport(report)) => {
+                self.reports += 1;
+                report.seq = ProgressSeq(self.reports);
+            }
+            (Mutation::EarlyCompletion, ManagerToGate::PartReport(report))
+                if report.started.is_some() && report.part.part.0 == 0 =>
+            {
+                let result = PartResult {
+                    report: (**report).clone(),
+                    status: EndStatus::Completed,
+                    attempts: Vec::new(),
+                };
+                return Some(ManagerToGate::PartEnded(Box::new(result)));
+            }
+            _ => {}
+        }
+        Some(message)
+    }
+
+    /// Forges an immediate acknowledgment of a message to `to`, if the mutation calls for one.
+    pub(crate) fn forge_response(
+        &self,
+        to: Option<&Host>,
+        message: &Message,
+    ) -> Option<ForgedResponse> {
+        let to = to?;
+        let mutation = self.mutation?;
+
+        let response = match (mutation, message) {
+            (
+                Mutation::SentProbeIsLife,
+                Message::GateToManager(GateToManager::Probe { number, .. }),
+            ) => {
+                let status = self.statuses.get(&to.id)?.clone();
+                Message::ManagerToGate(ManagerToGate::ProbeAck { number: *number, status })
+            }
+            (
+                Mutation::ForgetCopies,
+                Message::GateToGate(GateToGate::ReplicaUpdate { job, mark, .. }),
+            ) => Message::GateToGate(GateToGate::ReplicaStatus {
+                job: *job,
+                fence: mark.fence,
+                mark: *mark,
+            }),
+            (Mutation::ForgetBlobs, Message::BetweenPeers(BetweenPeers::KeepBlob { hash })) => {
+                Message::BetweenPeers(BetweenPeers::BlobKept { hash: *hash })
+            }
+            (Mutation::DropResult, Message::ManagerToGate(ManagerToGate::PartEnded(result))) => {
+                Message::GateToManager(GateToManager::PartEndedAck { part: result.report.part })
+            }
+            (Mutation::ForgetUnheard, Message::ManagerToGate(ManagerToGate::PartEnded(result))) => {
+                let part = result.report.part;
+                if to.gate()?.state().jobs.contains_key(&part.job) {
+                    return None;
+                }
+                Message::GateToManager(GateToManager::PartEndedAck { part })
+            }
+            _ => return None,
+        };
+
+        // These two are bugs of the sender, which does not wait for the real response. The others
+        // are bugs of the receiver, which acknowledges a message without acting on it.
+        let is_bug_of_sender = matches!(mutation, Mutation::SentProbeIsLife | Mutation::DropResult);
+        Some(ForgedResponse { response, drops_original: !is_bug_of_sender })
+    }
+
+    /// Records the status that a datacenter's leader reports.
+    pub(crate) fn observe(&mut self, from: NodeId, message: &Message) {
+        if let Message::ManagerToGate(ManagerToGate::DatacenterStatus(status))
+        | Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) = message
+            && status.leading.is_some()
+        {
+            self.statuses.insert(from, status.clone());
+        }
+    }
+
+    /// Makes the gate count duplicate deltas again.
+    pub(crate) fn tamper_delta(&mut self, message: &mut Message) {
+        let Message::Delta(delta) = message else { return };
+        if !self.is(Mutation::CountDuplicates) {
+            return;
+        }
+
+        // The gate drops a duplicate, so its metrics are added to the next new delta.
+        let (last, again) = self.deltas.entry(delta.attempt).or_default();
+        if delta.seq <= *last {
+            *again = Some(delta.stats.clone());
+        } else {
+            *last = delta.seq;
+            if let Some(stats) = again.take() {
+                delta.stats.join(stats, true);
+            }
+        }
+    }
+}
+
+/// Modifies a message from a manager to a worker. `now` is the worker's time.
+fn tamper_manager_command(mutation: Mutation, message: &mut ManagerToWorker, now: Time) {
+    match (mutation, message) {
+        (_, ManagerToWorker::OfferAttempt(assignment)) => tamper_assignment(mutation, assignment),
+
+        // The manager is configured with a shorter lease, but the worker gets the default one.
+        (Mutation::EarlyRedispatch, ManagerToWorker::LeaseGranted { lease, .. }) => {
+            *lease = Duration::from_secs(10);
+        }
+        (Mutation::StretchLease, ManagerToWorker::LeaseGranted { sent_at, .. }) => *sent_at = now,
+        (Mutation::KeepCores, ManagerToWorker::LeaseGranted { orders, .. }) => {
+            orders.move_on.clear();
+        }
+
+        (Mutation::RaiseTooFar, ManagerToWorker::SteerAttempt { steering, .. }) => {
+            // A share is in millionths, so this matches a load above 100 %.
+            if let Some(hyperscale_plan::ScaleLevel::Share(share @ 1_000_001..)) =
+                &mut steering.amount
+            {
+                *share *= 2;
+            }
+        }
+        (Mutation::KeepDraws, ManagerToWorker::SupplyAttempt { order, .. }) => order.recall = None,
+        (Mutation::EndWhenScarce, ManagerToWorker::SupplyAttempt { order, .. })
+            if order.supply == Supply::Scarce =>
+        {
+            order.supply = Supply::UsedUp
+        }
+        _ => {}
+    }
+}
+
+/// Makes an attempt forget something that happened before its start.
+fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
+    let is_takeover = assignment.attempt.number.0 > 1;
+
+    match mutation {
+        Mutation::OldSteering => {
+            // The version is unchanged, so nothing corrects the assignment later.
+            assignment.steering.pauses = Default::default();
+            assignment.steering.amount = None;
+        }
+        Mutation::RepeatIterations if assignment.rows.batches.is_none() => {
+            assignment.iterations_done = 0;
+            assignment.rows.until = 0;
+        }
+        Mutation::RelieveEarly => assignment.load_sent = Duration::ZERO,
+        Mutation::SplitEarly if assignment.ancestor_attempts > 0 => {
+            assignment.load_sent = Duration::ZERO
+        }
+        Mutation::DrawAgain if is_takeover => {
+            for batch in assignment.rows.batches.iter_mut().flatten() {
+                batch.firsts.fill(0);
+            }
+        }
+        Mutation::RecomputeContext if is_takeover => assignment.context.layers.clear(),
+        _ => {}
+    }
+}
+
+fn tamper_worker_report(mutation: Mutation, report: &mut WorkerReport) {
+    if mutation == Mutation::ReleaseTwice {
+        report.cores *= 2;
+    }
+
+    for attempt in &mut report.attempts {
+        match mutation {
+            Mutation::HideStalls => attempt.usage.stalled_ms = 0,
+            Mutation::FakeProgress if attempt.phase == AttemptPhase::Preparing => {
+                attempt.usage.extension_request = Some(SlowWork::Vus);
+            }
+            Mutation::OutliveStops => attempt.phase = AttemptPhase::Ended,
+            _ => {}
+        }
+    }
+}
+
+fn tamper_metrics(mutation: Mutation, window: &mut WindowStats) {
+    match mutation {
+        Mutation::IgnoreUnanswered => {
+            let of_other_windows = window.due_elsewhere.iter_mut().map(|(_, stats)| stats);
+            for stats in of_other_windows.chain([&mut window.stats]) {
+                stats.steps.iter_mut().for_each(|(_, step)| step.cut.clear());
+            }
+        }
+        Mutation::ForgetMissing => window.load.iter_mut().for_each(|counts| counts.missing.clear()),
+        _ => {}
+    }
+}
+
+/// Gives the left-out datacenters in an entry of the gates' ledger a key that no gate reads.
+pub(crate) fn hide_left_out(entry: &mut [u8]) {
+    const KEY: &[u8] = b"left_out";
+    if let Some(at) = entry.windows(KEY.len()).position(|bytes| bytes == KEY) {
+        entry[at..at + KEY.len()].make_ascii_uppercase();
+    }
+}
+
+/// The verdict of a result. A mutation passes the thresholds that one rule made inconclusive,
+/// unless the datacenters also ran at different times (`apart`).
+pub(crate) fn verdict_under(mutation: Option<Mutation>, result: &JobResult) -> Verdict {
+    let summary = &result.summary;
+    let ignored = match mutation {
+        Some(Mutation::IgnoreScope) if summary.apart.is_none() => "of its load is missing",
+        Some(Mutation::IgnorePeak) if summary.apart.is_none() => "of its peak load is missing",
+        _ => return summary.verdict,
+    };
+
+    let mut thresholds = summary.thresholds.clone();
+    for threshold in &mut thresholds {
+        threshold.passed |= threshold.not_judged.take_if(|why| why.contains(ignored)).is_some();
+    }
+    verdict(&thresholds, &summary.account, None, max_missing(&result.plan)).0
+}

@@ -1,0 +1,242 @@
+//! Delivers frames to nodes, and checks that they reject commands with stale fencing tokens.
+
+use std::hash::Hash;
+
+use hyperscale_model::{AttemptId, Fence, NodeId, OverloadState, Role};
+use hyperscale_wire::{
+    FrameDecoder, ManagerToGate, ManagerToWorker, Message, WorkerToManager, decode_message,
+};
+
+use super::World;
+use crate::commands::{commanded_part, fence_of};
+use crate::host::{Effect, Host, Stimulus};
+use crate::invariant::{CheckResult, InvariantError, violation};
+use crate::mutation::Mutation;
+use crate::network::Frame;
+
+impl World {
+    /// Handles a frame at its arrival time: drops it, holds it back while its direction is cut, or
+    /// delivers its message.
+    pub(super) fn arrive(&mut self, frame: Frame) {
+        if !self.can_arrive(&frame) {
+            return;
+        }
+        if self.network.is_cut(frame.from, frame.to) {
+            self.network.hold(frame);
+            return;
+        }
+
+        let Frame { from, to, .. } = frame;
+        if frame.is_late_copy {
+            self.oracle.departed.on_late_message(self.now, to);
+        }
+        let mut message = match self.decode(&frame) {
+            Ok(message) => message,
+            Err(error) => return self.fail(error),
+        };
+        self.record_arrival(&frame, &message);
+
+        // A peer's status can prove to the receiver that it runs from an old copy of its disk.
+        let must_stop =
+            !frame.is_late_copy && self.on_peer_status(from, frame.sender_boot, to, &mut message);
+        self.deliver(from, to, message);
+        if must_stop && self.hosts.get(&to).is_some_and(Host::is_up) {
+            self.fail(violation!(
+                OldDiskDetected,
+                "{to} goes on without entries that it has reported to {from}"
+            ));
+        }
+    }
+
+    /// Whether a frame can still reach the process that it was sent to.
+    fn can_arrive(&self, frame: &Frame) -> bool {
+        let Some(host) = self.hosts.get(&frame.to) else { return false };
+        if host.boot != frame.receiver_boot || !host.is_up() {
+            return false;
+        }
+
+        let is_connected = host.connections.get(&frame.from) == Some(&frame.connection)
+            && !self.network.broken.contains(&frame.connection);
+        if !frame.is_late_copy {
+            return is_connected;
+        }
+
+        // A late copy arrives only after its connection is gone, and never from a worker that has
+        // restarted.
+        let is_sender_valid = self
+            .hosts
+            .get(&frame.from)
+            .is_some_and(|sender| sender.boot == frame.sender_boot || sender.role != Role::Worker);
+        !is_connected
+            && !self.is_calm
+            && host.connections.contains_key(&frame.from)
+            && is_sender_valid
+    }
+
+    /// Decodes a frame, and checks that its message is allowed between the two roles.
+    fn decode(&self, frame: &Frame) -> Result<Message, InvariantError> {
+        let mut decoder = FrameDecoder::default();
+        decoder.feed(&frame.bytes);
+        let message = match decoder.next_frame() {
+            Ok(Some(body)) => decode_message(&body),
+            other => return Err(violation!(Unnumbered, "a frame is cut wrongly: {other:?}")),
+        };
+        let message =
+            message.map_err(|error| violation!(Unnumbered, "a message cannot be read: {error}"))?;
+
+        if let Some(sender) = self.role(frame.from)
+            && let Some(receiver) = self.role(frame.to)
+            && !message.is_allowed(sender, receiver)
+        {
+            let name = message.name();
+            return Err(violation!(Unnumbered, "a {sender} says {name} to a {receiver}"));
+        }
+        Ok(message)
+    }
+
+    fn record_arrival(&mut self, frame: &Frame, message: &Message) {
+        let Frame { from, to, .. } = *frame;
+        (self.now, from, to).hash(&mut self.trace);
+        frame.bytes.hash(&mut self.trace);
+        self.note(|| format!("{from} -> {to} {message:?}"));
+
+        if let Message::ManagerToGate(ManagerToGate::ProbeAck { status, .. }) = message
+            && status.leading.is_some()
+        {
+            self.oracle.on_probe_response(self.now, to, status.datacenter.clone());
+        }
+        #[cfg(test)]
+        self.delivered.push((self.now, from, to, message.clone()));
+    }
+
+    /// Delivers a message, and checks that no command with a stale fencing token is obeyed.
+    /// The node gets the message as a mutation has changed it; the checks use the original.
+    pub(super) fn deliver(&mut self, from: NodeId, to: NodeId, mut message: Message) {
+        let Some(host) = self.hosts.get(&to) else { return };
+        let known_fence = self.oracle.known_fence(host, &message);
+        let mut is_stale = false;
+        if let Some(&mut fence) = fence_of(&mut message) {
+            self.oracle.on_command(host, fence);
+            is_stale = known_fence.is_some_and(|known| fence < known);
+        }
+
+        // Any input makes a role check its timers. Tick first, so that an action that was due
+        // anyway, such as stopping a part that has timed out, is not mistaken for obeying the
+        // command.
+        if is_stale {
+            self.stimulate(to, Stimulus::Tick);
+        }
+
+        let Some(delivered) = self.apply_mutation(from, to, message.clone(), known_fence) else {
+            return;
+        };
+        let Some(host) = self.hosts.get_mut(&to).filter(|host| host.is_up()) else { return };
+        let before = if is_stale { part_snapshot(host, &message) } else { None };
+        let effects = host.handle(self.now, Stimulus::Message { from, message: delivered });
+
+        if is_stale {
+            let checked = check_rejected(host, &message, before, &effects);
+            self.record_check(checked);
+        } else if let Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+            sent_at,
+            lease,
+            ..
+        }) = &message
+        {
+            self.oracle.on_lease(to, *sent_at + *lease);
+        }
+        self.finish_input(to, effects);
+    }
+
+    /// The message as the active mutation, if any, changes it; `None` if the mutation drops it.
+    fn apply_mutation(
+        &mut self,
+        from: NodeId,
+        to: NodeId,
+        message: Message,
+        known_fence: Option<Fence>,
+    ) -> Option<Message> {
+        let Some(mutation) = self.tampering.mutation else { return Some(message) };
+        let receiver_time = self.hosts.get(&to)?.clock.local(self.now);
+
+        let is_overloaded = self.scenario.sharing.overload_at(self.now) > OverloadState::default();
+        let is_renewal =
+            matches!(message, Message::WorkerToManager(WorkerToManager::RenewLease { .. }));
+        if mutation == Mutation::ShedLeases && is_overloaded && is_renewal {
+            return None;
+        }
+
+        self.tampering.observe(from, &message);
+        let mut delivered = self.tampering.tamper(message, known_fence, receiver_time)?;
+        if self.role(to) == Some(Role::Gate) && self.role(from) == Some(Role::Manager) {
+            self.tampering.tamper_delta(&mut delivered);
+        }
+        Some(delivered)
+    }
+}
+
+/// Checks that a node has refused a stale command, and has not acted on it. `before` is the
+/// [`part_snapshot`] from before the command, and `effects` are those that the command caused.
+fn check_rejected(
+    host: &Host,
+    message: &Message,
+    before: Option<String>,
+    effects: &[Effect],
+) -> CheckResult {
+    if !host.is_up() {
+        return Ok(()); // The node may have crashed before it could refuse.
+    }
+
+    let after = part_snapshot(host, message);
+    let has_obeyed = match message {
+        Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)) => {
+            has_engine_command(effects, assignment.attempt)
+        }
+        Message::ManagerToWorker(ManagerToWorker::StartAttempt { attempt, .. })
+        | Message::ManagerToWorker(ManagerToWorker::StopAttempt { attempt, .. }) => {
+            has_engine_command(effects, *attempt)
+        }
+        _ => before != after,
+    };
+
+    if has_obeyed || !effects.iter().any(is_refusal) {
+        let node = host.id;
+        let name = message.name();
+        let did = if has_obeyed { "obeyed" } else { "did not refuse" };
+        return Err(violation!(
+            Fencing,
+            "{node} {did} a {name} of a deposed sender: {before:?}, then {after:?}"
+        ));
+    }
+    Ok(())
+}
+
+fn is_refusal(effect: &Effect) -> bool {
+    let Effect::Send { message, .. } = effect else { return false };
+    // A leader that is not confirmed refuses every offer.
+    matches!(
+        message,
+        Message::StaleFence { .. } | Message::ManagerToGate(ManagerToGate::PartRefused { .. })
+    )
+}
+
+/// Whether the engine received any command for an attempt.
+fn has_engine_command(effects: &[Effect], of: AttemptId) -> bool {
+    effects.iter().any(|effect| match effect {
+        Effect::Prepared { preparation } => preparation.assignment.attempt == of,
+        Effect::Commanded { attempt } => *attempt == of,
+        _ => false,
+    })
+}
+
+/// A snapshot of the fields of a part that a gate's command can change.
+fn part_snapshot(host: &Host, message: &Message) -> Option<String> {
+    let part = host.manager()?.state().parts.get(&commanded_part(message)?)?;
+    let stopped: Vec<_> = part.workflows.iter().map(|workflow| &workflow.stopped_by).collect();
+    let settled: Vec<_> = part.workflows.iter().map(|workflow| &workflow.settled).collect();
+    let steered = part.steering.version;
+    Some(format!(
+        "{:?} {:?} {:?} {steered} {stopped:?} {settled:?}",
+        part.fence, part.started, part.stop
+    ))
+}
