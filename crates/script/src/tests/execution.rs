@@ -1,0 +1,63 @@
+//! What a VU provides to its script: logs, tags, checks, exceptions, and the event loop.
+
+use super::*;
+
+#[test]
+fn logs_show_values_as_k6_does() {
+    let (_, lines) = run("console.log(NaN, -Infinity, undefined, null, 10n, { a: NaN }, 'a\\nb')");
+
+    assert_eq!(lines, ["NaN -Infinity undefined null 10 {\"a\":null} a\nb"]);
+}
+
+#[test]
+fn tags_of_the_test_are_those_of_its_vus() {
+    let vu = "const { tags } = require('k6/execution').vu;";
+    assert_eq!(
+        value(&format!("{vu} return [tags, tags.team]")),
+        r#"[{"scenario":"default","group":"","team":"shop"},"shop"]"#
+    );
+    assert_eq!(value(&format!("{vu} delete tags.team; return 'team' in tags")), "false");
+}
+
+#[test]
+fn checks_and_groups_count_under_their_group() {
+    let code = "group('a', () => { check(1, { one: (v) => v === 1 }); group('b', () => check(1, { two: false })) }); \
+                check(1, { boom: () => { throw new TypeError('x') } })";
+    let (result, lines) = run(code);
+
+    assert_eq!(
+        lines,
+        ["::a::one true", "::a::b::two false", "end of ::a::b", "end of ::a", "::boom false"]
+    );
+    assert_eq!(result.unwrap_err().message, "TypeError: x");
+}
+
+#[test]
+fn exceptions_have_their_source_position() {
+    let (result, _) = run("\nconst f = () => null.x;\nf()");
+    let error = result.unwrap_err().to_string();
+
+    assert!(
+        error.starts_with("TypeError: cannot read property 'x' of null\n\tat f (main.js:2:"),
+        "{error}"
+    );
+}
+
+#[test]
+fn promises_and_timers_end_with_the_iteration() {
+    let code = "return (async () => { let all = []; setTimeout(() => all.push(2), 20); setTimeout(() => all.push(1), 10); \
+                const [a, b] = await Promise.all([http.asyncRequest('POST', '/', 'x'), http.asyncRequest('POST', '/', 'y')]); \
+                await new Promise((done) => setTimeout(done, 30)); return [...all, a.body, b.body] })()";
+    assert_eq!(value(code), r#"[1,2,"x","y"]"#);
+}
+
+#[test]
+fn init_context_rules_are_enforced_both_ways() {
+    assert!(program("require('k6/http').get('/')", Limits::default()).is_ok());
+    let early = program("require('k6/http').get('/')", Limits::default()).unwrap();
+    let mut vu = early.vu(Rc::new(Notes::default())).unwrap();
+    vu.load("{}".into()).unwrap();
+    assert!(finish(&mut vu).unwrap_err().message.contains("not available in the init context"));
+    let (late, _) = run("new (require('k6/metrics').Trend)('x')");
+    assert!(late.unwrap_err().message.contains("only available in the init context"));
+}
