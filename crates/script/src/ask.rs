@@ -12,6 +12,7 @@ use serde_json::Value;
 #[derive(Debug)]
 pub enum Ask {
     /// Yields the core to other VUs.
+    // RENAME: Yield
     Turn,
     /// Sleeps for this duration.
     Sleep(Duration),
@@ -24,13 +25,14 @@ pub enum Ask {
         /// The URL that the cookies belong to.
         url: String,
         /// The operation on the jar.
+        // RENAME: operation
         what: CookieAsk,
     },
-    /// A step of another protocol.
+    /// A step of a protocol other than HTTP.
     Call(Box<ProtocolAsk>),
     /// Starts an operation with this ID without waiting for it.
     Start(u64, Box<Operation>),
-    /// Waits for the first of [`Reply::Ended`], [`Reply::Heard`], or the next timer.
+    /// Waits for the first of [`Reply::Ended`], [`Reply::Received`], or the next timer.
     Wait(Box<Wait>),
 }
 
@@ -39,7 +41,7 @@ pub enum Ask {
 pub enum Operation {
     /// An HTTP request.
     Http(HttpRequest),
-    /// A step of another protocol.
+    /// A step of a protocol other than HTTP.
     Call(ProtocolAsk),
 }
 
@@ -58,6 +60,7 @@ impl Operation {
 #[derive(Debug)]
 pub struct Wait {
     /// The time until its next timer.
+    // RENAME: timeout
     pub within: Duration,
     /// How long that timer has been due. Operations that ended since then come after it.
     pub overdue: Duration,
@@ -73,6 +76,7 @@ pub struct StreamAsk {
     /// The ID of its operation.
     pub id: u64,
     /// False if the response is to be closed.
+    // RENAME: keeps_open
     pub goes_on: bool,
 }
 
@@ -96,7 +100,8 @@ pub struct ProtocolAsk {
     pub bytes: usize,
     /// Maximum duration of the step.
     pub timeout: Duration,
-    /// For each key that names files: their names, and their keys among the files of the script.
+    /// The keys of the step that refer to files. Each file is a pair of its name in the step and its
+    /// key in [`Bundle::files`](crate::Bundle::files).
     pub files: Vec<(String, Vec<(String, String)>)>,
     /// The cookie jar; `None` for the VU's own.
     pub jar: Option<JarSlot>,
@@ -108,6 +113,7 @@ pub struct CallResponse {
     /// The error message; empty on success.
     pub error: String,
     /// Whether the step timed out.
+    // RENAME: timed_out
     pub is_late: bool,
     /// The protocol's own status code.
     pub status: Option<u16>,
@@ -116,29 +122,34 @@ pub struct CallResponse {
     /// Whether the body is binary.
     pub is_binary: bool,
     /// Whether the step is invalid, so that nothing was sent.
+    // RENAME: is_invalid
     pub is_mistake: bool,
     /// Metadata received before the body.
     pub headers: Vec<(String, String)>,
     /// Metadata received after the body.
     pub trailers: Vec<(String, String)>,
-    /// Bytes sent and received.
-    pub traffic: [u64; 2],
+    /// Bytes that the step sent.
+    pub bytes_sent: u64,
+    /// Bytes that the step received.
+    pub bytes_received: u64,
     /// Values of the protocol's own metrics, by name. Times are in seconds.
     pub values: Vec<(&'static str, f64)>,
-    /// Values that a later one with the same number replaces.
+    /// Metric values that may still change, each as ID, metric name, and value. A later entry
+    /// replaces the one with the same ID.
     pub provisional: Vec<(u64, &'static str, f64)>,
     /// Why the body cannot be read.
     pub unreadable: Option<String>,
     /// The event that a listening step received.
     pub event: Option<ProtocolEvent>,
     /// How long the step took.
+    // RENAME: duration
     pub took: Duration,
 }
 
 /// An event on one of a script's connections.
 #[derive(Debug, Clone, Copy)]
 pub struct ProtocolEvent {
-    /// The number that the script gave it.
+    /// The ID that the script gave the connection.
     pub connection: u64,
     /// A `HostEventKind` of `js/host.d.ts`.
     pub kind: &'static str,
@@ -149,11 +160,11 @@ pub struct ProtocolEvent {
 /// A cookie that a script sets.
 #[derive(Debug)]
 pub struct NewCookie {
-    /// Any text, even none.
+    /// The name, which is not validated and may be empty.
     pub name: String,
-    /// Any text: it is cleaned when it is sent.
+    /// The value. Invalid characters are removed when the cookie is sent.
     pub value: String,
-    /// As in a `set-cookie` header, each after a semicolon.
+    /// The attributes as in a `Set-Cookie` header, each preceded by a semicolon.
     pub attributes: String,
 }
 
@@ -172,11 +183,11 @@ impl JarSlot {
 /// An operation on a cookie jar.
 #[derive(Debug)]
 pub enum CookieAsk {
-    /// Looks for the cookies of the URL.
+    /// Returns the cookies for the URL.
     Get,
-    /// Adds one.
+    /// Adds a cookie.
     Set(Box<NewCookie>),
-    /// Removes the URL's cookies of a name.
+    /// Removes the URL's cookies with this name.
     Remove(String),
 }
 
@@ -197,6 +208,7 @@ pub enum Reply {
     /// The operation with this ID has ended, with the reply to the same call if it had blocked.
     Ended(u64, Box<Reply>),
     /// One of [`Wait::listens`] has ended.
+    // RENAME: Received
     Heard(Box<CallResponse>),
     /// The next part of the stream of a [`Wait`].
     Part(StreamPart),
@@ -207,8 +219,10 @@ impl Reply {
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Http(answers) => answers.iter().map(|answer| answer.bytes()).sum(),
-            Self::Call(answer) | Self::Heard(answer) => answer.body.as_ref().map_or(0, Vec::len),
+            Self::Http(responses) => responses.iter().map(|response| response.bytes()).sum(),
+            Self::Call(response) | Self::Heard(response) => {
+                response.body.as_ref().map_or(0, Vec::len)
+            }
             Self::Ended(_, reply) => reply.bytes(),
             Self::Done | Self::Part(_) | Self::Cookies(_) | Self::Refused(_) => 0,
         }
@@ -225,17 +239,14 @@ pub struct HttpRequest {
     /// The body; empty if there is none.
     pub body: Vec<u8>,
     /// Optional parameters, boxed because most requests have none.
+    // RENAME: options
     pub more: Option<Box<HttpOptions>>,
 }
 
 impl HttpRequest {
     /// Approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
-        let options = self.more.as_ref().map_or(0, |more| {
-            let cookies = more.cookies.iter().map(|(name, value, _)| name.len() + value.len());
-            let pairs = more.headers.iter().chain(&more.tags);
-            pairs.map(|(name, value)| name.len() + value.len()).chain(cookies).sum()
-        });
+        let options = self.more.as_deref().map_or(0, HttpOptions::bytes);
         self.method.len() + self.url.len() + self.body.len() + options
     }
 }
@@ -247,8 +258,8 @@ pub struct HttpOptions {
     pub name: Option<String>,
     /// Header names and values.
     pub headers: Vec<(String, String)>,
-    /// Cookies; the last field says whether one replaces that of the jar.
-    pub cookies: Vec<(String, String, bool)>,
+    /// Cookies to send besides those of the jar.
+    pub cookies: Vec<RequestCookie>,
     /// The cookie jar; `None` for the VU's own.
     pub jar: Option<JarSlot>,
     /// Tags of its metrics.
@@ -267,8 +278,30 @@ pub struct HttpOptions {
     pub body_as: Option<BodyAs>,
     /// Whether the script reads the response as server-sent events while it arrives.
     pub is_stream: bool,
-    /// The statuses of responses that did not fail, as ranges; empty if nothing counts as failed.
+    /// Inclusive ranges of the statuses that count as success. If the list is empty, no response
+    /// counts as failed. `None` selects the default ranges.
+    // RENAME: expected_statuses
     pub expected: Option<Vec<(u16, u16)>>,
+}
+
+impl HttpOptions {
+    /// Approximate memory use.
+    fn bytes(&self) -> usize {
+        let cookies = self.cookies.iter().map(|cookie| cookie.name.len() + cookie.value.len());
+        let pairs = self.headers.iter().chain(&self.tags);
+        pairs.map(|(name, value)| name.len() + value.len()).chain(cookies).sum()
+    }
+}
+
+/// A cookie in the parameters of a request.
+#[derive(Debug, Clone)]
+pub struct RequestCookie {
+    /// The name, as the script wrote it.
+    pub name: String,
+    /// The value, cleaned and quoted for a `Cookie` header.
+    pub value: String,
+    /// Whether the jar's cookie with the same name is left out of the request.
+    pub replaces_jar_cookie: bool,
 }
 
 /// The type in which a script receives a response body.
@@ -299,6 +332,7 @@ pub struct HttpResponse {
     /// The type in which the script receives the body.
     pub body_as: BodyAs,
     /// Whether the body was too large to keep all of it.
+    // RENAME: is_truncated
     pub is_cut: bool,
     /// The error message if there is no response.
     pub error: String,

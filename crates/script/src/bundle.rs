@@ -1,9 +1,10 @@
 //! A compiled script, in the form that is sent to workers.
 
-use crate::dialect::Dialect;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+use crate::dialect::Dialect;
 
 /// A script with all that it imports and opens.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -36,7 +37,7 @@ pub struct Bundle {
     /// Set if its plan has a `setup()` only so that VU 0 runs the init code on a worker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_empty_setup: bool,
-    /// Its behavior.
+    /// Whether the script behaves as in k6 where Hyperscale differs by default.
     #[serde(rename = "is_strict", default, skip_serializing_if = "Dialect::is_own")]
     pub dialect: Dialect,
     /// The exception of a VU's init code, if it is known before the test. Then no VU is loaded.
@@ -52,12 +53,12 @@ pub struct Bundle {
 pub struct Environment {
     /// Set if the script does more with `__ENV` than read members by name.
     pub is_guarded: bool,
-    /// The variables that it does not name, if it runs on the client's machine. They are not in the
-    /// plan, because results store that.
+    /// The variables that the script does not name, if it runs on the client's machine. They are
+    /// kept out of the plan, because results store the plan.
     pub inherited: BTreeMap<String, String>,
-    /// The names of these variables, if it runs elsewhere.
+    /// The names of those variables, if the script runs elsewhere and does not get their values.
     pub withheld: Vec<String>,
-    /// Those of them that the script may look for in a list or a copy of `__ENV`.
+    /// The withheld names that the script may look for in a list or a copy of `__ENV`.
     pub likely: Vec<String>,
 }
 
@@ -103,24 +104,48 @@ impl ModuleKind {
 }
 
 impl Module {
-    /// Maps a 1-based position in the compiled code to its position in the source.
+    /// Maps a 1-based position in the compiled code to its line and column in the source. It
+    /// uses the last mapping up to that position on the same line, or else the first one after it.
     #[must_use]
+    // RENAME: source_position
     pub fn source_place(&self, line: u32, column: u32) -> Option<(u32, u32)> {
-        let wanted = (i32::try_from(line).ok()?, i32::try_from(column).ok()?);
-        let (mut at, mut found) = ([0; 4], None);
-        for step in self.places.chunks_exact(4) {
-            at.iter_mut().zip(step).for_each(|(sum, step)| *sum += step);
-            if (at[0], at[1]) > wanted {
-                // A position before the first mapping of its line belongs to that.
-                found = found.or((at[0] == wanted.0).then_some((at[2], at[3])));
+        let line = i32::try_from(line).ok()?;
+        let column = i32::try_from(column).ok()?;
+
+        let mut best = None;
+        for mapping in self.mappings() {
+            let on_same_line = if mapping.line == line { Some(mapping) } else { None };
+            if (mapping.line, mapping.column) > (line, column) {
+                best = best.or(on_same_line);
                 break;
             }
-            // Only a mapping on the same line applies.
-            found = (at[0] == wanted.0).then_some((at[2], at[3]));
+            best = on_same_line;
         }
-        let (line, column) = found?;
-        Some((u32::try_from(line).ok()?, u32::try_from(column).ok()?))
+
+        let best = best?;
+        Some((u32::try_from(best.source_line).ok()?, u32::try_from(best.source_column).ok()?))
     }
+
+    /// Decodes the source map, in the order of the compiled code.
+    fn mappings(&self) -> impl Iterator<Item = Mapping> {
+        let mut mapping = Mapping::default();
+        self.places.chunks_exact(4).map(move |deltas| {
+            mapping.line += deltas[0];
+            mapping.column += deltas[1];
+            mapping.source_line += deltas[2];
+            mapping.source_column += deltas[3];
+            mapping
+        })
+    }
+}
+
+/// A position in the compiled code, and the position in the source that it comes from.
+#[derive(Clone, Copy, Default)]
+struct Mapping {
+    line: i32,
+    column: i32,
+    source_line: i32,
+    source_column: i32,
 }
 
 #[cfg(test)]

@@ -1,96 +1,129 @@
-//! Non-HTTP steps and their responses: `HostCall` and `HostAnswer` of `host.d.ts`.
+//! Steps of protocols other than HTTP, such as a gRPC call. JavaScript describes a step with the
+//! same keys as a test file does. `HostCall` and `HostAnswer` in `js/host.d.ts` are the types.
 
 use rquickjs::convert::List;
 use rquickjs::object::Accessor;
-use rquickjs::{ArrayBuffer, Ctx, Object, Result, Value};
+use rquickjs::{ArrayBuffer, Ctx, Exception, Object, Result};
 
-use crate::ask::{Ask, CallResponse, ProtocolAsk, Reply};
-use crate::data::lossy;
-use crate::duration::seconds;
-use crate::host_object::{HostObject, refused};
-use crate::jar;
-use crate::realm::{ask, state};
-use crate::state::Kind;
+use crate::ask::{Ask, CallResponse, ProtocolAsk, ProtocolEvent, Reply};
+use crate::host::Kind;
+use crate::host_object::{HostObject, or_throw};
+use crate::running::{ask, vu_state};
+use crate::values::{to_json, utf8_lossy};
+use crate::{duration, jar};
 
-const TIMEOUT_MS: f64 = 60_000.0;
+const DEFAULT_TIMEOUT_MS: f64 = 60_000.0;
 
-pub(crate) fn add<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
-    host.add("call", |ctx: Ctx<'js>, step: Object<'js>| {
-        let asked = Box::new(read(&step)?);
-        answer(&ctx, ask(&ctx, Ask::Call(asked))?)
-    })
+pub(crate) fn register(host: &HostObject<'_, '_>) -> Result<()> {
+    host.add("call", run_step)
 }
 
-pub(crate) fn read(step: &Object<'_>) -> Result<ProtocolAsk> {
+/// Suspends the VU until the step has ended.
+fn run_step<'js>(ctx: Ctx<'js>, step: Object<'js>) -> Result<Object<'js>> {
+    let step = Box::new(read_step(&step)?);
+    finish_step(&ctx, ask(&ctx, Ask::Call(step))?)
+}
+
+pub(crate) fn read_step(step: &Object<'_>) -> Result<ProtocolAsk> {
     let ctx = step.ctx();
     // `JSON.stringify` applies JavaScript's rules to messages, including `toJSON()`.
-    let json = ctx.json_stringify(step.get::<_, Value<'_>>("keys")?)?;
-    let json = json.map(|json| json.to_string()).transpose()?.unwrap_or_default();
-    let keys = refused(ctx, serde_json::from_str(&json).map_err(|error| error.to_string()))?;
+    let json = to_json(ctx, step.get("keys")?)?.unwrap_or_default();
+    let keys = or_throw(ctx, serde_json::from_str(&json))?;
+
     let mut files = Vec::new();
-    if let Some(given) = step.get::<_, Option<Object<'_>>>("files")? {
-        for pair in given.props::<String, Vec<List<(String, String)>>>() {
-            let (key, named) = pair?;
-            files.push((key, named.into_iter().map(|file| file.0).collect()));
+    if let Some(files_by_key) = step.get::<_, Option<Object<'_>>>("files")? {
+        for property in files_by_key.props::<String, Vec<List<(String, String)>>>() {
+            let (key, list) = property?;
+            files.push((key, list.into_iter().map(|List(file)| file).collect()));
         }
     }
+
+    let protocol = step.get("protocol")?;
+    let timeout_ms: Option<f64> = step.get("timeout")?;
     Ok(ProtocolAsk {
-        protocol: step.get("protocol")?,
+        protocol,
         keys,
         bytes: json.len(),
-        timeout: seconds(step.get::<_, Option<f64>>("timeout")?.unwrap_or(TIMEOUT_MS) / 1e3),
+        timeout: duration::from_millis(timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS)),
         files,
         jar: jar::slot(&step.get("jar")?),
     })
 }
 
-pub(crate) fn answer<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
-    let answer = match reply {
-        Reply::Call(answer) | Reply::Heard(answer) => *answer,
+/// Records the traffic of a step that has ended, and converts its response for the script. A step
+/// that failed or was refused does not throw, but has an `error`.
+pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
+    let response = match reply {
+        Reply::Call(response) | Reply::Heard(response) => *response,
         Reply::Refused(error) => CallResponse { error, ..CallResponse::default() },
         _ => CallResponse::default(),
     };
-    let state = state(ctx)?;
-    for (name, bytes) in ["data_sent", "data_received"].into_iter().zip(answer.traffic) {
+    record_traffic(ctx, &response)?;
+
+    let object = Object::new(ctx.clone())?;
+    let error = if response.error.is_empty() { None } else { Some(response.error) };
+    object.set("error", error)?;
+    object.set("status", response.status)?;
+
+    if let Some(body) = response.body {
+        if let Some(reason) = response.unreadable {
+            set_unreadable_body(&object, reason)?;
+        } else if response.is_binary {
+            object.set("body", ArrayBuffer::new_copy(ctx.clone(), body)?)?;
+        } else {
+            object.set("body", &*utf8_lossy(&body))?;
+        }
+    }
+    object.set("headers", as_arrays(response.headers))?;
+    object.set("trailers", as_arrays(response.trailers))?;
+
+    // These are samples of the protocol's own metrics: final ones, and those that may still change.
+    if !response.values.is_empty() {
+        object.set("values", as_arrays(response.values))?;
+    }
+    if !response.provisional.is_empty() {
+        object.set("provisional", as_arrays(response.provisional))?;
+    }
+
+    if let Some(event) = response.event {
+        object.set("event", event_to_js(ctx, event)?)?;
+    }
+    object.set("isLate", response.is_late)?;
+    object.set("isMistake", response.is_mistake)?;
+    object.set("took", response.took.as_secs_f64() * 1e3)?;
+    Ok(object)
+}
+
+fn record_traffic(ctx: &Ctx<'_>, response: &CallResponse) -> Result<()> {
+    let state = vu_state(ctx)?;
+    let counters = [("data_sent", response.bytes_sent), ("data_received", response.bytes_received)];
+    for (name, bytes) in counters {
         if bytes > 0 {
-            let metric = refused(ctx, state.host.metric(name, Kind::Counter, false))?;
-            #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+            let metric = or_throw(ctx, state.host.metric(name, Kind::Counter, false))?;
+            #[expect(clippy::cast_precision_loss, reason = "metric values are floats")]
             state.with_tags(&[], |tags| state.host.record(metric, bytes as f64, tags));
         }
     }
+    Ok(())
+}
+
+/// Defines `body` as a getter that throws, so that only a script that needs the body fails.
+fn set_unreadable_body<'js>(response: &Object<'js>, reason: String) -> Result<()> {
+    let getter = move |ctx: Ctx<'js>| Err::<(), _>(Exception::throw_message(&ctx, &reason));
+    response.prop("body", Accessor::new_get(getter))?;
+    response.set("isUnreadable", true)
+}
+
+/// Converts an event on one of the script's connections, such as a WebSocket message.
+fn event_to_js<'js>(ctx: &Ctx<'js>, event: ProtocolEvent) -> Result<Object<'js>> {
     let object = Object::new(ctx.clone())?;
-    object.set("error", (!answer.error.is_empty()).then_some(answer.error))?;
-    object.set("status", answer.status)?;
-    match answer.body {
-        Some(_) if let Some(why) = answer.unreadable => {
-            let throw = move |ctx: Ctx<'js>| refused(&ctx, Err::<(), _>(why.clone()));
-            object.prop("body", Accessor::new_get(throw))?;
-            object.set("isUnreadable", true)?;
-        }
-        Some(bytes) if answer.is_binary => {
-            object.set("body", ArrayBuffer::new_copy(ctx.clone(), bytes)?)?;
-        }
-        Some(bytes) => object.set("body", &*lossy(&bytes))?,
-        None => {}
-    }
-    for (name, fields) in [("headers", answer.headers), ("trailers", answer.trailers)] {
-        object.set(name, fields.into_iter().map(List).collect::<Vec<_>>())?;
-    }
-    if !answer.values.is_empty() {
-        object.set("values", answer.values.into_iter().map(List).collect::<Vec<_>>())?;
-    }
-    if !answer.provisional.is_empty() {
-        object.set("provisional", answer.provisional.into_iter().map(List).collect::<Vec<_>>())?;
-    }
-    if let Some(heard) = answer.event {
-        let event = Object::new(ctx.clone())?;
-        event.set("connection", heard.connection)?;
-        event.set("kind", heard.kind)?;
-        event.set("code", heard.code)?;
-        object.set("event", event)?;
-    }
-    object.set("isLate", answer.is_late)?;
-    object.set("isMistake", answer.is_mistake)?;
-    object.set("took", answer.took.as_secs_f64() * 1e3)?;
+    object.set("connection", event.connection)?;
+    object.set("kind", event.kind)?;
+    object.set("code", event.code)?;
     Ok(object)
+}
+
+/// Wraps tuples so that each becomes a JavaScript array.
+fn as_arrays<T>(tuples: Vec<T>) -> Vec<List<T>> {
+    tuples.into_iter().map(List).collect()
 }

@@ -10,6 +10,6 @@ pub(crate) fn now() -> Instant {
 }
 
 /// CPU time of this thread. It does not advance while the thread is descheduled.
-pub(crate) fn thread_busy() -> Duration {
+pub(crate) fn thread_cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }

@@ -2,14 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Whose behavior a script, or a command line, has. A bundle stores it as a flag.
+/// Whether a script or a command line behaves as in Hyperscale or as in k6. A bundle stores it as
+/// a flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "bool", into = "bool")]
 pub enum Dialect {
-    /// That of `hyperscale run`, which accepts more than k6 where the meaning is plain.
+    /// The behavior of `hyperscale run`, which accepts more than k6 where the meaning is plain.
     #[default]
     Own,
-    /// That of k6.
+    /// The behavior of k6.
     K6,
 }
 

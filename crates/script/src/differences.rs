@@ -35,6 +35,7 @@ struct Row {
     own: &'static str,
 }
 
+// Each row has the case, what k6 does, and what Hyperscale does by default.
 differences! {
     UndefinedHeader: "a header whose value is `undefined`", "sends the string `undefined`", "omits the header";
     EmptyParameter: "a parameter such as `timeout` that is `null` or `undefined`", "converts the value, or does not send the request", "ignores the parameter";
@@ -75,10 +76,11 @@ differences! {
     Refusal: "a threshold that is not an array, an empty tag in a threshold, or a browser other than `chromium`", "rejects the script", "prints a warning";
 }
 
+// `Differences` has one bit for each row.
 const _: () = assert!(TABLE.len() <= u64::BITS as usize);
 
 impl Difference {
-    pub(crate) fn of_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         TABLE.iter().find(|row| row.name == name).map(|row| row.difference)
     }
 
@@ -114,32 +116,37 @@ impl Differences {
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = Difference> {
+        // This runs for each response, and the set is nearly always empty.
         let rows = if self.0 == 0 { &[] } else { TABLE };
-        rows.iter().map(|row| row.difference).filter(move |it| self.has(*it))
+        rows.iter().map(|row| row.difference).filter(move |difference| self.has(*difference))
     }
 }
 
-/// The dialect of a realm, and the differences that need no warning, or no further one.
+/// The dialect of a realm, and the warnings that it has given about differences.
 #[derive(Debug)]
 pub(crate) struct Behavior {
     pub(crate) is_k6: bool,
-    known: Cell<Differences>,
+    /// The differences that were already reported, or all of them if warnings are off.
+    silenced: Cell<Differences>,
 }
 
 impl Behavior {
     pub(crate) fn new(dialect: Dialect, warns: bool) -> Self {
-        let known = Differences(if warns { 0 } else { u64::MAX });
-        Self { is_k6: dialect == Dialect::K6, known: Cell::new(known) }
+        let silenced = Differences(if warns { 0 } else { u64::MAX });
+        Self { is_k6: dialect == Dialect::K6, silenced: Cell::new(silenced) }
     }
 
-    /// Whether it matters if a call meets this difference.
-    pub(crate) fn minds(&self, difference: Difference) -> bool {
-        self.is_k6 || !self.known.get().has(difference)
+    /// Whether this case would change the behavior or cause a warning. If not, the work of
+    /// detecting it can be skipped.
+    pub(crate) fn needs_to_detect(&self, difference: Difference) -> bool {
+        self.is_k6 || !self.silenced.get().has(difference)
     }
 
-    /// True the first time that a difference needs a warning.
-    pub(crate) fn is_news(&self, difference: Difference) -> bool {
-        !self.known.replace(self.known.get().with(difference)).has(difference)
+    /// Returns whether a warning about this difference is due, and silences later ones.
+    pub(crate) fn take_warning(&self, difference: Difference) -> bool {
+        let silenced = self.silenced.get();
+        self.silenced.set(silenced.with(difference));
+        !silenced.has(difference)
     }
 }
 

@@ -1,120 +1,152 @@
 //! Preserves the exact digits of numbers that pass from a test file through a script and back.
+//!
+//! An integer that a `Number` would round becomes a `BigInt`. JSON has no syntax for that, so it
+//! passes through `JSON.parse()` and `JSON.stringify()` as a marked string. A fraction such as
+//! `19.90` stays a `Number`, and gets its digits back if the result contains the same value.
 
 use std::collections::HashMap;
 use std::ops::Range;
 
-use rquickjs::{Ctx, Function, Result, Value};
+use rquickjs::{Atom, Coerced, Ctx, Function, Result, Value};
 
 /// Prefix of a string that encodes a `BigInt`. Unicode reserves this noncharacter for internal use.
 const MARK: char = '\u{fdd0}';
-/// A `Number` holds all whole numbers up to this one.
-const SAFE_MAX: u64 = (1 << 53) - 1;
+/// `Number.MAX_SAFE_INTEGER`.
+const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// The digits that JavaScript would lose from the numbers in an argument.
-pub(crate) struct Digits {
-    /// The argument with strings in place of its large whole numbers, if it has any.
-    marked: Option<String>,
-    /// The text of each fraction, by the bits of its `Number`; `None` if it is ambiguous.
+pub(crate) struct ExactDigits {
+    /// The argument with marked strings in place of its large integers, if it has any.
+    marked_json: Option<String>,
+    /// The text of each fraction, by the bits of its `Number`. It is `None` if different texts have
+    /// the same value.
     fractions: HashMap<u64, Option<String>>,
 }
 
-/// The byte ranges of the strings and numbers in valid JSON.
-fn tokens(json: &str) -> impl Iterator<Item = Range<usize>> {
-    let (bytes, mut at) = (json.as_bytes(), 0);
-    std::iter::from_fn(move || {
-        let start =
-            at + bytes.get(at..)?.iter().position(|b| matches!(b, b'"' | b'-' | b'0'..=b'9'))?;
-        at = start + 1;
-        if bytes[start] == b'"' {
-            while *bytes.get(at)? != b'"' {
-                at += 1 + usize::from(bytes[at] == b'\\');
-            }
-            at += 1;
-        } else {
-            at += bytes[at..].iter().take_while(|b| b"0123456789.eE+-".contains(b)).count();
-        }
-        Some(start..at)
-    })
-}
-
-/// JSON with some of its strings and numbers replaced; `None` if none was.
-fn replaced(json: &str, mut new: impl FnMut(&str) -> Option<String>) -> Option<String> {
-    let (mut text, mut done) = (String::new(), 0);
-    for token in tokens(json) {
-        if let Some(new) = new(&json[token.clone()]) {
-            text.extend([&json[done..token.start], &new]);
-            done = token.end;
-        }
-    }
-    (done > 0).then(|| text + &json[done..])
-}
-
-impl Digits {
-    pub(crate) fn of(json: &str) -> Self {
-        let mut fractions = HashMap::new();
-        let marked = replaced(json, |token| {
-            let digits = token.strip_prefix('-').unwrap_or(token);
+impl ExactDigits {
+    pub(crate) fn from_json(json: &str) -> Self {
+        let mut exact = Self { marked_json: None, fractions: HashMap::new() };
+        exact.marked_json = replace_tokens(json, |token| {
             if token.starts_with('"') {
                 return None;
             }
-            if digits.bytes().all(|byte| byte.is_ascii_digit()) {
-                let is_safe = digits.parse::<u64>().is_ok_and(|number| number <= SAFE_MAX);
-                return (!is_safe).then(|| format!("\"{MARK}{token}\""));
+            let digits = token.strip_prefix('-').unwrap_or(token);
+            if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+                exact.remember_fraction(token);
+                return None;
             }
-            // A whole number that the script returns may be its own, so `1.0` becomes `1`.
-            if let Some(number) = token.parse::<f64>().ok().filter(|number| number.fract() != 0.0) {
-                let text =
-                    fractions.entry(number.to_bits()).or_insert_with(|| Some(token.to_owned()));
-                text.take_if(|text| text != token);
-            }
-            None
+
+            let is_safe = digits.parse::<u64>().is_ok_and(|number| number <= SAFE_INTEGER_MAX);
+            if is_safe { None } else { Some(format!("\"{MARK}{token}\"")) }
         });
-        Self { marked, fractions }
+        exact
     }
 
-    /// The argument, if it has a `BigInt`.
-    pub(crate) fn argument<'js>(&self, ctx: &Ctx<'js>) -> Option<Result<Value<'js>>> {
-        fn revive<'js>(value: Value<'js>, big_int: &Function<'js>) -> Result<Value<'js>> {
-            if let Some(text) = value.as_string() {
-                let text = text.to_string()?;
-                return text.strip_prefix(MARK).map_or(Ok(value), |digits| big_int.call((digits,)));
+    fn remember_fraction(&mut self, token: &str) {
+        // `1.0` is not remembered: a 1 in the result may well be the script's own integer.
+        if let Ok(number) = token.parse::<f64>()
+            && number.fract() != 0.0
+        {
+            let text =
+                self.fractions.entry(number.to_bits()).or_insert_with(|| Some(token.to_owned()));
+            if text.as_deref() != Some(token) {
+                *text = None;
             }
-            if let Some(object) = value.as_object() {
-                for member in object.props::<rquickjs::Atom<'js>, Value<'js>>() {
-                    let (key, inner) = member?;
-                    object.set(key, revive(inner, big_int)?)?;
-                }
-            }
-            Ok(value)
         }
-        let json = self.marked.as_deref()?;
-        Some(ctx.json_parse(json).and_then(|value| revive(value, &ctx.globals().get("BigInt")?)))
+    }
+
+    /// Parses the argument. Returns `None` if it needs no `BigInt`, and can be parsed as usual.
+    pub(crate) fn argument_with_big_ints<'js>(&self, ctx: &Ctx<'js>) -> Option<Result<Value<'js>>> {
+        let parsed = ctx.json_parse(self.marked_json.as_deref()?);
+        Some(parsed.and_then(|value| revive_big_ints(value, &ctx.globals().get("BigInt")?)))
     }
 
     /// Serializes the script's return value as JSON, with the original digits restored.
-    pub(crate) fn result<'js>(&self, ctx: &Ctx<'js>, result: Value<'js>) -> Result<Option<String>> {
-        fn mark<'js>(ctx: Ctx<'js>, _key: Value<'js>, value: Value<'js>) -> Result<Value<'js>> {
-            if !value.is_big_int() {
-                return Ok(value);
-            }
-            let digits: rquickjs::Coerced<String> = value.get()?;
-            Ok(rquickjs::String::from_str(ctx, &format!("{MARK}{}", digits.0))?.into_value())
-        }
-        let json = ctx.json_stringify_replacer(result, Function::new(ctx.clone(), mark)?)?;
-        let Some(json) = json.map(|text| text.to_string()).transpose()? else { return Ok(None) };
-        let exact = replaced(&json, |token| match token.strip_prefix('"') {
-            Some(text) => {
-                let digits = text.strip_prefix(MARK)?.strip_suffix('"')?;
-                let is_number = digits.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
-                is_number.then(|| digits.to_owned())
-            }
-            None => {
-                let number = token.parse::<f64>().ok()?.to_bits();
-                self.fractions.get(&number)?.clone()
-            }
-        });
-        Ok(Some(exact.unwrap_or(json)))
+    pub(crate) fn serialize_result<'js>(
+        &self,
+        ctx: &Ctx<'js>,
+        result: Value<'js>,
+    ) -> Result<Option<String>> {
+        let replacer = Function::new(ctx.clone(), mark_big_int)?;
+        let Some(json) = ctx.json_stringify_replacer(result, replacer)? else { return Ok(None) };
+        let json = json.to_string()?;
+
+        let restored = replace_tokens(&json, |token| self.restore_number(token));
+        Ok(Some(restored.unwrap_or(json)))
     }
+
+    /// The exact number for a marked string or a remembered fraction; `None` for other tokens.
+    fn restore_number(&self, token: &str) -> Option<String> {
+        if let Some(text) = token.strip_prefix('"') {
+            let digits = text.strip_prefix(MARK)?.strip_suffix('"')?;
+            let is_number = digits.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+            return is_number.then(|| digits.to_owned());
+        }
+
+        let number = token.parse::<f64>().ok()?;
+        self.fractions.get(&number.to_bits())?.clone()
+    }
+}
+
+/// Turns each marked string in a parsed value into a `BigInt`.
+fn revive_big_ints<'js>(value: Value<'js>, big_int: &Function<'js>) -> Result<Value<'js>> {
+    if let Some(text) = value.as_string() {
+        return match text.to_string()?.strip_prefix(MARK) {
+            Some(digits) => big_int.call((digits,)),
+            None => Ok(value),
+        };
+    }
+
+    if let Some(object) = value.as_object() {
+        for property in object.props::<Atom<'js>, Value<'js>>() {
+            let (key, child) = property?;
+            object.set(key, revive_big_ints(child, big_int)?)?;
+        }
+    }
+    Ok(value)
+}
+
+/// A replacer for `JSON.stringify()` that turns a `BigInt` into a marked string.
+fn mark_big_int<'js>(ctx: Ctx<'js>, _key: Value<'js>, value: Value<'js>) -> Result<Value<'js>> {
+    if !value.is_big_int() {
+        return Ok(value);
+    }
+    let Coerced(digits) = value.get::<Coerced<String>>()?;
+    Ok(rquickjs::String::from_str(ctx, &format!("{MARK}{digits}"))?.into_value())
+}
+
+/// Offers each string and number in valid JSON to `replace`. Returns `None` if it replaced none.
+fn replace_tokens(json: &str, mut replace: impl FnMut(&str) -> Option<String>) -> Option<String> {
+    let mut output = String::new();
+    let mut copied_up_to = 0;
+    let mut position = 0;
+    while let Some(token) = next_token(json.as_bytes(), position) {
+        position = token.end;
+        if let Some(replacement) = replace(&json[token.clone()]) {
+            output.push_str(&json[copied_up_to..token.start]);
+            output.push_str(&replacement);
+            copied_up_to = token.end;
+        }
+    }
+
+    if copied_up_to == 0 { None } else { Some(output + &json[copied_up_to..]) }
+}
+
+/// The range of the next number, or of the next string with its quotes.
+fn next_token(json: &[u8], from: usize) -> Option<Range<usize>> {
+    let starts_token = |byte: &u8| matches!(byte, b'"' | b'-' | b'0'..=b'9');
+    let start = from + json.get(from..)?.iter().position(starts_token)?;
+
+    let mut end = start + 1;
+    if json[start] == b'"' {
+        while *json.get(end)? != b'"' {
+            end += if json[end] == b'\\' { 2 } else { 1 };
+        }
+        end += 1;
+    } else {
+        end += json[end..].iter().take_while(|byte| b"0123456789.eE+-".contains(byte)).count();
+    }
+    Some(start..end)
 }
 
 #[cfg(test)]
@@ -123,7 +155,8 @@ mod tests {
 
     #[test]
     fn a_number_never_gets_the_digits_of_another() {
-        let digits = Digits::of(r#"[0.1000000000000000000001, 0.1, "\" 2.50", 19.90, 19.90]"#);
+        let digits =
+            ExactDigits::from_json(r#"[0.1000000000000000000001, 0.1, "\" 2.50", 19.90, 19.90]"#);
 
         assert_eq!(digits.fractions[&0.1f64.to_bits()], None);
         assert_eq!(digits.fractions[&19.9f64.to_bits()].as_deref(), Some("19.90"));

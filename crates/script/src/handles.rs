@@ -13,7 +13,7 @@ pub(crate) struct Realm {
     pub(crate) _ticker: Arc<Ticker>,
 }
 
-/// A JavaScript value that outlives its `Ctx`. It is dropped before its realm.
+/// A JavaScript value that outlives its `Ctx`. The order of the fields drops it before its realm.
 #[derive(Clone)]
 pub(crate) struct PersistentValue<T> {
     pub(crate) value: Persistent<T>,
@@ -25,8 +25,11 @@ impl PersistentValue<Function<'static>> {
         self.value.clone().restore(ctx)
     }
 
-    /// Keeps an object of the same realm.
-    pub(crate) fn beside(&self, object: Object<'_>) -> PersistentValue<Object<'static>> {
+    /// Keeps an object for later. It must belong to this function's realm.
+    pub(crate) fn persist_in_same_realm(
+        &self,
+        object: Object<'_>,
+    ) -> PersistentValue<Object<'static>> {
         let value = Persistent::save(&object.ctx().clone(), object);
         PersistentValue { value, realm: self.realm.clone() }
     }

@@ -1,5 +1,7 @@
 //! The builder through which each module adds its native functions to the `host` object.
 
+use std::fmt::Display;
+
 use rquickjs::function::IntoJsFunc;
 use rquickjs::{Ctx, Exception, Function, Object, Result};
 
@@ -26,13 +28,22 @@ impl<'a, 'js> HostObject<'a, 'js> {
     }
 
     /// Adds a nested object for further functions.
-    pub(crate) fn within(&self, name: &str) -> Result<Self> {
+    pub(crate) fn add_object(&self, name: &str) -> Result<Self> {
         let object = Object::new(self.ctx.clone())?;
         self.set(name, object.clone())?;
         Ok(Self { ctx: self.ctx, object })
     }
 }
 
-pub(crate) fn refused<T>(ctx: &Ctx<'_>, result: std::result::Result<T, String>) -> Result<T> {
-    result.map_err(|why| Exception::throw_message(ctx, &why))
+/// Turns a Rust error into a JavaScript `Error` with the same message.
+pub(crate) fn or_throw<T>(
+    ctx: &Ctx<'_>,
+    result: std::result::Result<T, impl Display>,
+) -> Result<T> {
+    result.map_err(|error| throw(ctx, &error))
+}
+
+#[cold]
+fn throw(ctx: &Ctx<'_>, error: &dyn Display) -> rquickjs::Error {
+    Exception::throw_message(ctx, &error.to_string())
 }

@@ -1,4 +1,7 @@
 //! The gjson paths of `res.json(path)`. As in k6, nothing is found in invalid JSON.
+//!
+//! Most paths, such as `items.0.id`, have only plain names and indexes, and take the fast way of
+//! [`scan`]. The module [`walk`] evaluates the full syntax.
 
 mod key;
 #[cfg(test)]
@@ -22,27 +25,40 @@ const COPIES_OF_DIG: usize = 128;
 
 /// What a path finds, as JSON.
 pub(crate) fn find<'a>(text: &'a str, path: &str) -> Option<Cow<'a, str>> {
-    if let Some(found) = scan(text, path) {
-        return found.map(Cow::Borrowed);
+    match scan(text, path) {
+        Scan::Finished(found) => found.map(Cow::Borrowed),
+        Scan::Unsupported if syntax::is_json(text) => walk::evaluate(text, path),
+        Scan::Unsupported => None,
     }
-    if syntax::is_json(text) { walk::evaluate(text, path) } else { None }
 }
 
-/// Follows a path of plain names and indexes, in one pass over the text. Returns `None`
-/// for other paths, and for texts beyond the limits of the index.
-fn scan<'a>(text: &'a str, path: &str) -> Option<Option<&'a str>> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
-    let is_step = |step: &str| {
-        let is_odd_index = step.len() > 1 && step.starts_with('0');
-        !step.is_empty() && !is_odd_index && step.bytes().all(is_plain)
-    };
-    if !path.split('.').all(is_step) {
-        return None;
+enum Scan<'a> {
+    /// The value at the path, or `None` if there is none or the text is invalid.
+    Finished(Option<&'a str>),
+    /// The path is not plain, or the text exceeds the limits of [`JsonIndex`].
+    Unsupported,
+}
+
+/// Follows a path of plain names and indexes, in one pass over the text.
+fn scan<'a>(text: &'a str, path: &str) -> Scan<'a> {
+    if !is_plain_path(path) {
+        return Scan::Unsupported;
     }
     match JsonIndex::of(text) {
-        Ok(index) => Some(follow(index.root(text), path).map(|found| &text[found.range()])),
-        Err(error) => (error.fault != JsonFault::Limit).then_some(None),
+        Ok(index) => {
+            Scan::Finished(follow(index.root(text), path).map(|found| &text[found.range()]))
+        }
+        Err(error) if error.fault == JsonFault::Limit => Scan::Unsupported,
+        Err(_invalid) => Scan::Finished(None),
     }
+}
+
+fn is_plain_path(path: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
+    path.split('.').all(|step| {
+        let has_leading_zero = step.len() > 1 && step.starts_with('0');
+        !step.is_empty() && !has_leading_zero && step.bytes().all(is_plain)
+    })
 }
 
 /// Of several members with the same name, takes the first in which the rest of the path is found.
@@ -50,14 +66,18 @@ fn follow<'a>(json: Json<'a>, path: &str) -> Option<Json<'a>> {
     let (step, rest) = path.split_once('.').unwrap_or((path, ""));
     let next = |child| if rest.is_empty() { Some(child) } else { follow(child, rest) };
     if json.is_list() {
-        return next(json.children().nth(step.parse().ok()?)?.1);
+        let (_, item) = json.children().nth(step.parse().ok()?)?;
+        return next(item);
     }
     json.children().filter(|(key, _)| key.is(step)).find_map(|(_, child)| next(child))
 }
 
 /// Whether a path is within the limits on steps and copies.
-pub(crate) fn is_simple(path: &str) -> bool {
+pub(crate) fn is_within_limits(path: &str) -> bool {
     let steps = path.matches(['.', '|', '[', '{', '(']).count();
+
+    // Each step can multiply the output of the previous one. A list such as `[a,b]` can copy its
+    // input once per entry.
     let copies = path.split(['[', '{']).map(|list| list.matches(',').count() + 1);
     // Escaping a text can double its length.
     let copies = copies.chain(path.matches("@tostr").map(|_| 2));
@@ -67,21 +87,24 @@ pub(crate) fn is_simple(path: &str) -> bool {
     steps <= STEPS_MAX && copies.fold(1, usize::saturating_mul) <= COPIES_MAX
 }
 
-/// Panics unless one pass finds what the libraries find. Returns whether it found a value.
+/// Panics unless the fast scan agrees with the full evaluator, and with `serde_json` or `gjson`.
+/// Returns whether the path found a value.
 #[cfg(any(test, fuzzing))]
 #[cfg_attr(not(fuzzing), expect(unreachable_pub, reason = "only the fuzzer imports it"))]
 pub fn compare_with_libraries(text: &str, path: &str) -> bool {
     let is_valid = serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-    let walked = if is_valid && is_simple(path) { Some(walk::evaluate(text, path)) } else { None };
-    let Some(scanned) = scan(text, path) else {
+    let walked =
+        if is_valid && is_within_limits(path) { Some(walk::evaluate(text, path)) } else { None };
+    let Scan::Finished(scanned) = scan(text, path) else {
         let may_be_deep = text.matches(['[', '{']).count() > 128;
-        assert!(may_be_deep || scan("0", path).is_none(), "not scanned: {text}");
+        assert!(may_be_deep || !is_plain_path(path), "not scanned: {text}");
         return walked.flatten().is_some();
     };
     assert_eq!(JsonIndex::of(text).is_ok(), is_valid, "{text}");
     assert!(walked.is_none_or(|walked| walked.as_deref() == scanned), "{path} in {text}");
 
-    // Of two equal names, gjson takes the first; but it also takes some names for indexes.
+    // Neither library is a complete oracle. `serde_json` takes the last of two equal names instead
+    // of the first, and `gjson` takes some names for indexes.
     let parsed = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
     let pointer = format!("/{}", path.replace('.', "/"));
     let pointed = parsed(text).and_then(|all| all.pointer(&pointer).cloned());

@@ -54,6 +54,7 @@ macro_rules! files {
     ($($path:literal),* $(,)?) => { [$(($path, include_str!(concat!("js/", $path)))),*] };
 }
 
+/// The path and the source code of each file in `js/` that can be required.
 const FILES: &[(&str, &str)] = &files![
     "chai/amounts.js",
     "chai/assert.js",
@@ -189,7 +190,7 @@ pub(crate) fn file_of(module: &str) -> Option<&'static str> {
     MODULES.iter().find(|(name, _)| *name == module).map(|(_, file)| *file)
 }
 
-/// A CommonJS file, as a function of `module`, `require`, and `host`.
+/// Compiles a built-in CommonJS file to a function of `module`, `require`, and `host`.
 pub(crate) fn compile<'js>(ctx: Ctx<'js>, path: String) -> rquickjs::Result<Function<'js>> {
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == path) else {
         return Err(Exception::throw_message(&ctx, &format!("{path} is not built in")));
@@ -218,7 +219,7 @@ mod tests {
 
         let wanted = names.chain(MODULES.iter().map(|(_, file)| *file));
         let mut missing: Vec<_> =
-            wanted.filter(|it| FILES.iter().all(|(name, _)| name != it)).collect();
+            wanted.filter(|file| FILES.iter().all(|(name, _)| name != file)).collect();
 
         missing.sort_unstable();
         assert_eq!(missing, ["errors.js", "host.d.ts", "link.js"]);

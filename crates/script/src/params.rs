@@ -1,373 +1,280 @@
-//! Requests as scripts write them: `http.get(url, params)`.
+//! Reads the arguments of a call such as `http.post(url, body, params)` into an [`HttpRequest`].
+//!
+//! k6 and Hyperscale's default mode treat some unusual cases differently. In such a case,
+//! `follows_k6` says which behavior the test has, and may warn the user about the difference.
+
+mod entries;
+mod error;
+
+use std::time::Duration;
 
 use rquickjs::{Array, Coerced, Ctx, Exception, Object, Result, Value};
 
-use crate::ask::{BodyAs, HttpOptions, HttpRequest};
-use crate::data::{all_bytes, lossy, string};
+pub(crate) use self::entries::read_tags;
+use self::entries::{read_cookies, read_headers};
+pub(crate) use self::error::{ArgumentError, ArgumentResult};
+use self::error::{COMPRESSIONS, InvalidUrl, InvalidValue};
+use crate::ask::{BodyAs, HttpOptions, HttpRequest, JarSlot};
 use crate::differences::Difference;
-use crate::duration::seconds;
-use crate::jar;
-use crate::state::State;
+use crate::state::VuState;
+use crate::values::{is_nullish, to_bytes, to_string};
+use crate::{duration, jar};
 
-/// Encodings of bodies.
-const ENCODINGS: &[&str] = &["gzip", "deflate", "br", "zstd"];
-/// Limits for the headers, the cookies, or the tags of one call.
-const MEMBERS_MAX: usize = 1_000;
-const MEMBERS_MIB_MAX: usize = 4;
+/// Larger values of `redirects`, such as `Infinity`, are clamped to this.
+const REDIRECTS_MAX: f64 = 1e6;
 
-const NO_URL: &str =
-    "the URL is not a string; if it comes from __ENV, set the variable with -e NAME=VALUE";
-
-/// Why arguments could not be read.
-pub(crate) enum ArgumentError {
-    /// The script has thrown, or has reached a limit.
-    Thrown(rquickjs::Error),
-    /// An argument has an invalid value.
-    Mistake(String),
-    /// k6 cannot parse the URL.
-    InvalidUrl(&'static str),
-}
-
-type Read<T> = std::result::Result<T, ArgumentError>;
-
-impl From<rquickjs::Error> for ArgumentError {
-    fn from(error: rquickjs::Error) -> Self {
-        Self::Thrown(error)
-    }
-}
-
-impl ArgumentError {
-    pub(crate) fn thrown(self, ctx: &Ctx<'_>) -> rquickjs::Error {
-        match self {
-            Self::Thrown(error) => error,
-            Self::Mistake(why) => Exception::throw_type(ctx, &why),
-            Self::InvalidUrl(why) => Exception::throw_type(ctx, why),
-        }
-    }
-}
-
-/// Reads a request. `extras` is a `HostExtras` of `host.d.ts`.
-pub(crate) fn request<'js>(
+/// Reads a request. `params` comes from the user's script. `extras` has what our `k6/http` module
+/// has found out about the URL and the body; see `HostExtras` in `js/host.d.ts`.
+pub(crate) fn read_request<'js>(
     ctx: &Ctx<'js>,
-    state: &State,
-    (method, url): (String, String),
+    state: &VuState,
+    method: String,
+    url: String,
     body: &Value<'js>,
     params: Value<'js>,
     extras: Option<Object<'js>>,
-) -> Read<HttpRequest> {
-    if !state.runs.get() {
-        let why = "making a request is not available in the init context; \
-                   move it into setup() or the default function";
-        return Err(Exception::throw_message(ctx, why).into());
+) -> ArgumentResult<HttpRequest> {
+    if !state.is_past_init.get() {
+        let message = "making a request is not available in the init context; \
+                       move it into setup() or the default function";
+        return Err(Exception::throw_message(ctx, message).into());
     }
-    if state.behavior.minds(Difference::RepairedUrl)
-        && let Err(why) = check_url(&url)
-        && state.meets(ctx, Difference::RepairedUrl)
+
+    // By default, a malformed URL is repaired and sent. It is scanned only if the test must reject
+    // it as k6 does, or has yet to warn about that difference.
+    if state.behavior.needs_to_detect(Difference::RepairedUrl)
+        && let Err(error) = check_url(&url)
+        && state.follows_k6(ctx, Difference::RepairedUrl)
     {
-        return Err(ArgumentError::InvalidUrl(why));
+        return Err(ArgumentError::InvalidUrl(error));
     }
+
     let has_body = !body.is_undefined();
-    let body = if has_body { all_bytes(body)? } else { Vec::new() };
+    let body = if has_body { to_bytes(body)? } else { Vec::new() };
+
+    // Most requests need no options, which saves their allocation.
     let params = params.into_object(); // Other types are ignored.
-    let is_plain = params.is_none() && extras.is_none() && state.expected.borrow().is_none();
-    let more = if is_plain { None } else { Some(options(state, params, extras, has_body)?) };
-    Ok(HttpRequest { method, url, body, more })
+    let is_plain =
+        params.is_none() && extras.is_none() && state.expected_statuses.borrow().is_none();
+    Ok(HttpRequest {
+        more: if is_plain { None } else { Some(read_options(state, params, extras, has_body)?) },
+        method,
+        url,
+        body,
+    })
 }
 
 /// Rejects URLs that a browser would repair, but k6 does not.
-fn check_url(url: &str) -> std::result::Result<(), &'static str> {
+fn check_url(url: &str) -> std::result::Result<(), InvalidUrl> {
+    // Unlike `any`, a fold has no early exit, so the compiler can vectorize it.
     if url.bytes().fold(false, |found, byte| found | byte.is_ascii_control()) {
-        return Err("invalid URL: it has a control character, such as a line break");
+        return Err(InvalidUrl::ControlCharacter);
     }
-    let starts_well = url.starts_with(|char: char| char.is_ascii_alphabetic());
-    if !starts_well && url.split('/').next().is_some_and(|first| first.contains(':')) {
-        return Err("invalid URL: it must start with http:// or https://");
+
+    // A colon before the first slash ends the scheme, which must start with a letter.
+    let starts_with_letter = url.starts_with(|first: char| first.is_ascii_alphabetic());
+    if !starts_with_letter && url.split('/').next().is_some_and(|segment| segment.contains(':')) {
+        return Err(InvalidUrl::Scheme);
     }
-    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    if url.contains('%')
-        && !url.split('?').take(1).all(|path| path.split('%').skip(1).all(is_escape))
-    {
-        return Err("invalid URL: its path has a % without two hexadecimal digits; write %25");
+
+    if url.contains('%') {
+        let before_query = url.split('?').next().unwrap_or_default();
+        if !before_query.split('%').skip(1).all(starts_with_two_hex_digits) {
+            return Err(InvalidUrl::PercentEscape);
+        }
     }
     Ok(())
 }
 
-/// Not inlined, so that most VUs never touch the stack memory that this needs.
+fn starts_with_two_hex_digits(text: &str) -> bool {
+    text.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2
+}
+
+/// Combines the parameters with the defaults that follow from the URL, the body, and the VU.
+///
+/// It is not inlined, so that most VUs never touch the stack memory that it needs.
 #[inline(never)]
-fn options<'js>(
-    state: &State,
+fn read_options<'js>(
+    state: &VuState,
     params: Option<Object<'js>>,
     extras: Option<Object<'js>>,
     has_body: bool,
-) -> Read<Box<HttpOptions>> {
+) -> ArgumentResult<Box<HttpOptions>> {
     let mut options = Box::<HttpOptions>::default();
-    let mut of_body = None;
+
+    let mut default_content_type: Option<String> = None;
     if let Some(extras) = extras {
         if extras.get::<_, Option<bool>>("lacksUrl")? == Some(true) {
-            return Err(ArgumentError::InvalidUrl(NO_URL));
+            return Err(ArgumentError::InvalidUrl(InvalidUrl::NotAString));
         }
-        if let Some(mistake) = extras.get("mistake")? {
-            return Err(ArgumentError::Mistake(mistake));
+        if let Some(message) = extras.get("mistake")? {
+            return Err(InvalidValue::Body(message).into());
         }
-        of_body = extras.get::<_, Option<String>>("type")?;
+        default_content_type = extras.get("type")?;
+        // A URL from the `http.url` template has a name under which metrics count the request.
         options.name = extras.get("name")?;
     }
+
     if let Some(params) = params {
-        for pair in params.props::<String, Value<'js>>() {
-            let (name, value) = pair?;
-            read(&name, &value, state, &mut options)?;
+        for property in params.props::<String, Value<'js>>() {
+            let (name, value) = property?;
+            apply_param(&name, &value, state, &mut options)?;
         }
     }
-    if let Some(of_body) = of_body
+
+    if let Some(content_type) = default_content_type
         && !options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
     {
-        options.headers.push(("Content-Type".to_owned(), of_body));
+        options.headers.push(("Content-Type".to_owned(), content_type));
     }
-    options.compression.take_if(|_| !has_body);
+    if !has_body {
+        options.compression = None;
+    }
     if options.expected.is_none() {
-        options.expected.clone_from(&state.expected.borrow());
+        options.expected.clone_from(&state.expected_statuses.borrow());
     }
     Ok(options)
 }
 
-/// A value as `String()` converts it.
-fn text(value: &Value<'_>) -> Result<String> {
-    match value.as_string() {
-        Some(text) => string(text),
-        None => Ok(value.get::<Coerced<String>>()?.0),
+/// Applies one property of `params`. Unknown properties are ignored.
+fn apply_param(
+    name: &str,
+    value: &Value<'_>,
+    state: &VuState,
+    options: &mut HttpOptions,
+) -> ArgumentResult<()> {
+    // A parameter that is `null` or `undefined` counts as absent, with two exceptions.
+    if is_nullish(value) {
+        let follows_k6 = || state.follows_k6(value.ctx(), Difference::EmptyParameter);
+        match name {
+            // This turns the callback off. With an empty list, no response counts as failed.
+            "responseCallback" if value.is_null() || follows_k6() => {
+                options.expected = Some(Vec::new());
+                return Ok(());
+            }
+            // k6 converts these like any other value, for example to the string "null".
+            "timeout" | "compression" | "responseType" | "redirects" | "throw" if follows_k6() => {}
+            _ => return Ok(()),
+        }
     }
-}
 
-fn read(name: &str, value: &Value<'_>, state: &State, options: &mut HttpOptions) -> Read<()> {
-    let ctx = value.ctx();
-    let converts = || state.meets(ctx, Difference::EmptyParameter);
-    if name == "responseCallback" && (value.is_null() || (value.is_undefined() && converts())) {
-        options.expected = Some(Vec::new());
-    }
-    // k6 converts these even if they have no value.
-    let is_converted =
-        matches!(name, "timeout" | "compression" | "responseType" | "redirects" | "throw");
-    if (value.is_undefined() || value.is_null()) && !(is_converted && converts()) {
-        return Ok(());
-    }
-    let mistake = |why: String| Err(ArgumentError::Mistake(why));
     match name {
-        "headers" => each(value, |name, value| {
-            if value.is_undefined() && !state.meets(ctx, Difference::UndefinedHeader) {
-                return Ok(0);
-            }
-            // Names that differ only in case are the same header.
-            options.headers.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
-            Ok(options.headers.push_mut((name, text(&value)?)).1.len())
-        })?,
-        "tags" => {
-            options.tags = tags_of(value, state)?;
-            let is_url = |(name, _): &(String, String)| name == "url";
-            if options.tags.iter().any(is_url) && state.meets(ctx, Difference::UrlTag) {
-                options.tags.retain(|tag| !is_url(tag));
-            }
-            let name = options.tags.extract_if(.., |(name, _)| name == "name").last();
-            options.name = name.map(|(_, name)| name).or(options.name.take());
-        }
-        "cookies" => each(value, |name, value| {
-            let Some((value, replaces)) = cookie(&value, state)? else { return Ok(0) };
-            Ok(options.cookies.push_mut((name, value, replaces)).1.len())
-        })?,
-        "timeout" => {
-            let time = match value.as_number() {
-                Some(number) => Some(number),
-                None => milliseconds(&text(value)?),
-            };
-            let Some(time) = time else {
-                return mistake(format!("invalid timeout {:?}: use 60000 or '60s'", text(value)?));
-            };
-            options.timeout = Some(seconds(time / 1e3));
-        }
-        "redirects" => {
-            let most = value.get::<Coerced<f64>>()?.0.clamp(0.0, 1e6);
-            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped")]
-            let most = most as u32;
-            options.redirects = Some(most);
-        }
+        "headers" => read_headers(value, state, &mut options.headers)?,
+        "tags" => apply_tags(value, state, options)?,
+        "cookies" => read_cookies(value, state, &mut options.cookies)?,
+        "timeout" => options.timeout = Some(read_timeout(value)?),
+        "redirects" => options.redirects = Some(read_redirects(value)?),
         "throw" => options.throws = Some(value.get::<Coerced<bool>>()?.0),
-        "auth" => {
-            options.auth = Some(text(value)?).filter(|auth| !auth.is_empty());
-            if options.auth.as_deref() == Some("ntlm") {
-                let why = "NTLM authentication is not supported; use 'basic' or 'digest'";
-                return Err(Exception::throw_message(ctx, why).into());
-            }
-        }
-        "compression" => {
-            options.compression = Some(text(value)?).filter(|all| !all.trim().is_empty());
-            let mut encodings = options.compression.iter().flat_map(|all| all.split(','));
-            if encodings.clone().count() > ENCODINGS.len() {
-                return Err(Exception::throw_range(ctx, "too many compression algorithms").into());
-            }
-            if let Some(unknown) = encodings.find(|one| !ENCODINGS.contains(&one.trim())) {
-                let known = ENCODINGS.join(", ");
-                return mistake(format!("unknown compression {unknown:?}: use {known}"));
-            }
-        }
-        "responseType" => {
-            options.body_as = match text(value)?.as_str() {
-                "" if !converts() => None,
-                "text" => Some(BodyAs::Text),
-                "binary" => Some(BodyAs::Binary),
-                "none" => Some(BodyAs::Nothing),
-                other => {
-                    return mistake(format!(
-                        "invalid responseType {other:?}: use text, binary or none"
-                    ));
-                }
-            };
-        }
-        "responseCallback" => {
-            let given = value.as_object().map(|callback| callback.get("ranges")).transpose()?;
-            let Some(given) = given.flatten() else {
-                let why = "responseCallback must be what http.expectedStatuses() returns, or null";
-                return mistake(why.to_owned());
-            };
-            options.expected = Some(ranges(given)?);
-        }
-        "jar" => {
-            let given = value.as_object().map(|jar| jar.get("cookies")).transpose()?;
-            // The copy of a jar that setup() returned is a plain object, and k6 ignores it.
-            let jar = given.filter(Value::is_object).and_then(Value::into_object);
-            options.jar = jar::slot(&jar.and_then(|jar| jar.into_class().ok()));
-        }
+        "auth" => options.auth = read_auth(value)?,
+        "compression" => options.compression = read_compression(value)?,
+        "responseType" => options.body_as = read_response_type(value, state)?,
+        "responseCallback" => options.expected = Some(read_response_callback(value)?),
+        "jar" => options.jar = read_jar(value)?,
         _ => {}
     }
     Ok(())
 }
 
-/// The value of a cookie among the parameters, and whether it replaces that of the jar. A list, as
-/// from `cookiesForURL()`, stands for its values.
-fn cookie(given: &Value<'_>, state: &State) -> Result<Option<(String, bool)>> {
-    let (mut value, mut replaces) = (String::new(), false);
-    match given.as_object().filter(|_| !given.is_array() && !given.is_function()) {
-        _ if given.is_null() || given.is_undefined() => return Ok(None),
-        None => value = text(given)?,
-        Some(fields) => {
-            for field in fields.props::<String, Value<'_>>() {
-                let (name, field) = field?;
-                if name.eq_ignore_ascii_case("value") {
-                    value = text(&field)?;
-                } else if name.eq_ignore_ascii_case("replace") {
-                    replaces = field.get::<Coerced<bool>>()?.0;
-                }
-            }
-        }
-    }
-    let mut written = Vec::new();
-    let is_ascii_only = !value.is_ascii() && state.meets(given.ctx(), Difference::CookieValue);
-    hyperscale_charset::cookie::write(value.as_bytes(), is_ascii_only, &mut written);
-    Ok(Some((lossy(&written).into_owned(), replaces)))
-}
+fn apply_tags(value: &Value<'_>, state: &VuState, options: &mut HttpOptions) -> ArgumentResult<()> {
+    options.tags = read_tags(value, state)?;
 
-/// The tags in an object of a script. Those without a value are left out, unless arguments are
-/// converted as in k6.
-pub(crate) fn tags_of(tags: &Value<'_>, state: &State) -> Read<Vec<(String, String)>> {
-    if tags.is_string() && state.meets(tags.ctx(), Difference::TextAsTags) {
-        // k6 takes the keys of any value.
-        let tag = |(at, char): (usize, char)| (at.to_string(), char.to_string());
-        return Ok(text(tags)?.chars().enumerate().take(MEMBERS_MAX).map(tag).collect());
+    // k6 overwrites a tag named `url` with the URL of the request.
+    let has_url_tag = options.tags.iter().any(|(key, _)| key == "url");
+    if has_url_tag && state.follows_k6(value.ctx(), Difference::UrlTag) {
+        options.tags.retain(|(key, _)| key != "url");
     }
-    let mut pairs = Vec::new();
-    each(tags, |name, value| match value {
-        _ if (value.is_null() || value.is_undefined())
-            && !state.meets(tags.ctx(), Difference::EmptyTag) =>
-        {
-            Ok(0)
-        }
-        _ if !value.is_string()
-            && !value.is_number()
-            && !value.is_bool()
-            && !value.is_big_int() =>
-        {
-            Err(ArgumentError::Mistake(format!(
-                "the value of the tag {name:?} must be a string, a number or a boolean"
-            )))
-        }
-        _ => Ok(pairs.push_mut((name, text(&value)?)).1.len()),
-    })?;
-    Ok(pairs)
-}
 
-/// Calls `work` for each member of an object, within limits. `work` returns the bytes copied.
-fn each<'js>(
-    object: &Value<'js>,
-    mut work: impl FnMut(String, Value<'js>) -> Read<usize>,
-) -> Read<()> {
-    let Some(object) = object.as_object() else { return Ok(()) };
-    let mut bytes = 0;
-    for (count, pair) in object.props::<String, Value<'js>>().enumerate() {
-        let (name, value) = pair?;
-        bytes += name.len() + work(name, value)?;
-        if count == MEMBERS_MAX || bytes > MEMBERS_MIB_MAX << 20 {
-            let why = format!(
-                "headers, cookies and tags are limited to {MEMBERS_MAX} entries and {MEMBERS_MIB_MAX} MiB"
-            );
-            return Err(Exception::throw_range(object.ctx(), &why).into());
-        }
+    // The tag `name` has a field of its own, where it overrides the name from `http.url`.
+    if let Some((_, name)) = options.tags.extract_if(.., |(key, _)| key == "name").last() {
+        options.name = Some(name);
     }
     Ok(())
 }
 
-/// Ranges of statuses: `[[200, 299], [404, 404]]`.
-pub(crate) fn ranges(list: Array<'_>) -> Result<Vec<(u16, u16)>> {
-    let range = |range: Result<Array<'_>>| {
-        let range = range?;
-        Ok((range.get(0)?, range.get(1)?))
+/// Reads a number of milliseconds, or a string such as `60s`.
+fn read_timeout(value: &Value<'_>) -> ArgumentResult<Duration> {
+    let milliseconds = match value.as_number() {
+        Some(number) => Some(number),
+        None => duration::parse_millis(&to_string(value)?),
     };
-    list.iter().map(range).collect()
+    let Some(milliseconds) = milliseconds else {
+        return Err(InvalidValue::Timeout(to_string(value)?).into());
+    };
+    Ok(duration::from_millis(milliseconds))
 }
 
-/// A duration such as `1m30s`; a bare number is milliseconds.
-pub(crate) fn milliseconds(text: &str) -> Option<f64> {
-    let (mut sum, mut rest) = (0.0, text.trim());
-    if rest.is_empty() {
-        return None;
-    }
-    if rest.bytes().all(|byte| byte.is_ascii_digit()) {
-        return rest.parse().ok(); // Digits always parse as a float: no error is lost.
-    }
-    while !rest.is_empty() {
-        let (number, unit) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let end = unit.find(|c: char| c.is_ascii_digit()).unwrap_or(unit.len());
-        let length = match &unit[..end] {
-            "ns" => 1e-6,
-            "us" | "µs" => 1e-3,
-            "ms" => 1.0,
-            "s" => 1e3,
-            "m" => 6e4,
-            "h" => 3.6e6,
-            "d" => 8.64e7,
-            _ => return None,
-        };
-        sum += number.parse::<f64>().ok()? * length;
-        rest = &unit[end..];
-    }
-    Some(sum)
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped")]
+fn read_redirects(value: &Value<'_>) -> Result<u32> {
+    let Coerced(redirects) = value.get::<Coerced<f64>>()?;
+    Ok(redirects.clamp(0.0, REDIRECTS_MAX) as u32)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_are_read_as_k6_reads_them() {
-        for (text, expected) in [
-            ("1m30s", Some(90_000.0)),
-            (" 1.5s ", Some(1_500.0)),
-            ("2µs", Some(0.002)),
-            ("1d", Some(8.64e7)),
-            ("", None),
-            ("5", Some(5.0)),
-            ("s", None),
-            ("1 s", None),
-            ("-1s", None),
-        ] {
-            assert_eq!(milliseconds(text), expected, "{text:?}");
+fn read_auth(value: &Value<'_>) -> Result<Option<String>> {
+    let scheme = to_string(value)?;
+    match scheme.as_str() {
+        "" => Ok(None),
+        "ntlm" => {
+            let message = "NTLM authentication is not supported; use 'basic' or 'digest'";
+            Err(Exception::throw_message(value.ctx(), message))
         }
+        _ => Ok(Some(scheme)),
     }
+}
+
+/// Reads a list of algorithms such as `gzip, br`.
+fn read_compression(value: &Value<'_>) -> ArgumentResult<Option<String>> {
+    let list = to_string(value)?;
+    if list.trim().is_empty() {
+        return Ok(None);
+    }
+
+    // Each entry compresses the body once more, so the length of the list needs a limit.
+    if list.split(',').count() > COMPRESSIONS.len() {
+        return Err(Exception::throw_range(value.ctx(), "too many compression algorithms").into());
+    }
+    if let Some(unknown) = list.split(',').find(|name| !COMPRESSIONS.contains(&name.trim())) {
+        return Err(InvalidValue::Compression(unknown.to_owned()).into());
+    }
+    Ok(Some(list))
+}
+
+fn read_response_type(value: &Value<'_>, state: &VuState) -> ArgumentResult<Option<BodyAs>> {
+    let name = to_string(value)?;
+    match name.as_str() {
+        "" if !state.follows_k6(value.ctx(), Difference::EmptyParameter) => Ok(None),
+        "text" => Ok(Some(BodyAs::Text)),
+        "binary" => Ok(Some(BodyAs::Binary)),
+        "none" => Ok(Some(BodyAs::Nothing)),
+        _ => Err(InvalidValue::ResponseType(name).into()),
+    }
+}
+
+/// Reads the result of `http.expectedStatuses()`.
+fn read_response_callback(value: &Value<'_>) -> ArgumentResult<Vec<(u16, u16)>> {
+    if let Some(callback) = value.as_object()
+        && let Some(ranges) = callback.get("ranges")?
+    {
+        return Ok(read_status_ranges(ranges)?);
+    }
+    Err(InvalidValue::ResponseCallback.into())
+}
+
+/// Reads inclusive ranges of statuses, such as `[[200, 299], [404, 404]]`.
+pub(crate) fn read_status_ranges(list: Array<'_>) -> Result<Vec<(u16, u16)>> {
+    let mut ranges = Vec::new();
+    for range in list.iter::<Array<'_>>() {
+        let range = range?;
+        ranges.push((range.get(0)?, range.get(1)?));
+    }
+    Ok(ranges)
+}
+
+/// Reads an `http.CookieJar`. Any other value gives `None`, which selects the VU's own jar.
+fn read_jar(value: &Value<'_>) -> Result<Option<JarSlot>> {
+    let Some(wrapper) = value.as_object() else { return Ok(None) };
+    let storage: Value<'_> = wrapper.get("cookies")?;
+
+    // The copy of a jar that setup() returned is a plain object, and k6 ignores it.
+    let jar = storage.into_object().and_then(|object| object.into_class().ok());
+    Ok(jar::slot(&jar))
 }

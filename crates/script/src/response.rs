@@ -1,33 +1,35 @@
-//! k6's response: its fields become values of the script only when the script reads them.
+//! The `Response` object of `k6/http`. The data stays in Rust, and a field is converted to a
+//! JavaScript value only when the script reads it.
 
-use hyperscale_charset::cookie;
+mod cookies;
+mod head;
+
 use hyperscale_model::Timings;
 use rquickjs::class::{JsClass, Readable};
+use rquickjs::convert::List;
 use rquickjs::function::Constructor;
-use rquickjs::{ArrayBuffer, Class, Ctx, Exception, Function, Object, Result, Value};
+use rquickjs::{Array, Class, Ctx, Exception, Function, Object, Result, Value};
 
-use crate::ask::{BodyAs, HttpRequest, HttpResponse};
-use crate::data::lossy;
+use crate::ask::{BodyAs, HttpOptions, HttpResponse};
 use crate::differences::Difference;
 use crate::host_object::HostObject;
 use crate::json_path;
-use crate::native::{copy_model, parse_json};
-use crate::realm::{Host, state};
-use crate::state::Held;
+use crate::native::{Opaque, init_response_properties, parse_json};
+use crate::running::vu_state;
+use crate::state::MemoryReservation;
+use crate::values::{new_buffer, new_string, utf8_lossy};
 
 pub(crate) const USER_AGENT: &str = concat!("hyperscale/", env!("CARGO_PKG_VERSION"));
-/// What k6 shows as the expiry of a cookie that has none.
-const NO_EXPIRY: f64 = -6_795_364_578_871.0;
 
-/// A response with its request.
+/// A response that a script holds.
 struct Response {
-    answer: Box<HttpResponse>,
-    _held: Held,
+    data: Box<HttpResponse>,
+    _memory: MemoryReservation,
 }
 
-type Me<'js> = Class<'js, Host<Response>>;
+type JsResponse<'js> = Class<'js, Opaque<Response>>;
 
-impl<'js> JsClass<'js> for Host<Response> {
+impl<'js> JsClass<'js> for Opaque<Response> {
     const NAME: &'static str = "Response";
     type Mutable = Readable;
 
@@ -36,337 +38,233 @@ impl<'js> JsClass<'js> for Host<Response> {
     }
 }
 
-pub(crate) fn create<'js>(ctx: &Ctx<'js>, answer: Box<HttpResponse>) -> Result<Value<'js>> {
-    let state = state(ctx)?;
+/// Hands a response to the script. It counts against the VU's memory until the script drops it.
+pub(crate) fn create<'js>(ctx: &Ctx<'js>, data: Box<HttpResponse>) -> Result<Value<'js>> {
+    // The runtime notes where k6 would have handled the request differently. The warnings are
+    // given here, where the position in the script is known.
+    let state = vu_state(ctx)?;
     for difference in state.host.take_differences().iter() {
-        state.meets(ctx, difference);
+        state.warn_of_difference(ctx, difference);
     }
-    let (status, _held) = (answer.status, state.hold(ctx, answer.bytes())?);
-    let response = Response { answer, _held };
-    let response = Class::instance(ctx.clone(), Host(response))?;
-    copy_model(&response, status)?;
-    Ok(response.into_value())
+
+    let status = data.status;
+    let memory = state.reserve_memory(ctx, data.bytes())?;
+    let object =
+        Class::instance(ctx.clone(), Opaque { inner: Response { data, _memory: memory } })?;
+    init_response_properties(&object, status)?;
+    Ok(object.into_value())
 }
 
-/// The functions from which `js/k6/http/response.js` makes the members of responses.
-pub(crate) fn add<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
-    host.add(
-        "headers",
-        |ctx: Ctx<'js>, fields: Vec<rquickjs::convert::List<(String, String)>>| {
-            joined(&ctx, fields.into_iter().map(|field| (canonical(&field.0.0), field.0.1)))
-        },
-    )?;
-    let response = host.within("response")?;
-    response.set("prototype", Class::<Host<Response>>::prototype(host.ctx)?)?;
+/// Adds the functions from which `js/k6/http/response.js` builds the members of responses.
+pub(crate) fn register<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
+    host.add("headers", canonical_headers)?;
+
+    let response = host.add_object("response")?;
+    response.set("prototype", JsResponse::prototype(host.ctx)?)?;
     response.add("json", json)?;
     response.add("jsonOfText", |ctx: Ctx<'js>, text: String, path: Option<String>| {
-        find(ctx, &text, path)
+        select_json(ctx, &text, path)
     })?;
     response.add("timings", timings)?;
-    let fields = response.within("fields")?;
-    macro_rules! fields {
-        ($($name:literal |$ctx:ident, $answer:ident| $value:expr;)*) => {$(
-            fields.add($name, |$ctx: Ctx<'js>, me: Me<'js>| {
-                let $answer: &HttpResponse = &me.borrow().0.answer;
+    register_fields(&response.add_object("fields")?)
+}
+
+/// Adds a getter for each field. A getter takes the script's response object as its argument.
+fn register_fields<'js>(fields: &HostObject<'_, 'js>) -> Result<()> {
+    macro_rules! getter {
+        ($name:literal, |$ctx:ident, $response:ident| $value:expr) => {
+            fields.add($name, |$ctx: Ctx<'js>, object: JsResponse<'js>| {
+                let $response: &HttpResponse = &object.borrow().inner.data;
                 $value
-            })?;
-        )*};
+            })?
+        };
     }
-    fields! {
-        "status_text" |_ctx, answer| status_text(answer);
-        "url" |_ctx, answer| answer.url.clone();
-        "proto" |_ctx, answer| proto(&answer.head);
-        "headers" |ctx, answer| headers(&ctx, &answer.head);
-        "cookies" |ctx, answer| cookies(&ctx, &answer.head);
-        "body" |ctx, answer| body(&ctx, answer);
-        "error" |_ctx, answer| answer.error.clone();
-        "error_code" |_ctx, answer| answer.error_code;
-        "remote_ip" |_ctx, answer| answer.remote.map(|it| it.ip().to_string()).unwrap_or_default();
-        "remote_port" |_ctx, answer| answer.remote.map_or(0, |remote| remote.port());
-        "tls_version" |_ctx, answer| answer.tls.map_or("", |tls| tls.0).replace("TLSv1_", "tls1.");
-        "tls_cipher_suite" |_ctx, answer| answer.tls.map_or("", |tls| tls.1).replace("TLS13_", "TLS_");
-        "ocsp" |ctx, answer| ocsp(ctx, answer);
-        "request" |ctx, answer| request(&ctx, answer);
-    }
+
+    getter!("status_text", |_ctx, response| head::status_text(response));
+    getter!("url", |_ctx, response| response.url.clone());
+    getter!("proto", |_ctx, response| head::http_version(&response.head));
+    getter!("headers", |ctx, response| head::response_headers(&ctx, &response.head));
+    getter!("cookies", |ctx, response| cookies::response_cookies(&ctx, &response.head));
+    getter!("body", |ctx, response| body(ctx, response));
+    getter!("error", |_ctx, response| response.error.clone());
+    getter!("error_code", |_ctx, response| response.error_code);
+    getter!("remote_ip", |_ctx, response| remote_ip(response));
+    getter!("remote_port", |_ctx, response| response.remote.map_or(0, |remote| remote.port()));
+    getter!("tls_version", |_ctx, response| tls_version(response));
+    getter!("tls_cipher_suite", |_ctx, response| tls_cipher_suite(response));
+    getter!("ocsp", |ctx, response| ocsp(ctx, response));
+    getter!("request", |ctx, response| request(&ctx, response));
     Ok(())
 }
 
+/// Converts `[name, value]` pairs to the form of `res.headers`, for other protocols.
+fn canonical_headers(ctx: Ctx<'_>, fields: Vec<List<(String, String)>>) -> Result<Object<'_>> {
+    let fields = fields.into_iter().map(|List((name, value))| (head::canonical_name(&name), value));
+    head::headers_to_js(&ctx, fields)
+}
+
+fn remote_ip(response: &HttpResponse) -> String {
+    response.remote.map(|remote| remote.ip().to_string()).unwrap_or_default()
+}
+
+/// Translates rustls' name to k6's, such as `TLSv1_3` to `tls1.3`.
+fn tls_version(response: &HttpResponse) -> String {
+    let Some((version, _)) = response.tls else { return String::new() };
+    version.replace("TLSv1_", "tls1.")
+}
+
+/// Translates rustls' name to k6's, which has no special prefix for TLS 1.3.
+fn tls_cipher_suite(response: &HttpResponse) -> String {
+    let Some((_, cipher_suite)) = response.tls else { return String::new() };
+    cipher_suite.replace("TLS13_", "TLS_")
+}
+
 /// A placeholder: stapled OCSP responses are not parsed.
-fn ocsp<'js>(ctx: Ctx<'js>, answer: &HttpResponse) -> Result<Object<'js>> {
+fn ocsp<'js>(ctx: Ctx<'js>, response: &HttpResponse) -> Result<Object<'js>> {
     let ocsp = Object::new(ctx)?;
     for name in ["produced_at", "this_update", "next_update", "revoked_at"] {
         ocsp.set(name, 0)?;
     }
     ocsp.set("revocation_reason", "")?;
-    ocsp.set("status", if answer.tls.is_some() { "unknown" } else { "" })?;
+    ocsp.set("status", if response.tls.is_some() { "unknown" } else { "" })?;
     Ok(ocsp)
 }
 
-/// The status line without the HTTP version.
-fn status_text(answer: &HttpResponse) -> String {
-    let line = answer.head.split(|&byte| byte == b'\n').next().unwrap_or_default();
-    let line = String::from_utf8_lossy(line);
-    match line.trim().split_once(' ') {
-        // HTTP/2 has no reason phrases.
-        Some((_, text)) if text.contains(' ') => text.to_owned(),
-        _ if answer.status == 0 => String::new(),
-        _ => format!("{} {}", answer.status, reason(answer.status)).trim_end().to_owned(),
+fn whole_body<'a>(ctx: &Ctx<'_>, response: &'a HttpResponse) -> Result<&'a [u8]> {
+    if response.is_cut {
+        let message = "the body is too large to read, or the worker has no memory left for it; see docs/reference/k6.md";
+        return Err(Exception::throw_range(ctx, message));
+    }
+    Ok(&response.body)
+}
+
+/// False if no response arrived (status 0), its status allows no body, or the body was discarded.
+fn has_body(response: &HttpResponse) -> bool {
+    !matches!(response.status, 0 | 204 | 304) && response.body_as != BodyAs::Nothing
+}
+
+/// Whether the request was never built, because its arguments or those of its batch were invalid.
+fn lacks_request(response: &HttpResponse) -> bool {
+    response.request.method.is_empty()
+}
+
+fn body<'js>(ctx: Ctx<'js>, response: &HttpResponse) -> Result<Value<'js>> {
+    // In k6, the body of such a response is an empty array instead of `null`.
+    if lacks_request(response) && vu_state(&ctx)?.behavior.is_k6 {
+        return Ok(Array::new(ctx)?.into_value());
+    }
+    if !has_body(response) {
+        return Ok(Value::new_null(ctx));
+    }
+
+    let body = whole_body(&ctx, response)?;
+    match response.body_as {
+        BodyAs::Binary => new_buffer(ctx, body),
+        _ => new_string(ctx, &utf8_lossy(body)),
     }
 }
 
-const fn reason(status: u16) -> &'static str {
-    match status {
-        200 => "OK",
-        201 => "Created",
-        202 => "Accepted",
-        204 => "No Content",
-        206 => "Partial Content",
-        301 => "Moved Permanently",
-        302 => "Found",
-        303 => "See Other",
-        304 => "Not Modified",
-        307 => "Temporary Redirect",
-        308 => "Permanent Redirect",
-        400 => "Bad Request",
-        401 => "Unauthorized",
-        403 => "Forbidden",
-        404 => "Not Found",
-        405 => "Method Not Allowed",
-        409 => "Conflict",
-        422 => "Unprocessable Entity",
-        429 => "Too Many Requests",
-        500 => "Internal Server Error",
-        502 => "Bad Gateway",
-        503 => "Service Unavailable",
-        504 => "Gateway Timeout",
-        _ => "",
-    }
+/// Passes the timings, in milliseconds, to a JavaScript function that builds `res.timings`. An
+/// object literal there is much cheaper than setting eight properties by name from here.
+fn timings<'js>(object: JsResponse<'js>, build: Function<'js>) -> Result<Value<'js>> {
+    let timings = object.borrow().inner.data.timings;
+    let Timings { blocked, connecting, tls, sending, waiting, receiving } = timings;
+    let durations = [timings.duration(), blocked, connecting, tls, sending, waiting, receiving];
+
+    let arguments: (_, _, _, _, _, _, _) = durations.map(|time| time.as_secs_f64() * 1e3).into();
+    build.call(arguments)
 }
 
-fn proto(head: &[u8]) -> String {
-    let version = head.split(u8::is_ascii_whitespace).next().unwrap_or_default();
-    match version {
-        b"HTTP/2" => "HTTP/2.0".to_owned(),
-        other => String::from_utf8_lossy(other).into_owned(),
-    }
-}
-
-/// Names and values, line by line.
-fn lines(head: &[u8]) -> impl Iterator<Item = (String, String)> {
-    head.split(|&byte| byte == b'\n').skip(1).filter_map(|line| {
-        let colon = line.iter().position(|&byte| byte == b':')?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        Some((canonical(&text(&line[..colon])), text(&line[colon + 1..])))
-    })
-}
-
-/// A header's name as Go writes it, which is what scripts look for.
-fn canonical(name: &str) -> String {
-    if !cookie::is_token(name.as_bytes()) {
-        return name.to_owned();
-    }
-    let mut at_start = true;
-    let letter = |letter: char| {
-        let upper = std::mem::replace(&mut at_start, letter == '-');
-        if upper { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() }
-    };
-    name.chars().map(letter).collect()
-}
-
-/// Omits the headers that Go's HTTP client removes after processing them.
-fn headers<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
-    let state = state(ctx)?;
-    let is_shown = |(name, value): &(String, String)| match name.as_str() {
-        "Transfer-Encoding" => false,
-        "Connection" => !(value.eq_ignore_ascii_case("close") && state.behavior.is_k6),
-        _ => true,
-    };
-    joined(ctx, lines(head).filter(is_shown))
-}
-
-/// Several values of one name are joined.
-fn joined<'js>(
-    ctx: &Ctx<'js>,
-    fields: impl Iterator<Item = (String, String)>,
-) -> Result<Object<'js>> {
-    let mut all: Vec<(String, String)> = Vec::new();
-    for (name, value) in fields {
-        match all.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, joined)) => *joined = format!("{joined}, {value}"),
-            None => all.push((name, value)),
-        }
-    }
-    let object = Object::new(ctx.clone())?;
-    for (name, value) in all {
-        object.set(name, value)?;
-    }
-    Ok(object)
-}
-
-fn cookies<'js>(ctx: &Ctx<'js>, head: &[u8]) -> Result<Object<'js>> {
-    let all = Object::new(ctx.clone())?;
-    for (_, line) in lines(head).filter(|(name, _)| name == "Set-Cookie") {
-        let mut parts = line.split(';').map(str::trim);
-        let Some((name, value)) = parts.next().and_then(|pair| pair.split_once('=')) else {
-            continue;
-        };
-        let Some(value) = cookie_value(ctx, name, value)? else { continue };
-        let cookie = Object::new(ctx.clone())?;
-        for (key, value) in [("name", name), ("value", value), ("domain", ""), ("path", "")] {
-            cookie.set(key, value)?;
-        }
-        cookie.set("http_only", false)?;
-        cookie.set("secure", false)?;
-        cookie.set("max_age", 0)?;
-        cookie.set("expires", NO_EXPIRY)?;
-        for part in parts {
-            let (key, value) = part.split_once('=').unwrap_or((part, ""));
-            match key.to_ascii_lowercase().as_str() {
-                "domain" => cookie.set("domain", value)?,
-                "path" => cookie.set("path", value)?,
-                "httponly" => cookie.set("http_only", true)?,
-                "secure" => cookie.set("secure", true)?,
-                // As in Go, where 0 stands for none.
-                "max-age" => {
-                    let age = value.parse::<i32>().map_or(0, |age| if age > 0 { age } else { -1 });
-                    cookie.set("max_age", age)?;
-                }
-                "expires" => {
-                    let date: Function<'js> =
-                        ctx.globals().get::<_, Object<'js>>("Date")?.get("parse")?;
-                    cookie.set("expires", date.call::<_, f64>((value,))?)?;
-                }
-                _ => {}
-            }
-        }
-        append(&all, name, cookie)?;
-    }
-    Ok(all)
-}
-
-/// The value of a cookie in a header, unless the cookie is ignored.
-fn cookie_value<'a>(ctx: &Ctx<'_>, name: &str, value: &'a str) -> Result<Option<&'a str>> {
-    let value = match cookie::read(name.as_bytes(), value.as_bytes()) {
-        None if !state(ctx)?.meets(ctx, Difference::CookieValue) => {
-            Some(cookie::unquoted(value.as_bytes()))
-        }
-        read => read,
-    };
-    Ok(value.map(std::str::from_utf8).transpose()?)
-}
-
-/// Adds a cookie to the list of its name.
-fn append<'js>(all: &Object<'js>, name: &str, cookie: Object<'js>) -> Result<()> {
-    let list = match all.get::<_, Value<'js>>(name)?.into_array() {
-        Some(list) => list,
-        None => rquickjs::Array::new(all.ctx().clone())?,
-    };
-    list.set(list.len(), cookie)?;
-    all.set(name, list)
-}
-
-fn whole_body<'a>(ctx: &Ctx<'_>, answer: &'a HttpResponse) -> Result<&'a [u8]> {
-    if answer.is_cut {
-        let why = "the body is too large to read, or the worker has no memory left for it; see docs/reference/k6.md";
-        return Err(Exception::throw_range(ctx, why));
-    }
-    Ok(&answer.body)
-}
-
-fn has_body(answer: &HttpResponse) -> bool {
-    !matches!(answer.status, 0 | 204 | 304) && answer.body_as != BodyAs::Nothing
-}
-
-fn body<'js>(ctx: &Ctx<'js>, answer: &HttpResponse) -> Result<Value<'js>> {
-    if answer.request.method.is_empty() && state(ctx)?.behavior.is_k6 {
-        return Ok(rquickjs::Array::new(ctx.clone())?.into_value()); // As in k6.
-    }
-    if !has_body(answer) {
+/// Builds `res.request`.
+fn request<'js>(ctx: &Ctx<'js>, response: &HttpResponse) -> Result<Value<'js>> {
+    if lacks_request(response) {
         return Ok(Value::new_null(ctx.clone()));
     }
-    let body = whole_body(ctx, answer)?;
-    match answer.body_as {
-        BodyAs::Binary => Ok(ArrayBuffer::new_copy(ctx.clone(), body)?.into_value()),
-        _ => Ok(rquickjs::String::from_str(ctx.clone(), &lossy(body))?.into_value()),
-    }
-}
 
-/// Passes the timings to a function of the script: an object literal is much cheaper than setting
-/// eight properties by name from here.
-fn timings<'js>(me: Me<'js>, make: Function<'js>) -> Result<Value<'js>> {
-    let timings = me.borrow().0.answer.timings;
-    let Timings { blocked, connecting, tls, sending, waiting, receiving } = timings;
-    let all = [timings.duration(), blocked, connecting, tls, sending, waiting, receiving];
-    make.call(<(_, _, _, _, _, _, _)>::from(all.map(|time| time.as_secs_f64() * 1e3)))
-}
+    let request = &response.request;
+    let headers = request_headers(ctx, request.more.as_deref())?;
+    let cookie_header = merge_cookie_header(&headers, &response.sent_cookies)?;
+    let cookies = cookies::request_cookies(ctx, &cookie_header)?;
 
-fn request<'js>(ctx: &Ctx<'js>, answer: &HttpResponse) -> Result<Value<'js>> {
-    let HttpRequest { method, url, body, more } = &answer.request;
-    if method.is_empty() {
-        return Ok(Value::new_null(ctx.clone())); // Its arguments could not be read.
-    }
-    let (object, headers) = (Object::new(ctx.clone())?, Object::new(ctx.clone())?);
-    let options = serde_json::from_str::<serde_json::Value>(&state(ctx)?.host.options());
-    let agent = options.as_ref().ok().and_then(|options| options["userAgent"].as_str());
-    headers.set("User-Agent", vec![agent.unwrap_or(USER_AGENT)])?;
-    for (name, value) in more.iter().flat_map(|more| &more.headers) {
-        headers.set(canonical(name), vec![value.clone()])?;
-    }
-    headers.remove("Content-Length")?; // It follows from the body.
-    if let Some(encodings) = more.as_ref().and_then(|more| more.compression.as_deref()) {
-        headers.set("Content-Encoding", vec![encodings])?;
-    }
-    let given = headers.get::<_, Option<Vec<String>>>("Cookie")?.into_iter().flatten();
-    let sent = given.chain([answer.sent_cookies.clone()]).filter(|part| !part.is_empty());
-    let (sent, cookies) = (sent.collect::<Vec<_>>().join("; "), Object::new(ctx.clone())?);
-    if !sent.is_empty() {
-        headers.set("Cookie", vec![sent.as_str()])?;
-    }
-    for (name, value) in sent.split(';').filter_map(|pair| pair.trim().split_once('=')) {
-        let Some(value) = cookie_value(ctx, name, value)? else { continue };
-        let cookie = Object::new(ctx.clone())?;
-        cookie.set("name", name)?;
-        cookie.set("value", value)?;
-        cookie.set("replace", false)?;
-        append(&cookies, name, cookie)?;
-    }
-    object.set("method", method.as_str())?;
-    object.set("url", url.as_str())?;
+    let object = Object::new(ctx.clone())?;
+    object.set("method", request.method.as_str())?;
+    object.set("url", request.url.as_str())?;
     object.set("headers", headers)?;
-    object.set("body", &*lossy(body))?;
+    object.set("body", &*utf8_lossy(&request.body))?;
     object.set("cookies", cookies)?;
     Ok(object.into_value())
 }
 
-/// The whole body as a value, or what a path finds in it.
-fn json<'js>(ctx: Ctx<'js>, me: Me<'js>, path: Option<String>) -> Result<Value<'js>> {
-    let answer = &me.borrow().0.answer;
-    if answer.request.method.is_empty() && path.is_some() && state(&ctx)?.behavior.is_k6 {
-        return Ok(Value::new_undefined(ctx)); // Its body is empty, not null.
+/// Reconstructs the headers of a request from its options. As in k6, each value is an array.
+fn request_headers<'js>(ctx: &Ctx<'js>, options: Option<&HttpOptions>) -> Result<Object<'js>> {
+    let headers = Object::new(ctx.clone())?;
+    let test_options = serde_json::from_str::<serde_json::Value>(&vu_state(ctx)?.host.options());
+    let user_agent = test_options.as_ref().ok().and_then(|options| options["userAgent"].as_str());
+    headers.set("User-Agent", vec![user_agent.unwrap_or(USER_AGENT)])?;
+
+    let Some(options) = options else { return Ok(headers) };
+    for (name, value) in &options.headers {
+        headers.set(head::canonical_name(name), vec![value.clone()])?;
     }
-    if !has_body(answer) {
-        let why = "cannot parse JSON: the response has no body; check its `status` and `error`";
-        return Err(Exception::throw_message(&ctx, why));
+    // The length follows from the body, whatever the script has set.
+    headers.remove("Content-Length")?;
+    if let Some(encodings) = options.compression.as_deref() {
+        headers.set("Content-Encoding", vec![encodings])?;
     }
-    let text = lossy(whole_body(&ctx, answer)?);
-    find(ctx, &text, path)
+    Ok(headers)
 }
 
-fn find<'js>(ctx: Ctx<'js>, text: &str, path: Option<String>) -> Result<Value<'js>> {
-    if path.as_deref() == Some("") && state(&ctx)?.meets(&ctx, Difference::EmptyJsonPath) {
+/// Appends the cookies that the runtime sent to the script's own `Cookie` header, if it has set one.
+/// Returns the resulting value.
+fn merge_cookie_header(headers: &Object<'_>, sent_cookies: &str) -> Result<String> {
+    let mut parts = headers.get::<_, Option<Vec<String>>>("Cookie")?.unwrap_or_default();
+    if !sent_cookies.is_empty() {
+        parts.push(sent_cookies.to_owned());
+    }
+    parts.retain(|part| !part.is_empty());
+
+    let merged = parts.join("; ");
+    if !merged.is_empty() {
+        headers.set("Cookie", vec![merged.as_str()])?;
+    }
+    Ok(merged)
+}
+
+/// Implements `res.json()` and `res.json(path)`.
+fn json<'js>(ctx: Ctx<'js>, object: JsResponse<'js>, path: Option<String>) -> Result<Value<'js>> {
+    let response = &object.borrow().inner.data;
+    // In k6, the body of such a response is empty instead of missing, so a path finds nothing.
+    if lacks_request(response) && path.is_some() && vu_state(&ctx)?.behavior.is_k6 {
         return Ok(Value::new_undefined(ctx));
     }
-    let Some(path) = path.filter(|path| !path.is_empty()) else { return parse_json(&ctx, text) };
-    if !json_path::is_simple(&path) {
-        let why = "the path is too complex; call json() without a path instead";
-        return Err(Exception::throw_range(&ctx, why));
+    if !has_body(response) {
+        let message = "cannot parse JSON: the response has no body; check its `status` and `error`";
+        return Err(Exception::throw_message(&ctx, message));
     }
-    match json_path::find(text, &path) {
-        // A modifier can produce invalid JSON.
-        Some(json) => parse_json(&ctx, &json).or_else(|_error| {
-            drop(ctx.catch());
-            Ok(Value::new_undefined(ctx))
-        }),
-        None => Ok(Value::new_undefined(ctx)),
+
+    let text = utf8_lossy(whole_body(&ctx, response)?);
+    select_json(ctx, &text, path)
+}
+
+/// Parses the value at a path, or the whole text without a path. Invalid JSON throws only in the
+/// second case; a path that finds nothing gives `undefined`.
+fn select_json<'js>(ctx: Ctx<'js>, text: &str, path: Option<String>) -> Result<Value<'js>> {
+    let path = match path.as_deref() {
+        Some("") if vu_state(&ctx)?.follows_k6(&ctx, Difference::EmptyJsonPath) => {
+            return Ok(Value::new_undefined(ctx));
+        }
+        None | Some("") => return parse_json(&ctx, text),
+        Some(path) => path,
+    };
+    if !json_path::is_within_limits(path) {
+        let message = "the path is too complex; call json() without a path instead";
+        return Err(Exception::throw_range(&ctx, message));
     }
+
+    let Some(json) = json_path::find(text, path) else { return Ok(Value::new_undefined(ctx)) };
+    // A modifier such as `@fromstr` can produce invalid JSON, which counts as nothing found.
+    parse_json(&ctx, &json).or_else(|_invalid| {
+        drop(ctx.catch());
+        Ok(Value::new_undefined(ctx))
+    })
 }

@@ -11,30 +11,32 @@ mod protocols;
 mod sharing;
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{
-    Ask, Bundle, CallResponse, Host, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits,
-    Module, ModuleKind, Next, Place, Program, Reply, ScenarioInfo, Tags, Thrown, Vu,
+    Ask, Bundle, CallResponse, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind,
+    Level, Limits, LoadError, Module, ModuleKind, Next, Place, Program, Reply, ScenarioInfo, Tags,
+    Thrown, Vu,
 };
 
 /// A host that records every call as a line.
 #[derive(Default)]
-struct Notes {
+struct RecordingHost {
     lines: Rc<RefCell<Vec<String>>>,
     vu: u64,
     iteration: Cell<u64>,
 }
 
-impl Notes {
+impl RecordingHost {
     fn note(&self, line: String) {
         self.lines.borrow_mut().push(line);
     }
 }
 
-impl Host for Notes {
+impl Host for RecordingHost {
     fn place(&self) -> Place {
         let iteration = self.iteration.get();
         Place { vu: self.vu, iteration, iteration_in_test: iteration * 10 + self.vu }
@@ -52,9 +54,9 @@ impl Host for Notes {
         InstanceInfo::default()
     }
 
-    fn metric(&self, name: &str, kind: Kind, _: bool) -> Result<usize, String> {
+    fn metric(&self, name: &str, kind: Kind, _: bool) -> Result<usize, HostError> {
         if name.is_empty() {
-            return Err("a metric needs a name".to_owned());
+            return Err("a metric needs a name".into());
         }
         Ok(kind as usize)
     }
@@ -75,11 +77,11 @@ impl Host for Notes {
         self.note(text.to_owned());
     }
 
-    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String> {
+    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
         if path == "there.txt" {
             Ok(b"content".to_vec())
         } else {
-            Err(format!("{module}: no {path}"))
+            Err(format!("{module}: no {path}").into())
         }
     }
 
@@ -100,18 +102,20 @@ impl Host for Notes {
     }
 }
 
-fn program(code: &str, limits: Limits) -> Result<Program, String> {
+/// Compiles a script that is one CommonJS module.
+fn program(code: &str, limits: Limits) -> Result<Program, LoadError> {
     let code = format!("((open, require) => (function (exports, module) {{ {code}\n }}))");
     let module =
         Module { kind: ModuleKind::Cjs, code, imports: Default::default(), places: Vec::new() };
     let modules = [("main.js".to_owned(), module)].into();
     let bundle = Bundle { entry: "main.js".to_owned(), modules, ..Bundle::default() };
-    Program::new(&Rc::new(bundle), limits, Arc::default()).map_err(|error| error.to_string())
+    Program::new(&Rc::new(bundle), limits, Arc::default())
 }
 
+/// Creates a VU and runs its init code. Its host appends to `lines`.
 fn vu(program: &Program, vu: u64, lines: &Rc<RefCell<Vec<String>>>) -> Vu {
-    let notes = Notes { lines: Rc::clone(lines), vu, iteration: Cell::new(0) };
-    let mut vu = program.vu(Rc::new(notes)).unwrap();
+    let host = RecordingHost { lines: Rc::clone(lines), vu, iteration: Cell::new(0) };
+    let mut vu = program.vu(Rc::new(host)).unwrap();
     vu.load(r#"{"A":"b"}"#.into()).unwrap();
     finish(&mut vu).unwrap();
     vu
@@ -119,18 +123,19 @@ fn vu(program: &Program, vu: u64, lines: &Rc<RefCell<Vec<String>>>) -> Vu {
 
 /// Runs a VU to the end of its call, replying to each `Ask` immediately.
 fn finish(vu: &mut Vu) -> Result<Option<String>, Thrown> {
-    let (mut reply, mut ended) = (Reply::Done, std::collections::VecDeque::new());
+    let mut reply = Reply::Done;
+    let mut ended = VecDeque::new();
     loop {
         reply = match vu.step(reply) {
             Next::Over(result) => return result,
             Next::Asks(Ask::Start(id, operation)) => {
                 let crate::Operation::Http(request) = *operation else { panic!("no network") };
-                ended.push_back(Reply::Ended(id, Reply::Http(vec![answer(request)]).into()));
+                ended.push_back(Reply::Ended(id, Reply::Http(vec![echo_response(request)]).into()));
                 Reply::Done
             }
             Next::Asks(Ask::Wait(_)) => ended.pop_front().unwrap_or(Reply::Done),
             Next::Asks(Ask::Http(requests)) => {
-                Reply::Http(requests.into_iter().map(answer).collect())
+                Reply::Http(requests.into_iter().map(echo_response).collect())
             }
             Next::Asks(Ask::Cookies { .. }) => Reply::Cookies(Vec::new()),
             Next::Asks(Ask::Turn | Ask::Sleep(_)) => Reply::Done,
@@ -139,7 +144,8 @@ fn finish(vu: &mut Vu) -> Result<Option<String>, Thrown> {
     }
 }
 
-fn answer(request: HttpRequest) -> Box<HttpResponse> {
+/// A successful response that has the body of its request.
+fn echo_response(request: HttpRequest) -> Box<HttpResponse> {
     let body = request.body.clone();
     let head =
         b"HTTP/1.1 200 OK\r\nx-two: 1\r\nx-two: 2\r\nset-cookie: s=\"1\"; Path=/; Secure".to_vec();
@@ -167,6 +173,7 @@ fn run(code: &str) -> (Result<Option<String>, Thrown>, Vec<String>) {
     (result, lines)
 }
 
+/// The JSON of what a function body returns.
 fn value(code: &str) -> String {
     run(code).0.unwrap_or_else(|error| panic!("{code}: {error}")).unwrap_or_default()
 }

@@ -14,10 +14,11 @@ unsafe extern "C" {
     safe static TICK: AtomicI32;
 }
 
-/// One thread for the process, which runs while any realm holds it.
+/// A handle to the one thread that advances the counter. It runs while any realm holds a handle.
 pub(crate) struct Ticker;
 
 impl Ticker {
+    /// Returns the ticker of the process, and starts its thread if necessary.
     #[expect(clippy::disallowed_methods, reason = "this thread is a clock")]
     pub(crate) fn shared() -> io::Result<Arc<Self>> {
         static RUNNING: Mutex<Weak<Ticker>> = Mutex::new(Weak::new());
@@ -25,6 +26,7 @@ impl Ticker {
         if let Some(ticker) = running.upgrade() {
             return Ok(ticker);
         }
+
         let ticker = Arc::new(Self);
         let holders = Arc::downgrade(&ticker);
         std::thread::Builder::new().name("script-ticker".to_owned()).spawn(move || {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{find, is_simple};
+use super::{find, is_within_limits};
 
 const DOCUMENT: &str = include_str!("keys.json");
 /// Each line has a path, a tab, and what k6 1.2.3 finds for it in the document.
@@ -27,7 +27,7 @@ fn paths_find_what_k6_finds() {
         let (path, result) = line.split_once('\t').unwrap();
         let expected: Option<Value> = (result != "undefined").then(|| result.parse().unwrap());
 
-        assert!(is_simple(path), "{path}");
+        assert!(is_within_limits(path), "{path}");
         assert_eq!(found_value(DOCUMENT, path), expected, "{path}");
     }
 }
@@ -59,7 +59,8 @@ fn malformed_paths_do_not_panic() {
     let mut random = fastrand::Rng::with_seed(2);
     let paths = (0..3_000).map(|_| random_text(&mut random));
 
-    let found = paths.filter(|path| is_simple(path) && find(DOCUMENT, path).is_some()).count();
+    let found =
+        paths.filter(|path| is_within_limits(path) && find(DOCUMENT, path).is_some()).count();
 
     assert!(found > 30, "{found}");
 }
@@ -73,6 +74,6 @@ fn a_key_is_found_beside_a_deeply_nested_value() {
 
 #[test]
 fn modifiers_cannot_multiply_the_body_without_limit() {
-    assert!(!is_simple(&"@tostr|".repeat(9)));
-    assert!(!is_simple("@dig:@dig:@this"));
+    assert!(!is_within_limits(&"@tostr|".repeat(9)));
+    assert!(!is_within_limits("@dig:@dig:@this"));
 }

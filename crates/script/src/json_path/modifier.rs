@@ -47,26 +47,36 @@ impl<'p> Modifier<'p> {
         let is_scalar = !json.is_empty() && !json.starts_with(['{', '[']);
         match self.name {
             "@this" | "@valid" => json.to_owned(),
+
+            // A scalar counts as a list of one item, and an item without a key gives `null`.
             "@keys" if is_scalar => array_of(["null"]),
             "@keys" if json.starts_with('[') => array_of(children(json).map(|_| "null")),
             "@keys" => array_of(children(json).map(|child| child.key)),
             "@values" if is_scalar => array_of([json]),
             "@values" => array_of(children(json).map(|child| child.value)),
+
+            // These wrap JSON in a string, and unwrap it again.
             "@tostr" => quoted(json),
             "@fromstr" if json == "null" => String::new(),
             "@fromstr" => string_of(json).map_or_else(|| json.to_owned(), Cow::into_owned),
+
             "@group" if json.starts_with('{') => rows_of_columns(json),
             "@group" => String::new(),
-            // These read the text again for each level of nesting, which the index limits.
+
+            // These read the text again for each level of nesting. Building an index fails for a
+            // text that is nested too deeply, which bounds their cost.
             "@dig" | "@flatten" if JsonIndex::of(json).is_err() => String::new(),
             "@flatten" if json.starts_with('[') => {
                 let is_deep = evaluate(self.argument, "deep").as_deref() == Some("true");
                 array_of(flattened(json, if is_deep { usize::MAX } else { 1 }))
             }
+            // This collects what the path in the argument finds at any depth.
             "@dig" => {
                 array_of(descendants(json).filter_map(|value| evaluate(value, self.argument)))
             }
-            // `@fromstr` can produce any text, but the library expects JSON.
+
+            // The `gjson` crate handles the rest. It expects JSON, but an earlier `@fromstr` can
+            // have produced any text.
             _ if !is_json(json) => String::new(),
             name if self.argument.is_empty() => gjson::get(json, name).json().to_owned(),
             name => gjson::get(json, &format!("{name}:{}", self.argument)).json().to_owned(),

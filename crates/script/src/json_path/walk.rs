@@ -2,6 +2,10 @@
 //!
 //! A path cannot be parsed in advance, because the value decides what a step means: `#` and `0`
 //! are keys in an object, but the length and the first item of an array.
+//!
+//! Besides keys and indexes, a step can be a *query* (`#(price>10)`), a *modifier* (`@reverse`), a
+//! *literal* (`!"text"`), or a *multipath*, which builds an array or an object (`{id,name}`). After
+//! a step that selects several items, `.` continues in each item, and `|` in the array of results.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -58,6 +62,7 @@ struct Walk<'p> {
 }
 
 impl<'p> Walk<'p> {
+    /// Takes the first step of a path into an object or an array, and follows the rest from there.
     fn descend<'a>(&mut self, json: &'a str, path: &'p str) -> Option<Cow<'a, str>> {
         let is_array = json.starts_with('[');
         if !is_array && !json.starts_with('{') {
@@ -70,6 +75,8 @@ impl<'p> Walk<'p> {
             };
         }
 
+        // The search goes deeper only for an ordinary step after a dot. Any other rest of the path
+        // is left to `evaluate`, which applies it even if this step finds nothing.
         let step = KeyStep::parse(path);
         let deeper = step.rest.strip_prefix('.').filter(|next| !builds_value(next));
         if deeper.is_none() {

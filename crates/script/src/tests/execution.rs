@@ -55,7 +55,7 @@ fn promises_and_timers_end_with_the_iteration() {
 fn init_context_rules_are_enforced_both_ways() {
     assert!(program("require('k6/http').get('/')", Limits::default()).is_ok());
     let early = program("require('k6/http').get('/')", Limits::default()).unwrap();
-    let mut vu = early.vu(Rc::new(Notes::default())).unwrap();
+    let mut vu = early.vu(Rc::new(RecordingHost::default())).unwrap();
     vu.load("{}".into()).unwrap();
     assert!(finish(&mut vu).unwrap_err().message.contains("not available in the init context"));
     let (late, _) = run("new (require('k6/metrics').Trend)('x')");

@@ -44,13 +44,9 @@ fn bodies_are_encoded_as_k6_does() {
         ("http.batch({ x: '/1', y: ['POST', '/2', 'b'] }).y.body", r#""b""#),
         ("http.url`/u/${1}`.name", r#""/u/${}""#),
         ("JSON.parse(JSON.stringify(http.get('/'))).status_text", r#""200 OK""#),
-        ("data.a + __VU + __ITER + __ENV.A", r#""2" + "#),
+        ("data.a + __VU + __ITER + __ENV.A", r#""2b""#),
     ];
     for (code, expected) in rows {
-        if code.starts_with("data.a") {
-            assert_eq!(value(&format!("return {code}")), r#""2b""#);
-            continue;
-        }
         assert_eq!(value(&format!("return {code}")), expected, "{code}");
     }
 }

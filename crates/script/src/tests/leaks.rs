@@ -115,7 +115,7 @@ fn no_write_to_a_shared_object_reaches_another_vu() {
 
         assert!(written > 1_000, "{means}: {written}");
         let after = look(&program);
-        assert_eq!(before.iter().zip(&after).find(|it| it.0 != it.1), None, "{means}");
+        assert_eq!(before.iter().zip(&after).find(|(old, new)| old != new), None, "{means}");
     }
 }
 

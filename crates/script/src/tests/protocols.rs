@@ -5,24 +5,27 @@ use super::*;
 /// The result of a function body, and the steps of other protocols that it asked for.
 fn run_with_server(
     code: &str,
-    answer: impl Fn(&str) -> CallResponse,
-) -> (Result<String, String>, Vec<String>) {
+    respond: impl Fn(&str) -> CallResponse,
+) -> (Result<String, Thrown>, Vec<String>) {
     let program = program(&format!("exports.default = () => {{ {code} }}"), Limits::default());
     let mut vu = vu(&program.unwrap(), 1, &Rc::default());
     vu.call("default", None, true).unwrap();
-    let (mut reply, mut asked, mut ended) = (Reply::Done, Vec::new(), Vec::new());
+
+    let mut reply = Reply::Done;
+    let mut asked = Vec::new();
+    let mut ended = Vec::new();
     loop {
         reply = match vu.step(reply) {
             Next::Over(result) => {
                 let result = result.map(Option::unwrap_or_default);
-                return (result.map_err(|thrown| thrown.message), asked);
+                return (result, asked);
             }
             Next::Asks(Ask::Call(call)) => {
-                Reply::Call(answer(asked.push_mut(call.keys.to_string())).into())
+                Reply::Call(respond(asked.push_mut(call.keys.to_string())).into())
             }
             Next::Asks(Ask::Start(id, operation)) => {
                 let crate::Operation::Call(call) = *operation else { panic!("no HTTP") };
-                let reply = Reply::Call(answer(asked.push_mut(call.keys.to_string())).into());
+                let reply = Reply::Call(respond(asked.push_mut(call.keys.to_string())).into());
                 ended.push(Reply::Ended(id, reply.into()));
                 Reply::Done
             }
@@ -81,9 +84,9 @@ fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
         "[0,null]"
     );
     assert_eq!(call("c.invoke('a.B/Later', {})").unwrap(), "[12,null]");
-    assert_eq!(call("c.invoke('a.B/Nope', {})").unwrap_err(), "Error: no such method");
+    assert_eq!(call("c.invoke('a.B/Nope', {})").unwrap_err().message, "Error: no such method");
     assert_eq!(
-        call("c.invoke('a.B/Say')").unwrap_err(),
+        call("c.invoke('a.B/Say')").unwrap_err().message,
         "Error: a gRPC call needs a message: pass {} for an empty one"
     );
 }

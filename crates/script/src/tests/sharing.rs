@@ -82,8 +82,8 @@ fn one_vu_builds_a_shared_array_while_others_wait() {
                 console.log(__VU); require('k6').sleep(1); return [1] })";
     let (program, lines) = (program(code, Limits::default()).unwrap(), Rc::default());
     let [first, mut second, mut third] = [1, 2, 3].map(|vu| {
-        let notes = Notes { lines: Rc::clone(&lines), vu, ..Notes::default() };
-        let mut vu = program.vu(Rc::new(notes)).unwrap();
+        let host = RecordingHost { lines: Rc::clone(&lines), vu, ..RecordingHost::default() };
+        let mut vu = program.vu(Rc::new(host)).unwrap();
         vu.load("{}".into()).unwrap();
         while matches!(vu.step(Reply::Done), Next::Asks(Ask::Turn)) {}
         vu
