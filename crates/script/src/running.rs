@@ -185,11 +185,15 @@ pub(crate) fn track_rejection(_: Ctx<'_>, promise: Value<'_>, reason: Value<'_>,
     let Some(vu) = running_vu() else { return };
     let promise_address = native::object_address(&promise);
 
-    let mut rejections = vu.state.unhandled_rejections.borrow_mut();
-    rejections.retain(|rejection| rejection.promise_address != promise_address);
-    if !is_handled && rejections.len() < REJECTIONS_MAX {
-        rejections.push(Rejection { promise_address, reason: rejection_message(&reason) });
+    let rejections = &vu.state.unhandled_rejections;
+    rejections.borrow_mut().retain(|rejection| rejection.promise_address != promise_address);
+    if is_handled || rejections.borrow().len() >= REJECTIONS_MAX {
+        return;
     }
+
+    // The list must not be borrowed here: a getter for the message can reject another promise.
+    let reason = rejection_message(&reason);
+    rejections.borrow_mut().push(Rejection { promise_address, reason });
 }
 
 fn rejection_message(reason: &Value<'_>) -> String {

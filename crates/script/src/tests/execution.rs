@@ -61,3 +61,19 @@ fn init_context_rules_are_enforced_both_ways() {
     let (late, _) = run("new (require('k6/metrics').Trend)('x')");
     assert!(late.unwrap_err().message.contains("only available in the init context"));
 }
+
+#[test]
+fn reading_the_message_of_a_rejection_can_reject_another_promise() {
+    let code = "
+        class LazyError extends Error {
+            get message() {
+                Promise.reject('inner').catch(() => {});
+                return 'outer';
+            }
+        }
+        Promise.reject(new LazyError());";
+
+    let (result, _) = run(code);
+
+    assert_eq!(result.unwrap_err().message, "Error: unhandled promise rejection: outer");
+}
