@@ -100,8 +100,8 @@ pub struct ProtocolAsk {
     pub bytes: usize,
     /// Maximum duration of the step.
     pub timeout: Duration,
-    /// The keys of the step that refer to files. Each file is a pair of its name in the step and its
-    /// key in [`Bundle::files`](crate::Bundle::files).
+    /// The keys of the step that refer to files. Each file is a pair of its name in the step and
+    /// its key in [`Bundle::files`](crate::Bundle::files).
     pub files: Vec<(String, Vec<(String, String)>)>,
     /// The cookie jar; `None` for the VU's own.
     pub jar: Option<JarSlot>,

@@ -1,4 +1,5 @@
-//! The two behaviors that a script can have. [`Difference`](crate::Difference) lists how they differ.
+//! The two behaviors that a script can have. [`Difference`](crate::Difference) lists how they
+//! differ.
 
 use serde::{Deserialize, Serialize};
 

@@ -6,8 +6,8 @@
 //! - A [`Vu`] has its own instance of the script's variables in that realm, and a small stack.
 //! - A [`Host`] is the caller's side of a VU. It receives metrics and logs, and never blocks.
 //!
-//! A VU is passive. [`Vu::step`] runs it until it must wait, and returns an [`Ask`], such as an HTTP
-//! request. The caller performs that operation, and passes its [`Reply`] to the next step. The
+//! A VU is passive. [`Vu::step`] runs it until it must wait, and returns an [`Ask`], such as an
+//! HTTP request. The caller performs that operation, and passes its [`Reply`] to the next step. The
 //! script sees an ordinary blocking call. This crate opens no sockets and schedules no load.
 //!
 //! Modules such as `k6/http` are written in JavaScript, in `js/`. They call Rust through the *host

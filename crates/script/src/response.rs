@@ -214,7 +214,7 @@ fn request_headers<'js>(ctx: &Ctx<'js>, options: Option<&HttpOptions>) -> Result
     Ok(headers)
 }
 
-/// Appends the cookies that the runtime sent to the script's own `Cookie` header, if it has set one.
+/// Appends the cookies that the runtime sent to the script's own `Cookie` header, if it has one.
 /// Returns the resulting value.
 fn merge_cookie_header(headers: &Object<'_>, sent_cookies: &str) -> Result<String> {
     let mut parts = headers.get::<_, Option<Vec<String>>>("Cookie")?.unwrap_or_default();
