@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_script::{
-    Ask, Bundle, Host, InstanceInfo, Kind, Level, Limits, Module, ModuleKind, Next, Place, Program,
-    Reply, ScenarioInfo, Tags, Vu,
+    Ask, Bundle, Host, HostError, InstanceInfo, Kind, Level, Limits, Module, ModuleKind, Next,
+    Place, Program, Reply, ScenarioInfo, Tags, Vu,
 };
 use serde_json::{Value, json};
 
@@ -92,8 +92,8 @@ impl Host for NoHost {
         InstanceInfo::default()
     }
 
-    fn metric(&self, name: &str, _: Kind, _: bool) -> Result<usize, String> {
-        Err(format!("no metric {name}"))
+    fn metric(&self, name: &str, _: Kind, _: bool) -> Result<usize, HostError> {
+        Err(format!("no metric {name}").into())
     }
 
     fn record(&self, _: usize, _: f64, _: &Tags<'_>) {}
@@ -104,8 +104,8 @@ impl Host for NoHost {
 
     fn log(&self, _: Level, _: &str) {}
 
-    fn open(&self, _: &str, path: &str) -> Result<Vec<u8>, String> {
-        Err(format!("no file {path}"))
+    fn open(&self, _: &str, path: &str) -> Result<Vec<u8>, HostError> {
+        Err(format!("no file {path}").into())
     }
 
     fn secret(&self, _: &str) -> Option<String> {

@@ -87,7 +87,8 @@ impl Caller for ProtocolCall {
             is_mistake,
             headers: fields(headers),
             trailers: fields(trailers),
-            traffic: [call.trace.bytes_out.get(), call.trace.bytes_in.get()],
+            bytes_sent: call.trace.bytes_out.get(),
+            bytes_received: call.trace.bytes_in.get(),
             values: (values.into_iter())
                 .filter_map(|(metric, value)| Some((self.1.get(metric)?.name, value)))
                 .collect(),

@@ -8,12 +8,12 @@ use crate::op::ScriptOp;
 
 /// The cookies of the parameters, as `name=value`.
 pub(crate) fn own_cookies(params: &HttpOptions) -> Vec<String> {
-    params.cookies.iter().map(|(name, value, _)| format!("{name}={value}")).collect()
+    params.cookies.iter().map(|cookie| format!("{}={}", cookie.name, cookie.value)).collect()
 }
 
 /// The names of the cookies in the parameters that replace those of the jar.
 pub(crate) fn replaced_cookies(params: &HttpOptions) -> impl Iterator<Item = &String> {
-    params.cookies.iter().filter(|(.., replaces)| *replaces).map(|(name, ..)| name)
+    params.cookies.iter().filter(|cookie| cookie.replaces_jar_cookie).map(|cookie| &cookie.name)
 }
 
 /// The cookies of the parameters and of the jar, as `res.request` shows them.

@@ -15,8 +15,8 @@ use hyperscale_net::clock;
 use hyperscale_plan::Load;
 use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::{
-    Difference, Differences, Host, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags, Thrown,
-    Vu as JsVu,
+    Difference, Differences, Host, HostError, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags,
+    Thrown, Vu as JsVu,
 };
 
 use crate::source::Source;
@@ -183,11 +183,11 @@ impl Host for VuHost {
         !self.source.is_k6 || self.source.settings.has_tag(name)
     }
 
-    fn set_metadata(&self, name: String, value: Option<String>) -> Result<(), String> {
+    fn set_metadata(&self, name: String, value: Option<String>) -> Result<(), HostError> {
         if self.run.sampler.is_none() {
             return Ok(());
         }
-        self.source.sampled_vus.borrow_mut().set_metadata(self.place.get().vu, name, value)
+        Ok(self.source.sampled_vus.borrow_mut().set_metadata(self.place.get().vu, name, value)?)
     }
 
     fn instance(&self) -> InstanceInfo {
@@ -198,7 +198,7 @@ impl Host for VuHost {
         InstanceInfo { completed, interrupted, active, initialized, milliseconds }
     }
 
-    fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, String> {
+    fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, HostError> {
         // Counters and rates are never times, whatever the script says.
         let is_time = is_time && matches!(kind, Kind::Gauge | Kind::Trend);
         let kind = match kind {
@@ -208,7 +208,7 @@ impl Host for VuHost {
             Kind::Trend => MetricKind::Distribution,
         };
         let mut recorder = self.run.recorder.borrow_mut();
-        self.source.meters.borrow_mut().number(name, kind, is_time, &mut recorder)
+        Ok(self.source.meters.borrow_mut().number(name, kind, is_time, &mut recorder)?)
     }
 
     fn record(&self, metric: usize, value: f64, tags: &Tags<'_>) {
@@ -283,7 +283,7 @@ impl Host for VuHost {
         self.source.scenario_environment.clone()
     }
 
-    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String> {
+    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
         let files = &self.source.bundle.files;
         let found = [format!("{module}\n{path}"), path.to_owned()]
             .iter()
@@ -295,15 +295,15 @@ impl Host for VuHost {
                 "cannot open {path:?}: only files that the script opens when it is first loaded travel with it"
             )
         };
-        found.map(|bytes| bytes.to_vec()).ok_or_else(why)
+        Ok(found.ok_or_else(why)?.to_vec())
     }
 
-    fn save(&self, path: String, content: Vec<u8>) -> Result<(), String> {
+    fn save(&self, path: String, content: Vec<u8>) -> Result<(), HostError> {
         if let Some(transcript) = self.run.transcript().filter(|it| it.takes_files) {
-            return transcript.file(path, content).map_err(|error| error.to_string());
+            return Ok(transcript.file(path, content)?);
         }
         if path.len() > Screenshot::PATH_BYTES_MAX {
-            return Err("the path of the screenshot is too long".to_owned());
+            return Err("the path of the screenshot is too long".into());
         }
         let path = self.run.work.secrets.mask(&path);
         if !self.run.save_screenshot(Screenshot { path, content: BASE64_STANDARD.encode(content) })

@@ -151,8 +151,12 @@ impl Sources {
                 let chunk = |hash: &String| blobs.get(&hash.parse::<BlobHash>().ok()?).cloned();
                 let chunks = hashes.iter().map(chunk).collect::<Option<_>>();
                 let chunks = chunks.ok_or_else(|| unknown("data of a SharedArray"))?;
-                let array = SharedArray::unpack(chunks, key).map_err(EvalError)?;
-                self.shared.arrays.add(name.clone(), array).map_err(EvalError)?;
+                let array = SharedArray::unpack(chunks, key)
+                    .map_err(|error| EvalError(error.to_string()))?;
+                self.shared
+                    .arrays
+                    .add(name.clone(), array)
+                    .map_err(|error| EvalError(error.to_string()))?;
             }
         }
         let has_own = step.part == ScriptPart::Iteration && !step.env.is_empty();

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_script::{
-    Ask, Bundle, Host, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits, Next,
-    Operation, Place, Program, Reply, ScenarioInfo, SharedArrays, Tags, Thrown, Vu,
+    Ask, Bundle, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits,
+    Next, Operation, Place, Program, Reply, ScenarioInfo, SharedArrays, Tags, Thrown, Vu,
 };
 use serde_json::Value;
 
@@ -148,7 +148,7 @@ impl Host for Inspector {
         InstanceInfo::default()
     }
 
-    fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, String> {
+    fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, HostError> {
         let mut metrics = self.metrics.borrow_mut();
         metrics.push((name.to_owned(), kind, is_time));
         Ok(metrics.len() - 1)
@@ -180,7 +180,7 @@ impl Host for Inspector {
         self.is_building.set(is_building);
     }
 
-    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, String> {
+    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
         let name = format!("{module}\n{path}");
         if !self.is_building.get() {
             self.opened_by_vus.borrow_mut().insert(name.clone());

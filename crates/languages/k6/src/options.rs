@@ -224,7 +224,7 @@ pub fn compile(
     }
     // An array may have parts of a secret, or values that were computed from one.
     let may_tell = !settings.is_local && !hidden.is_empty() && !inspected.arrays.all().is_empty();
-    let key = may_tell.then(SharedArray::new_key).transpose()?;
+    let key = may_tell.then(SharedArray::new_key).transpose().map_err(|error| error.to_string())?;
     let mut blobs = cargo.pack(&mut made, &inspected, key.as_deref())?;
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
     let script = hyperscale_plan::Script {

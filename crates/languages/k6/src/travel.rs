@@ -65,7 +65,7 @@ impl Cargo {
             bundle.files.insert(name.clone(), add(&mut blobs, bytes.clone()).to_string());
         }
         for (name, array) in inspected.arrays.all().into_iter().filter(|_| self != Self::Files) {
-            let chunks = array.pack(key)?.into_iter();
+            let chunks = array.pack(key).map_err(|error| error.to_string())?.into_iter();
             bundle.arrays.insert(name, chunks.map(|it| add(&mut blobs, it).to_string()).collect());
         }
         Ok(blobs)

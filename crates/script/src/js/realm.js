@@ -1,4 +1,4 @@
-// What Rust calls in a realm: see `program.rs`.
+// What Rust calls in a realm: see `entry_points.rs`.
 'use strict';
 const { enterScenario } = require('./environment.js');
 const { load } = require('./files.js');
