@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use self::sample::{as_text, sample};
 use crate::capture::{Capture, Source};
-use crate::data::{Data, member_path};
+use crate::json_template::{Data, member_path};
 use crate::model::{Test, Workflow};
 use crate::names::{is_credential, is_distinct, words};
 use crate::request::{Body, Part, Request};

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyperscale_protocol_http::{is_close, is_connection_header, is_header_name, is_method};
 
 use crate::capture::{Capture, Check};
-use crate::data::{Data, is_key};
+use crate::json_template::{Data, is_key};
 pub(crate) use crate::text::Slot;
 use crate::text::{Piece, Text, percent_decoded};
 use crate::yaml::Yaml;

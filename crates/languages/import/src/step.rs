@@ -1,7 +1,7 @@
 //! The steps of the intermediate representation.
 
 use crate::capture::Source;
-use crate::data::Data;
+use crate::json_template::Data;
 use crate::request::{Request, Slot};
 use crate::text::Text;
 use crate::yaml::Yaml;

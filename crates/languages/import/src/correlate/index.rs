@@ -6,7 +6,7 @@ use aho_corasick::AhoCorasick;
 use serde_json::Value;
 
 use super::value::{RequestValue, entity};
-use crate::data::member_path;
+use crate::json_template::member_path;
 use crate::names::is_number;
 use crate::recording::select::Exchange;
 use crate::text::percent_decoded;

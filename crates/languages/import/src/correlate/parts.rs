@@ -1,7 +1,7 @@
 //! Splits a request into the values that it sends, down to the numbers within words and names.
 
 use super::value::{RequestValue, is_link};
-use crate::data::Data;
+use crate::json_template::Data;
 use crate::names::{is_number, looks_random};
 use crate::request::{Body, Fields, Request, Slot};
 use crate::text::{Piece, Text, in_quotes, percent_decoded};

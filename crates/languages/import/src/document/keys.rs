@@ -3,7 +3,7 @@
 use hyperscale_plan::CaptureFrom;
 
 use crate::capture::{Capture, Check, Otherwise, Source};
-use crate::data::Data;
+use crate::json_template::Data;
 use crate::names::label;
 use crate::request::{Auth, Body, Part, Request, is_grouped};
 use crate::step::Sql;

@@ -3,7 +3,7 @@
 use super::tree::Element;
 use super::{Reader, Scope};
 use crate::capture::{Capture, Otherwise};
-use crate::data::Data;
+use crate::json_template::Data;
 use crate::request::Request;
 use crate::step::{Sql, Step};
 use crate::text::{Piece, Text, quoted};

@@ -7,7 +7,7 @@ use regex::Regex;
 
 use super::scope::{Access, scope_of};
 use crate::capture::{Capture, Otherwise};
-use crate::data::{Data, is_key};
+use crate::json_template::{Data, is_key};
 use crate::model::Test;
 use crate::names::{UsedNames, identifier};
 use crate::request::Request;

@@ -7,7 +7,7 @@ use oxc::ast::ast::{
 use super::scope::{Access, scope_of};
 use super::script::Script;
 use super::template::template;
-use crate::data::member_path;
+use crate::json_template::member_path;
 use crate::text::{Piece, Text, as_text, negated, quoted, variable};
 
 /// Maximum length of an expression after inlining the script's variables.
