@@ -1,104 +1,200 @@
-//! Replaces the login of an input with an account for each VU.
+//! Replaces the login of an input with an account for each VU, for `--accounts`.
+//!
+//! The login is the first request that sends a password together with a user name. Wherever the
+//! same pair is sent, both values are replaced with columns of the user's table of accounts.
 
+use hyperscale_data_files::ReadError;
+
+use crate::expression::string_literal;
+use crate::fields::Fields;
 use crate::model::Test;
 use crate::names::words;
-use crate::request::Slot;
-use crate::text::{Text, quoted};
+use crate::step::Step;
+use crate::text::{Slot, Text};
 use crate::yaml::Yaml;
 
 /// A table with a user name and a password in each row.
 #[derive(Debug, Clone, Copy)]
 pub struct Accounts<'a> {
-    /// Its path, relative to the test file.
+    /// The path of the table, relative to the test file.
     pub path: &'a str,
-    /// Its content.
+    /// The content of the table, as CSV or as an Excel workbook.
     pub bytes: &'a [u8],
 }
 
-fn is_password(name: &str) -> bool {
-    let joined = words(name).concat();
-    joined.contains("passw") || joined.ends_with("pass") || ["pwd", "pw"].contains(&&*joined)
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AccountsError {
+    #[error("{path}: {source}")]
+    Unreadable { path: String, source: ReadError },
+    #[error(
+        "{path} needs a header row with the columns `user` and `password`, and a row for each VU"
+    )]
+    IncompleteTable { path: String },
+    #[error("--accounts needs a login, but no request has a user name and a password")]
+    NoLogin,
 }
 
-fn is_user(name: &str) -> bool {
-    let joined = words(name).concat();
-    joined == "log"
-        || ["user", "name", "login", "mail", "account"].iter().any(|it| joined.ends_with(it))
+#[derive(Clone, PartialEq)]
+struct Credentials {
+    user: Text,
+    password: Text,
 }
 
-/// The names of the columns with users and passwords.
-fn columns(accounts: Accounts<'_>) -> Result<[String; 2], String> {
+/// The credentials that one step sends.
+struct Login {
+    credentials: Credentials,
+    /// The name of the field that holds the user name.
+    user_field: String,
+}
+
+/// Adds the table to the test as a data source, and makes the login read from it.
+pub(crate) fn use_accounts(
+    test: &mut Test<'_>,
+    accounts: Accounts<'_>,
+) -> Result<(), AccountsError> {
+    let source_name = test.names.unique("accounts", '_');
+    let columns = column_placeholders(accounts, &source_name)?;
+
+    let recorded = replace_logins(test, &columns).ok_or(AccountsError::NoLogin)?;
+    note_remaining_user_names(test, &recorded.user, &source_name);
+
+    test.data.push((source_name, data_source(accounts)));
+    Ok(())
+}
+
+/// Finds the columns with users and passwords, and returns placeholders that read them.
+fn column_placeholders(
+    accounts: Accounts<'_>,
+    source_name: &str,
+) -> Result<Credentials, AccountsError> {
     let options = hyperscale_data_files::Options::default();
     let mut has_rows = false;
     let table = hyperscale_data_files::read(accounts.bytes, &options, &mut |_| {
         has_rows = true;
         Ok(())
-    });
-    let all = table.map_err(|error| format!("{}: {error}", accounts.path))?.columns;
-    let found = |is_it: fn(&str) -> bool| all.iter().find(|name| is_it(name)).cloned();
-    let both = found(is_user).zip(found(is_password)).map(<[String; 2]>::from).filter(|_| has_rows);
-    both.ok_or(format!(
-        "{} needs a header row with the columns `user` and `password`, and a row for each VU",
-        accounts.path
-    ))
+    })
+    .map_err(|source| AccountsError::Unreadable { path: accounts.path.to_owned(), source })?;
+
+    let user = table.columns.iter().find(|column| suggests_user(column));
+    let password = table.columns.iter().find(|column| suggests_password(column));
+    match (user, password) {
+        (Some(user), Some(password)) if has_rows => Ok(Credentials {
+            user: column_placeholder(source_name, user),
+            password: column_placeholder(source_name, password),
+        }),
+        _ => Err(AccountsError::IncompleteTable { path: accounts.path.to_owned() }),
+    }
 }
 
-pub(crate) fn use_accounts(test: &mut Test<'_>, accounts: Accounts<'_>) -> Result<(), String> {
-    let source = test.names.unique("accounts", '_');
-    let [user, password] = columns(accounts)?.map(|column| {
-        Text::value(match column.bytes().all(|it| it.is_ascii_alphabetic() || it == b'_') {
-            true => format!("{source}.{column}"),
-            false => format!("{source}[{}]", quoted(&column)),
-        })
-    });
-    // The first password that is sent with a user name, and that name.
-    let mut login: Option<(Text, Text)> = None;
+fn column_placeholder(source_name: &str, column: &str) -> Text {
+    let is_identifier = column.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
+    if is_identifier {
+        Text::placeholder(format!("{source_name}.{column}"))
+    } else {
+        Text::placeholder(format!("{source_name}[{}]", string_literal(column)))
+    }
+}
+
+/// Replaces the credentials of the first login in all steps that send them. Returns those
+/// credentials, or `None` if the test has no login.
+fn replace_logins(test: &mut Test<'_>, replacement: &Credentials) -> Option<Credentials> {
+    let mut first_credentials = None;
     test.each_step(|test, step| {
-        let mut fields = Vec::new();
-        let place = step.request().map(|it| it.place.clone()).unwrap_or_default();
-        let is_field = |slot| !matches!(slot, Slot::Url | Slot::Body | Slot::JsonNumber);
-        step.texts(&mut |slot, name, text| {
-            if is_field(slot) && !text.is_empty() {
-                fields.push((name.to_owned(), text.clone()));
-            }
-        });
-        let is_secret = |name: &str| is_password(name) || test.password_fields.contains(name);
-        let Some(at) = fields.iter().position(|(name, _)| is_secret(name)) else { return };
-        let named = fields[..at].iter().rev().chain(&fields[at + 1..]).find(|it| is_user(&it.0));
-        let Some(named) = named.or(fields[..at].last()) else { return };
-        let own = (named.1.clone(), fields[at].1.clone());
-        if *login.get_or_insert_with(|| own.clone()) != own {
-            return test
-                .report
-                .remark(&place, "another account than that of the login stays as it is");
-        }
-        step.texts(&mut |slot, name, text| match () {
-            () if is_field(slot) && name == named.0 && *text == own.0 => *text = user.clone(),
-            () if is_field(slot) && is_secret(name) && *text == own.1 => *text = password.clone(),
-            () => {}
-        });
-    });
-    let (name, _) =
-        login.ok_or("--accounts needs a login, but no request has a user name and a password")?;
-    test.each_step(|test, step| {
-        let mut has_name = false;
-        step.texts(&mut |slot, _, text| {
-            has_name |=
-                *text == name || (slot == Slot::Url && text.split('/', usize::MAX).contains(&name));
-        });
-        if let Some(request) = step.request().filter(|_| has_name) {
-            test.report.note(
-                &request.place,
-                &format!("all VUs send the recorded user's name; their own is `${{{source}.…}}`"),
-            );
+        let Some(login) = find_login(test, step) else { return };
+
+        let first = first_credentials.get_or_insert_with(|| login.credentials.clone());
+        if login.credentials == *first {
+            replace_login(test, step, &login, replacement);
+        } else {
+            let place = step.http_request().map_or("", |request| &request.place);
+            test.report.remark(place, "another account than that of the login stays as it is");
         }
     });
-    let kind = if accounts.bytes.starts_with(b"PK") { "xlsx" } else { "csv" };
-    let keys = [
-        (kind, Yaml::path(accounts.path)),
+    first_credentials
+}
+
+/// Finds the first password that a step sends, and the user name that goes with it.
+fn find_login(test: &Test<'_>, step: &mut Step) -> Option<Login> {
+    let mut fields = Fields::new();
+    step.visit_texts(&mut |slot, name, text| {
+        if is_string_field(slot) && !text.is_empty() {
+            fields.push((name.to_owned(), text.clone()));
+        }
+    });
+
+    let password_index = fields.iter().position(|(name, _)| is_password_field(test, name))?;
+    let (_, password) = &fields[password_index];
+
+    // Forms usually ask for the user just before the password. So the search goes backward first,
+    // and the preceding field is the best guess if no name fits.
+    let before = &fields[..password_index];
+    let after = &fields[password_index + 1..];
+    let named_like_user = before.iter().rev().chain(after).find(|(name, _)| suggests_user(name));
+    let (user_field, user) = named_like_user.or(before.last())?.clone();
+
+    Some(Login { credentials: Credentials { user, password: password.clone() }, user_field })
+}
+
+fn replace_login(test: &Test<'_>, step: &mut Step, login: &Login, replacement: &Credentials) {
+    step.visit_texts(&mut |slot, name, text| {
+        if !is_string_field(slot) {
+            return;
+        }
+        if name == login.user_field && *text == login.credentials.user {
+            *text = replacement.user.clone();
+        } else if is_password_field(test, name) && *text == login.credentials.password {
+            *text = replacement.password.clone();
+        }
+    });
+}
+
+/// Reports the requests that still send the recorded user name, as a value or a path segment.
+fn note_remaining_user_names(test: &mut Test<'_>, user: &Text, source_name: &str) {
+    let message =
+        format!("all VUs send the recorded user's name; their own is `${{{source_name}.…}}`");
+
+    test.each_step(|test, step| {
+        let mut sends_user = false;
+        step.visit_texts(&mut |slot, _, text| {
+            let is_in_path = slot == Slot::Url && text.split('/', usize::MAX).contains(user);
+            sends_user |= text == user || is_in_path;
+        });
+        if sends_user && let Some(request) = step.http_request() {
+            test.report.note_difference(&request.place, &message);
+        }
+    });
+}
+
+/// Returns the definition of a data source that gives each VU a row of its own.
+fn data_source(accounts: Accounts<'_>) -> Yaml {
+    // A workbook is a zip archive, which starts with `PK`.
+    let file_type = if accounts.bytes.starts_with(b"PK") { "xlsx" } else { "csv" };
+    Yaml::map([
+        (file_type, Yaml::path(accounts.path)),
         ("per", Yaml::plain("vu")),
         ("pick", Yaml::plain("unique")),
-    ];
-    test.data.push((source, Yaml::map(keys)));
-    Ok(())
+    ])
+}
+
+/// Whether this part of a request is a string with a name.
+fn is_string_field(slot: Slot) -> bool {
+    !matches!(slot, Slot::Url | Slot::Body | Slot::JsonNumber)
+}
+
+/// Whether a field holds a password, by its name or by its input type in a recorded page.
+fn is_password_field(test: &Test<'_>, name: &str) -> bool {
+    suggests_password(name) || test.password_fields.contains(name)
+}
+
+fn suggests_password(name: &str) -> bool {
+    let name = words(name).concat();
+    name.contains("passw") || name.ends_with("pass") || name == "pwd" || name == "pw"
+}
+
+fn suggests_user(name: &str) -> bool {
+    const SUFFIXES: [&str; 5] = ["user", "name", "login", "mail", "account"];
+
+    // WordPress calls the field `log`.
+    let name = words(name).concat();
+    name == "log" || SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }

@@ -26,11 +26,12 @@ use self::response::Response;
 use self::sources::{Search, hidden_field};
 use self::value::{RequestValue, entity};
 use crate::capture::{self, Capture, Otherwise};
+use crate::expression::{string_literal, stringified, variable};
 use crate::model::Test;
 use crate::names::{UsedNames, identifier, is_number, is_secret};
 use crate::recording::select::Exchange;
-use crate::request::{Request, Slot};
-use crate::text::{as_text, quoted, variable};
+use crate::request::Request;
+use crate::text::Slot;
 
 /// Patterns of each kind that are left for the checks of the test.
 const PATTERNS_SPARE: usize = 100;
@@ -86,7 +87,7 @@ impl Correlator<'_, '_> {
             Some(known) => known.name.clone(),
             None => {
                 let name = self.names.unique(&identifier(&extraction.name), '_');
-                all.push(Capture { index, ..Capture::of(&name, from, Otherwise::Fail) });
+                all.push(Capture { index, ..Capture::unchecked(&name, from, Otherwise::Fail) });
                 name
             }
         };
@@ -153,7 +154,7 @@ impl Correlator<'_, '_> {
                 wanted.words()
             )
         };
-        self.test.report.element(place, expr.as_ref().map(drop).ok_or_else(full));
+        self.test.report.count_element(place, expr.as_ref().map(drop).ok_or_else(full));
         Origin { sources, expr }
     }
 
@@ -161,7 +162,7 @@ impl Correlator<'_, '_> {
     fn cookie(&self, wanted: &RequestValue, at: usize) -> Option<(String, bool)> {
         let (name, is_encoded) =
             self.index.cookie(&wanted.value, at).filter(|_| wanted.is_generated())?;
-        let cookie = format!("cookie({})", quoted(&name));
+        let cookie = format!("cookie({})", string_literal(&name));
         Some((if is_encoded { format!("url_decode({cookie})") } else { cookie }, false))
     }
 
@@ -218,7 +219,7 @@ impl Correlator<'_, '_> {
             () => "looks generated, but no response has it",
         };
         let what = format!("{} {why}; it is sent as recorded", wanted.words());
-        self.test.report.element(&self.exchanges[at].place, Err(what));
+        self.test.report.count_element(&self.exchanges[at].place, Err(what));
     }
 
     fn request(&mut self, at: usize, request: &mut Request, ids: &BTreeMap<&str, usize>) {
@@ -245,7 +246,7 @@ impl Correlator<'_, '_> {
             }
             Some(match wanted.slot {
                 Slot::JsonNumber if !is_number => format!("int({expr})"),
-                Slot::JsonText if is_number => as_text(&expr),
+                Slot::JsonText if is_number => stringified(&expr),
                 Slot::Url if wanted.is_encoded => format!("url_encode({expr})"),
                 _ => expr,
             })
@@ -302,5 +303,5 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
         requests[at].captures.extend(captures);
     }
     test.report.faults.dedup();
-    test.report.doubts.clone().iter().for_each(|what| test.report.note("", what));
+    test.report.doubts.clone().iter().for_each(|what| test.report.note_difference("", what));
 }

@@ -79,15 +79,15 @@ impl Reader {
             files
                 .test
                 .report
-                .note(files.place, "only the cookie file that was written last is read");
+                .note_difference(files.place, "only the cookie file that was written last is read");
         } else if is_known && self.jar.is_ahead {
-            files.test.report.note(
+            files.test.report.note_difference(
                 files.place,
                 "the cookies of earlier commands without --cookie-jar are sent too",
             );
         }
         if !is_known && self.jar.is_used {
-            self.steps.push(Step::Plain("clear", Yaml::plain("cookies")));
+            self.steps.push(Step::Plain { action: "clear", value: Yaml::plain("cookies") });
         }
         let file = written.clone().or(self.jar.file.take().filter(|_| is_known));
         self.jar = Jar { file, is_used: true, is_ahead: written.is_none() };
@@ -105,21 +105,21 @@ impl Reader {
         for options in options.split(|it| it.name == "next") {
             let mut transfer = Transfer::new(files, options.to_vec());
             if has_next && transfer.jars != (Vec::new(), None) {
-                files
-                    .test
-                    .report
-                    .note(files.place, "after --next, cookies are read as in a new command");
+                files.test.report.note_difference(
+                    files.place,
+                    "after --next, cookies are read as in a new command",
+                );
             }
             let has_jar = self.open_jar(files, &transfer);
             (self.transfers, has_next) = (self.transfers + 1, true);
             transfer.shared.iter().for_each(|key| *self.shared.entry(key).or_default() += 1);
             for mut request in transfer.requests(files) {
                 request.keys.extend((!has_jar).then(|| ("cookies", Yaml::plain(false))));
-                self.steps.extend(files.test.admit(request).map(Step::from));
+                self.steps.extend(files.test.admit_request(request).map(Step::from));
             }
         }
         if let Some((name, path)) = &command.output
-            && let Some(request) = self.steps[first..].last_mut().and_then(Step::request)
+            && let Some(request) = self.steps[first..].last_mut().and_then(Step::http_request)
         {
             request.captures.push(match path {
                 Some(path) => Capture::new(name, CaptureFrom::Json(path.clone()))?,
@@ -136,28 +136,31 @@ impl Reader {
             ("curl", _) => {
                 let files = &mut Files { test, place, input: command.input.as_ref(), earlier };
                 if let Err(why) = self.curl(files, command) {
-                    test.report.leave_out(place, &why);
+                    test.report.leave_out_request(place, &why);
                 }
             }
             ("=", Some((name, _))) => {
-                self.steps.extend(argument.map(|it| Step::Set(name.clone(), it.expression())));
+                self.steps.extend(
+                    argument.map(|it| Step::Set { variable: name.clone(), value: it.expression() }),
+                );
             }
             ("sleep" | "Start-Sleep", _)
-                if let Some(time) = argument.map(Text::start).and_then(connection::millis) =>
+                if let Some(time) =
+                    argument.map(Text::literal_prefix).and_then(connection::millis) =>
             {
-                self.steps.push(Step::Plain("pause", Yaml::millis(time)));
+                self.steps.push(Step::Plain { action: "pause", value: Yaml::millis(time) });
             }
             ("cat", _) if command.writes.is_some() => {}
             (program, _) if CONTROL.contains(&program) || program.ends_with("()") => {
                 let what = "loops, conditions, functions, and `exit` are not translated: each command on a line of its own runs once";
-                test.report.element(place, Err(what.to_owned()));
+                test.report.count_element(place, Err(what.to_owned()));
             }
             (program, _)
                 if HARMLESS.contains(&program)
-                    && command.words.first().is_none_or(|it| it.as_fixed().is_some()) => {}
-            _ => {
-                test.report.element(place, Err("a command that is not curl is left out".to_owned()))
-            }
+                    && command.words.first().is_none_or(|it| it.as_literal().is_some()) => {}
+            _ => test
+                .report
+                .count_element(place, Err("a command that is not curl is left out".to_owned())),
         }
     }
 }
@@ -184,16 +187,18 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         match *key {
             "proxy" => test.report.note_target("", &what),
             "connect_timeout" | "dns" | "version" => test.report.remark("", &what),
-            _ => test.report.note("", &what),
+            _ => test.report.note_difference("", &what),
         }
     }
     if !reader.jar.is_used {
         test.http.push(("cookies", Yaml::plain(false)));
         each_step(&mut reader.steps, &mut |step| {
-            step.request().into_iter().for_each(|it| it.keys.retain(|(key, _)| *key != "cookies"));
+            step.http_request()
+                .into_iter()
+                .for_each(|it| it.keys.retain(|(key, _)| *key != "cookies"));
         });
     }
-    test.workflows.push(Workflow::single("main", reader.steps));
+    test.workflows.push(Workflow::single_iteration("main", reader.steps));
     test.http.extend([("redirects", Yaml::plain(0)), ("compression", Yaml::plain(false))]);
     Ok(())
 }

@@ -37,6 +37,8 @@ pub(crate) fn format_of(text: &str) -> Result<Format, FormatError> {
     }
 }
 
+/// Recognizes a text that starts with a JSON object by the members of that object. The text is
+/// either one document, or a log with an object for each request.
 fn format_of_json(text: &str) -> Result<Format, FormatError> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let members = BTreeMap::<String, &RawValue>::deserialize(&mut parser)?;
@@ -59,6 +61,7 @@ fn format_of_json(text: &str) -> Result<Format, FormatError> {
         return Ok(format);
     }
 
+    // One request is enough for a log. Two other exports of Postman get errors of their own.
     match access_log::recognize(text, 1) {
         Ok(()) => Ok(Format::AccessLog),
         Err(_) if has("requests") => Err(FormatError::OldCollection),

@@ -1,220 +1,222 @@
 //! Renders the model as a test file.
+//!
+//! The file has three parts: a comment with the report, the declarations (`env` to `data`), and the
+//! body (`defaults` to `thresholds`). A test file has a size limit, so large request bodies move
+//! into supporting files. So do the steps of a large test, in the form of *blocks*: named lists of
+//! steps that a workflow runs with `use`.
 
+mod defaults;
 mod keys;
+mod mapping;
 mod steps;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use self::keys::{Keys, auth, fields, key};
+use self::mapping::Mapping;
 pub(crate) use self::steps::LEVELS_MAX;
-use self::steps::{PART_WEIGHT_MAX, Scope, Writer, chunks};
-use crate::model::Test;
+use self::steps::{FILE_SIZE_MAX, NamedBlock, Scope, StepWriter, split_by_size, total_size};
+use crate::model::{Declaration, Test, Workflow};
 use crate::names::identifier;
-use crate::origin::TARGET;
-use crate::request::{Auth, Body, Fields, is_grouped};
-use crate::step::Step;
+use crate::origin::TARGET_VARIABLE;
+use crate::report::Report;
+use crate::request::{Body, Request};
 use crate::text::Text;
 use crate::yaml::Yaml;
 use crate::{Imported, SCHEMA_FILE};
 
 /// A larger body without placeholders goes into its own file.
-const BODY_BYTES_MAX: usize = 8 << 10;
+const INLINE_BODY_BYTES_MAX: usize = 8 << 10;
+/// Larger blocks go into included files, because the test file also needs room for the workflows.
+const INLINE_BLOCKS_SIZE_MAX: usize = FILE_SIZE_MAX / 2;
 
-/// Moves settings common to all requests to `defaults`, and drops what the engine sends anyway.
-fn take_defaults(test: &mut Test<'_>) -> Keys {
-    let (mut all, mut has_sockets) = (Vec::<(Fields, Option<Auth>)>::new(), false);
-    test.each_step(|test, step| {
-        let Step::Request(request) = step else { return };
-        let implied = match request.body {
-            Body::Json(_) => "application/json",
-            Body::Form(_) => "application/x-www-form-urlencoded",
-            Body::Multipart(ref parts) => {
-                if !is_grouped(parts) {
-                    test.report.note(&request.place, "parts with the same name are sent in a row");
-                }
-                let kind = request.header("content-type").map(Text::start);
-                if kind.is_some_and(|it| !it.starts_with("multipart/form-data")) {
-                    test.report.note(
-                        &request.place,
-                        "parts are sent as `multipart/form-data`, whatever the header says",
-                    );
-                }
-                return request.remove_header("content-type");
-            }
-            _ => return,
-        };
-        request
-            .headers
-            .retain(|(name, value)| name != "content-type" || value.as_fixed() != Some(implied));
-    });
-    test.each_step(|_, step| {
-        // `defaults.auth` reaches WebSockets too.
-        if let Step::Socket(..) = step {
-            has_sockets = true;
-        }
-        if let Step::Request(request) = step {
-            all.push((request.headers.clone(), request.auth.clone()));
-        }
-    });
-    let (first, first_auth) = all.first().filter(|_| all.len() > 1).cloned().unwrap_or_default();
-    let only = |headers: &Fields, name: &str| {
-        let mut named = headers.iter().filter(|(known, _)| known == name);
-        named.next().filter(|_| named.next().is_none()).cloned()
-    };
-    let common = first.iter().filter(|(name, _)| name != "content-type").filter_map(|(name, _)| {
-        let values: Vec<(String, Text)> =
-            all.iter().map(|(headers, _)| only(headers, name)).collect::<Option<_>>()?;
-        let mut counts = BTreeMap::<String, usize>::new();
-        values.iter().for_each(|(_, value)| *counts.entry(value.written()).or_default() += 1);
-        let counted = values.iter().rev().map(|value| (counts[&value.1.written()], value));
-        let (count, most) = counted.max_by_key(|(count, _)| *count)?;
-        // A value from a response may be missing for the first requests.
-        (count == values.len() || (count > 1 && most.1.as_fixed().is_some())).then(|| most.clone())
-    });
-    let common: Fields = common.collect();
-    let shared = first_auth
-        .filter(|first| !has_sockets && all.iter().all(|(_, auth)| auth.as_ref() == Some(first)));
-    test.each_step(|_, step| {
-        if let Step::Request(request) = step {
-            request.headers.retain(|header| !common.contains(header));
-            request.auth.take_if(|_| shared.is_some());
-        }
-    });
-    Keys::default().with("headers", fields(&common)).with("auth", shared.as_ref().map(auth))
-}
-
-/// Moves large bodies without placeholders into files.
-fn move_bodies(test: &mut Test<'_>) {
-    test.each_step(|test, step| {
-        let Some(request) = step.request() else { return };
-        let (name, content) = match &request.body {
-            _ if request.has_charset() => return,
-            Body::Json(data) => ("body.json", data.compact().unwrap_or_default()),
-            Body::Text(text) => ("body.txt", text.as_fixed().unwrap_or_default().to_owned()),
-            _ => return,
-        };
-        if content.len() > BODY_BYTES_MAX {
-            if request.header("content-type").is_none() {
-                let kind = if name == "body.json" {
-                    "application/json"
-                } else {
-                    "text/plain; charset=utf-8"
-                };
-                request.headers.push(("content-type".to_owned(), kind.into()));
-            }
-            request.body = Body::File(test.add_file(name, content.into_bytes()));
-        }
-    });
-}
-
-/// The workflows, with the blocks that they use and the places of their requests.
-fn workflows(test: &mut Test<'_>) -> (Yaml, Writer) {
-    let mut writer = Writer::with_blocks();
-    for workflow in &mut test.workflows {
-        if !workflow.publishes {
-            workflow.name = test.names.unique(&identifier(&workflow.name), '_');
-        }
-        writer.count(&mut workflow.steps);
-    }
-    let stages: Vec<_> = test.workflows.iter().map(|it| (it.stage, it.name.clone())).collect();
-    let (mut all, mut weight) = (Vec::new(), 0);
-    for it in &mut test.workflows {
-        let scope = &mut Scope::of_workflow(&it.name);
-        let [setup, mut steps] =
-            [&mut it.setup, &mut it.steps].map(|it| writer.steps(it, scope, 1));
-        weight += steps.iter().map(Yaml::weight).sum::<usize>();
-        if weight > PART_WEIGHT_MAX {
-            steps = writer.in_parts(steps);
-        }
-        let mut published = Vec::new();
-        if it.publishes {
-            it.each_step(&mut |step| {
-                step.assigned(&mut |it| published.push(Yaml::Text(it.clone())))
-            });
-        }
-        let before = stages.iter().filter(|(stage, _)| *stage < it.stage);
-        let before = Yaml::List(before.map(|(_, name)| Yaml::Text(name.clone())).collect());
-        let keys = Keys::default()
-            .with("after", Keys::default().with("any", before).map())
-            .with("load", it.load.clone())
-            .with_all(&it.keys)
-            .with("publish", Yaml::List(published))
-            .with("each_vu", Keys::default().with("setup", Yaml::List(setup)).block())
-            .with("steps", Yaml::List(steps));
-        all.push((it.name.clone(), keys.block()));
-    }
-    (Yaml::Block(all), writer)
-}
-
-/// The blocks of a test; in a large one, the `include` of the files that hold them.
-fn blocks(test: &mut Test<'_>, blocks: Vec<(String, Yaml)>, texts: &mut Vec<String>) -> Keys {
-    let weight = |(_, steps): &(String, Yaml)| steps.weight();
-    if blocks.iter().map(weight).sum::<usize>() <= PART_WEIGHT_MAX / 2 {
-        return Keys::default().with("blocks", Yaml::Block(blocks));
-    }
-    let directory = format!("{}.files/", test.options.name);
-    let files = chunks(blocks, weight).into_iter().map(|blocks| {
-        let mut file = key("blocks", Yaml::Block(blocks)).block();
-        file.move_into(&Text::from(directory.as_str()).written());
-        let text = file.document();
-        texts.push(text.clone());
-        Yaml::path(&test.add_file("steps.yaml", text.into_bytes()))
-    });
-    key("include", Yaml::List(files.collect()))
-}
-
+/// Renders a finished test as a test file, and collects its supporting files and secrets.
 pub(crate) fn write(mut test: Test<'_>) -> Imported {
-    move_bodies(&mut test);
-    let hosts =
-        std::mem::take(&mut test.hosts).into_iter().filter_map(|(name, to)| Some((name, to?)));
-    let net = Keys::default().with("resolve", Yaml::map(hosts)).with_all(&test.net);
-    let defaults = take_defaults(&mut test)
-        .with_all(&test.defaults)
-        .with("http", Yaml::map(test.http.clone()))
-        .with("net", net.map())
-        .with("tls", Yaml::map(test.tls.clone()));
     test.each_step(|test, step| {
-        test.report.captures += step.call().map_or(0, |it| it.captures.len());
+        test.report.captures += step.any_request().map_or(0, |request| request.captures.len());
+        if let Some(request) = step.http_request() {
+            move_large_body(test, request);
+        }
     });
-    let ((workflows, writer), mut texts) = (workflows(&mut test), Vec::new());
-    let mut rest = Keys::default().with("defaults", defaults.block());
-    rest.0.extend(blocks(&mut test, writer.blocks, &mut texts).0);
-    let thresholds = test.thresholds.iter().map(|it| Yaml::Text((*it).to_owned()));
-    let rest =
-        rest.with("workflows", workflows).with("thresholds", Yaml::List(thresholds.collect()));
-    let rest = rest.block().document();
-    let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let used = texts.iter().chain([&rest]).flat_map(|text| text.split("env.").skip(1));
-    let used: BTreeSet<&str> = used.filter_map(|it| it.split(|c| !is_name(c)).next()).collect();
-    let env = test.env.iter().filter(|(name, _)| used.contains(name.as_str()));
-    let env = env.map(|(name, default)| (name.as_str(), default));
-    let env = [(TARGET, &test.target)]
-        .into_iter()
-        .chain(env)
-        .map(|(name, default)| (name.to_owned(), key("default", Yaml::fixed(default)).map()));
-    let secret_path = |name: &str| format!("{}.secrets/{name}", test.options.name);
-    let secrets = test.secrets.iter();
+
+    // The body comes first, because it decides which environment variables are declared, and
+    // because rendering it can add notes to the report.
+    let body = render_body(&mut test);
+    let declarations = declarations(&test, &body.used_env).to_document();
+    let comment = header_comment(&test.report);
+
     let secrets =
-        secrets.map(|(name, _)| (name.clone(), key("file", Yaml::path(&secret_path(name))).map()));
-    let vars = test.vars.iter().map(|(name, it)| (name.clone(), Yaml::fixed(it)));
-    let start = key("env", Yaml::Block(env.collect()))
-        .with("target", Yaml::Text(format!("${{env.{TARGET}}}")))
-        .with("secrets", Yaml::Block(secrets.collect()))
-        .with("vars", Yaml::Block(vars.collect()))
-        .with("data", Yaml::Block(test.data.clone()));
-    let mut head = format!(
-        "# yaml-language-server: $schema={SCHEMA_FILE}\n# Imported from {}.\n",
-        test.report.format.words()
-    );
-    for (heading, lines) in test.report.sections() {
-        head.push_str(&format!("# {heading}:\n"));
-        head.extend(lines.iter().map(|line| format!("# - {line}\n")));
-    }
+        test.secrets.iter().map(|secret| (test.secret_path(&secret.name), secret.value.clone()));
     Imported {
-        text: format!("{head}\n{}{rest}", start.block().document()),
-        secrets: test.secrets.iter().map(|(name, it)| (secret_path(name), it.clone())).collect(),
-        places: writer.places,
+        text: format!("{comment}\n{declarations}{}", body.text),
+        secrets: secrets.collect(),
+        places: body.places,
         files: test.files,
         report: test.report,
     }
+}
+
+/// Moves a request's body into a file if it is large and has no placeholders.
+fn move_large_body(test: &mut Test<'_>, request: &mut Request) {
+    // A file is sent as it is, and would not be converted to the charset.
+    if request.has_charset() {
+        return;
+    }
+
+    let (content, file_name, implied_type) = match &request.body {
+        Body::Json(json) => (json.compact(), "body.json", "application/json"),
+        Body::Text(text) => {
+            (text.as_literal().map(str::to_owned), "body.txt", "text/plain; charset=utf-8")
+        }
+        _ => return,
+    };
+    if let Some(content) = content
+        && content.len() > INLINE_BODY_BYTES_MAX
+    {
+        request.set_default_content_type(implied_type);
+        request.body = Body::File(test.add_file(file_name, content.into_bytes()));
+    }
+}
+
+/// The sections of a test file from `defaults` to `thresholds`.
+struct DocumentBody {
+    text: String,
+    /// The environment variables that the text or an included file reads.
+    used_env: BTreeSet<String>,
+    /// See [`Imported::places`].
+    places: Vec<(String, String)>,
+}
+
+/// Renders the body of the test file, and adds the files that it includes to the test.
+fn render_body(test: &mut Test<'_>) -> DocumentBody {
+    let mut body = Mapping::default().with("defaults", defaults::extract(test));
+    let mut writer = StepWriter::with_blocks();
+    let workflows = render_workflows(test, &mut writer);
+
+    let mut used_env = BTreeSet::new();
+    if writer.blocks.iter().map(NamedBlock::size).sum::<usize>() <= INLINE_BLOCKS_SIZE_MAX {
+        body = body.with("blocks", blocks_section(writer.blocks));
+    } else {
+        let mut paths = Vec::new();
+        for blocks in split_by_size(writer.blocks, NamedBlock::size) {
+            let text = included_file(blocks, &test.files_directory());
+            used_env.extend(env_variables_in(&text));
+            paths.push(Yaml::path(&test.add_file("steps.yaml", text.into_bytes())));
+        }
+        body = body.with("include", Yaml::List(paths));
+    }
+
+    let thresholds = test.thresholds.iter().map(|&threshold| Yaml::Text(threshold.to_owned()));
+    let body =
+        body.with("workflows", workflows).with("thresholds", Yaml::List(thresholds.collect()));
+    let text = body.into_block().to_document();
+    used_env.extend(env_variables_in(&text));
+
+    DocumentBody { text, used_env, places: writer.places }
+}
+
+/// Returns the section `workflows`. The blocks that it uses are collected in the writer.
+fn render_workflows(test: &mut Test<'_>, writer: &mut StepWriter) -> Yaml {
+    for workflow in &mut test.workflows {
+        // Expressions already refer to a workflow that publishes variables, so its name is final.
+        if !workflow.publishes {
+            workflow.name = test.names.unique(&identifier(&workflow.name), '_');
+        }
+        writer.count_occurrences(&workflow.steps);
+    }
+    let published: Vec<Yaml> = test.workflows.iter_mut().map(published_variables).collect();
+
+    let mut section = Vec::new();
+    let mut size = 0;
+    for (workflow, published) in test.workflows.iter().zip(published) {
+        let mut scope = Scope::of_workflow(&workflow.name);
+        let setup = writer.render_steps(&workflow.setup, &mut scope, 1);
+        let mut steps = writer.render_steps(&workflow.steps, &mut scope, 1);
+
+        // Once the test file is full, the steps of all further workflows move into blocks.
+        size += total_size(&steps);
+        if size > FILE_SIZE_MAX {
+            steps = writer.move_into_blocks(steps);
+        }
+
+        let keys = Mapping::default()
+            .with("after", start_condition(workflow, &test.workflows))
+            .with("load", workflow.load.clone())
+            .with_all(&workflow.keys)
+            .with("publish", published)
+            .with("each_vu", Mapping::default().with("setup", Yaml::List(setup)).into_block())
+            .with("steps", Yaml::List(steps));
+        section.push((workflow.name.clone(), keys.into_block()));
+    }
+    Yaml::Block(section)
+}
+
+/// Returns the list of a workflow's variables that later workflows can read.
+fn published_variables(workflow: &mut Workflow) -> Yaml {
+    let names = if workflow.publishes { workflow.assigned_variables() } else { Vec::new() };
+    Yaml::List(names.into_iter().map(Yaml::Text).collect())
+}
+
+/// Returns the value of `after`: the workflows of earlier stages must end first, with any result.
+fn start_condition(workflow: &Workflow, workflows: &[Workflow]) -> Yaml {
+    let earlier = workflows.iter().filter(|other| other.stage < workflow.stage);
+    let names = earlier.map(|other| Yaml::Text(other.name.clone()));
+    Mapping::default().with("any", Yaml::List(names.collect())).into_map()
+}
+
+fn blocks_section(blocks: Vec<NamedBlock>) -> Yaml {
+    Yaml::Block(blocks.into_iter().map(|block| (block.name, block.steps)).collect())
+}
+
+/// Renders blocks as a file in `directory`. The paths in an included file are relative to it.
+fn included_file(blocks: Vec<NamedBlock>, directory: &str) -> String {
+    let mut file = Mapping::of("blocks", blocks_section(blocks)).into_block();
+    file.rebase_paths(&Text::from(directory).to_template());
+    file.to_document()
+}
+
+/// Returns the names that follow `env.` in rendered YAML.
+fn env_variables_in(yaml: &str) -> impl Iterator<Item = String> {
+    let is_in_name = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
+    yaml.split("env.").skip(1).map(move |rest| rest.chars().take_while(is_in_name).collect())
+}
+
+/// Returns the sections of a test file from `env` to `data`.
+fn declarations(test: &Test<'_>, used_env: &BTreeSet<String>) -> Yaml {
+    let secrets = test.secrets.iter().map(|secret| {
+        let path = Yaml::path(&test.secret_path(&secret.name));
+        (secret.name.clone(), Yaml::map([("file", path)]))
+    });
+    let vars =
+        test.vars.iter().map(|constant| (constant.name.clone(), Yaml::literal(&constant.value)));
+
+    Mapping::of("env", env_section(test, used_env))
+        .with("target", Yaml::Text(format!("${{env.{TARGET_VARIABLE}}}")))
+        .with("secrets", Yaml::Block(secrets.collect()))
+        .with("vars", Yaml::Block(vars.collect()))
+        .with("data", Yaml::Block(test.data.clone()))
+        .into_block()
+}
+
+/// Declares the target and the environment variables that are still in use. An unused variable must
+/// be omitted, because its default may be a credential that has since become a secret.
+fn env_section(test: &Test<'_>, used_env: &BTreeSet<String>) -> Yaml {
+    let target = Declaration { name: TARGET_VARIABLE.to_owned(), value: test.target.clone() };
+    let used = test.env.iter().filter(|variable| used_env.contains(&variable.name));
+
+    let entries = std::iter::once(&target).chain(used).map(|variable| {
+        (variable.name.clone(), Yaml::map([("default", Yaml::literal(&variable.value))]))
+    });
+    Yaml::Block(entries.collect())
+}
+
+/// Returns the comment at the top of the file: the schema for editors, and the report's notes.
+fn header_comment(report: &Report) -> String {
+    let mut comment = format!("# yaml-language-server: $schema={SCHEMA_FILE}\n");
+    comment.push_str(&format!("# Imported from {}.\n", report.format.words()));
+
+    for (heading, lines) in report.sections() {
+        comment.push_str(&format!("# {heading}:\n"));
+        comment.extend(lines.iter().map(|line| format!("# - {line}\n")));
+    }
+    comment
 }

@@ -6,14 +6,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::value::RawValue;
 
+use crate::expression::string_literal;
 use crate::model::{Test, Workflow};
-use crate::names::{is_id_segment, is_secret, looks_random, numbered_word, topic};
+use crate::names::{is_id_segment, is_secret, looks_random, numbered_word, short_path_name};
 use crate::recording::format::{Archive, Entry, PostData};
 use crate::recording::select;
 use crate::recording::select::Exchange;
 use crate::request::{Body, Part, Request};
 use crate::step::Step;
-use crate::text::{Text, quoted};
+use crate::text::Text;
 use crate::yaml::Yaml;
 use crate::{correlate, multipart};
 
@@ -43,7 +44,8 @@ fn is_browser_header(name: &str) -> bool {
 }
 
 fn set_body(test: &mut Test<'_>, request: &mut Request, data: &PostData<'_>) {
-    let kind = request.header("content-type").map_or(&*data.mime_type, Text::start).to_owned();
+    let kind =
+        request.header("content-type").map_or(&*data.mime_type, Text::literal_prefix).to_owned();
     let is_multipart = kind.starts_with("multipart/form-data");
     let place = &request.place;
     if data.encoding == "base64"
@@ -56,17 +58,19 @@ fn set_body(test: &mut Test<'_>, request: &mut Request, data: &PostData<'_>) {
         request.body = Body::Multipart(parts);
     } else if !data.text.is_empty() {
         if data.text.contains('\u{fffd}') {
-            test.report
-                .note(place, "the recording has damaged a binary body; replace it with a `file`");
+            test.report.note_difference(
+                place,
+                "the recording has damaged a binary body; replace it with a `file`",
+            );
         }
         request.set_body((*data.text).into(), &data.mime_type);
     } else if is_multipart {
         let parts = data.params.iter().map(|it| {
             let part = match &it.file_name {
                 Some(name) => {
-                    multipart::file(test, place, (name, it.content_type.as_deref()), &it.value)
+                    multipart::file_part(test, place, name, it.content_type.as_deref(), &it.value)
                 }
-                None => Part::Text((*it.value).into(), None),
+                None => Part::Text { text: (*it.value).into(), content_type: None },
             };
             (it.name.to_string(), part)
         });
@@ -90,7 +94,7 @@ fn ends_at(url: &str) -> Option<String> {
     let path = segments.collect::<Vec<_>>().join("/");
     Some(format!(
         "url.matches({})",
-        quoted(&format!("{}{path}($|[?;])", if path == "/" { "//[^/]+" } else { "" }))
+        string_literal(&format!("{}{path}($|[?;])", if path == "/" { "//[^/]+" } else { "" }))
     ))
 }
 
@@ -119,15 +123,19 @@ fn subject_of(request: &Request, url: &str) -> String {
     let path = url::Url::parse(url).map(|it| it.path().to_owned()).unwrap_or_default();
     let value = |(name, value): &(String, Text)| {
         let value = value
-            .as_fixed()
+            .as_literal()
             .filter(|it| (2..40).contains(&it.len()) && (it.contains('/') || !is_id_segment(it)))?;
         let is_script = path.ends_with('/') || path.contains('.');
         (is_script && ["controller", "action", "rest_route", "route"].contains(&&**name)).then(
-            || topic(value.split('?').next().unwrap_or_default().trim_end_matches("Controller")),
+            || {
+                short_path_name(
+                    value.split('?').next().unwrap_or_default().trim_end_matches("Controller"),
+                )
+            },
         )
     };
     let chosen: Vec<String> = request.query.iter().chain(body).filter_map(value).take(2).collect();
-    if chosen.is_empty() { topic(&path) } else { chosen.join(" ") }
+    if chosen.is_empty() { short_path_name(&path) } else { chosen.join(" ") }
 }
 
 /// The cookies of a request that no response of the recording sets.
@@ -172,14 +180,14 @@ fn request_of(
             _ => &header.value,
         };
         if let Err(why) = request.add_header(&header.name, value.into()) {
-            test.report.note(&exchange.place, &why);
+            test.report.note_difference(&exchange.place, &why.to_string());
         }
     }
     let earlier = earlier_cookies(test, entry, cookies);
     if !earlier.is_empty()
         && let Err(why) = request.add_header("cookie", earlier.as_str().into())
     {
-        test.report.note(&exchange.place, &why);
+        test.report.note_difference(&exchange.place, &why.to_string());
     }
     entry.request.post_data.iter().for_each(|data| set_body(test, &mut request, data));
     let has_type = request.method != "GET" && request.header("content-type").is_some();
@@ -188,8 +196,10 @@ fn request_of(
     {
         let hint =
             if exchange.is_redirected() { "; Safari omits it before a redirect" } else { "" };
-        test.report
-            .note(&exchange.place, &format!("the recording lacks the body of a request{hint}"));
+        test.report.note_difference(
+            &exchange.place,
+            &format!("the recording lacks the body of a request{hint}"),
+        );
     }
     let verb = match (&*request.method, exchange.is_page()) {
         _ if exchange.status() == 101 => "socket".to_owned(),
@@ -200,7 +210,7 @@ fn request_of(
     request.name = format!("{verb} {}", subject_of(&request, &url));
     request.has_resources = test.options.has_resources && exchange.is_page();
     add_checks(&mut request, exchange);
-    test.admit(request)
+    test.admit_request(request)
 }
 
 fn step_of(test: &mut Test<'_>, exchange: &Exchange<'_>, mut request: Request) -> Step {
@@ -209,17 +219,17 @@ fn step_of(test: &mut Test<'_>, exchange: &Exchange<'_>, mut request: Request) -
     }
     let sent = exchange.first().messages.iter().filter(|message| message.kind == "send");
     let (texts, others): (Vec<_>, Vec<_>) = sent.partition(|message| message.opcode == 1);
-    test.report.note(
+    test.report.note_difference(
         &exchange.place,
         "a WebSocket sends its first 20 text messages at once; add `expect` to wait for replies",
     );
     test.report.elements.found += texts.len() + others.len();
     test.report.elements.translated += texts.len().min(20);
     request.headers.retain(|(name, _)| name == "origin" || name == "cookie");
-    Step::Socket(
-        Box::new(request),
-        texts.iter().take(20).map(|message| (*message.data).into()).collect(),
-    )
+    Step::WebSocket {
+        request: Box::new(request),
+        messages: texts.iter().take(20).map(|message| (*message.data).into()).collect(),
+    }
 }
 
 /// A group for each page or burst of requests, and the pauses between them.
@@ -228,15 +238,15 @@ fn grouped(timed: Vec<(&Exchange<'_>, Step)>) -> Vec<Step> {
     let close = |group: &mut Vec<Step>, steps: &mut Vec<Step>| match &mut group[..] {
         [first, _, ..] => {
             let name = first
-                .request()
+                .http_request()
                 .and_then(|it| Some(it.name.split_once(' ')?.1.to_owned()))
                 .unwrap_or_default();
-            for request in group.iter_mut().filter_map(Step::request) {
+            for request in group.iter_mut().filter_map(Step::http_request) {
                 if let Some((verb, _)) = request.name.split_once(' ').filter(|it| it.1 == name) {
                     request.name = verb.to_owned();
                 }
             }
-            steps.push(Step::Group(name, std::mem::take(group)));
+            steps.push(Step::Group { name, steps: std::mem::take(group) });
         }
         _ => steps.append(group),
     };
@@ -248,10 +258,10 @@ fn grouped(timed: Vec<(&Exchange<'_>, Step)>) -> Vec<Step> {
         }
         if is_pause {
             let unit = if waited < 3_000 { 100 } else { 1_000 };
-            steps.push(Step::Plain(
-                "pause",
-                Yaml::millis((waited.min(*PAUSES_MS.end()) + unit / 2) / unit * unit),
-            ));
+            steps.push(Step::Plain {
+                action: "pause",
+                value: Yaml::millis((waited.min(*PAUSES_MS.end()) + unit / 2) / unit * unit),
+            });
         }
         group.push(step);
         busy_until = busy_until.max(Some(exchange.end));
@@ -276,14 +286,14 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     for exchange in
         exchanges.iter().filter(|it| it.text.is_empty() && it.last().response.content.size > 0.0)
     {
-        test.report.note(
+        test.report.note_difference(
             &exchange.place,
             "the recording lacks the response, so no value can be taken from it",
         );
     }
     let has_cookies = entries.iter().any(|entry| entry.request.header("cookie").is_some());
     if archive.log.creator.name == "WebInspector" && !has_cookies && cookies.is_empty() {
-        test.report.note("", "the recording has no cookies; Chrome leaves them and `authorization` out unless you export with sensitive data");
+        test.report.note_difference("", "the recording has no cookies; Chrome leaves them and `authorization` out unless you export with sensitive data");
     }
     correlate::correlate(&exchanges, &mut requests, test);
     let pairs = requests
@@ -292,16 +302,16 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         .flat_map(|it| it.split(';', usize::MAX));
     for (name, _) in pairs
         .map(|it| it.split_once('='))
-        .filter(|it| it.1.as_ref().and_then(Text::as_fixed).is_some())
+        .filter(|it| it.1.as_ref().and_then(Text::as_literal).is_some())
     {
         let what = "a cookie is older than the recording, so all VUs share it; record from before the login";
-        test.report.note(name.start(), what);
+        test.report.note_difference(name.literal_prefix(), what);
     }
     let timed = exchanges
         .iter()
         .zip(requests)
         .map(|(exchange, request)| (exchange, step_of(test, exchange, request)));
-    let mut workflow = Workflow::single("session", grouped(timed.collect()));
+    let mut workflow = Workflow::single_iteration("session", grouped(timed.collect()));
     workflow.keys.push(("on_error", Yaml::plain("end-iteration")));
     test.workflows.push(workflow);
     // A redirect that was not recorded, such as to a login, is a failure.

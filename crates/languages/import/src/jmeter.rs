@@ -23,9 +23,10 @@ mod unread;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::tree::Element;
+use crate::expression::{variable, variable_name, variables_in};
 use crate::model::{Test, Workflow};
 use crate::step::Step;
-use crate::text::{Piece, Text, variable, variables_in};
+use crate::text::{Piece, Text};
 use crate::yaml::Yaml;
 
 /// The variable in which JMeter keeps the result of the last sampler.
@@ -50,9 +51,9 @@ fn is_needless(kind: &str) -> bool {
 /// Whether a text can have another value each time that it is computed.
 fn varies(text: &Text) -> bool {
     let calls = ["uuid(", "random_", "now", "pick(", "sequence("];
-    text.pieces()
-        .iter()
-        .any(|it| matches!(it, Piece::Value(expr) if calls.iter().any(|call| expr.contains(call))))
+    text.pieces().iter().any(
+        |it| matches!(it, Piece::Placeholder(expr) if calls.iter().any(|call| expr.contains(call))),
+    )
 }
 
 /// The variables that an element sets while the plan runs. A data set also counts for its file,
@@ -158,14 +159,14 @@ impl<'e> Reader<'_, '_, 'e> {
             element.ignore();
         }
         match (element.visit(), result) {
-            (true, result) => self.test.report.element(&element.place(), result),
+            (true, result) => self.test.report.count_element(&element.place(), result),
             (false, Err(why)) => self.note(element, &why),
             (false, Ok(())) => {}
         }
     }
 
     fn note(&mut self, element: &Element, what: &str) {
-        self.test.report.note(&element.place(), what);
+        self.test.report.note_difference(&element.place(), what);
     }
 
     /// A variable for the state of the element or function that has this text.
@@ -173,7 +174,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let number = self.states.len();
         let own = self.states.entry(text.as_ptr().addr()).or_insert_with(|| format!("\n{number}"));
         let own = format!("{name}{own}");
-        self.test.initial.insert(own.clone(), initial.to_owned());
+        self.test.initial_expressions.insert(own.clone(), initial.to_owned());
         own
     }
 
@@ -239,12 +240,12 @@ impl<'e> Reader<'_, '_, 'e> {
                 let value = self.text(argument.text("Argument.value"), holder);
                 // A variable that changes later counts with its value of now.
                 let value = value.pieces().iter().map(|piece| match piece {
-                    Piece::Value(expr) => (variables_in(expr).next())
+                    Piece::Placeholder(expr) => (variables_in(expr).next())
                         .filter(|it| *expr == variable(it))
                         .filter(|it| left.get(&**it) > Some(&0) || self.assigned.contains(it))
                         .and_then(|it| self.test.variables.get(&it).cloned())
-                        .unwrap_or_else(|| Text::value(expr.clone())),
-                    Piece::Fixed(text) => text.as_str().into(),
+                        .unwrap_or_else(|| Text::placeholder(expr.clone())),
+                    Piece::Literal(text) => text.as_str().into(),
                 });
                 let mut value = value.fold(Text::default(), Text::and);
                 if variables_in(&value.expression()).any(|it| defined.contains_key(&it)) {
@@ -255,8 +256,8 @@ impl<'e> Reader<'_, '_, 'e> {
                 if !self.before.is_empty() || varies(&value) {
                     let own = format!("{name}\n{}", computed.len());
                     computed.append(&mut self.before);
-                    computed.push(Step::Set(own.clone(), value.expression()));
-                    value = Text::value(format!("{workflow}.{}", variable(&format!("={own}"))));
+                    computed.push(Step::Set { variable: own.clone(), value: value.expression() });
+                    value = Text::placeholder(format!("{workflow}.{}", variable_name(&own)));
                 }
                 defined.entry(name.to_owned()).or_insert(value);
             }
@@ -265,7 +266,7 @@ impl<'e> Reader<'_, '_, 'e> {
         }
         // Within their own workflow, these values are plain variables.
         for step in &mut computed {
-            step.expressions(&mut |expr| {
+            step.visit_expressions(&mut |expr| {
                 for name in variables_in(&expr.clone()) {
                     let value = self.test.variables.get(&name).map(Text::expression);
                     let own =
@@ -283,7 +284,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let name = group.attribute("testname");
         let is_new_user = group.text("ThreadGroup.same_user_on_next_iteration") == "false";
         self.group = Group { name: name.to_owned(), is_new_user, ..Group::default() };
-        let mut workflow = Workflow::single(name, Vec::new());
+        let mut workflow = Workflow::single_iteration(name, Vec::new());
         let on_error = match group.text("ThreadGroup.on_sample_error") {
             "startnextloop" => Some("end-iteration"),
             "stopthread" => Some("end-vu"),
@@ -313,7 +314,9 @@ impl<'e> Reader<'_, '_, 'e> {
         let body = self.body(&children, &Scope::default());
         workflow.steps = self.clearing().into_iter().collect();
         if on_error == Some("end-iteration") && self.mentioned.contains(LAST_OK) {
-            workflow.steps.push(Step::Set(LAST_OK.to_owned(), "true".to_owned()));
+            workflow
+                .steps
+                .push(Step::Set { variable: LAST_OK.to_owned(), value: "true".to_owned() });
         }
         workflow.steps.append(&mut self.group.first);
         workflow.steps.extend(body.into_steps());
@@ -346,7 +349,9 @@ fn include(element: &mut Element, test: &mut Test<'_>, depth: usize) {
             element.children = fragment.map(|it| it.children).unwrap_or_default();
             element.children.iter_mut().for_each(|child| include(child, test, depth + 1));
         }
-        Err(why) => test.report.note(&element.place(), &format!("left out: an include, as {why}")),
+        Err(why) => test
+            .report
+            .note_difference(&element.place(), &format!("left out: an include, as {why}")),
     }
 }
 
@@ -377,11 +382,11 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         }
         reader.find_lists(it);
     });
-    reader.test.initial.insert(LAST_OK.to_owned(), "true".to_owned());
+    reader.test.initial_expressions.insert(LAST_OK.to_owned(), "true".to_owned());
     reader.set_defaults();
     let computed = reader.define_variables();
     if !computed.is_empty() {
-        let start = Workflow::single("start", computed);
+        let start = Workflow::single_iteration("start", computed);
         reader.test.workflows.push(Workflow {
             load: Yaml::plain("once"),
             publishes: true,

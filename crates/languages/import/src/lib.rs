@@ -1,18 +1,36 @@
 //! Turns recordings, API descriptions, and the tests of other tools into test files.
 //!
-//! A reader for each format builds the same model (`model.rs`), and notes what it cannot translate.
-//! Passes over the model then find the target, move secrets out, and name the variables. Nothing
-//! here reads a clock, a disk, or the network, so an input always gives the same file.
+//! [`import`] takes the bytes of an input and the user's [`Options`], and returns an [`Imported`]
+//! test with its supporting files. It works in four stages:
+//!
+//! 1. `compression` unpacks the input, and `detection` recognizes its [`Format`].
+//! 2. The *reader* for that format (`har`, `curl`, `openapi`, `postman`, `jmeter`, or `access_log`)
+//!    fills a `model::Test` with workflows, steps, and requests.
+//! 3. Passes that all formats share rewrite that model. `origin` finds the target, `accounts` gives
+//!    each VU its own login, `secrets` moves credentials into files, and `variables` decides what
+//!    each variable of the input becomes.
+//! 4. `document` renders the model as YAML.
+//!
+//! A part of the input that cannot be translated is left out, and listed in the [`Report`]. Only an
+//! input that gives no usable test is an [`ImportError`].
+//!
+//! [`Recorder`] produces an input: it builds a HAR recording from the events of a browser.
+//!
+//! Nothing here reads a clock, a disk, or the network, so an input always gives the same files.
 
 mod access_log;
 mod accounts;
+mod bridge; // BRIDGE
 mod capture;
 mod compression;
 mod correlate;
 mod curl;
 mod detection;
 mod document;
+mod error;
 mod excerpt;
+mod expression;
+mod fields;
 mod har;
 mod jmeter;
 mod json_template;
@@ -33,9 +51,12 @@ mod text;
 mod variables;
 mod yaml;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 pub use crate::accounts::Accounts;
+pub use crate::error::ImportError;
+use crate::error::ImportErrorKind;
 use crate::model::Test;
 pub use crate::recorder::Recorder;
 pub use crate::recording::replayed::Replayed;
@@ -68,7 +89,8 @@ pub struct Options<'a> {
     pub environment: Option<&'a str>,
     /// Set if each VU logs in with an account of its own.
     pub accounts: Option<Accounts<'a>>,
-    /// The sessions in which a test of this recording has run so far.
+    /// The requests and responses of each verification run of this recording so far. They show
+    /// which values change between sessions, and so need a capture.
     pub sessions: &'a [Vec<Replayed>],
     /// Reads a file that the input names, if that is allowed.
     pub read_file: &'a dyn Fn(&str) -> Option<Vec<u8>>,
@@ -77,9 +99,9 @@ pub struct Options<'a> {
 /// How the lines of an access log are replayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Replay {
-    /// Each on any free VU.
+    /// Each line is sent by any free VU.
     Lines,
-    /// Those of one address, user, and user agent on one VU.
+    /// Lines with the same address, user, and user agent are sent by the same VU.
     Sessions,
 }
 
@@ -88,7 +110,7 @@ pub enum Replay {
 pub struct Imported {
     /// YAML text of the test file.
     pub text: String,
-    /// The name of each request's step, with its place in the input.
+    /// The name of each request's step, with its location in the input, such as "entry 3".
     pub places: Vec<(String, String)>,
     /// Bodies, data, scripts, and included files, by path relative to the test file.
     pub files: BTreeMap<String, Vec<u8>>,
@@ -118,6 +140,7 @@ pub enum Format {
 impl Format {
     /// The format's name for messages, such as "a HAR recording".
     #[must_use]
+    // RENAME: description
     pub const fn words(self) -> &'static str {
         match self {
             Self::Har => "a HAR recording",
@@ -131,54 +154,87 @@ impl Format {
 }
 
 /// Written into a test in place of a value that the input lacks.
-pub const PLACEHOLDER: &str = model::UNKNOWN;
+pub const PLACEHOLDER: &str = model::UNKNOWN_VALUE;
 
 /// Translates a file of any known [`Format`], which may be compressed with gzip.
 ///
 /// # Errors
 ///
 /// Fails if the input is in no known format, malformed, too large, or has no usable request.
-pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, String> {
-    let bytes = compression::unpack(bytes, INPUT_BYTES_MAX).map_err(|error| error.to_string())?;
-    let decoded = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| error.to_string())?;
-    let with_lines = (!decoded.text.contains('\n') && decoded.text.contains('\r'))
-        .then(|| decoded.text.replace('\r', "\n"));
-    let text = with_lines.as_deref().unwrap_or(&decoded.text);
+pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, ImportError> {
+    let mut test = read_input(bytes, options).map_err(ImportError)?;
+    run_passes(&mut test).map_err(ImportError)?;
+    Ok(document::write(test))
+}
 
-    let format = detection::format_of(text).map_err(|error| error.to_string())?;
+/// Decodes an input, and lets the reader for its format build the model.
+fn read_input<'a>(bytes: &[u8], options: &'a Options<'a>) -> Result<Test<'a>, ImportErrorKind> {
+    let bytes = compression::unpack(bytes, INPUT_BYTES_MAX)?;
+    let decoded = hyperscale_charset::decode_or_guess(&bytes)?;
+    let text = with_line_feeds(&decoded.text);
+
+    let format = detection::format_of(&text)?;
     if text.len() > TREE_BYTES_MAX && !matches!(format, Format::Har | Format::AccessLog) {
-        return Err(format!("{} can have up to {} MiB", format.words(), TREE_BYTES_MAX >> 20));
+        return Err(ImportErrorKind::TooLarge { format, mebibytes: TREE_BYTES_MAX >> 20 });
     }
     if options.replay.is_some() && format != Format::AccessLog {
-        return Err(format!("it is {}, and only an access log can be replayed", format.words()));
+        return Err(ImportErrorKind::NotReplayable { format });
     }
 
     let mut test = Test::new(format, options);
     match format {
-        Format::Har => har::read(text, &mut test),
-        Format::Curl => curl::read(text, &mut test),
-        Format::OpenApi => openapi::read(text, &mut test),
-        Format::Postman => postman::read(text, &mut test),
-        Format::JMeter => jmeter::read(text, &mut test),
-        Format::AccessLog => access_log::read(text, &mut test).map_err(|error| error.to_string()),
+        Format::Har => har::read(&text, &mut test).map_err(ImportErrorKind::Har),
+        Format::Curl => curl::read(&text, &mut test).map_err(ImportErrorKind::Curl),
+        Format::OpenApi => openapi::read(&text, &mut test).map_err(ImportErrorKind::OpenApi),
+        Format::Postman => postman::read(&text, &mut test).map_err(ImportErrorKind::Postman),
+        Format::JMeter => jmeter::read(&text, &mut test).map_err(ImportErrorKind::JMeter),
+        Format::AccessLog => access_log::read(&text, &mut test).map_err(ImportErrorKind::AccessLog),
     }?;
-    test.workflows.retain_mut(|workflow| workflow.publishes || workflow.has_requests());
-    if test.workflows.iter().all(|workflow| workflow.publishes) {
-        let lines = ["it has no request that can be sent".to_owned()];
-        return Err([&lines[..], &test.report.differences(), &test.report.remarks()]
-            .concat()
-            .join("\n  "));
+    Ok(test)
+}
+
+/// Converts a text whose lines all end with a lone carriage return, which `str::lines` ignores.
+fn with_line_feeds(text: &str) -> Cow<'_, str> {
+    if !text.contains('\n') && text.contains('\r') {
+        Cow::Owned(text.replace('\r', "\n"))
+    } else {
+        Cow::Borrowed(text)
+    }
+}
+
+/// Rewrites the model that a reader has built until it is ready to be rendered.
+fn run_passes(test: &mut Test<'_>) -> Result<(), ImportErrorKind> {
+    remove_empty_workflows(test)?;
+
+    origin::find_target(test);
+    if test.options.replay.is_some() {
+        access_log::use_paths_of_rows(test);
     }
 
-    origin::find_target(&mut test);
-    if options.replay.is_some() {
-        access_log::use_paths_of_rows(&mut test);
+    // The login is replaced first, so that its password does not become a secret. Both passes find
+    // values by their JSON keys, so verbatim bodies turn back into text only afterward.
+    if let Some(accounts) = test.options.accounts {
+        accounts::use_accounts(test, accounts)?;
     }
-    if let Some(accounts) = options.accounts {
-        accounts::use_accounts(&mut test, accounts)?;
+    secrets::extract_all(test);
+    test.each_step(|_, step| {
+        if let Some(request) = step.http_request() {
+            request.restore_json_formatting();
+        }
+    });
+
+    // This pass is last, because the others know variables by their names in the input.
+    variables::resolve(test);
+    Ok(())
+}
+
+/// Removes the workflows without requests, and fails if nothing is left to send.
+fn remove_empty_workflows(test: &mut Test<'_>) -> Result<(), ImportErrorKind> {
+    // A workflow that publishes variables sends nothing, but computes values for the others.
+    test.workflows.retain_mut(|workflow| workflow.publishes || workflow.has_requests());
+    if test.workflows.iter().all(|workflow| workflow.publishes) {
+        let notes = [test.report.differences(), test.report.remarks()].concat();
+        return Err(ImportErrorKind::NoRequests { notes });
     }
-    secrets::take_out(&mut test);
-    test.each_step(|_, step| step.request().into_iter().for_each(|it| it.restore_spelling()));
-    variables::resolve(&mut test);
-    Ok(document::write(test))
+    Ok(())
 }

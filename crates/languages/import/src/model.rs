@@ -1,31 +1,298 @@
 //! The intermediate representation between the format readers and the YAML writer.
+//!
+//! A `place` is a location in the input, such as "line 3", under which the report lists a note.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::names::{UsedNames, identifier};
+use crate::names::{UsedNames, identifier, is_secret};
 use crate::report::Report;
 use crate::request::Request;
 use crate::step::{Step, each_step};
 use crate::text::Text;
-use crate::yaml::Yaml;
+use crate::yaml::{Settings, Yaml};
 use crate::{Format, Options};
 
-/// Maximum number of requests, within the limits of a test.
+/// Maximum number of requests. It stays below [`hyperscale_plan::limits::NAMED_STEPS_MAX`].
 pub(crate) const REQUESTS_MAX: usize = 2_000;
-/// Placeholder for a value that the input lacks.
-pub(crate) const UNKNOWN: &str = "CHANGE-ME";
+/// Written in place of a value that the input lacks.
+pub(crate) const UNKNOWN_VALUE: &str = "CHANGE-ME";
+/// Maximum number of characters that a supporting file keeps of its original name.
+const FILE_NAME_CHARS_MAX: usize = 60;
 
+/// A test under construction.
+pub(crate) struct Test<'a> {
+    pub(crate) options: &'a Options<'a>,
+    pub(crate) report: Report,
+    pub(crate) workflows: Vec<Workflow>,
+
+    /// Initial values of the input's variables.
+    pub(crate) variables: BTreeMap<String, Text>,
+    /// Expressions for the initial values of variables that are not strings, such as counters.
+    /// They take precedence over `variables`.
+    pub(crate) initial_expressions: BTreeMap<String, String>,
+    /// For each variable, the Postman scopes that define it so far, by precedence.
+    pub(crate) variable_scopes: BTreeMap<String, BTreeSet<usize>>,
+    /// Variables that a script removes, and that may therefore lose their value.
+    pub(crate) removed_variables: BTreeSet<String>,
+
+    /// The section `defaults` of the test file.
+    pub(crate) defaults: Settings,
+    /// The section `defaults.http`.
+    pub(crate) http: Settings,
+    /// The section `defaults.net`.
+    pub(crate) net: Settings,
+    /// The section `defaults.tls`.
+    pub(crate) tls: Settings,
+    /// The static addresses of each host, or `None` for a host that is looked up in DNS.
+    pub(crate) hosts: BTreeMap<String, Option<Yaml>>,
+    pub(crate) thresholds: Vec<&'static str>,
+    /// The base URL. A reader may propose an origin here, and [`crate::origin`] decides.
+    pub(crate) target: String,
+    /// The name and the definition of each data source.
+    pub(crate) data: Vec<(String, Yaml)>,
+    /// Constants, in the order of their first use.
+    pub(crate) vars: Vec<Declaration>,
+    /// Environment variables with their defaults, in the order of their first use.
+    pub(crate) env: Vec<Declaration>,
+    /// Secrets, in the order of their first use.
+    pub(crate) secrets: Vec<Declaration>,
+    /// Supporting files, by path relative to the test file.
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
+
+    /// Names of the fields in which recorded pages ask for a password.
+    pub(crate) password_fields: BTreeSet<String>,
+    /// Names of the headers and parameters that carry an API key, in lower case.
+    pub(crate) api_key_fields: BTreeSet<String>,
+
+    /// Names of variables, data sources, and workflows, which share one namespace.
+    pub(crate) names: UsedNames,
+    secret_names: UsedNames,
+}
+
+/// An entry of the section `vars`, `env`, or `secrets`.
+#[derive(Clone)]
+pub(crate) struct Declaration {
+    pub(crate) name: String,
+    pub(crate) value: String,
+}
+
+impl<'a> Test<'a> {
+    pub(crate) fn new(format: Format, options: &'a Options<'a>) -> Self {
+        Self {
+            options,
+            report: Report::new(format),
+            workflows: Vec::new(),
+
+            variables: BTreeMap::new(),
+            initial_expressions: BTreeMap::new(),
+            variable_scopes: BTreeMap::new(),
+            removed_variables: BTreeSet::new(),
+
+            defaults: Vec::new(),
+            http: Vec::new(),
+            net: Vec::new(),
+            tls: Vec::new(),
+            hosts: BTreeMap::new(),
+            thresholds: vec!["failed < 1%"],
+            target: String::new(),
+            data: Vec::new(),
+            vars: Vec::new(),
+            env: Vec::new(),
+            secrets: Vec::new(),
+            files: BTreeMap::new(),
+
+            password_fields: BTreeSet::new(),
+            api_key_fields: BTreeSet::new(),
+
+            names: UsedNames::default(),
+            secret_names: UsedNames::default(),
+        }
+    }
+
+    /// Counts a request in the report. Returns the request, for the caller to put into a step,
+    /// unless the test is full or cannot send it.
+    pub(crate) fn admit_request(&mut self, request: Request) -> Option<Request> {
+        if self.report.requests.translated >= REQUESTS_MAX {
+            let reason = format!("a test has at most {REQUESTS_MAX} requests");
+            self.report.leave_out_request(&request.place, &reason);
+            return None;
+        }
+        if let Err(error) = request.validate() {
+            self.report.leave_out_request(&request.place, &error.to_string());
+            return None;
+        }
+
+        self.report.requests.add(true);
+        Some(request)
+    }
+
+    /// Visits all steps, including nested ones. The visitor may change the rest of the test, but
+    /// finds `workflows` empty.
+    pub(crate) fn each_step(&mut self, mut visit: impl FnMut(&mut Self, &mut Step)) {
+        let mut workflows = std::mem::take(&mut self.workflows);
+        for workflow in &mut workflows {
+            workflow.each_step(&mut |step| visit(self, step));
+        }
+        self.workflows = workflows;
+    }
+
+    /// Returns a request whose query and body keep their exact bytes, because a signature may
+    /// depend on them. `--accounts` overrides this: it needs separate fields to find the login.
+    pub(crate) fn verbatim_request(&self, place: &str, method: &str) -> Request {
+        Request { is_verbatim: self.options.accounts.is_none(), ..Request::new(place, method) }
+    }
+
+    /// Records the static addresses that a request uses for a host, or `None` if it uses DNS. A
+    /// test has one setting for each host, so the first static addresses apply to all requests.
+    pub(crate) fn set_host_addresses(
+        &mut self,
+        place: &str,
+        host: String,
+        addresses: Option<Yaml>,
+    ) {
+        let known = self.hosts.entry(host.clone()).or_insert_with(|| addresses.clone());
+        if *known == addresses {
+            return;
+        }
+
+        if known.is_none() {
+            *known = addresses;
+        }
+        let message =
+            format!("requests disagree about the address of {host}; all use its first static one");
+        self.report.note_target(place, &message);
+    }
+
+    /// Adds a setting that the input has for one request to a section that applies to all
+    /// requests. If requests disagree, the first value stays.
+    pub(crate) fn share_setting(
+        &mut self,
+        place: &str,
+        key: &'static str,
+        value: Yaml,
+        section: fn(&mut Self) -> &mut Settings,
+    ) {
+        let settings = section(self);
+        let Some((_, first_value)) = settings.iter().find(|(known, _)| *known == key) else {
+            settings.push((key, value));
+            return;
+        };
+
+        if *first_value != value {
+            let message = format!("the first `{key}` applies to all requests");
+            self.report.note_difference(place, &message);
+        }
+    }
+
+    /// Returns what the original tool sends for a variable without a value. JMeter and Postman
+    /// leave the reference as it is: `${name}` or `{{name}}`.
+    pub(crate) fn unset_variable_text(&self, name: &str) -> String {
+        match self.report.format {
+            Format::JMeter => format!("${{{name}}}"),
+            Format::Postman => format!("{{{{{name}}}}}"),
+            _ => String::new(),
+        }
+    }
+
+    /// Declares a secret, and returns the expression that reads it. Equal values share one secret.
+    /// If there is no value, the report asks the user to fill it in.
+    pub(crate) fn declare_secret(&mut self, name: &str, value: Option<&str>) -> String {
+        let name = identifier(name);
+        let existing = self.secrets.iter().find(|secret| match value {
+            Some(value) => secret.value == value,
+            None => secret.name == name && secret.value == UNKNOWN_VALUE,
+        });
+        if let Some(secret) = existing {
+            return format!("secrets.{}", secret.name);
+        }
+
+        let name = self.secret_names.unique(&name, '_');
+        if value.is_none() {
+            let path = self.secret_path(&name);
+            self.report.note_difference(&path, "a secret has no value; write it into its file");
+        }
+
+        let value = value.unwrap_or(UNKNOWN_VALUE).to_owned();
+        self.secrets.push(Declaration { name: name.clone(), value });
+        format!("secrets.{name}")
+    }
+
+    /// Returns the path of a secret's file, relative to the test file.
+    pub(crate) fn secret_path(&self, name: &str) -> String {
+        format!("{}.secrets/{name}", self.options.name)
+    }
+
+    /// Declares an environment variable, and returns the expression that reads it. A variable that
+    /// is named like a credential becomes a secret instead, unless its default is empty.
+    pub(crate) fn declare_env(&mut self, name: &str, default: Option<&str>) -> String {
+        if is_secret(name) && default != Some("") {
+            return self.declare_secret(name, default);
+        }
+
+        // Without the prefix, `path` or `user` would get the shell's `PATH` or `USER`.
+        let name = format!("TEST_{}", identifier(name).to_uppercase());
+        if self.env_default(&name).is_none() {
+            if default.is_none() {
+                let message = "a variable has no value; set it in the environment, or under `env`";
+                self.report.note_difference(&name, message);
+            }
+            let value = default.unwrap_or(UNKNOWN_VALUE).to_owned();
+            self.env.push(Declaration { name: name.clone(), value });
+        }
+        format!("env.{name}")
+    }
+
+    /// Returns the default of a declared environment variable, which may be [`UNKNOWN_VALUE`].
+    pub(crate) fn env_default(&self, name: &str) -> Option<&str> {
+        let variable = self.env.iter().find(|variable| variable.name == name)?;
+        Some(&variable.value)
+    }
+
+    /// Returns the directory of the supporting files, with a trailing slash.
+    pub(crate) fn files_directory(&self) -> String {
+        format!("{}.files/", self.options.name)
+    }
+
+    /// Adds a supporting file, and returns its path relative to the test file.
+    pub(crate) fn add_file(&mut self, name: &str, bytes: Vec<u8>) -> String {
+        // The name comes from the input, which must not choose where a file is written.
+        let base_name = name.rsplit(['/', '\\']).next().unwrap_or_default();
+        let is_safe = |c: &char| c.is_ascii_alphanumeric() || "._-".contains(*c);
+        let safe_name: String =
+            base_name.chars().filter(is_safe).take(FILE_NAME_CHARS_MAX).collect();
+
+        let path = format!("{}{}-{safe_name}", self.files_directory(), self.files.len() + 1);
+        self.files.insert(path.clone(), bytes);
+        path
+    }
+
+    /// Copies a file that the input references, and returns the path of the copy. A missing file is
+    /// replaced with an empty one.
+    pub(crate) fn copy_file(&mut self, place: &str, name: &str) -> String {
+        if let Some(bytes) = (self.options.read_file)(name) {
+            return self.add_file(name, bytes);
+        }
+
+        let path = self.add_file(name, Vec::new());
+        let message = "a file is not beside the input; replace the empty one";
+        self.report.note_difference(&format!("{place}: {path}"), message);
+        path
+    }
+}
+
+/// A list of steps with the load that runs it, such as a JMeter thread group.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Workflow {
     pub(crate) name: String,
     pub(crate) load: Yaml,
-    /// Workflows of a lower stage end before it starts.
+    /// The workflow starts after all workflows with a lower stage have ended.
     pub(crate) stage: usize,
     /// Further keys, such as `on_error`.
-    pub(crate) keys: Vec<(&'static str, Yaml)>,
-    /// Whether later workflows can read its variables. Its name is then final.
+    pub(crate) keys: Settings,
+    /// Whether later workflows can read its variables. Their expressions then contain its name, so
+    /// the name must not change anymore.
     pub(crate) publishes: bool,
-    /// Expressions for variables of the input that are columns of data.
+    /// For each variable of the input that is a column of a data source, the expression to read it.
     pub(crate) columns: BTreeMap<String, String>,
     /// Steps that each VU runs once.
     pub(crate) setup: Vec<Step>,
@@ -33,8 +300,9 @@ pub(crate) struct Workflow {
 }
 
 impl Workflow {
-    /// One iteration of one VU: the input specifies no load, and may point at production servers.
-    pub(crate) fn single(name: &str, steps: Vec<Step>) -> Self {
+    /// Returns a workflow with one iteration of one VU. That is the safe choice for an input that
+    /// specifies no load, because it may point at production servers.
+    pub(crate) fn single_iteration(name: &str, steps: Vec<Step>) -> Self {
         Self {
             name: name.to_owned(),
             load: Yaml::map([("vus", Yaml::plain(1)), ("iterations", Yaml::plain(1))]),
@@ -47,208 +315,24 @@ impl Workflow {
         }
     }
 
+    /// Visits all steps, including those of the setup and nested ones.
     pub(crate) fn each_step(&mut self, visit: &mut dyn FnMut(&mut Step)) {
         each_step(&mut self.setup, visit);
         each_step(&mut self.steps, visit);
     }
 
     pub(crate) fn has_requests(&mut self) -> bool {
-        let mut has = false;
-        self.each_step(&mut |step| has |= step.call().is_some());
-        has
-    }
-}
-
-/// A test under construction.
-pub(crate) struct Test<'a> {
-    pub(crate) options: &'a Options<'a>,
-    pub(crate) report: Report,
-    pub(crate) workflows: Vec<Workflow>,
-    /// Initial values of the input's variables.
-    pub(crate) variables: BTreeMap<String, Text>,
-    /// For each variable, the Postman scopes that define it so far, by precedence.
-    pub(crate) scopes: BTreeMap<String, BTreeSet<usize>>,
-    /// Expressions for the initial values of variables that are not text, such as counters.
-    pub(crate) initial: BTreeMap<String, String>,
-    /// Variables that a script removes.
-    pub(crate) removed: BTreeSet<String>,
-    /// Keys of `defaults`, and of its `http`, `net`, and `tls`.
-    pub(crate) defaults: Vec<(&'static str, Yaml)>,
-    pub(crate) http: Vec<(&'static str, Yaml)>,
-    pub(crate) net: Vec<(&'static str, Yaml)>,
-    pub(crate) tls: Vec<(&'static str, Yaml)>,
-    /// The static addresses of hosts; `None` for one that a request looks up as usual.
-    pub(crate) hosts: BTreeMap<String, Option<Yaml>>,
-    pub(crate) thresholds: Vec<&'static str>,
-    pub(crate) target: String,
-    pub(crate) data: Vec<(String, Yaml)>,
-    /// Names with their values or defaults, in the order of their first use.
-    pub(crate) vars: Vec<(String, String)>,
-    pub(crate) env: Vec<(String, String)>,
-    pub(crate) secrets: Vec<(String, String)>,
-    /// Names of the fields in which recorded pages ask for a password.
-    pub(crate) password_fields: BTreeSet<String>,
-    /// Names of the headers and parameters that carry an API key, in lower case.
-    pub(crate) key_fields: BTreeSet<String>,
-    pub(crate) files: BTreeMap<String, Vec<u8>>,
-    /// Names of variables, data sources, and workflows.
-    pub(crate) names: UsedNames,
-    secret_names: UsedNames,
-}
-
-impl<'a> Test<'a> {
-    pub(crate) fn new(format: Format, options: &'a Options<'a>) -> Self {
-        Self {
-            options,
-            report: Report::new(format),
-            workflows: Vec::new(),
-            variables: BTreeMap::new(),
-            scopes: BTreeMap::new(),
-            initial: BTreeMap::new(),
-            removed: BTreeSet::new(),
-            defaults: Vec::new(),
-            http: Vec::new(),
-            net: Vec::new(),
-            tls: Vec::new(),
-            hosts: BTreeMap::new(),
-            thresholds: vec!["failed < 1%"],
-            target: String::new(),
-            data: Vec::new(),
-            vars: Vec::new(),
-            env: Vec::new(),
-            secrets: Vec::new(),
-            key_fields: BTreeSet::new(),
-            password_fields: BTreeSet::new(),
-            files: BTreeMap::new(),
-            names: UsedNames::default(),
-            secret_names: UsedNames::default(),
-        }
+        let mut has_requests = false;
+        self.each_step(&mut |step| has_requests |= step.any_request().is_some());
+        has_requests
     }
 
-    /// Counts a request. Returns it unless the test is full or cannot send it.
-    pub(crate) fn admit(&mut self, request: Request) -> Option<Request> {
-        let problem = match self.report.requests.translated {
-            REQUESTS_MAX.. => Some(format!("a test has at most {REQUESTS_MAX} requests")),
-            _ => request.problem(),
-        };
-        match problem {
-            Some(why) => self.report.leave_out(&request.place, &why),
-            None => {
-                self.report.requests.add(true);
-                return Some(request);
-            }
-        }
-        None
-    }
-
-    pub(crate) fn each_step(&mut self, mut visit: impl FnMut(&mut Self, &mut Step)) {
-        let mut workflows = std::mem::take(&mut self.workflows);
-        workflows.iter_mut().for_each(|workflow| workflow.each_step(&mut |step| visit(self, step)));
-        self.workflows = workflows;
-    }
-
-    /// A request whose query and body keep their spelling, because a signature may depend on it.
-    /// To find a login, they have to be split into their fields.
-    pub(crate) fn verbatim_request(&self, place: &str, method: &str) -> Request {
-        Request { is_verbatim: self.options.accounts.is_none(), ..Request::new(place, method) }
-    }
-
-    /// Notes where a request finds a host. All requests of a test share its static addresses.
-    pub(crate) fn resolve(&mut self, place: &str, host: String, addresses: Option<Yaml>) {
-        let what =
-            format!("requests disagree about the address of {host}; all use its first static one");
-        let known = self.hosts.entry(host).or_insert_with(|| addresses.clone());
-        if *known != addresses {
-            *known = known.take().or(addresses);
-            self.report.note_target(place, &what);
-        }
-    }
-
-    /// Sets a key that applies to all requests, although the input has it for one.
-    pub(crate) fn share_setting(
-        &mut self,
-        place: &str,
-        key: &'static str,
-        value: Yaml,
-        section: fn(&mut Self) -> &mut Vec<(&'static str, Yaml)>,
-    ) {
-        match section(self).iter().find(|it| it.0 == key).map(|it| it.1 == value) {
-            None => section(self).push((key, value)),
-            Some(true) => {}
-            Some(false) => {
-                self.report.note(place, &format!("the first `{key}` applies to all requests"))
-            }
-        }
-    }
-
-    /// What the original sends for a variable without a value.
-    pub(crate) fn without_value(&self, name: &str) -> String {
-        match self.report.format {
-            Format::JMeter => format!("${{{name}}}"),
-            Format::Postman => format!("{{{{{name}}}}}"),
-            _ => String::new(),
-        }
-    }
-
-    /// The expression for a secret value. Without one, the user has to fill it in.
-    pub(crate) fn secret(&mut self, name: &str, value: Option<&str>) -> String {
-        let name = identifier(name);
-        let is_it = |(known, held): &&(String, String)| match value {
-            Some(value) => held == value,
-            None => *known == name && held == UNKNOWN,
-        };
-        if let Some((known, _)) = self.secrets.iter().find(is_it) {
-            return format!("secrets.{known}");
-        }
-        let name = self.secret_names.unique(&name, '_');
-        if value.is_none() {
-            let path = format!("{}.secrets/{name}", self.options.name);
-            self.report.note(&path, "a secret has no value; write it into its file");
-        }
-        self.secrets.push((name.clone(), value.unwrap_or(UNKNOWN).to_owned()));
-        format!("secrets.{name}")
-    }
-
-    /// The expression for a value that the user can set in the environment.
-    pub(crate) fn environment(&mut self, name: &str, default: Option<&str>) -> String {
-        if crate::names::is_secret(name) && default != Some("") {
-            return self.secret(name, default);
-        }
-        // The prefix keeps `path` or `user` from meaning those of the shell.
-        let name = format!("TEST_{}", identifier(name).to_uppercase());
-        if self.env.iter().all(|(known, _)| *known != name) {
-            if default.is_none() {
-                self.report.note(
-                    &name,
-                    "a variable has no value; set it in the environment, or under `env`",
-                );
-            }
-            self.env.push((name.clone(), default.unwrap_or(UNKNOWN).to_owned()));
-        }
-        format!("env.{name}")
-    }
-
-    /// Adds a file beside the test, and returns its path.
-    pub(crate) fn add_file(&mut self, name: &str, bytes: Vec<u8>) -> String {
-        let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
-        let is_plain = |c: &char| c.is_ascii_alphanumeric() || "._-".contains(*c);
-        let plain: String = last.chars().filter(is_plain).take(60).collect();
-        let path = format!("{}.files/{}-{plain}", self.options.name, self.files.len() + 1);
-        self.files.insert(path.clone(), bytes);
-        path
-    }
-
-    /// Copies a file that the input references. A missing file is replaced with an empty one.
-    pub(crate) fn copy_file(&mut self, place: &str, name: &str) -> String {
-        let bytes = (self.options.read_file)(name);
-        let is_missing = bytes.is_none();
-        let path = self.add_file(name, bytes.unwrap_or_default());
-        if is_missing {
-            self.report.note(
-                &format!("{place}: {path}"),
-                "a file is not beside the input; replace the empty one",
-            );
-        }
-        path
+    /// Returns the variable of each assignment, in the order of the steps.
+    pub(crate) fn assigned_variables(&mut self) -> Vec<String> {
+        let mut names = Vec::new();
+        self.each_step(&mut |step| {
+            step.visit_assigned_variables(&mut |name| names.push(name.clone()));
+        });
+        names
     }
 }

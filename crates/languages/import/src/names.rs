@@ -4,7 +4,12 @@ use std::collections::BTreeMap;
 
 pub(crate) use hyperscale_plan::credentials::{is_secret, words};
 
-use crate::excerpt::shown;
+use crate::excerpt::excerpt;
+
+const IDENTIFIER_CHARS_MAX: usize = 50;
+const LABEL_CHARS_MAX: usize = 80;
+/// Number of letters and digits that are examined to decide whether a text is random.
+const RANDOMNESS_SAMPLE_MAX: usize = 256;
 
 /// Whether a value is a credential by its name or form. A short or readable `key` is an ID.
 pub(crate) fn is_credential(name: &str, value: &str) -> bool {
@@ -12,14 +17,14 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
     is_secret(name) || is_jwt(value) || is_key
 }
 
-/// Whether a secret is unlikely to be an ordinary word elsewhere.
-pub(crate) fn is_distinct(value: &str) -> bool {
+/// Whether a secret is unusual enough not to occur elsewhere by chance, as a word would.
+pub(crate) fn is_distinctive(value: &str) -> bool {
     value.len() >= 8 && value.contains(|c: char| !c.is_alphabetic())
 }
 
 /// Whether a field of this name holds a value that a server issues for a session or a form.
-pub(crate) fn is_token(name: &str) -> bool {
-    const ENDS: [&str; 10] = [
+pub(crate) fn is_token_name(name: &str) -> bool {
+    const SUFFIXES: [&str; 10] = [
         "nonce",
         "token",
         "csrf",
@@ -32,11 +37,11 @@ pub(crate) fn is_token(name: &str) -> bool {
         "ticket",
     ];
     let joined = words(name).concat();
-    ENDS.iter().any(|end| joined.ends_with(end)) || joined.contains("csrf")
+    SUFFIXES.iter().any(|suffix| joined.ends_with(suffix)) || joined.contains("csrf")
 }
 
 /// Whether a field of this name identifies something.
-pub(crate) fn is_id(name: &str) -> bool {
+pub(crate) fn is_id_name(name: &str) -> bool {
     words(name)
         .last()
         .is_some_and(|last| ["id", "ids", "uuid", "slug", "key", "pk"].contains(&&**last))
@@ -46,24 +51,41 @@ pub(crate) fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// A JWT has three parts, and starts with `{"` in Base64.
 pub(crate) fn is_jwt(text: &str) -> bool {
     text.starts_with("eyJ") && text.matches('.').count() == 2 && !text.contains(' ')
 }
 
-/// Whether the text looks machine-generated: it often switches between character classes.
+/// Whether a text looks like a generated ID or token, rather than words, a date, or a URL.
 pub(crate) fn looks_random(text: &str) -> bool {
-    let is_token =
+    let has_only_token_characters =
         text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.~+/=%:".contains(&byte));
-    let kind = |byte: u8| (byte.is_ascii_digit(), byte.is_ascii_uppercase());
-    let letters: Vec<u8> = text.bytes().filter(u8::is_ascii_alphanumeric).take(256).collect();
-    let changes = letters.windows(2).filter(|pair| kind(pair[0]) != kind(pair[1])).count();
-    let is_time = text.get(..10).is_some_and(|day| day.split('-').map(str::len).eq([4, 2, 2]));
-    let is_hex = letters.len() >= 16 && letters.iter().all(u8::is_ascii_hexdigit) && changes > 0;
-    let is_mixed = match letters.iter().any(u8::is_ascii_digit) {
-        true => letters.len() >= 8 && changes >= 3 && changes * 6 >= letters.len(),
-        false => letters.len() >= 16 && changes * 3 > letters.len(),
-    };
-    is_token && !is_time && !text.contains("://") && (is_hex || is_mixed)
+    if !has_only_token_characters || starts_with_date(text) || text.contains("://") {
+        return false;
+    }
+
+    // Random text switches between digits, upper case, and lower case more often than words do.
+    let sample: Vec<u8> =
+        text.bytes().filter(u8::is_ascii_alphanumeric).take(RANDOMNESS_SAMPLE_MAX).collect();
+    let class = |byte: u8| (byte.is_ascii_digit(), byte.is_ascii_uppercase());
+    let switches = sample.windows(2).filter(|pair| class(pair[0]) != class(pair[1])).count();
+
+    // A long hexadecimal ID may be mostly zeros, so one switch is enough to tell it from a number.
+    if sample.len() >= 16 && sample.iter().all(u8::is_ascii_hexdigit) && switches > 0 {
+        return true;
+    }
+
+    if sample.iter().any(u8::is_ascii_digit) {
+        sample.len() >= 8 && switches >= 3 && switches * 6 >= sample.len()
+    } else {
+        // Letters alone need more evidence, because a name such as `getCurrentUser` switches too.
+        sample.len() >= 16 && switches * 3 > sample.len()
+    }
+}
+
+/// Whether the start of a text has the shape `YYYY-MM-DD`.
+fn starts_with_date(text: &str) -> bool {
+    text.get(.."YYYY-MM-DD".len()).is_some_and(|date| date.split('-').map(str::len).eq([4, 2, 2]))
 }
 
 /// Whether a segment of a path is an ID rather than a word.
@@ -71,84 +93,102 @@ pub(crate) fn is_id_segment(segment: &str) -> bool {
     is_number(segment) || looks_random(segment)
 }
 
-/// The word and the number of a segment such as `issue12`.
+/// Splits a segment such as `issue12` into its word and its number. A version such as `v2` is too
+/// short to count.
 pub(crate) fn numbered_word(segment: &str) -> Option<(&str, &str)> {
     let word = segment.trim_end_matches(|c: char| c.is_ascii_digit());
-    let is_word =
-        word.len() >= 3 && word.bytes().all(|it| it.is_ascii_alphabetic() || b"-_".contains(&it));
-    (is_word && word.len() < segment.len()).then(|| segment.split_at(word.len()))
+    let number = &segment[word.len()..];
+
+    let is_word = word.len() >= 3
+        && word.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-_".contains(&byte));
+    (is_word && !number.is_empty()).then_some((word, number))
 }
 
-/// A name for use in expressions.
+/// Converts a name from the input into one that expressions accept. It may not be unique.
 pub(crate) fn identifier(name: &str) -> String {
-    // What follows a line break only keeps the names of the input apart.
+    // To keep two variables of the same name apart, a reader adds a suffix after a line break.
     let name = name.split('\n').next().unwrap_or_default();
-    let mut plain: String = words(name).join("_").chars().take(50).collect();
-    if !plain.starts_with(|c: char| c.is_ascii_alphabetic()) {
-        plain.insert_str(0, "value");
+
+    let mut identifier: String = words(name).join("_").chars().take(IDENTIFIER_CHARS_MAX).collect();
+    if !identifier.starts_with(|c: char| c.is_ascii_alphabetic()) {
+        identifier.insert_str(0, "value");
     }
-    if hyperscale_expr::is_reserved(&plain) || plain == "url" { plain + "_value" } else { plain }
+    // `url` is not reserved, but a variable with that name would hide the URL of the response.
+    if hyperscale_expr::is_reserved(&identifier) || identifier == "url" {
+        identifier.push_str("_value");
+    }
+    identifier
 }
 
 /// Names already in use.
 #[derive(Debug, Default)]
-pub(crate) struct UsedNames(
-    /// Each with the last number that was appended to it.
-    BTreeMap<String, usize>,
-);
+pub(crate) struct UsedNames {
+    /// For each name, the last number that was appended to it, or 1 if it was requested only once.
+    last_numbers: BTreeMap<String, usize>,
+}
 
 impl UsedNames {
-    /// Reserves the name, with a separator and a number appended if it is taken.
+    /// Reserves and returns the name, with a separator and a number appended if it is taken.
     pub(crate) fn unique(&mut self, name: &str, separator: char) -> String {
-        let (mut free, mut number) = (name.to_owned(), self.0.get(name).copied().unwrap_or(1));
-        while self.0.contains_key(&free) {
+        let mut candidate = name.to_owned();
+        let mut number = self.last_numbers.get(name).copied().unwrap_or(1);
+        while self.has(&candidate) {
             number += 1;
-            free = format!("{name}{separator}{number}");
+            candidate = format!("{name}{separator}{number}");
         }
-        self.0.extend([(free.clone(), 1), (name.to_owned(), number)]);
-        free
+
+        self.last_numbers.insert(candidate.clone(), 1);
+        self.last_numbers.insert(name.to_owned(), number);
+        candidate
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.contains_key(name)
+        self.last_numbers.contains_key(name)
     }
 }
 
-/// A name of a step, a group, or a check.
+/// Converts text from the input into a valid name for a step, a group, or a check.
 pub(crate) fn label(text: &str) -> String {
-    let short: String = shown(text).chars().take(80).collect();
+    let short: String = excerpt(text).chars().take(LABEL_CHARS_MAX).collect();
     if short.is_empty() { "unnamed".to_owned() } else { short.trim_end().to_owned() }
 }
 
-/// Summarizes a path by its last two segments that are not IDs.
-pub(crate) fn subject(path: &str) -> String {
+/// Summarizes a path by its last two segments that are not IDs: `/api/carts/7/items` gives
+/// `carts items`.
+pub(crate) fn path_summary(path: &str) -> String {
+    // A segment may have parameters, such as `;jsessionid=…`.
     let segments = path.split('/').filter_map(|segment| segment.split(';').next());
-    let named: Vec<&str> = segments
-        .filter(|it| {
-            !it.is_empty() && !is_id_segment(it) && !it.split('.').next().is_some_and(is_number)
-        })
-        .collect();
-    if named.is_empty() {
-        "home".to_owned()
-    } else {
-        named[named.len().saturating_sub(2)..].join(" ")
+    let descriptive: Vec<&str> = segments.filter(|segment| is_descriptive(segment)).collect();
+
+    match descriptive[..] {
+        [] => "home".to_owned(),
+        [only] => only.to_owned(),
+        [.., parent, last] => format!("{parent} {last}"),
     }
 }
 
-/// A short name for a path: its last word, and the one before if that says little alone.
-pub(crate) fn topic(path: &str) -> String {
-    const VAGUE: [&str; 16] = [
+fn is_descriptive(segment: &str) -> bool {
+    let is_numbered_file = segment.split('.').next().is_some_and(is_number);
+    !segment.is_empty() && !is_id_segment(segment) && !is_numbered_file
+}
+
+/// Names a path by its last word, and adds the word before if the last says little alone:
+/// `/shop/cart.php` gives `cart`, and `/cart/add` gives `cart add`.
+pub(crate) fn short_path_name(path: &str) -> String {
+    const VAGUE_WORDS: [&str; 16] = [
         "add", "change", "create", "delete", "details", "edit", "get", "index", "list", "new",
         "remove", "save", "search", "show", "update", "view",
     ];
-    let subject = subject(path);
-    let (before, last) = subject.rsplit_once(' ').unwrap_or(("", &subject));
+
+    let summary = path_summary(path);
+    let (parent, last) = summary.rsplit_once(' ').unwrap_or(("", &summary));
     let last = match last.rsplit_once('.') {
         Some((stem, "php" | "html" | "htm" | "jsp" | "asp" | "aspx" | "do" | "action")) => stem,
         _ => last,
     };
-    if VAGUE.contains(&last) {
-        format!("{before} {last}").trim().to_owned()
+
+    if VAGUE_WORDS.contains(&last) {
+        format!("{parent} {last}").trim().to_owned()
     } else {
         last.to_owned()
     }

@@ -10,12 +10,13 @@ use serde_json::Value;
 
 use self::sample::{as_text, sample};
 use crate::capture::{Capture, Source};
-use crate::json_template::{Data, member_path};
+use crate::expression::variable;
+use crate::json_template::{JsonTemplate, member_path};
 use crate::model::{Test, Workflow};
-use crate::names::{is_credential, is_distinct, words};
+use crate::names::{is_credential, is_distinctive, words};
 use crate::request::{Body, Part, Request};
 use crate::step::Step;
-use crate::text::{Text, variable};
+use crate::text::Text;
 
 /// In the order in which they run for one path.
 const METHODS: [&str; 8] = ["post", "get", "head", "options", "trace", "put", "patch", "delete"];
@@ -195,7 +196,12 @@ impl Reader<'_, '_, '_> {
             earlier.find_map(|(at, (_, example, _))| {
                 Some((
                     at,
-                    path_to(example, "$", &names[..2 + usize::from(crate::names::is_id(name))], 1)?,
+                    path_to(
+                        example,
+                        "$",
+                        &names[..2 + usize::from(crate::names::is_id_name(name))],
+                        1,
+                    )?,
                 ))
             })
         };
@@ -220,15 +226,17 @@ impl Reader<'_, '_, '_> {
             let produced = self.produced(operation, name);
             let why =
                 || format!("no response has the parameter `{name}`, so it gets an example value");
-            self.test.report.element(place, if produced.is_some() { Ok(()) } else { Err(why()) });
+            self.test
+                .report
+                .count_element(place, if produced.is_some() { Ok(()) } else { Err(why()) });
             let described =
                 operation.parameters.iter().find(|it| it["in"] == "path" && it["name"] == name);
             let example = || {
                 let value = described
                     .map_or_else(|| "1".to_owned(), |it| as_text(&sample(self.api, it, true)));
-                if is_credential(name, &value) && is_distinct(&value) {
-                    let secret = self.test.secret(name, Some(&value));
-                    return Text::value(format!("url_encode({secret})"));
+                if is_credential(name, &value) && is_distinctive(&value) {
+                    let secret = self.test.declare_secret(name, Some(&value));
+                    return Text::placeholder(format!("url_encode({secret})"));
                 }
                 url::form_urlencoded::byte_serialize(value.as_bytes())
                     .collect::<String>()
@@ -236,7 +244,7 @@ impl Reader<'_, '_, '_> {
                     .as_str()
                     .into()
             };
-            url = url.and(produced.map_or_else(example, Text::value)).and(rest);
+            url = url.and(produced.map_or_else(example, Text::placeholder)).and(rest);
         }
         url
     }
@@ -256,7 +264,7 @@ impl Reader<'_, '_, '_> {
                 }
                 text => {
                     let kind = example[&name].is_object().then(|| "application/json".to_owned());
-                    (name, Part::Text(text.into(), kind))
+                    (name, Part::Text { text: text.into(), content_type: kind })
                 }
             };
             request.body = Body::Multipart(fields().map(part).collect());
@@ -269,7 +277,7 @@ impl Reader<'_, '_, '_> {
                 "content-type".to_owned(),
                 if kind.contains('*') { "application/json" } else { kind }.into(),
             ));
-            request.body = Data::parse(&json).map_or(Body::Text(json), Body::Json);
+            request.body = JsonTemplate::parse(&json).map_or(Body::Text(json), Body::Json);
         } else if example.as_str().is_some_and(|text| text != sample::FILE) {
             request.set_body(as_text(example).as_str().into(), kind);
         } else {
@@ -316,7 +324,7 @@ impl Reader<'_, '_, '_> {
             if has_other_style(parameter, &value) {
                 let what =
                     format!("the parameter `{name}` is not sent in its style; check its value");
-                self.test.report.note(&place, &what);
+                self.test.report.note_difference(&place, &what);
             }
             match parameter["in"].as_str().unwrap_or_default() {
                 "path" => continue,
@@ -326,10 +334,15 @@ impl Reader<'_, '_, '_> {
                 }
                 // OpenAPI 3 describes these elsewhere, and says to ignore such a parameter.
                 "header" if api.0.get("openapi").is_some() && is_reserved_header(name) => {}
-                "header" => result = request.add_header(name, texts.join(",").as_str().into()),
+                "header" => {
+                    result = request
+                        .add_header(name, texts.join(",").as_str().into())
+                        .map_err(String::from)
+                }
                 "cookie" => {
                     result = request
                         .add_header("cookie", format!("{name}={}", texts.join(",")).as_str().into())
+                        .map_err(String::from)
                 }
                 "body" => {
                     let kind =
@@ -342,7 +355,7 @@ impl Reader<'_, '_, '_> {
                         Err("a parameter is described in another file, and is left out".to_owned())
                 }
             }
-            self.test.report.element(&place, result);
+            self.test.report.count_element(&place, result);
         }
         if !form.is_empty() {
             let has_file = form.values().any(|it| it == sample::FILE);
@@ -358,7 +371,7 @@ impl Reader<'_, '_, '_> {
                 .content(&description["requestBody"])
                 .is_some_and(|(_, it)| it.get("encoding").is_some())
             {
-                self.test.report.note(&place, "the `encoding` of a body is not applied");
+                self.test.report.note_difference(&place, "the `encoding` of a body is not applied");
             }
             let found = api
                 .content(&description["requestBody"])
@@ -366,7 +379,7 @@ impl Reader<'_, '_, '_> {
             let found =
                 found.filter(|(kind, example)| !example.is_null() || !kind.contains("json"));
             found.iter().for_each(|(kind, example)| self.set_body(&mut request, kind, example));
-            self.test.report.element(
+            self.test.report.count_element(
                 &place,
                 found.map(drop).ok_or_else(|| "the body is not described in this file".to_owned()),
             );
@@ -498,11 +511,12 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         true => {
             serde_json::from_str(text).map_err(|error| format!("its JSON is broken: {error}"))?
         }
-        false => crate::yaml::parse(text)?,
+        false => crate::yaml::read::parse(text)?,
     };
     let api = Api(&root);
     for (path, _) in members(&root["paths"]).filter(|(_, item)| api.resolve(item).is_null()) {
-        test.report.leave_out(path, "it is described in another file; bundle the document first");
+        test.report
+            .leave_out_request(path, "it is described in another file; bundle the document first");
     }
     let operations = operations(api);
     let (by_path, by_link) = (BTreeMap::new(), BTreeMap::new());
@@ -512,7 +526,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     }
     for operation in &operations {
         if security::gives_tokens(&root, operation.path) {
-            reader.test.report.skip("the endpoint that `auth` asks for tokens");
+            reader.test.report.skip_request("the endpoint that `auth` asks for tokens");
             continue;
         }
         let is_full = reader.done.len() >= crate::model::REQUESTS_MAX;
@@ -521,7 +535,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
         } else {
             reader.request(operation)
         };
-        if let Some(request) = reader.test.admit(request) {
+        if let Some(request) = reader.test.admit_request(request) {
             let at = reader.done.len();
             reader.by_path.entry(operation.path.trim_end_matches('/')).or_default().push(at);
             reader.logins.extend((operation.rank() == 1).then_some(at));
@@ -536,11 +550,13 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     for (operation, _, request) in reader.done {
         let name = if operation.rank() == 3 { "delete".to_owned() } else { group_of(operation) };
         match steps.last_mut() {
-            Some(Step::Group(last, inner)) if *last == name => inner.push(request.into()),
-            _ => steps.push(Step::Group(name, vec![request.into()])),
+            Some(Step::Group { name: last, steps: inner }) if *last == name => {
+                inner.push(request.into())
+            }
+            _ => steps.push(Step::Group { name, steps: vec![request.into()] }),
         }
     }
     test.report.remark("", "values are examples, and operations that change or delete data are included; keep what your users do");
-    test.workflows.push(Workflow::single("api", steps));
+    test.workflows.push(Workflow::single_iteration("api", steps));
     Ok(())
 }

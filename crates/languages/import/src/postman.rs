@@ -99,7 +99,7 @@ impl Reader<'_, '_> {
             let (before, name) = before.rsplit_once("{{")?;
             let value =
                 self.test.variables.get(name).filter(|_| !self.sandbox.changed.contains(name));
-            text = format!("{before}{}{after}", value?.as_fixed()?);
+            text = format!("{before}{}{after}", value?.as_literal()?);
         }
         None
     }
@@ -109,7 +109,7 @@ impl Reader<'_, '_> {
         for (outer, name) in template::nested(&text.clone()) {
             match self.constant(name) {
                 Some(name) => text = text.replace(outer, &format!("{{{{{name}}}}}")),
-                None => self.test.report.note(
+                None => self.test.report.note_difference(
                     &self.place,
                     "the name of a variable depends on one that a script changes",
                 ),
@@ -122,7 +122,7 @@ impl Reader<'_, '_> {
     fn field(&mut self, name: &str, entry: &Value) -> Option<(String, Text)> {
         let Some(name) = self.constant(name) else {
             let why = "left out: a field or header whose name a script changes";
-            self.test.report.element(&self.place, Err(why.to_owned()));
+            self.test.report.count_element(&self.place, Err(why.to_owned()));
             return None;
         };
         Some((name, self.text(&entry["value"])))
@@ -181,7 +181,7 @@ impl Reader<'_, '_> {
             let what = format!("`{key}` is not translated");
             match &**key {
                 "proxy" => self.test.report.note_target(&self.place, &what),
-                _ => self.test.report.note(&self.place, &what),
+                _ => self.test.report.note_difference(&self.place, &what),
             }
         }
     }
@@ -205,16 +205,17 @@ impl Reader<'_, '_> {
                     self.test.share_setting(&self.place, "insecure", Yaml::plain(true), |it| {
                         &mut it.tls
                     });
-                    self.test
-                        .report
-                        .note(&self.place, "no request of the test verifies certificates");
+                    self.test.report.note_difference(
+                        &self.place,
+                        "no request of the test verifies certificates",
+                    );
                 }
                 (_, Value::Bool(is_on)) if *is_on == (name == "strictSSL") => {}
                 (_, Value::Object(all)) if all.values().all(|it| it == false) => {}
-                _ => self
-                    .test
-                    .report
-                    .element(&self.place, Err(format!("the setting `{name}` is not translated"))),
+                _ => self.test.report.count_element(
+                    &self.place,
+                    Err(format!("the setting `{name}` is not translated")),
+                ),
             }
         }
         has_body
@@ -233,7 +234,7 @@ impl Reader<'_, '_> {
         let uses = Uses::of(scripts);
         if script.is_whole() || !script.is_valid || uses.lacks.is_some() {
             if let Some(name) = uses.lacks.filter(|_| !script.is_whole()) {
-                script.test.report.note(
+                script.test.report.note_difference(
                     &self.place,
                     &format!("a script is translated only in part, because it uses `{name}`"),
                 );
@@ -262,13 +263,13 @@ impl Reader<'_, '_> {
         };
         request.set_url(&self.text(&written.url.as_str().into()));
         if described["header"].as_str().is_some_and(|it| !it.is_empty()) {
-            self.test.report.note(&self.place, "left out: headers that are one text");
+            self.test.report.note_difference(&self.place, "left out: headers that are one text");
         }
         for (name, entry) in entries(&described["header"]) {
             if let Some(Err(why)) =
                 self.field(&name, entry).map(|(name, it)| request.add_header(&name, it))
             {
-                self.test.report.note(&self.place, &why);
+                self.test.report.note_difference(&self.place, &why.to_string());
             }
         }
         if request.header("cache-control").is_none() {
@@ -277,7 +278,7 @@ impl Reader<'_, '_> {
         if self.apply_settings(&mut request, &inherited.settings) {
             self.set_body(&mut request, &described["body"]);
         }
-        let Some(mut request) = self.test.admit(request) else { return Vec::new() };
+        let Some(mut request) = self.test.admit_request(request) else { return Vec::new() };
         let [mut before, after] = [true, false].map(|is_before| {
             let own = inherited.scripts.iter().filter(|it| it.0 == is_before);
             let own: Vec<String> = own.map(|it| it.1.clone()).collect();
@@ -289,7 +290,7 @@ impl Reader<'_, '_> {
             .or(inherited.auth)
         {
             let result = self.authorize(&mut request, auth);
-            self.test.report.element(&self.place, result);
+            self.test.report.count_element(&self.place, result);
         }
         let has_script = |it: &Step| matches!(it, Step::Script { .. });
         let tests_status = |it: &(bool, String)| {
@@ -333,7 +334,7 @@ impl Reader<'_, '_> {
             steps.extend(if inner.get("request").is_some() {
                 found
             } else {
-                vec![Step::Group(name, found)]
+                vec![Step::Group { name, steps: found }]
             });
         }
         steps
@@ -341,20 +342,20 @@ impl Reader<'_, '_> {
 
     /// Gives a variable its value, unless it has one.
     fn define(&mut self, name: &str, entry: &Value, scope: usize) {
-        self.test.scopes.entry(name.to_owned()).or_default().insert(scope);
+        self.test.variable_scopes.entry(name.to_owned()).or_default().insert(scope);
         if self.test.variables.contains_key(name) {
             return;
         }
         let mut value = self.text(&entry["value"]);
-        match value.as_fixed().filter(|it| !it.is_empty()) {
+        match value.as_literal().filter(|it| !it.is_empty()) {
             Some(fixed) if entry["type"] == "secret" => {
-                value = Text::value(self.test.secret(name, Some(fixed)))
+                value = Text::placeholder(self.test.declare_secret(name, Some(fixed)))
             }
             Some(fixed)
                 if (entry["value"].is_i64() || entry["value"].is_boolean())
                     && entry["type"] != "string" =>
             {
-                self.test.initial.insert(name.to_owned(), fixed.to_owned());
+                self.test.initial_expressions.insert(name.to_owned(), fixed.to_owned());
             }
             _ => {}
         }
@@ -380,7 +381,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
     }
     let steps = reader.item(collection, &Inherited::default());
     reader.sandbox.write(test);
-    test.workflows.push(Workflow::single("collection", steps));
+    test.workflows.push(Workflow::single_iteration("collection", steps));
     test.http.extend([
         ("like", Yaml::plain("postman")),
         ("version", Yaml::Text("1.1".to_owned())),

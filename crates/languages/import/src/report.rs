@@ -1,12 +1,148 @@
 //! What an import has translated, and what it has left out.
+//!
+//! The report has one note for each distinct message. A note lists its *places*: the locations in
+//! the input that it applies to, such as "line 3". An empty place means the input as a whole.
+
+use std::fmt;
 
 use crate::Format;
-use crate::excerpt::shown;
+use crate::excerpt::excerpt;
+use crate::masking::masked;
 
-/// Maximum number of locations listed per note.
+/// Maximum number of places listed per note.
 const PLACES_MAX: usize = 50;
-/// Maximum number of distinct notes.
+/// Maximum number of distinct notes. Further ones are merged under [`OVERFLOW_MESSAGE`].
 const NOTES_MAX: usize = 500;
+const OVERFLOW_MESSAGE: &str = "more is not translated";
+
+/// Summary of an import.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Report {
+    /// Detected input format.
+    pub format: Format,
+    /// Requests found and translated.
+    pub requests: Count,
+    /// Other elements with an effect: script statements, options, controllers, and so on.
+    pub elements: Count,
+    /// Number of values that the test captures from responses.
+    pub captures: usize,
+    /// The values that a replay has shown to need a capture, which the test now has.
+    // RENAME: confirmed_captures
+    pub proved: Vec<String>,
+    /// What the last replay did differently than it should have.
+    // RENAME: replay_failures
+    pub faults: Vec<String>,
+    /// Values for which the replays do not show whether they need a capture.
+    // RENAME: inconclusive_values
+    pub doubts: Vec<String>,
+    notes: Vec<Note>,
+}
+
+impl Report {
+    pub(crate) fn new(format: Format) -> Self {
+        Self {
+            format,
+            requests: Count::default(),
+            elements: Count::default(),
+            captures: 0,
+            proved: Vec::new(),
+            faults: Vec::new(),
+            doubts: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    /// Notes that the test's requests or verdict may differ from the original's.
+    pub(crate) fn note_difference(&mut self, place: &str, message: &str) {
+        self.add_note(Severity::Difference, place, message);
+    }
+
+    /// Notes a difference in the hosts that get the load.
+    pub(crate) fn note_target(&mut self, place: &str, message: &str) {
+        self.add_note(Severity::Target, place, message);
+    }
+
+    /// Notes something that changes neither target, requests, nor verdict.
+    pub(crate) fn remark(&mut self, place: &str, message: &str) {
+        self.add_note(Severity::Remark, place, message);
+    }
+
+    /// Counts an element by the result of its translation. An error is noted as a difference.
+    pub(crate) fn count_element(&mut self, place: &str, result: Result<(), impl fmt::Display>) {
+        match result {
+            Ok(()) => self.elements.add(true),
+            Err(error) => self.count_untranslated_element(place, &error.to_string()),
+        }
+    }
+
+    /// Counts an element that is not translated, and notes that as a difference.
+    pub(crate) fn count_untranslated_element(&mut self, place: &str, message: &str) {
+        self.elements.add(false);
+        self.note_difference(place, message);
+    }
+
+    /// Counts a request that cannot be translated, and notes that as a difference.
+    pub(crate) fn leave_out_request(&mut self, place: &str, reason: &str) {
+        self.requests.add(false);
+        self.note_difference(place, &format!("left out: {reason}"));
+    }
+
+    /// Counts a request that is left out on purpose, such as a CORS preflight. The remark gives the
+    /// number of such requests instead of their places.
+    pub(crate) fn skip_request(&mut self, reason: &str) {
+        self.requests.add(false);
+
+        let message = excerpt(&format!("left out: {reason}"));
+        self.remark("", &message);
+        if let Some(index) = self.note_index(&message) {
+            self.notes[index].unlisted += 1;
+        }
+    }
+
+    /// Where the test differs from the original: one line for each cause, with its places. Those
+    /// about the target come first.
+    #[must_use]
+    pub fn differences(&self) -> Vec<String> {
+        self.lines(Severity::Target).chain(self.lines(Severity::Difference)).collect()
+    }
+
+    /// The notes that are not differences.
+    #[must_use]
+    pub fn remarks(&self) -> Vec<String> {
+        self.lines(Severity::Remark).collect()
+    }
+
+    /// The differences and the remarks, each with a heading. An empty list is omitted.
+    #[must_use]
+    pub fn sections(&self) -> Vec<(&'static str, Vec<String>)> {
+        let sections =
+            [("Differs from the original", self.differences()), ("Notes", self.remarks())];
+        sections.into_iter().filter(|(_, lines)| !lines.is_empty()).collect()
+    }
+
+    fn add_note(&mut self, severity: Severity, place: &str, message: &str) {
+        let mut message = excerpt(message);
+        if self.notes.len() >= NOTES_MAX && self.note_index(&message).is_none() {
+            message = OVERFLOW_MESSAGE.to_owned();
+        }
+
+        let index = self.note_index(&message).unwrap_or_else(|| {
+            self.notes.push(Note { severity, message, places: Vec::new(), unlisted: 0 });
+            self.notes.len() - 1
+        });
+        let note = &mut self.notes[index];
+        note.severity = note.severity.max(severity);
+        note.add_place(place);
+    }
+
+    fn note_index(&self, message: &str) -> Option<usize> {
+        self.notes.iter().position(|note| note.message == message)
+    }
+
+    fn lines(&self, severity: Severity) -> impl Iterator<Item = String> {
+        self.notes.iter().filter(move |note| note.severity == severity).map(Note::to_string)
+    }
+}
 
 /// Numbers of items found and translated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -24,147 +160,48 @@ impl Count {
     }
 }
 
-/// What a note means for the test, the gravest first.
+/// What a note means for the test, from least to most severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Effect {
-    /// Load may reach another host than it did, or than the user wants.
-    Target,
+enum Severity {
+    Remark,
     /// Requests or the verdict may differ from the original's.
     Difference,
-    Remark,
+    /// Load may reach a different host than it did, or than the user wants.
+    Target,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Note {
-    effect: Effect,
-    what: String,
+    severity: Severity,
+    message: String,
     places: Vec<String>,
-    more: usize,
+    /// Number of places beyond [`PLACES_MAX`] or, in a note without places, of skipped requests.
+    unlisted: usize,
 }
 
-/// Summary of an import.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Report {
-    /// Detected input format.
-    pub format: Format,
-    /// Requests found and translated.
-    pub requests: Count,
-    /// Other elements with an effect: script statements, options, controllers, and so on.
-    pub elements: Count,
-    /// Number of values that the test captures from responses.
-    pub captures: usize,
-    /// The values that a replay has shown to need a capture, which the test now has.
-    pub proved: Vec<String>,
-    /// What the last replay did differently than it should have.
-    pub faults: Vec<String>,
-    /// Values that the replays neither prove nor rule out.
-    pub doubts: Vec<String>,
-    notes: Vec<Note>,
-}
-
-impl Report {
-    pub(crate) fn new(format: Format) -> Self {
-        let none = Count::default();
-        let (proved, faults, notes) = (Vec::new(), Vec::new(), Vec::new());
-        Self {
-            format,
-            requests: none,
-            elements: none,
-            captures: 0,
-            proved,
-            faults,
-            doubts: Vec::new(),
-            notes,
-        }
-    }
-
-    /// Lists a place of the input at which the test differs from the original.
-    pub(crate) fn note(&mut self, place: &str, what: &str) {
-        self.add(Effect::Difference, place, what);
-    }
-
-    /// Lists a difference in the hosts that get the load.
-    pub(crate) fn note_target(&mut self, place: &str, what: &str) {
-        self.add(Effect::Target, place, what);
-    }
-
-    /// Adds a note about something that changes neither target, requests, nor verdict.
-    pub(crate) fn remark(&mut self, place: &str, what: &str) {
-        self.add(Effect::Remark, place, what);
-    }
-
-    /// Counts a request that a test should not send. Its place is not worth listing.
-    pub(crate) fn skip(&mut self, why: &str) {
-        self.requests.add(false);
-        let what = shown(&format!("left out: {why}"));
-        self.add(Effect::Remark, "", &what);
-        self.notes.iter_mut().filter(|it| it.what == what).for_each(|it| it.more += 1);
-    }
-
-    fn add(&mut self, effect: Effect, place: &str, what: &str) {
-        let what = match shown(what) {
-            what if self.notes.len() < NOTES_MAX || self.notes.iter().any(|it| it.what == what) => {
-                what
-            }
-            _ => "more is not translated".to_owned(),
-        };
-        if self.notes.iter().all(|note| note.what != what) {
-            self.notes.push(Note { effect, what: what.clone(), places: Vec::new(), more: 0 });
-        }
-        let Some(note) = self.notes.iter_mut().find(|note| note.what == what) else { return };
-        note.effect = note.effect.min(effect);
-        if note.places.len() == PLACES_MAX {
-            note.more += 1;
+impl Note {
+    fn add_place(&mut self, place: &str) {
+        if self.places.len() == PLACES_MAX {
+            self.unlisted += 1;
             return;
         }
-        let place = shown(&crate::masking::masked(place));
-        if !place.is_empty() && !note.places.contains(&place) {
-            note.places.push(place);
+
+        let place = excerpt(&masked(place));
+        if !place.is_empty() && !self.places.contains(&place) {
+            self.places.push(place);
         }
     }
+}
 
-    /// Counts an element, and notes why it is not translated, if so.
-    pub(crate) fn element(&mut self, place: &str, result: Result<(), String>) {
-        self.elements.add(result.is_ok());
-        if let Err(why) = result {
-            self.note(place, &why);
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let message = &self.message;
+        match (self.places.join("; ").as_str(), self.unlisted) {
+            ("", 0) => f.write_str(message),
+            ("", 1) => write!(f, "{message} (1 request)"),
+            ("", requests) => write!(f, "{message} ({requests} requests)"),
+            (places, 0) => write!(f, "{message} ({places})"),
+            (places, unlisted) => write!(f, "{message} ({places}; and {unlisted} more)"),
         }
-    }
-
-    /// Counts a request that is left out.
-    pub(crate) fn leave_out(&mut self, place: &str, why: &str) {
-        self.requests.add(false);
-        self.note(place, &format!("left out: {why}"));
-    }
-
-    /// Where the test differs from the original: one line for each cause, with its places. Those
-    /// about the target come first.
-    #[must_use]
-    pub fn differences(&self) -> Vec<String> {
-        self.lines(Effect::Target).chain(self.lines(Effect::Difference)).collect()
-    }
-
-    /// The other notes.
-    #[must_use]
-    pub fn remarks(&self) -> Vec<String> {
-        self.lines(Effect::Remark).collect()
-    }
-
-    /// Both lists, each under its heading unless it is empty.
-    #[must_use]
-    pub fn sections(&self) -> Vec<(&'static str, Vec<String>)> {
-        let all = [("Differs from the original", self.differences()), ("Notes", self.remarks())];
-        all.into_iter().filter(|(_, lines)| !lines.is_empty()).collect()
-    }
-
-    fn lines(&self, effect: Effect) -> impl Iterator<Item = String> {
-        let line = |Note { what, places, more, .. }: &Note| match (places.join("; "), more) {
-            (places, 0) if places.is_empty() => what.clone(),
-            (places, 1) if places.is_empty() => format!("{what} (1 request)"),
-            (places, more) if places.is_empty() => format!("{what} ({more} requests)"),
-            (places, 0) => format!("{what} ({places})"),
-            (places, more) => format!("{what} ({places}; and {more} more)"),
-        };
-        self.notes.iter().filter(move |note| note.effect == effect).map(line)
     }
 }

@@ -1,213 +1,170 @@
 //! Moves passwords and tokens out of the test file.
+//!
+//! To *extract* a credential is to declare it as a secret, which has a file of its own, and to put
+//! the expression `secrets.NAME` in its place. Credentials are recognized by the name of their
+//! field, by their form (JWTs), or by being equal to a known secret.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod indirect;
+
 use std::sync::LazyLock;
 
-use regex::Regex;
+use aho_corasick::{AhoCorasick, MatchKind};
+use regex::{Captures, Regex};
 
-use crate::masking::NAMED;
-use crate::model::{Test, UNKNOWN};
-use crate::names::{is_credential, is_distinct, is_jwt, is_secret};
-use crate::request::Slot;
-use crate::step::Step;
-use crate::text::{Piece, Text, variables_in};
+use crate::masking::{NameValuePair, name_value_pairs};
+use crate::model::{Declaration, Test, UNKNOWN_VALUE};
+use crate::names::{is_credential, is_distinctive, is_jwt, is_secret};
+use crate::text::{Piece, Slot, Text};
 
-/// Matches a string literal in an expression, with the name that it is compared with, if any.
-static LITERAL: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r#"(?:(?:(\w+)|"([^"\\]+)")[\])]*\s*[=!]=\s*)?("(?:[^"\\]|\\.)*")"#).ok()
+/// Matches a string literal in an expression, with the name that it is compared with, if any. The
+/// name is a `member` in `json.token == "…"`, and a `key` in `json["token"] == "…"`.
+static COMPARED_LITERAL: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let comparison = r#"(?:(?<member>\w+)|"(?<key>[^"\\]+)")[\])]*\s*[=!]=\s*"#;
+    let literal = r#"(?<literal>"(?:[^"\\]|\\.)*")"#;
+    Regex::new(&format!("(?:{comparison})?{literal}")).ok()
 });
 
-/// A check without the passwords and tokens that it expects.
-fn extract_from_check(test: &mut Test<'_>, check: &str) -> String {
-    let hidden = |found: &regex::Captures<'_>| {
-        let name = found.get(1).or(found.get(2)).map(|it| it.as_str()).filter(|it| is_secret(it));
-        let (whole, literal) = (&found[0], &found[3]);
-        let value: String = serde_json::from_str(literal).unwrap_or_default();
-        let is_known = is_distinct(&value) && test.secrets.iter().any(|(_, it)| *it == value);
-        if value.is_empty() || !(name.is_some() || is_known || is_jwt(&value)) {
-            return whole.to_owned();
+/// Extracts the credentials from the variables, requests, and checks of a test.
+pub(crate) fn extract_all(test: &mut Test<'_>) {
+    indirect::extract(test);
+    test.each_step(|test, step| {
+        step.visit_texts(&mut |slot, name, text| {
+            *text = extract_from_field(test, slot, name, text)
+        });
+    });
+
+    // The remaining passes also search for the values that were found above.
+    test.each_step(|test, step| {
+        let Some(request) = step.any_request() else { return };
+        for check in &mut request.checks {
+            check.condition = extract_from_check(test, &check.condition);
         }
-        whole[..whole.len() - literal.len()].to_owned()
-            + &test.secret(name.unwrap_or("token"), Some(&value))
-    };
-    LITERAL
-        .as_ref()
-        .map_or_else(|| check.to_owned(), |it| it.replace_all(check, hidden).into_owned())
+    });
+    replace_known_secrets(test);
 }
 
-/// Replaces the credentials in a text with secrets. All cookie values count as credentials.
-pub(crate) fn within(test: &mut Test<'_>, text: &str, are_cookies: bool) -> Text {
-    let (mut out, mut done) = (Text::default(), 0);
-    for found in NAMED.iter().flat_map(|named| named.captures_iter(text)) {
-        let mut groups = found.iter().skip(1).flatten();
-        let (Some(name), Some(value)) = (groups.next(), groups.next()) else { continue };
-        let name = if name.as_str() == ":" { "password" } else { name.as_str() };
-        if are_cookies || is_credential(name, value.as_str()) {
+/// Extracts the credentials from unstructured text, such as a URL or an XML body.
+pub(crate) fn extract_from_text(test: &mut Test<'_>, text: &str) -> Text {
+    extract_pairs(test, text, is_credential)
+}
+
+/// Extracts all values of a `cookie` header, because any cookie may identify a session.
+fn extract_from_cookies(test: &mut Test<'_>, cookies: &str) -> Text {
+    extract_pairs(test, cookies, |_name, _value| true)
+}
+
+/// Extracts the values of those name-value pairs in a text that `should_extract` selects.
+fn extract_pairs(test: &mut Test<'_>, text: &str, should_extract: fn(&str, &str) -> bool) -> Text {
+    let mut result = Text::default();
+    let mut copied_until = 0;
+
+    for NameValuePair { name, value, .. } in name_value_pairs(text) {
+        if should_extract(name, value.as_str()) {
+            // A JWT is found even without a name.
             let name = if name.is_empty() { "token" } else { name };
-            out.push_str(&text[done..value.start()]);
-            out.push(Piece::Value(test.secret(name, Some(value.as_str()))));
-            done = value.end();
+            result.push_str(&text[copied_until..value.start()]);
+            result.push(Piece::Placeholder(test.declare_secret(name, Some(value.as_str()))));
+            copied_until = value.end();
         }
     }
-    out.and(&text[done..])
+    result.and(&text[copied_until..])
 }
 
+/// Extracts the whole value of a field if it is a credential, and otherwise the credentials in it.
 fn extract_from_field(test: &mut Test<'_>, slot: Slot, name: &str, text: &Text) -> Text {
-    // In a query, a short name such as `p` is more often a page.
-    let is_typed =
+    // A recorded page may ask for the password under any name. That counts only in bodies: in a
+    // query, a short name such as `p` is more often a page.
+    let is_password_input =
         matches!(slot, Slot::Form | Slot::JsonText) && test.password_fields.contains(name);
-    let name = if is_typed && !is_secret(name) { "password" } else { name };
-    // Trailing line breaks are stripped when a secret's file is read.
-    let whole = text.as_fixed().filter(|value| !value.is_empty() && !value.ends_with(['\n', '\r']));
-    let is_switch = |value: &str| ["true", "false", "on", "off"].contains(&value);
-    match whole.filter(|value| is_credential(name, value) && !is_switch(value)) {
-        Some(value) if slot != Slot::JsonNumber => {
-            let name = if is_jwt(value) && !is_secret(name) { "token" } else { name };
-            Text::value(test.secret(name, Some(value).filter(|value| *value != UNKNOWN)))
-        }
-        Some(value) if value.parse::<i64>().is_ok() => {
-            Text::value(format!("int({})", test.secret(name, Some(value))))
-        }
-        _ => text.map_fixed(|fixed| within(test, fixed, name == "cookie")),
-    }
-}
+    let name = if is_password_input && !is_secret(name) { "password" } else { name };
 
-/// Moves a property default or function argument in a credential's expression to a secret.
-fn extract_from_expression(test: &mut Test<'_>, name: &str, expr: &mut String) {
-    let is_own = |it: &&(String, String)| {
-        expr.contains(&format!("env.{}", it.0)) && ![UNKNOWN, ""].contains(&&*it.1)
-    };
-    if let Some((known, default)) =
-        test.env.iter().filter(is_own).max_by_key(|it| it.0.len()).cloned()
+    if let Some(value) = text.as_literal()
+        && let Some(expr) = extract_whole_value(test, slot, name, value)
     {
-        *expr = expr.replace(&format!("env.{known}"), &test.secret(name, Some(&default)));
-    } else if let Some((start, value, end)) = sole_literal(expr) {
-        *expr = format!("{start}{}{end}", test.secret(name, Some(&value)));
+        Text::placeholder(expr)
+    } else if name == "cookie" {
+        text.map_literals(|literal| extract_from_cookies(test, literal))
+    } else {
+        text.map_literals(|literal| extract_from_text(test, literal))
     }
 }
 
-/// A variable sent as a credential is a secret regardless of its name, as are its sources.
-fn extract_from_variables(test: &mut Test<'_>) {
-    let (mut variables, mut sources) = (BTreeSet::new(), BTreeMap::<String, Vec<String>>::new());
-    test.each_step(|test, step| {
-        each_assignment(step, |name, expr| {
-            sources.entry(name.to_owned()).or_default().extend(variables_in(expr));
-        });
-        step.texts(&mut |slot, name, text| {
-            let is_key = matches!(slot, Slot::Header | Slot::Query)
-                && test.key_fields.contains(&name.to_lowercase());
-            let names =
-                names_of_values(if is_key && !is_secret(name) { "api_key" } else { name }, text);
-            for (expr, name) in text.values_mut().zip(&names) {
-                variables.extend(variables_in(expr).filter(|it| is_secret(name) || is_secret(it)));
-                if is_secret(name) {
-                    extract_from_expression(test, name, expr);
-                }
-            }
-        });
-    });
-    let mut open: Vec<String> = variables.iter().cloned().collect();
-    while let Some(name) = &open.pop() {
-        let mut inner = sources.remove(name).unwrap_or_default();
-        if let Some(mut value) = test.variables.remove(name) {
-            inner.extend(variables_in(&value.expression()));
-            match value.as_fixed().filter(|it| !it.is_empty()) {
-                Some(fixed) => value = Text::value(test.secret(name, Some(fixed))),
-                None => {
-                    value.values_mut().for_each(|expr| extract_from_expression(test, name, expr))
-                }
-            }
-            test.variables.insert(name.clone(), value);
-        }
-        open.extend(inner.into_iter().filter(|it| variables.insert(it.clone())));
+/// Returns the expression that replaces a value, or `None` if the value does not become a secret.
+fn extract_whole_value(test: &mut Test<'_>, slot: Slot, name: &str, value: &str) -> Option<String> {
+    // Trailing line breaks are stripped when a secret's file is read.
+    let can_be_stored = !value.is_empty() && !value.ends_with(['\n', '\r']);
+    let is_boolean = matches!(value, "true" | "false" | "on" | "off");
+    if !can_be_stored || is_boolean || !is_credential(name, value) {
+        return None;
     }
-    test.each_step(|test, step| {
-        each_assignment(step, |name, expr| {
-            if variables.contains(name) {
-                extract_from_expression(test, name, expr);
-            }
-        });
-    });
+
+    // A secret is a string, so a number has to be converted back.
+    if slot == Slot::JsonNumber {
+        let is_integer = value.parse::<i64>().is_ok();
+        return is_integer.then(|| format!("int({})", test.declare_secret(name, Some(value))));
+    }
+
+    let name = if is_jwt(value) && !is_secret(name) { "token" } else { name };
+    let known_value = (value != UNKNOWN_VALUE).then_some(value);
+    Some(test.declare_secret(name, known_value))
 }
 
-/// Visits the variables that a step sets to an expression.
-fn each_assignment(step: &mut Step, mut visit: impl FnMut(&str, &mut String)) {
-    if let Step::Set(name, expr) = step {
-        visit(name, expr);
-    }
-    for capture in step.call().into_iter().flat_map(|it| &mut it.captures) {
-        if let crate::capture::Source::Value(expr) = &mut capture.from {
-            visit(&capture.name, expr);
-        }
-    }
+/// Extracts the passwords and tokens that the condition of a check expects.
+fn extract_from_check(test: &mut Test<'_>, condition: &str) -> String {
+    let Some(regex) = COMPARED_LITERAL.as_ref() else { return condition.to_owned() };
+    regex.replace_all(condition, |found: &Captures<'_>| extract_literal(test, found)).into_owned()
 }
 
-/// The name under which each placeholder is sent: its field's, or the preceding key in a body or
-/// URL.
-fn names_of_values(field: &str, text: &Text) -> Vec<String> {
-    let (mut names, mut before) = (Vec::new(), "");
-    for piece in text.pieces() {
-        match piece {
-            Piece::Fixed(fixed) => {
-                let key = fixed
-                    .trim_end_matches(['"', ' '])
-                    .strip_suffix([':', '=', '>'])
-                    .unwrap_or_default();
-                before = key
-                    .trim_end_matches(['"', ' '])
-                    .rsplit(['"', ' ', '?', '&', '/', '<'])
-                    .next()
-                    .unwrap_or_default();
-            }
-            Piece::Value(_) => names.push(if is_secret(field) { field } else { before }.to_owned()),
-        }
+/// Returns the replacement for a match of [`COMPARED_LITERAL`].
+fn extract_literal(test: &mut Test<'_>, found: &Captures<'_>) -> String {
+    let whole = &found[0];
+    let literal = &found["literal"];
+    let value: String = serde_json::from_str(literal).unwrap_or_default();
+
+    let compared_name = found.name("member").or(found.name("key")).map(|name| name.as_str());
+    let secret_name = compared_name.filter(|name| is_secret(name));
+    let is_known_secret =
+        is_distinctive(&value) && test.secrets.iter().any(|secret| secret.value == value);
+    let is_sensitive = secret_name.is_some() || is_known_secret || is_jwt(&value);
+    if value.is_empty() || !is_sensitive {
+        return whole.to_owned();
     }
-    names
+
+    let comparison = &whole[..whole.len() - literal.len()];
+    let secret = test.declare_secret(secret_name.unwrap_or("token"), Some(&value));
+    format!("{comparison}{secret}")
 }
 
-/// Splits an expression that only encodes one string literal into prefix, value, and suffix.
-fn sole_literal(expr: &str) -> Option<(&str, String, &str)> {
-    let (start, rest) = expr.split_at(expr.find('"')?);
-    let encodes = start
-        .split('(')
-        .all(|it| ["", "base64", "string", "url_encode", "url_decode"].contains(&it));
-    let mut texts = serde_json::Deserializer::from_str(rest).into_iter::<String>();
-    let value = texts.next()?.ok().filter(|it| encodes && !it.is_empty())?;
-    let end = &rest[texts.byte_offset()..];
-    (end.is_empty() || end.starts_with(')')).then_some((start, value, end))
-}
+/// Replaces the values of known secrets wherever else they are sent, under whatever name.
+fn replace_known_secrets(test: &mut Test<'_>) {
+    // A password such as `admin` would also match text that has nothing to do with it.
+    let mut secrets = test.secrets.clone();
+    secrets.retain(|secret| is_distinctive(&secret.value) && secret.value != UNKNOWN_VALUE);
 
-pub(crate) fn take_out(test: &mut Test<'_>) {
-    extract_from_variables(test);
-    test.each_step(|test, step| {
-        step.texts(&mut |slot, name, text| *text = extract_from_field(test, slot, name, text))
-    });
-    test.each_step(|test, step| {
-        let checks = step.call().into_iter().flat_map(|request| &mut request.checks);
-        checks.for_each(|it| it.condition = extract_from_check(test, &it.condition));
-    });
-    // The same values under other names.
-    let distinct = test.secrets.iter().filter(|(_, value)| is_distinct(value) && value != UNKNOWN);
-    let (names, values): (Vec<String>, Vec<String>) = distinct.cloned().unzip();
-    let searcher = aho_corasick::AhoCorasick::builder()
-        .match_kind(aho_corasick::MatchKind::LeftmostLongest)
-        .build(&values);
-    // It fails only beyond billions of states.
+    let values = secrets.iter().map(|secret| &secret.value);
+    let searcher = AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(values);
+    // Building fails only beyond billions of states.
     let Ok(searcher) = searcher else { return };
-    let hidden = |text: &str| {
-        let (mut out, mut done) = (Text::default(), 0);
-        for found in searcher.find_iter(text) {
-            out.push_str(&text[done..found.start()]);
-            out.push(Piece::Value(format!("secrets.{}", names[found.pattern()])));
-            done = found.end();
-        }
-        out.and(&text[done..])
-    };
+
     test.each_step(|_, step| {
-        step.texts(&mut |slot, _, text| {
+        step.visit_texts(&mut |slot, _, text| {
+            // A secret would turn a number into a string.
             if slot != Slot::JsonNumber {
-                *text = text.map_fixed(hidden);
+                *text = text.map_literals(|literal| replace_matches(literal, &searcher, &secrets));
             }
         });
     });
+}
+
+/// The patterns of `searcher` are the values of `secrets`, in the same order.
+fn replace_matches(text: &str, searcher: &AhoCorasick, secrets: &[Declaration]) -> Text {
+    let mut result = Text::default();
+    let mut copied_until = 0;
+
+    for found in searcher.find_iter(text) {
+        result.push_str(&text[copied_until..found.start()]);
+        result.push(Piece::Placeholder(format!("secrets.{}", secrets[found.pattern()].name)));
+        copied_until = found.end();
+    }
+    result.and(&text[copied_until..])
 }

@@ -1,136 +1,98 @@
 //! Template strings that keep literal input text and expressions strictly apart.
+//!
+//! The input may itself contain `${`, which must never become an expression by accident. So a
+//! [`Text`] stays a list of pieces, and is escaped only when it is written into the test file.
 
-use std::fmt::Write as _;
+use crate::expression::{string_literal, stringified, without_parentheses};
 
-/// Delimits the name of an input variable in an expression until `variables.rs` resolves it. These
-/// characters occur nowhere else in an expression: [`quoted`] escapes them.
-pub(crate) const OPEN: char = '\u{1}';
-pub(crate) const CLOSE: char = '\u{2}';
+/// A string with placeholders, such as `/cart/${id}`.
+///
+/// Literal pieces are never empty and never adjacent, so equal strings have equal pieces.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Text(Vec<Piece>);
 
-/// The expression for a variable of the input.
-pub(crate) fn variable(name: &str) -> String {
-    format!("{OPEN}{}{CLOSE}", name.replace([OPEN, CLOSE], ""))
-}
-
-/// Whether an expression reads a variable of the input.
-pub(crate) fn reads(expr: &str, name: &str) -> bool {
-    expr.contains(&variable(name)) || expr.contains(&variable(&format!("?{name}")))
-}
-
-/// The names of the input's variables in an expression.
-pub(crate) fn variables_in(expr: &str) -> impl Iterator<Item = String> {
-    expr.split([OPEN, CLOSE]).skip(1).step_by(2).map(|it| it.trim_start_matches('?').to_owned())
-}
-
-/// An expression without the parentheses around all of it.
-pub(crate) fn bare(expr: &str) -> &str {
-    let is_one = |inner: &&str| {
-        let mut depths = inner.chars().scan(0, |depth: &mut i32, c| {
-            *depth += i32::from(c == '(') - i32::from(c == ')');
-            Some(*depth)
-        });
-        depths.all(|depth| depth >= 0)
-    };
-    expr.strip_prefix('(').and_then(|it| it.strip_suffix(')')).filter(is_one).unwrap_or(expr)
-}
-
-/// The opposite of a condition, without a double negation.
-pub(crate) fn negated(condition: &str) -> String {
-    match bare(condition).strip_prefix('!') {
-        Some(inner) if bare(inner).len() < inner.len() => inner.to_owned(),
-        _ => format!("!({})", bare(condition)),
-    }
-}
-
-/// Whether a condition reads the status of the response.
-pub(crate) fn reads_status(expr: &str) -> bool {
-    let code: String = expr.replace("\\\\", "").replace("\\\"", "").split('"').step_by(2).collect();
-    let code: String = code.split([OPEN, CLOSE]).step_by(2).collect();
-    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == "status")
-}
-
-/// Quotes text as a string literal for expressions, which refuse a plain `${`.
-pub(crate) fn quoted(text: &str) -> String {
-    match in_quotes(text) {
-        literal if literal.contains("${") => format!("({})", literal.replace("${", "$\" + \"{")),
-        literal => literal,
-    }
-}
-
-/// Quotes text for YAML or JSON.
-pub(crate) fn in_quotes(text: &str) -> String {
-    let mut out = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => out.extend(['\\', c]),
-            '\n' => out.push_str("\\n"),
-            c if c.is_control()
-                || ['\u{2028}', '\u{2029}', '\u{feff}', '\u{fffe}', '\u{ffff}'].contains(&c) =>
-            {
-                write!(out, "\\u{:04x}", u32::from(c)).unwrap_or_default();
-            }
-            c => out.push(c),
-        }
-    }
-    out + "\""
-}
-
-/// Wraps an expression in `string()`, unless it is known to return a string.
-pub(crate) fn as_text(expr: &str) -> String {
-    let is_call =
-        ["uuid(", "fake(", "string(", "random_string("].iter().any(|it| expr.starts_with(it));
-    if is_call && expr.matches('(').count() == 1 {
-        expr.to_owned()
-    } else {
-        format!("string({expr})")
-    }
-}
-
-pub(crate) fn percent_decoded(text: &str) -> Option<String> {
-    percent_encoding::percent_decode_str(text).decode_utf8().ok().map(Into::into)
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Piece {
+    Literal(String),
+    /// An expression, whose value is inserted when the test runs.
+    Placeholder(String),
 }
 
 /// The part of a request that contains a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// The URL, as it is encoded.
+    /// The URL, in its percent-encoded form.
     Url,
+    /// The decoded value of a query parameter.
     Query,
+    /// The value of a header, or a setting for authentication or for a database connection.
     Header,
+    /// The decoded value of a form field, or a text part of a multipart body.
     Form,
+    /// A string in a JSON value.
     JsonText,
+    /// A number in a JSON value, or an expression in its place.
     JsonNumber,
     /// A whole body or message.
     Body,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Piece {
-    Fixed(String),
-    /// An expression.
-    Value(String),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Text(Vec<Piece>);
+/// Called with each text that a step sends, its slot, and the name of its field. The name is empty
+/// for a URL or a whole body.
+pub(crate) type TextVisitor<'a> = dyn FnMut(Slot, &str, &mut Text) + 'a;
 
 impl From<&str> for Text {
-    fn from(text: &str) -> Self {
-        Self::from_iter([Piece::Fixed(text.to_owned())])
+    fn from(literal: &str) -> Self {
+        Self::from_iter([Piece::Literal(literal.to_owned())])
     }
 }
 
 impl FromIterator<Piece> for Text {
     fn from_iter<I: IntoIterator<Item = Piece>>(pieces: I) -> Self {
         let mut text = Self::default();
-        pieces.into_iter().for_each(|piece| text.push(piece));
+        for piece in pieces {
+            text.push(piece);
+        }
         text
     }
 }
 
 impl Text {
-    pub(crate) fn value(expr: String) -> Self {
-        Self(vec![Piece::Value(expr)])
+    /// Returns a text that consists of one placeholder.
+    pub(crate) fn placeholder(expr: String) -> Self {
+        Self(vec![Piece::Placeholder(expr)])
+    }
+
+    /// Concatenates texts, with a separator between them.
+    pub(crate) fn joined(texts: impl IntoIterator<Item = Self>, separator: &str) -> Self {
+        texts.into_iter().reduce(|joined, next| joined.and(separator).and(next)).unwrap_or_default()
+    }
+
+    pub(crate) fn push(&mut self, piece: Piece) {
+        match (self.0.last_mut(), piece) {
+            (_, Piece::Literal(new)) if new.is_empty() => {}
+            (Some(Piece::Literal(last)), Piece::Literal(new)) => last.push_str(&new),
+            (_, piece) => self.0.push(piece),
+        }
+    }
+
+    pub(crate) fn push_str(&mut self, literal: &str) {
+        match self.0.last_mut() {
+            Some(Piece::Literal(last)) => last.push_str(literal),
+            _ => self.push(Piece::Literal(literal.to_owned())),
+        }
+    }
+
+    pub(crate) fn push_char(&mut self, c: char) {
+        self.push_str(c.encode_utf8(&mut [0; 4]));
+    }
+
+    /// Returns this text followed by another.
+    pub(crate) fn and(mut self, other: impl Into<Self>) -> Self {
+        for piece in other.into().0 {
+            self.push(piece);
+        }
+        self
     }
 
     pub(crate) fn pieces(&self) -> &[Piece] {
@@ -141,170 +103,185 @@ impl Text {
         self.0.is_empty()
     }
 
-    pub(crate) fn push(&mut self, piece: Piece) {
-        match (self.0.last_mut(), piece) {
-            (_, Piece::Fixed(new)) if new.is_empty() => {}
-            (Some(Piece::Fixed(last)), Piece::Fixed(new)) => last.push_str(&new),
-            (_, piece) => self.0.push(piece),
-        }
-    }
-
-    pub(crate) fn push_str(&mut self, text: &str) {
-        match self.0.last_mut() {
-            Some(Piece::Fixed(last)) => last.push_str(text),
-            _ => self.push(Piece::Fixed(text.to_owned())),
-        }
-    }
-
-    pub(crate) fn push_char(&mut self, c: char) {
-        self.push_str(c.encode_utf8(&mut [0; 4]));
-    }
-
-    /// The texts with a separator between them.
-    pub(crate) fn joined(all: impl IntoIterator<Item = Self>, between: &str) -> Self {
-        all.into_iter().reduce(|all, next| all.and(between).and(next)).unwrap_or_default()
-    }
-
-    /// A copy without white space at its start and its end.
-    pub(crate) fn trimmed(&self) -> Self {
-        let mut pieces = self.after(self.start().len() - self.start().trim_start().len()).0;
-        if let Some(Piece::Fixed(last)) = pieces.last_mut() {
-            last.truncate(last.trim_end().len());
-        }
-        pieces.into_iter().collect()
-    }
-
-    /// As one expression whose value is text.
-    pub(crate) fn as_string(&self) -> String {
-        match &self.0[..] {
-            [Piece::Value(expr)] => as_text(expr),
-            _ => self.expression(),
-        }
-    }
-
-    pub(crate) fn and(mut self, other: impl Into<Self>) -> Self {
-        other.into().0.into_iter().for_each(|piece| self.push(piece));
-        self
-    }
-
-    /// The text, if it has no placeholders.
-    pub(crate) fn as_fixed(&self) -> Option<&str> {
-        match &self.0[..] {
+    /// Returns the text if it has no placeholders.
+    pub(crate) fn as_literal(&self) -> Option<&str> {
+        match self.pieces() {
             [] => Some(""),
-            [Piece::Fixed(text)] => Some(text),
+            [Piece::Literal(literal)] => Some(literal),
             _ => None,
         }
     }
 
-    /// The literal text before the first placeholder.
-    pub(crate) fn start(&self) -> &str {
-        if let Some(Piece::Fixed(text)) = self.0.first() { text } else { "" }
+    /// Returns the literal text before the first placeholder.
+    pub(crate) fn literal_prefix(&self) -> &str {
+        if let Some(Piece::Literal(literal)) = self.0.first() { literal } else { "" }
     }
 
-    /// A copy without the first `bytes` bytes of its [`start`](Self::start).
-    pub(crate) fn after(&self, bytes: usize) -> Self {
-        let rest = self.0.iter().skip(usize::from(!self.start().is_empty())).cloned();
-        std::iter::once(Piece::Fixed(self.start()[bytes..].to_owned())).chain(rest).collect()
-    }
-
-    /// A copy with each literal piece replaced.
-    pub(crate) fn map_fixed(&self, mut replace: impl FnMut(&str) -> Self) -> Self {
-        let pieces = self.0.iter().flat_map(|piece| match piece {
-            Piece::Fixed(text) => replace(text).0,
-            value @ Piece::Value(_) => vec![value.clone()],
-        });
-        pieces.collect()
-    }
-
-    /// Encoded for a query or a form.
-    pub(crate) fn encoded(&self) -> Self {
-        let pieces = self.0.iter().map(|piece| match piece {
-            Piece::Fixed(text) => {
-                Piece::Fixed(url::form_urlencoded::byte_serialize(text.as_bytes()).collect())
-            }
-            Piece::Value(expr) => Piece::Value(format!("url_encode({expr})")),
-        });
-        pieces.collect()
-    }
-
-    /// The inverse of [`Self::encoded`]. `None` if a placeholder is not URL-encoded.
-    pub(crate) fn decoded(&self) -> Option<Self> {
-        let pieces = self.0.iter().map(|piece| match piece {
-            Piece::Fixed(text) => percent_decoded(&text.replace('+', " ")).map(Piece::Fixed),
-            Piece::Value(expr) => {
-                let argument = expr.strip_prefix("url_encode").filter(|it| bare(it) != *it)?;
-                Some(Piece::Value(bare(argument).to_owned()))
-            }
-        });
-        pieces.collect()
-    }
-
+    /// Whether a literal piece contains one of the characters.
     pub(crate) fn has_any_of(&self, characters: &[char]) -> bool {
-        self.0.iter().any(|piece| matches!(piece, Piece::Fixed(it) if it.contains(characters)))
+        self.literals().any(|literal| literal.contains(characters))
     }
 
-    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut String> {
-        self.0.iter_mut().filter_map(|piece| match piece {
-            Piece::Value(expr) => Some(expr),
-            Piece::Fixed(_) => None,
+    pub(crate) fn literals(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|piece| match piece {
+            Piece::Literal(literal) => Some(literal.as_str()),
+            Piece::Placeholder(_) => None,
         })
     }
 
-    /// Splits at a character in the literal pieces, into at most `most` parts.
-    pub(crate) fn split(&self, at: char, most: usize) -> Vec<Self> {
-        let (mut done, mut last) = (Vec::new(), Self::default());
-        for piece in &self.0 {
-            let Piece::Fixed(text) = piece else {
-                last.push(piece.clone());
-                continue;
-            };
-            for (index, part) in text.splitn(most - done.len(), at).enumerate() {
-                if index > 0 {
-                    done.push(std::mem::take(&mut last));
-                }
-                last.push_str(part);
-            }
-        }
-        done.push(last);
-        done
+    /// Returns the expressions of the placeholders.
+    pub(crate) fn placeholders(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|piece| match piece {
+            Piece::Placeholder(expr) => Some(expr.as_str()),
+            Piece::Literal(_) => None,
+        })
     }
 
-    pub(crate) fn split_once(&self, at: char) -> (Self, Option<Self>) {
-        let mut parts = self.split(at, 2).into_iter();
+    pub(crate) fn placeholders_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.0.iter_mut().filter_map(|piece| match piece {
+            Piece::Placeholder(expr) => Some(expr),
+            Piece::Literal(_) => None,
+        })
+    }
+
+    /// Returns a copy without the first `count` bytes, which must lie within the literal prefix.
+    pub(crate) fn skip_bytes(&self, count: usize) -> Self {
+        let prefix = self.literal_prefix();
+        let after_prefix = if prefix.is_empty() { self.pieces() } else { &self.0[1..] };
+        Self::from(&prefix[count..]).and(Self(after_prefix.to_vec()))
+    }
+
+    /// Returns a copy without leading and trailing white space.
+    pub(crate) fn trimmed(&self) -> Self {
+        let prefix = self.literal_prefix();
+        let Self(mut pieces) = self.skip_bytes(prefix.len() - prefix.trim_start().len());
+        if let Some(Piece::Literal(last)) = pieces.last_mut() {
+            last.truncate(last.trim_end().len());
+        }
+
+        // Collecting drops the last piece if it has become empty.
+        pieces.into_iter().collect()
+    }
+
+    /// Returns a copy in which each literal piece is replaced.
+    pub(crate) fn map_literals(&self, mut replace: impl FnMut(&str) -> Self) -> Self {
+        let pieces = self.0.iter().flat_map(|piece| match piece {
+            Piece::Literal(literal) => replace(literal).0,
+            Piece::Placeholder(_) => vec![piece.clone()],
+        });
+        pieces.collect()
+    }
+
+    /// Encodes the text for a query or a form. Placeholders are encoded when the test runs.
+    pub(crate) fn encoded(&self) -> Self {
+        let pieces = self.0.iter().map(|piece| match piece {
+            Piece::Literal(literal) => {
+                Piece::Literal(url::form_urlencoded::byte_serialize(literal.as_bytes()).collect())
+            }
+            Piece::Placeholder(expr) => Piece::Placeholder(format!("url_encode({expr})")),
+        });
+        pieces.collect()
+    }
+
+    /// The inverse of [`Self::encoded`]. Returns `None` if a placeholder is not a call of
+    /// `url_encode`, or if the decoded bytes are not UTF-8.
+    pub(crate) fn decoded(&self) -> Option<Self> {
+        let pieces = self.0.iter().map(|piece| match piece {
+            Piece::Literal(literal) => {
+                percent_decoded(&literal.replace('+', " ")).map(Piece::Literal)
+            }
+            Piece::Placeholder(expr) => {
+                let after_name = expr.strip_prefix("url_encode")?;
+                let argument = without_parentheses(after_name);
+                let is_single_call = argument != after_name;
+                is_single_call.then(|| Piece::Placeholder(argument.to_owned()))
+            }
+        });
+        pieces.collect()
+    }
+
+    /// Splits the text into at most `parts_max` parts. Only separators in literal pieces count.
+    pub(crate) fn split(&self, separator: char, parts_max: usize) -> Vec<Self> {
+        let mut parts = Vec::new();
+        let mut current = Self::default();
+
+        for piece in &self.0 {
+            let Piece::Literal(literal) = piece else {
+                current.push(piece.clone());
+                continue;
+            };
+            for (index, segment) in literal.splitn(parts_max - parts.len(), separator).enumerate() {
+                if index > 0 {
+                    parts.push(std::mem::take(&mut current));
+                }
+                current.push_str(segment);
+            }
+        }
+
+        parts.push(current);
+        parts
+    }
+
+    /// Returns the text before the first separator and, if there is a separator, the text after it.
+    pub(crate) fn split_once(&self, separator: char) -> (Self, Option<Self>) {
+        let mut parts = self.split(separator, 2).into_iter();
         (parts.next().unwrap_or_default(), parts.next())
     }
 
-    /// As a template string of a test file.
-    pub(crate) fn written(&self) -> String {
-        let mut out = String::new();
-        for (at, piece) in self.0.iter().enumerate() {
+    /// Returns the text as a template string of a test file, where `$${` is a literal `${`.
+    pub(crate) fn to_template(&self) -> String {
+        let mut template = String::new();
+        for (index, piece) in self.0.iter().enumerate() {
             match piece {
-                Piece::Value(expr) => out.extend(["${", expr, "}"]),
-                Piece::Fixed(text) => {
-                    // A `$` before a placeholder would escape it.
-                    let kept =
-                        if at + 1 < self.0.len() { text.trim_end_matches('$') } else { text };
-                    out.push_str(&kept.replace("${", "$${"));
-                    if kept.len() < text.len() {
-                        out.extend(["${\"", &text[kept.len()..], "\"}"]);
+                Piece::Placeholder(expr) => template.extend(["${", expr, "}"]),
+                Piece::Literal(literal) => {
+                    // A `$` directly before a placeholder would escape the placeholder, so it is
+                    // written as `${"$"}`.
+                    let is_last = index + 1 == self.0.len();
+                    let plain = if is_last { literal } else { literal.trim_end_matches('$') };
+                    let dollars = &literal[plain.len()..];
+
+                    template.push_str(&plain.replace("${", "$${"));
+                    if !dollars.is_empty() {
+                        template.extend(["${\"", dollars, "\"}"]);
                     }
                 }
             }
         }
-        out
+        template
     }
 
-    /// As one expression.
+    /// Returns the text as one expression. A lone placeholder keeps the type of its value.
     pub(crate) fn expression(&self) -> String {
-        let part = |piece: &Piece| match piece {
-            Piece::Fixed(text) => quoted(text),
-            Piece::Value(expr) => as_text(expr),
-        };
-        match &self.0[..] {
-            [] => quoted(""),
-            [Piece::Value(expr)] => expr.clone(),
-            [fixed] => part(fixed),
-            all => format!("({})", all.iter().map(part).collect::<Vec<_>>().join(" + ")),
+        match self.pieces() {
+            [Piece::Placeholder(expr)] => expr.clone(),
+            _ => self.string_expression(),
         }
     }
+
+    /// Returns the text as one expression whose value is always a string.
+    pub(crate) fn string_expression(&self) -> String {
+        match self.pieces() {
+            [] => string_literal(""),
+            [piece] => piece.string_expression(),
+            pieces => {
+                let operands: Vec<String> = pieces.iter().map(Piece::string_expression).collect();
+                format!("({})", operands.join(" + "))
+            }
+        }
+    }
+}
+
+impl Piece {
+    fn string_expression(&self) -> String {
+        match self {
+            Self::Literal(literal) => string_literal(literal),
+            Self::Placeholder(expr) => stringified(expr),
+        }
+    }
+}
+
+/// Decodes `%XX` escapes. Returns `None` if the result is not UTF-8.
+pub(crate) fn percent_decoded(text: &str) -> Option<String> {
+    percent_encoding::percent_decode_str(text).decode_utf8().ok().map(Into::into)
 }

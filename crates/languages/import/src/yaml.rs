@@ -1,177 +1,115 @@
-//! YAML as a person would write it: short lists and mappings on one line, and quotes only where
-//! needed.
+//! The YAML values that a test file is built from.
+//!
+//! [`mod@write`] turns them into text. [`read`] is independent of them, and parses YAML input.
 
 pub(crate) mod read;
+mod write;
 
-use crate::text::{Text, in_quotes};
-pub(crate) use crate::yaml::read::parse;
+use crate::text::Text;
 
-/// Maximum line width for flow-style lists and mappings.
-const WIDTH: usize = 100;
+/// Keys must be shorter than this.
+const KEY_BYTES_LIMIT: usize = 200;
+/// The size that is estimated for the indentation and punctuation of a value. A test file also has
+/// a limit on its number of values, which a file within the size limit thus cannot reach.
+const VALUE_OVERHEAD_BYTES: usize = 24;
+/// The size that is estimated for the indentation of each further line of a string.
+const LINE_OVERHEAD_BYTES: usize = 40;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Yaml {
     /// Written verbatim: a number, a duration, or a keyword.
     Plain(String),
-    /// A string, quoted if necessary.
+    /// A string, quoted if necessary. A `${` in it starts a placeholder.
     Text(String),
-    /// The path of a file, relative to the test.
+    /// The path of a file, relative to the test file.
     Path(String),
     List(Vec<Yaml>),
+    /// A mapping that is written on one line if it fits.
     Map(Vec<(String, Yaml)>),
     /// A mapping that always has a line for each key.
     Block(Vec<(String, Yaml)>),
 }
 
-fn scalar(text: &str, is_in_brackets: bool) -> String {
-    let is_word =
-        ["true", "false", "null", "yes", "no", "on", "off", "y", "n", "inf", "nan", "infinity"]
-            .iter()
-            .any(|word| word.eq_ignore_ascii_case(text));
-    let is_printable = in_quotes(text).len() == text.len() + 2 + text.matches(['"', '\\']).count();
-    let has_syntax = text.ends_with(|c: char| c == ':' || c.is_whitespace())
-        || [": ", " #"].iter().any(|it| text.contains(it))
-        || (is_in_brackets && text.contains([',', '[', ']', '{', '}', ':', '?']));
-    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || "/$_".contains(c))
-        && is_printable
-        && !is_word
-        && !has_syntax;
-    match () {
-        () if is_plain => text.to_owned(),
-        () if is_printable && text.contains(['"', '\\']) => {
-            format!("'{}'", text.replace('\'', "''"))
-        }
-        () => in_quotes(text),
-    }
-}
-
-/// Whether a literal block holds a text of several lines exactly.
-fn fits_block(text: &str) -> bool {
-    let is_plain = |line: &str| {
-        let shown = line.replace('\t', " ");
-        in_quotes(&shown).len() == shown.len() + 2 + shown.matches(['"', '\\']).count()
-            && (line.is_empty() || !line.trim().is_empty())
-    };
-    text.trim_end().contains('\n')
-        && !text.starts_with(char::is_whitespace)
-        && !text.ends_with("\n\n")
-        && text.split('\n').all(is_plain)
-}
+/// Keys of a test file with their values, in the order in which they are written.
+pub(crate) type Settings = Vec<(&'static str, Yaml)>;
 
 impl Yaml {
-    pub(crate) fn path(path: &str) -> Self {
-        Self::Path(Text::from(path).written())
-    }
-
-    /// Makes its paths relative to a directory beside the test.
-    pub(crate) fn move_into(&mut self, directory: &str) {
-        match self {
-            Self::Path(path) => {
-                *path = path.strip_prefix(directory).map_or(format!("../{path}"), str::to_owned);
-            }
-            Self::List(items) => items.iter_mut().for_each(|it| it.move_into(directory)),
-            Self::Map(entries) | Self::Block(entries) => {
-                entries.iter_mut().for_each(|(_, it)| it.move_into(directory));
-            }
-            Self::Plain(_) | Self::Text(_) => {}
-        }
-    }
-
-    /// A bound on its bytes in a file. Each value counts enough for the limit on their number.
-    pub(crate) fn weight(&self) -> usize {
-        24 + match self {
-            Self::Plain(text) | Self::Path(text) => text.len(),
-            Self::Text(text) => text.len() + 40 * text.matches('\n').count(),
-            Self::List(items) => items.iter().map(Self::weight).sum(),
-            Self::Map(entries) | Self::Block(entries) => {
-                entries.iter().map(|(key, value)| key.len() + value.weight()).sum()
-            }
-        }
-    }
-
     pub(crate) fn plain(value: impl ToString) -> Self {
         Self::Plain(value.to_string())
     }
 
-    /// Literal text from the input: `${` is escaped.
-    pub(crate) fn fixed(text: &str) -> Self {
-        Self::Text(Text::from(text).written())
+    /// Returns a string for literal text from the input, in which `${` is escaped.
+    pub(crate) fn literal(text: &str) -> Self {
+        Self::Text(Text::from(text).to_template())
+    }
+
+    pub(crate) fn path(path: &str) -> Self {
+        Self::Path(Text::from(path).to_template())
     }
 
     pub(crate) fn map<K: Into<String>>(entries: impl IntoIterator<Item = (K, Self)>) -> Self {
         Self::Map(entries.into_iter().map(|(key, value)| (key.into(), value)).collect())
     }
 
-    /// A duration in the largest unit that keeps it whole.
+    /// Returns a duration, in seconds if that needs no fraction.
     pub(crate) fn millis(millis: u64) -> Self {
-        Self::Plain(if millis.is_multiple_of(1_000) {
-            format!("{}s", millis / 1_000)
+        if millis.is_multiple_of(1_000) {
+            Self::Plain(format!("{}s", millis / 1_000))
         } else {
-            format!("{millis}ms")
-        })
-    }
-
-    /// Renders in flow style, if that fits in `room` bytes.
-    fn line(&self, room: usize, is_in_brackets: bool) -> Option<String> {
-        let (open, close, items): (_, _, Vec<_>) = match self {
-            Self::Plain(text) => return Some(text.clone()),
-            Self::Text(text) if !is_in_brackets && fits_block(text) => return None,
-            Self::Text(text) | Self::Path(text) => return Some(scalar(text, is_in_brackets)),
-            Self::List(items) if items.is_empty() => return Some("[]".to_owned()),
-            Self::Map(entries) | Self::Block(entries) if entries.is_empty() => {
-                return Some("{}".to_owned());
-            }
-            Self::Block(_) => return None,
-            Self::List(items) => ('[', ']', items.iter().map(|item| (None, item)).collect()),
-            Self::Map(entries) => {
-                ('{', '}', entries.iter().map(|(key, value)| (Some(key), value)).collect())
-            }
-        };
-        let mut line = format!("{open} ");
-        for (at, (key, value)) in items.into_iter().enumerate() {
-            line.push_str(if at > 0 { ", " } else { "" });
-            line.extend(key.map(|key| scalar(key, true) + ": "));
-            line.push_str(&value.line(room.checked_sub(line.len())?, true)?);
+            Self::Plain(format!("{millis}ms"))
         }
-        Some(format!("{line} {close}")).filter(|line| line.len() <= room)
     }
 
-    /// Writes its entries or items as lines. The first one is indented already.
-    fn lines(&self, indent: usize, out: &mut String) {
-        let rows: Vec<(String, &Self)> = match self {
-            Self::List(items) => items.iter().map(|item| ("-".to_owned(), item)).collect(),
+    pub(crate) fn is_empty_collection(&self) -> bool {
+        match self {
+            Self::List(items) => items.is_empty(),
+            Self::Map(entries) | Self::Block(entries) => entries.is_empty(),
+            Self::Plain(_) | Self::Text(_) | Self::Path(_) => false,
+        }
+    }
+
+    /// Makes all paths relative to a directory beside the test file, given with a trailing slash.
+    pub(crate) fn rebase_paths(&mut self, directory: &str) {
+        match self {
+            Self::Path(path) => {
+                *path = path.strip_prefix(directory).map_or(format!("../{path}"), str::to_owned);
+            }
+            Self::List(items) => {
+                for item in items {
+                    item.rebase_paths(directory);
+                }
+            }
             Self::Map(entries) | Self::Block(entries) => {
-                entries.iter().map(|(key, value)| (scalar(key, true) + ":", value)).collect()
-            }
-            Self::Plain(_) | Self::Text(_) | Self::Path(_) => Vec::new(),
-        };
-        for (at, (head, value)) in rows.into_iter().enumerate() {
-            out.extend([&" ".repeat(if at > 0 { indent } else { 0 }), &head].map(String::as_str));
-            match value.line(WIDTH.saturating_sub(indent + head.len() + 1), false) {
-                Some(line) => out.extend([" ", &line, "\n"]),
-                None if let Self::Text(text) = value => {
-                    out.push_str(if text.ends_with('\n') { " |\n" } else { " |-\n" });
-                    for line in text.lines() {
-                        let indent = " ".repeat(if line.is_empty() { 0 } else { indent + 2 });
-                        out.extend([&indent, line, "\n"]);
-                    }
-                }
-                None => {
-                    out.push_str(&if head == "-" {
-                        " ".to_owned()
-                    } else {
-                        format!("\n{}", " ".repeat(indent + 2))
-                    });
-                    value.lines(indent + 2, out);
+                for (_, value) in entries {
+                    value.rebase_paths(directory);
                 }
             }
+            Self::Plain(_) | Self::Text(_) => {}
         }
     }
 
-    /// A mapping as a whole file.
-    pub(crate) fn document(&self) -> String {
-        let mut out = String::new();
-        self.lines(0, &mut out);
-        out
+    /// Returns a generous estimate of the bytes that the value takes in a file.
+    pub(crate) fn estimated_size(&self) -> usize {
+        let content = match self {
+            Self::Plain(text) | Self::Path(text) => text.len(),
+            Self::Text(text) => text.len() + LINE_OVERHEAD_BYTES * text.matches('\n').count(),
+            Self::List(items) => items.iter().map(Self::estimated_size).sum(),
+            Self::Map(entries) | Self::Block(entries) => {
+                entries.iter().map(|(key, value)| key.len() + value.estimated_size()).sum()
+            }
+        };
+        VALUE_OVERHEAD_BYTES + content
     }
+
+    /// Renders a mapping or a list as a whole file.
+    pub(crate) fn to_document(&self) -> String {
+        let mut document = String::new();
+        write::write_block_style(self, 0, &mut document);
+        document
+    }
+}
+
+/// Whether a name from the input can be a mapping key in a test file. `<<` is YAML's merge key.
+pub(crate) fn is_valid_key(name: &str) -> bool {
+    !name.contains("${") && name.len() < KEY_BYTES_LIMIT && name != "<<"
 }

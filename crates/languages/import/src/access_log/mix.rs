@@ -2,8 +2,8 @@
 
 use super::patterns::{Pattern, Traffic};
 use crate::model::{Test, Workflow};
-use crate::names::{identifier, subject};
-use crate::step::Step;
+use crate::names::{identifier, path_summary};
+use crate::step::{Choice, Step};
 use crate::text::Text;
 use crate::yaml::Yaml;
 
@@ -24,10 +24,10 @@ pub(super) fn workflow(
     let mut choices = Vec::new();
     for (pattern, traffic) in patterns {
         let weight = traffic.count.div_ceil(requests_per_weight);
-        choices.push((weight, vec![step(pattern, &traffic.sample, test)]));
+        choices.push(Choice { weight, steps: vec![step(pattern, &traffic.sample, test)] });
     }
 
-    let mut workflow = Workflow::single("traffic", vec![Step::Choose(choices)]);
+    let mut workflow = Workflow::single_iteration("traffic", vec![Step::Choose(choices)]);
     workflow.load = Yaml::map([
         ("rate", Yaml::plain(average_rate(requests as u64, seconds))),
         ("duration", Yaml::plain("1m")),
@@ -53,7 +53,7 @@ fn step(pattern: &Pattern, urls: &[String], test: &mut Test<'_>) -> Step {
         }
         _ => {
             let source = add_data_source(pattern, urls, test);
-            request.url = Text::from("/").and(Text::value(format!("{source}.path")));
+            request.url = Text::from("/").and(Text::placeholder(format!("{source}.path")));
         }
     }
     request.into()
@@ -70,11 +70,11 @@ fn add_data_source(pattern: &Pattern, urls: &[String], test: &mut Test<'_>) -> S
         }
     }
 
-    let name = test.names.unique(&identifier(&subject(&pattern.path)), '_');
+    let name = test.names.unique(&identifier(&path_summary(&pattern.path)), '_');
     let file = test.add_file(&format!("{name}.csv"), table.into_bytes());
     let source = Yaml::map([
         ("csv", Yaml::path(&file)),
-        ("delimiter", Yaml::fixed(",")),
+        ("delimiter", Yaml::literal(",")),
         ("pick", Yaml::plain("random")),
     ]);
     test.data.push((name.clone(), source));

@@ -71,15 +71,18 @@ impl Rows {
             return Err(ReplayTooLarge);
         }
         let file = test.add_file(&format!("{SOURCE}.csv"), table.into_bytes());
-        let source = Yaml::map([("csv", Yaml::path(&file)), ("delimiter", Yaml::fixed(","))]);
+        let source = Yaml::map([("csv", Yaml::path(&file)), ("delimiter", Yaml::literal(","))]);
         test.data.push((test.names.unique(SOURCE, '_'), source));
 
         let steps = patterns.iter().zip(1..).map(|((pattern, _), number)| {
             let mut request = pattern.request();
             request.set_url(&"/".into());
-            Step::If(format!("{SOURCE}.step == \"{number}\""), vec![request.into()])
+            Step::If {
+                condition: format!("{SOURCE}.step == \"{number}\""),
+                steps: vec![request.into()],
+            }
         });
-        let mut workflow = Workflow::single("traffic", steps.collect());
+        let mut workflow = Workflow::single_iteration("traffic", steps.collect());
         workflow.load = Yaml::map(load.into_iter().map(|(key, value)| (key, Yaml::plain(value))));
         Ok(workflow)
     }
@@ -114,8 +117,8 @@ impl Rows {
 /// URL that consists of a placeholder would be taken for an origin.
 pub(crate) fn use_paths_of_rows(test: &mut Test<'_>) {
     test.each_step(|_, step| {
-        if let Some(request) = step.request() {
-            request.url = Text::value(format!("{SOURCE}.path"));
+        if let Some(request) = step.http_request() {
+            request.url = Text::placeholder(format!("{SOURCE}.path"));
         }
     });
 }

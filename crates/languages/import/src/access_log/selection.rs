@@ -45,7 +45,7 @@ impl Selection {
             Content::Request(entry) => *entry,
             Content::Unreadable(cause) => {
                 self.has_unreadable_lines = true;
-                report.leave_out(&format!("line {number}"), &format!("lines with {cause}"));
+                report.leave_out_request(&format!("line {number}"), &format!("lines with {cause}"));
                 return None;
             }
             Content::Other => {
@@ -60,11 +60,11 @@ impl Selection {
         self.last_second = self.last_second.max(entry.time.seconds);
 
         if entry.request.host.as_deref().is_some_and(|host| !self.wants_host(host)) {
-            report.skip("requests to hosts that --host does not name");
+            report.skip_request("requests to hosts that --host does not name");
             return None;
         }
         if let Some(reason) = reason_to_leave_out(&entry) {
-            report.leave_out(&format!("line {number}"), reason);
+            report.leave_out_request(&format!("line {number}"), reason);
             return None;
         }
 
@@ -81,12 +81,12 @@ impl Selection {
     /// Adds the notes that concern the whole log.
     pub(super) fn summarize(&self, report: &mut Report) {
         for assumption in &self.assumptions {
-            report.note("", assumption);
+            report.note_difference("", assumption);
         }
         if self.formats.len() > 1 {
             let note =
                 "the log mixes formats; a request that is logged in two of them is sent twice";
-            self.formats.iter().for_each(|format| report.note(format, note));
+            self.formats.iter().for_each(|format| report.note_difference(format, note));
         }
         if self.hosts.len() > 1 {
             let note = "the requests of several hosts all go to the target; --host selects a host";

@@ -3,7 +3,8 @@
 use hyperscale_plan::CaptureFrom;
 
 use super::response::Response;
-use crate::text::{percent_decoded, quoted};
+use crate::expression::string_literal;
+use crate::text::percent_decoded;
 
 /// Which of several matches is the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,9 +113,11 @@ impl Extraction {
             Position::Last => format!("{captured}[size({captured}) - 1]"),
         };
         self.cuts.iter().fold(found, |expr, cut| match cut {
-            Cut::Part(separator, at) => format!("{expr}.split({})[{at}]", quoted(separator)),
+            Cut::Part(separator, at) => {
+                format!("{expr}.split({})[{at}]", string_literal(separator))
+            }
             Cut::Decode(function) => format!("{function}({expr})"),
-            Cut::Prefix(start) => format!("{} + {expr}", quoted(start)),
+            Cut::Prefix(start) => format!("{} + {expr}", string_literal(start)),
         })
     }
 

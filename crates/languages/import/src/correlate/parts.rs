@@ -1,10 +1,12 @@
 //! Splits a request into the values that it sends, down to the numbers within words and names.
 
 use super::value::{RequestValue, is_link};
-use crate::json_template::Data;
+use crate::expression::double_quoted;
+use crate::fields::Fields;
+use crate::json_template::JsonTemplate;
 use crate::names::{is_number, looks_random};
-use crate::request::{Body, Fields, Request, Slot};
-use crate::text::{Piece, Text, in_quotes, percent_decoded};
+use crate::request::{Body, Request};
+use crate::text::{Piece, Slot, Text, percent_decoded};
 
 /// Returns the expression for a value, if it has one.
 type Replace<'r> = &'r mut dyn FnMut(&RequestValue) -> Option<String>;
@@ -32,7 +34,7 @@ fn runs(
         let is_value = slot == Slot::Url || wanted.is_distinct() || is_number(run);
         let has_parts = run.contains(|c: char| !c.is_ascii_alphanumeric()) && !wanted.is_encoded;
         out = out.and(match is_value.then(|| replace(&wanted)).flatten() {
-            Some(expr) => Text::value(expr),
+            Some(expr) => Text::placeholder(expr),
             // Such as `48213.json` and `order-48213`.
             None if has_parts && !wanted.is_distinct() => {
                 runs(run, (Slot::Body, last), |c| c.is_ascii_alphanumeric(), replace)
@@ -72,27 +74,29 @@ fn with_names(fields: &Fields, replace: Replace<'_>) -> Option<Text> {
     let names: Vec<Text> = fields.iter().map(|(name, _)| parts_of_name(name, replace)).collect();
     let pairs =
         names.iter().zip(fields).map(|(name, it)| name.encoded().and("=").and(it.1.encoded()));
-    names.iter().any(|it| it.as_fixed().is_none()).then(|| Text::joined(pairs, "&"))
+    names.iter().any(|it| it.as_literal().is_none()).then(|| Text::joined(pairs, "&"))
 }
 
 /// JSON as text. Sets `varies` if one of its keys does.
-fn with_keys(data: &Data, varies: &mut bool, replace: Replace<'_>) -> Text {
-    let encoded = |expr: String| Text::value(format!("json_encode({expr})"));
+fn with_keys(data: &JsonTemplate, varies: &mut bool, replace: Replace<'_>) -> Text {
+    let encoded = |expr: String| Text::placeholder(format!("json_encode({expr})"));
     let string = |text: &Text| {
-        text.as_fixed()
-            .map_or_else(|| encoded(text.as_string()), |it| in_quotes(it).as_str().into())
+        text.as_literal().map_or_else(
+            || encoded(text.string_expression()),
+            |it| double_quoted(it).as_str().into(),
+        )
     };
     match data {
-        Data::Plain(written) => written.as_str().into(),
-        Data::Text(text) => string(text),
-        Data::Typed(expr) => encoded(expr.clone()),
-        Data::List(items) => Text::from("[")
+        JsonTemplate::Plain(written) => written.as_str().into(),
+        JsonTemplate::Text(text) => string(text),
+        JsonTemplate::Typed(expr) => encoded(expr.clone()),
+        JsonTemplate::List(items) => Text::from("[")
             .and(Text::joined(items.iter().map(|it| with_keys(it, varies, replace)), ","))
             .and("]"),
-        Data::Map(members) => {
+        JsonTemplate::Map(members) => {
             let members = members.iter().map(|(key, value)| {
                 let key = parts_of_name(key, replace);
-                *varies |= key.pieces().iter().any(|it| matches!(it, Piece::Value(_)));
+                *varies |= key.pieces().iter().any(|it| matches!(it, Piece::Placeholder(_)));
                 string(&key).and(":").and(with_keys(value, varies, replace))
             });
             Text::from("{").and(Text::joined(members, ",")).and("}")
@@ -112,7 +116,7 @@ fn replace_names(request: &mut Request, replace: Replace<'_>) {
         _ => None,
     };
     if let Some(text) = text {
-        request.set_default_type("application/x-www-form-urlencoded");
+        request.set_default_content_type("application/x-www-form-urlencoded");
         request.body = Body::Text(text);
     }
 }
@@ -128,8 +132,8 @@ pub(super) fn each_value(request: &mut Request, replace: Replace<'_>) {
         "origin",
         "host",
     ];
-    request.texts(&mut |slot, name, text| {
-        let Some(whole) = text.as_fixed().filter(|it| !it.is_empty()).map(str::to_owned) else {
+    request.visit_texts(&mut |slot, name, text| {
+        let Some(whole) = text.as_literal().filter(|it| !it.is_empty()).map(str::to_owned) else {
             return;
         };
         *text = match slot {
@@ -145,7 +149,7 @@ pub(super) fn each_value(request: &mut Request, replace: Replace<'_>) {
                 let value = whole[scheme..].to_owned();
                 let wanted = RequestValue { slot, name: name.to_owned(), value, is_encoded: false };
                 match replace(&wanted) {
-                    Some(expr) => Text::from(&whole[..scheme]).and(Text::value(expr)),
+                    Some(expr) => Text::from(&whole[..scheme]).and(Text::placeholder(expr)),
                     None if is_link(&whole) => parts_of_link(&whole, replace),
                     None if wanted.is_distinct()
                         || is_number(&whole)

@@ -7,9 +7,9 @@ use super::extraction::{Cut, Extraction};
 use super::index::{Index, Leaf, attribute};
 use super::response::Response;
 use super::value::{RequestValue, entity, singular};
-use crate::names::{is_id, is_number, looks_random, numbered_word, subject, words};
+use crate::names::{is_id_name, is_number, looks_random, numbered_word, path_summary, words};
 use crate::recording::select::Exchange;
-use crate::request::Slot;
+use crate::text::Slot;
 
 /// Length of the preceding context that anchors a regular expression.
 const CONTEXT_CHARS: usize = 24;
@@ -82,7 +82,7 @@ impl Search<'_> {
                 "value".to_owned()
             }
             Slot::Url | Slot::Body
-                if !is_id(name) && (*slot == Slot::Url || is_number(&self.wanted.value)) =>
+                if !is_id_name(name) && (*slot == Slot::Url || is_number(&self.wanted.value)) =>
             {
                 format!("{}_id", singular(name))
             }
@@ -93,7 +93,7 @@ impl Search<'_> {
     /// Whether a value of JSON and a short value refer to the same kind of thing.
     fn is_about(&self, leaf: &Leaf) -> bool {
         const WRAPPERS: [&str; 6] = ["", "data", "items", "results", "result", "content"];
-        let path = url::Url::parse(self.exchange.first_url()).map(|url| subject(url.path()));
+        let path = url::Url::parse(self.exchange.first_url()).map(|url| path_summary(url.path()));
         let theirs = match entity(&leaf.key) {
             own if !own.is_empty() && own != "number" => vec![own],
             _ if WRAPPERS.contains(&&*leaf.parent) => path
@@ -110,19 +110,20 @@ impl Search<'_> {
 
     fn in_json(&self, leaf: &Leaf) -> Option<Extraction> {
         let (wanted, is_about) = (self.wanted, self.is_about(leaf));
-        let name = if words(&leaf.key).len() > 1 || !is_id(&leaf.key) {
+        let name = if words(&leaf.key).len() > 1 || !is_id_name(&leaf.key) {
             leaf.key.clone()
         } else {
             self.name()
         };
         let is_likely = wanted.is_distinct()
             || wanted.is_numbered_link()
-            || (is_about && is_id(&leaf.key) && wanted.is_id());
+            || (is_about && is_id_name(&leaf.key) && wanted.is_id());
         // An ID or a version can be sent under any name.
         let is_counter = words(&leaf.key).last().is_some_and(|it| COUNTERS.contains(&&**it));
-        let may_be =
-            (is_id(&leaf.key) || is_counter) && !wanted.is_amount() && !leaf.path.contains('[');
-        let is_long_id = wanted.is_searched() && is_id(&leaf.key);
+        let may_be = (is_id_name(&leaf.key) || is_counter)
+            && !wanted.is_amount()
+            && !leaf.path.contains('[');
+        let is_long_id = wanted.is_searched() && is_id_name(&leaf.key);
         let is_sure = is_likely
             || is_long_id
             || (is_about && !wanted.is_amount())
@@ -238,7 +239,7 @@ impl Search<'_> {
         let fields = index.numbered_fields(wanted, at).iter();
         let fields = fields.filter_map(|name| hidden_field(self.response, name, &wanted.value));
         all.extend(fields.map(|it| Extraction {
-            is_likely: is_id(&it.name) && !entity(&it.name).is_empty(),
+            is_likely: is_id_name(&it.name) && !entity(&it.name).is_empty(),
             ..it
         }));
         all.extend(labels.iter().filter(|it| !entity(&it.name).is_empty()).map(|it| {
@@ -247,7 +248,7 @@ impl Search<'_> {
                 regex::escape(&format!("{}{}", it.name, it.signs)).replace("\\-", "-")
             );
             let is_likely = wanted.is_id()
-                && (is_id(&it.name) || it.signs.ends_with('/') || it.name == wanted.name);
+                && (is_id_name(&it.name) || it.signs.ends_with('/') || it.name == wanted.name);
             let found = Extraction::new(CaptureFrom::Regex(pattern), &self.name(), is_likely);
             Extraction { is_doubtful: wanted.is_amount(), ..found }
         }));

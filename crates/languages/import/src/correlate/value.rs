@@ -1,7 +1,7 @@
 //! The values that a request sends.
 
-use crate::names::{is_id, is_number, is_token, looks_random, numbered_word, words};
-use crate::request::Slot;
+use crate::names::{is_id_name, is_number, is_token_name, looks_random, numbered_word, words};
+use crate::text::Slot;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RequestValue {
@@ -22,7 +22,7 @@ pub(super) fn singular(word: &str) -> String {
 /// The kind of thing that a name is about: `post` for `posts`, `post_ID` and `data-post-id`.
 pub(super) fn entity(name: &str) -> String {
     let all = words(name);
-    let last = all.iter().rfind(|it| !is_id(it) && !is_number(it));
+    let last = all.iter().rfind(|it| !is_id_name(it) && !is_number(it));
     last.map(|it| singular(it)).unwrap_or_default()
 }
 
@@ -46,7 +46,7 @@ impl RequestValue {
         let is_path = self.value.starts_with('/') && self.value.split('/').any(is_word);
         (looks_random(&self.value) && !is_path)
             || (is_hex && !is_number(&self.value))
-            || (self.slot != Slot::Url && is_token(&self.name) && self.value.len() >= 6)
+            || (self.slot != Slot::Url && is_token_name(&self.name) && self.value.len() >= 6)
     }
 
     /// Whether an accidental match with another value is unlikely.
@@ -56,7 +56,7 @@ impl RequestValue {
 
     /// Whether its place or name says that it identifies something.
     pub(super) fn is_id(&self) -> bool {
-        (self.slot == Slot::Url && !entity(&self.name).is_empty()) || is_id(&self.name)
+        (self.slot == Slot::Url && !entity(&self.name).is_empty()) || is_id_name(&self.name)
     }
 
     /// Whether its name says that it counts or measures, so it equals an ID only by chance.

@@ -23,10 +23,10 @@ fn url_encoded(text: &Text) -> Text {
     const RESERVED: &percent_encoding::AsciiSet =
         &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     let piece = |piece: &Piece| match piece {
-        Piece::Fixed(text) => Piece::Fixed(
+        Piece::Literal(text) => Piece::Literal(
             percent_encoding::utf8_percent_encode(text, RESERVED).to_string().replace("%20", "+"),
         ),
-        Piece::Value(expr) => Piece::Value(format!("url_encode({expr})")),
+        Piece::Placeholder(expr) => Piece::Placeholder(format!("url_encode({expr})")),
     };
     text.pieces().iter().map(piece).collect()
 }
@@ -34,7 +34,7 @@ fn url_encoded(text: &Text) -> Text {
 /// Splits the value of `--form` into its first word and the settings after it.
 fn first_word(value: &Text) -> (Text, Option<Text>) {
     let value = value.trimmed();
-    if let Some(inner) = value.as_fixed().and_then(|it| it.strip_prefix('"')) {
+    if let Some(inner) = value.as_literal().and_then(|it| it.strip_prefix('"')) {
         let (mut chars, mut word) = (inner.chars(), String::new());
         while let Some(c) = chars.next() {
             match c {
@@ -63,7 +63,7 @@ impl Files<'_, '_> {
         match (writers.next().map(output_of), writers.next()) {
             (None, _) => {}
             (Some(Some(Input::Text(text))), None) => return Some(text),
-            _ => self.test.report.note(
+            _ => self.test.report.note_difference(
                 self.place,
                 "the script writes a file that it sends; the test sends it as it is now",
             ),
@@ -84,7 +84,7 @@ impl Files<'_, '_> {
 
     /// Copies a file beside the test, and returns its path.
     pub(super) fn copy(&mut self, name: &str) -> String {
-        match self.text(name).as_ref().and_then(Text::as_fixed) {
+        match self.text(name).as_ref().and_then(Text::as_literal) {
             Some(text) => self.test.add_file(name, text.into()),
             None => {
                 let path = self.path(name).to_owned();
@@ -97,7 +97,7 @@ impl Files<'_, '_> {
     pub(super) fn encoded(&mut self, value: &Text) -> Result<Text, String> {
         let (name, content) = match (value.split_once('='), value.split_once('@')) {
             ((name, Some(content)), _) => (name, content),
-            (_, (name, Some(file))) => (name, self.required_text(file.start())?),
+            (_, (name, Some(file))) => (name, self.required_text(file.literal_prefix())?),
             _ => (Text::default(), value.clone()),
         };
         Ok(if name.is_empty() { name } else { name.and("=") }.and(url_encoded(&content)))
@@ -107,36 +107,39 @@ impl Files<'_, '_> {
     pub(super) fn part(&mut self, value: &Text, is_plain: bool) -> Result<(String, Part), String> {
         let (name, content) = value.split_once('=');
         let (name, content) = name
-            .as_fixed()
+            .as_literal()
             .zip(content)
             .ok_or("left out: a field of --form without a fixed name")?;
         if is_plain {
-            return Ok((name.to_owned(), Part::Text(content, None)));
+            return Ok((name.to_owned(), Part::Text { text: content, content_type: None }));
         }
-        let sign = content.start().chars().next().filter(|c| "@<(".contains(*c));
-        let (word, mut rest) = first_word(&content.after(usize::from(sign.is_some())));
+        let sign = content.literal_prefix().chars().next().filter(|c| "@<(".contains(*c));
+        let (word, mut rest) = first_word(&content.skip_bytes(usize::from(sign.is_some())));
         let (mut kind, mut filename, mut is_in_type) = (None::<String>, None, false);
         while let Some(settings) = rest {
-            let settings =
-                settings.after(settings.start().len() - settings.start().trim_start().len());
+            let settings = settings.skip_bytes(
+                settings.literal_prefix().len() - settings.literal_prefix().trim_start().len(),
+            );
             let key = ["type=", "filename=", "headers=", "encoder="]
                 .into_iter()
-                .find(|it| settings.start().starts_with(it));
+                .find(|it| settings.literal_prefix().starts_with(it));
             let value;
-            (value, rest) = first_word(&settings.after(key.map_or(0, str::len)));
+            (value, rest) = first_word(&settings.skip_bytes(key.map_or(0, str::len)));
             match key {
-                Some("type=") => kind = Some(value.start().to_owned()),
-                Some("filename=") => filename = Some(value.start().to_owned()),
+                Some("type=") => kind = Some(value.literal_prefix().to_owned()),
+                Some("filename=") => filename = Some(value.literal_prefix().to_owned()),
                 Some(key) => self
                     .test
                     .report
-                    .note(self.place, &format!("`{key}` of --form is not translated")),
-                None if is_in_type => kind = kind.map(|it| format!("{it};{}", value.start())),
+                    .note_difference(self.place, &format!("`{key}` of --form is not translated")),
+                None if is_in_type => {
+                    kind = kind.map(|it| format!("{it};{}", value.literal_prefix()))
+                }
                 None => {}
             }
             is_in_type = key.map_or(is_in_type, |it| it == "type=");
         }
-        let file = word.start();
+        let file = word.literal_prefix();
         let (path, own_name) = match sign {
             Some('(') => return Err("left out: nested parts of --form".to_owned()),
             Some('@') if file.contains(',') => {
@@ -145,9 +148,9 @@ impl Files<'_, '_> {
             Some('@') => (self.copy(file), file.rsplit(['/', '\\']).next().unwrap_or_default()),
             _ => {
                 let text = if sign.is_some() { self.required_text(file)? } else { word.clone() };
-                match text.as_fixed().filter(|_| filename.is_some()) {
+                match text.as_literal().filter(|_| filename.is_some()) {
                     Some(fixed) => (self.test.add_file("part", fixed.into()), ""),
-                    None => return Ok((name.to_owned(), Part::Text(text, kind))),
+                    None => return Ok((name.to_owned(), Part::Text { text, content_type: kind })),
                 }
             }
         };

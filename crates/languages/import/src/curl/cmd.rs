@@ -8,7 +8,7 @@ use crate::text::{Piece, Text};
 fn words(line: &Text, is_copied: bool) -> Vec<Text> {
     let (mut all, mut word, mut is_quoted) = (Vec::new(), None::<Text>, false);
     for piece in line.pieces() {
-        let Piece::Fixed(fixed) = piece else {
+        let Piece::Literal(fixed) = piece else {
             word.get_or_insert_default().push(piece.clone());
             continue;
         };
@@ -82,13 +82,16 @@ impl Script<'_, '_> {
             let (mut words, before) = (words(&text, is_copied), sign);
             sign = self.take_while(|c| "&|><".contains(c));
             if sign.starts_with('>') {
-                words.pop_if(|last| matches!(last.as_fixed(), Some("1" | "2")));
+                words.pop_if(|last| matches!(last.as_literal(), Some("1" | "2")));
             }
-            let first =
-                words.first().map_or("", Text::start).trim_start_matches('@').to_lowercase();
+            let first = words
+                .first()
+                .map_or("", Text::literal_prefix)
+                .trim_start_matches('@')
+                .to_lowercase();
             match &*first {
                 _ if before.starts_with('>') => {
-                    let file = words.first().map(|it| it.start().to_owned());
+                    let file = words.first().map(|it| it.literal_prefix().to_owned());
                     self.commands.push(Command { line, writes: file, ..Command::default() });
                 }
                 _ if first.starts_with("::") => {}
@@ -98,7 +101,7 @@ impl Script<'_, '_> {
                     if let (name, Some(value)) =
                         Text::joined(words[1..].to_vec(), " ").split_once('=') =>
                 {
-                    self.assign(&name.start().to_uppercase(), value);
+                    self.assign(&name.literal_prefix().to_uppercase(), value);
                 }
                 _ => self.commands.push(Command { line, words, ..Command::default() }),
             }

@@ -27,9 +27,9 @@ pub(super) fn share(files: &mut Files<'_, '_>, name: &str, value: &Text) -> Opti
     type Section<'o> = for<'t> fn(&'t mut Test<'o>) -> &'t mut Vec<(&'static str, Yaml)>;
     let [http, net, tls]: [Section<'_>; 3] =
         [|it| &mut it.http, |it| &mut it.net, |it| &mut it.tls];
-    let (fixed, text) = (value.as_fixed()?, |it: &str| Yaml::Text(it.to_owned()));
+    let (fixed, text) = (value.as_literal()?, |it: &str| Yaml::Text(it.to_owned()));
     let pem = |files: &mut Files<'_, '_>| {
-        files.text(fixed)?.as_fixed().filter(|it| it.contains("-----BEGIN ")).map(str::to_owned)
+        files.text(fixed)?.as_literal().filter(|it| it.contains("-----BEGIN ")).map(str::to_owned)
     };
     let (section, key, value) = match name {
         "insecure" => (tls, "insecure", Yaml::plain(true)),
@@ -47,7 +47,10 @@ pub(super) fn share(files: &mut Files<'_, '_>, name: &str, value: &Text) -> Opti
             (
                 tls,
                 "key",
-                text(&Text::value(files.test.secret("client_key", Some(&content))).written()),
+                text(
+                    &Text::placeholder(files.test.declare_secret("client_key", Some(&content)))
+                        .to_template(),
+                ),
             )
         }
         "http1.1" => (http, "version", text("1.1")),
@@ -64,7 +67,7 @@ pub(super) fn share(files: &mut Files<'_, '_>, name: &str, value: &Text) -> Opti
             url::Url::parse(&url)
                 .ok()
                 .filter(|it| ["http", "socks5"].contains(&it.scheme()) && it.port().is_some())?;
-            (net, "proxy", text(&crate::secrets::within(files.test, &url, false).written()))
+            (net, "proxy", text(&crate::secrets::extract_from_text(files.test, &url).to_template()))
         }
         _ => return None,
     };

@@ -56,7 +56,7 @@ fn choices(rest: &mut &str) -> Option<Vec<String>> {
 pub(super) fn expand(url: &Text) -> Option<Vec<Text>> {
     let mut all = vec![Text::default()];
     for piece in url.pieces() {
-        let Piece::Fixed(fixed) = piece else {
+        let Piece::Literal(fixed) = piece else {
             all.iter_mut().for_each(|it| it.push(piece.clone()));
             continue;
         };

@@ -99,7 +99,7 @@ pub(super) struct Given {
 pub(super) fn parse(words: Vec<Text>) -> Result<Vec<Given>, String> {
     let (mut words, mut given, mut has_options) = (words.into_iter(), Vec::new(), true);
     while let Some(word) = words.next() {
-        let start = word.start();
+        let start = word.literal_prefix();
         let mut add = |known: Known, attached: Option<Text>, is_on| {
             let value = match known.has_value {
                 true => attached.or_else(|| words.next()),
@@ -111,12 +111,13 @@ pub(super) fn parse(words: Vec<Text>) -> Result<Vec<Given>, String> {
         };
         if !has_options || !start.starts_with('-') {
             add(Known { name: "url", letter: "", has_value: true }, Some(word), true)?;
-        } else if word.as_fixed() == Some("--") {
+        } else if word.as_literal() == Some("--") {
             has_options = false;
         } else if start.starts_with("--") {
-            let (name, attached) = word.after(2).split_once('=');
-            let (name, unknown) =
-                (name.start(), || format!("curl has no option --{}", name.start()));
+            let (name, attached) = word.skip_bytes(2).split_once('=');
+            let (name, unknown) = (name.literal_prefix(), || {
+                format!("curl has no option --{}", name.literal_prefix())
+            });
             if name.starts_with("expand-") {
                 return Err(format!("--{name} is not translated"));
             }
@@ -126,7 +127,7 @@ pub(super) fn parse(words: Vec<Text>) -> Result<Vec<Given>, String> {
             for (at, letter) in start.char_indices().skip(1) {
                 let known = all().find(|it| it.letter.starts_with(letter));
                 let known = known.ok_or_else(|| format!("curl has no option -{letter}"))?;
-                add(known, Some(word.after(at + 1)).filter(|rest| !rest.is_empty()), true)?;
+                add(known, Some(word.skip_bytes(at + 1)).filter(|rest| !rest.is_empty()), true)?;
                 if known.has_value {
                     break;
                 }

@@ -1,14 +1,15 @@
 //! The commands of a POSIX shell, with the `$'…'` of bash.
 
 use super::shell::{Command, Input, Script, is_name_char};
-use crate::text::{Text, variable};
+use crate::expression::variable;
+use crate::text::Text;
 
 /// Maximum nesting of `$(…)`.
 const DEPTH_MAX: usize = 8;
 
 /// The JSONPath for a filter of `jq -r` such as `.data.items[0].id`.
 fn jq_path(command: &Command) -> Option<String> {
-    let words: Vec<&str> = command.words.iter().map(Text::as_fixed).collect::<Option<_>>()?;
+    let words: Vec<&str> = command.words.iter().map(Text::as_literal).collect::<Option<_>>()?;
     let (["jq", "-r", filter] | ["jq", filter, "-r"]) = words[..] else { return None };
     let is_path = filter.chars().all(|c| is_name_char(c) || ".[]".contains(c));
     (is_path && filter.starts_with('.') && !filter.contains("[]"))
@@ -18,15 +19,17 @@ fn jq_path(command: &Command) -> Option<String> {
 /// What a command writes, if that is known.
 pub(super) fn output_of(command: &Command) -> Option<Input> {
     let (first, rest) = command.words.get(1..)?.split_first().unzip();
-    match (command.program(), first.map(Text::start), rest.unwrap_or_default()) {
+    match (command.program(), first.map(Text::literal_prefix), rest.unwrap_or_default()) {
         ("echo", Some("-n"), rest) => Some(Input::Text(Text::joined(rest.to_vec(), " "))),
         ("echo", Some(start), _) if !start.starts_with('-') => {
             Some(Input::Text(Text::joined(command.words[1..].to_vec(), " ").and("\n")))
         }
         ("cat", None, _) => command.input.clone(),
         ("cat", Some(file), []) => Some(Input::File(file.to_owned())),
-        ("uuidgen", None, _) => Some(Input::Text(Text::value("uuid()".to_owned()))),
-        ("date", Some("+%s"), []) => Some(Input::Text(Text::value("(now / 1000)".to_owned()))),
+        ("uuidgen", None, _) => Some(Input::Text(Text::placeholder("uuid()".to_owned()))),
+        ("date", Some("+%s"), []) => {
+            Some(Input::Text(Text::placeholder("(now / 1000)".to_owned())))
+        }
         _ => None,
     }
 }
@@ -55,11 +58,11 @@ impl Script<'_, '_> {
             None => None,
         };
         if let Some(text) = content {
-            let Some(fixed) = text.as_fixed() else {
+            let Some(fixed) = text.as_literal() else {
                 let words = vec![Text::from("="), text.trimmed()];
                 let output = Some((name.clone(), None));
                 self.commands.push(Command { line, words, output, ..Command::default() });
-                return Ok(Text::value(variable(&name)));
+                return Ok(Text::placeholder(variable(&name)));
             };
             return Ok(fixed.trim_end_matches('\n').into());
         }
@@ -68,11 +71,11 @@ impl Script<'_, '_> {
             all.truncate(1);
             all[0].output = Some((name.clone(), path));
             self.commands.append(&mut all);
-            return Ok(Text::value(variable(&name)));
+            return Ok(Text::placeholder(variable(&name)));
         }
         self.commands.extend(all.into_iter().filter(|it| it.program() == "curl"));
         self.note(line, "a value that another program computes is read from the environment");
-        Ok(Text::value(variable(&format!("line {line}"))))
+        Ok(Text::placeholder(variable(&format!("line {line}"))))
     }
 
     /// The value after a `$`.
@@ -87,7 +90,7 @@ impl Script<'_, '_> {
             self.quoted(line)?;
             match change.strip_prefix(":-").filter(|it| !it.contains(['$', '"', '\'', '`'])) {
                 Some(default) if !self.values.contains_key(name) => {
-                    return Ok(Text::value(self.test.environment(name, Some(default))));
+                    return Ok(Text::placeholder(self.test.declare_env(name, Some(default))));
                 }
                 None if !change.is_empty() => self.note(line, "`${…}` is read as a plain variable"),
                 _ => {}
@@ -95,7 +98,7 @@ impl Script<'_, '_> {
         }
         Ok(match name {
             "" => "$".into(),
-            "RANDOM" => Text::value("random_int(0, 32767)".to_owned()),
+            "RANDOM" => Text::placeholder("random_int(0, 32767)".to_owned()),
             _ => self.value(name),
         })
     }
@@ -216,7 +219,7 @@ impl Script<'_, '_> {
                     has_comma |= is_in_braces && c == ',';
                     if c == '}'
                         && has_comma
-                        && !word.as_ref().is_some_and(|it| it.start().starts_with("http"))
+                        && !word.as_ref().is_some_and(|it| it.literal_prefix().starts_with("http"))
                     {
                         self.note(line, "braces without quotes are not expanded");
                     }
@@ -294,11 +297,14 @@ impl Script<'_, '_> {
                     let is_literal = self.rest.starts_with(['\'', '"', '\\']);
                     let word = Text::joined(self.word(end, depth)?, " ");
                     match sign {
-                        "<" => command.input = Some(Input::File(word.start().to_owned())),
-                        ">" | ">>" if !is_error => command.writes = Some(word.start().to_owned()),
+                        "<" => command.input = Some(Input::File(word.literal_prefix().to_owned())),
+                        ">" | ">>" if !is_error => {
+                            command.writes = Some(word.literal_prefix().to_owned())
+                        }
                         "<<<" => command.input = Some(Input::Text(word.and("\n"))),
                         "<<" | "<<-" => {
-                            document = Some((all.len(), (word.start().to_owned(), is_literal)));
+                            document =
+                                Some((all.len(), (word.literal_prefix().to_owned(), is_literal)));
                         }
                         _ => {}
                     }
@@ -328,12 +334,12 @@ impl Script<'_, '_> {
     /// Takes the assignments from the start of a command.
     fn assignments(&mut self, words: &mut Vec<Text>) {
         let prefixes = ["$", "export", "local", "readonly", "time"];
-        let is_prefix = |it: &&Text| it.as_fixed().is_some_and(|it| prefixes.contains(&it));
+        let is_prefix = |it: &&Text| it.as_literal().is_some_and(|it| prefixes.contains(&it));
         words.drain(..words.iter().take_while(is_prefix).count());
         let assignment = |word: &Text| {
             let (name, value) = word.split_once('=');
             let name =
-                name.as_fixed().filter(|it| !it.is_empty() && it.chars().all(is_name_char))?;
+                name.as_literal().filter(|it| !it.is_empty() && it.chars().all(is_name_char))?;
             Some((name.to_owned(), value?))
         };
         let all: Vec<_> = words.iter().map_while(assignment).collect();
@@ -346,8 +352,10 @@ impl Script<'_, '_> {
         for (name, mut value) in all.into_iter().filter(|_| words.is_empty()) {
             if value.expression().contains("random_int(") {
                 let own = format!("{name}\n{}", self.rest.len());
-                let words =
-                    vec!["=".into(), std::mem::replace(&mut value, Text::value(variable(&own)))];
+                let words = vec![
+                    "=".into(),
+                    std::mem::replace(&mut value, Text::placeholder(variable(&own))),
+                ];
                 self.commands.push(Command {
                     line: self.line,
                     words,
@@ -375,7 +383,7 @@ impl Script<'_, '_> {
                 self.assignments(&mut command.words);
                 command.input = command.input.or(input);
                 input = output_of(&command).filter(|_| at + 1 < count);
-                let has_curl = command.words.iter().any(|it| it.as_fixed() == Some("curl"));
+                let has_curl = command.words.iter().any(|it| it.as_literal() == Some("curl"));
                 if is_fallback && has_curl {
                     self.note(command.line, "left out: a command after `||`");
                 } else if has_curl || !(is_piped || is_fallback || input.is_some()) {

@@ -163,15 +163,16 @@ impl Script<'_, '_> {
         let mut all: Vec<Text> = ["curl", "--globoff", "--follow"].map(Text::from).into();
         let mut words = words.iter();
         while let Some(word) = words.next() {
-            let name = word.text.start().to_lowercase();
+            let name = word.text.literal_prefix().to_lowercase();
             let mut value = || words.next().ok_or_else(|| format!("{name} lacks its value"));
             let (option, value) = match &*name {
                 "-usebasicparsing" | "-skiphttperrorcheck" | "-skipheadervalidation" => continue,
                 "-skipcertificatecheck" => ("--insecure", None),
                 "-uri" => ("--url", Some(value()?.text.clone())),
-                "-method" => {
-                    ("--request", Some(value()?.text.start().to_uppercase().as_str().into()))
-                }
+                "-method" => (
+                    "--request",
+                    Some(value()?.text.literal_prefix().to_uppercase().as_str().into()),
+                ),
                 "-useragent" => ("--user-agent", Some(value()?.text.clone())),
                 "-timeoutsec" => ("--max-time", Some(value()?.text.clone())),
                 "-outfile" => ("--output", Some(value()?.text.clone())),
@@ -180,10 +181,11 @@ impl Script<'_, '_> {
                 }
                 "-body" => {
                     let body = value()?;
-                    let is_text =
-                        body.text.start().contains("UTF8.GetBytes(") && body.values.len() == 1;
+                    let is_text = body.text.literal_prefix().contains("UTF8.GetBytes(")
+                        && body.values.len() == 1;
                     let text = if is_text { &body.values[0] } else { &body.text };
-                    if !is_text && (!body.values.is_empty() || body.text.start().starts_with("@{"))
+                    if !is_text
+                        && (!body.values.is_empty() || body.text.literal_prefix().starts_with("@{"))
                     {
                         return Err("-Body is not a string".to_owned());
                     }
@@ -195,11 +197,12 @@ impl Script<'_, '_> {
                 }
                 "-headers" => {
                     let table = Some(value()?).filter(|it| {
-                        it.text.start().starts_with("@{") && it.values.len().is_multiple_of(2)
+                        it.text.literal_prefix().starts_with("@{")
+                            && it.values.len().is_multiple_of(2)
                     });
                     for pair in table.ok_or("-Headers is not a table of strings")?.values.chunks(2)
                     {
-                        if !PSEUDO_HEADERS.contains(&pair[0].start()) {
+                        if !PSEUDO_HEADERS.contains(&pair[0].literal_prefix()) {
                             all.extend([
                                 "--header".into(),
                                 pair[0].clone().and(": ").and(pair[1].clone()),
@@ -218,7 +221,7 @@ impl Script<'_, '_> {
 
     /// Before version 7.3, the quotes in an argument need backslashes, which curl does not get.
     fn argument(&mut self, line: usize, word: Text) -> Text {
-        let all = word.written();
+        let all = word.to_template();
         if !all.contains("\\\"") || all.replace("\\\"", "").contains('"') {
             return word;
         }
@@ -226,7 +229,7 @@ impl Script<'_, '_> {
             line,
             "`\\\"` is read as a quote, as in Windows PowerShell; version 7.3 sends the backslash",
         );
-        word.map_fixed(|fixed| fixed.replace("\\\"", "\"").as_str().into())
+        word.map_literals(|fixed| fixed.replace("\\\"", "\"").as_str().into())
     }
 
     pub(super) fn read_powershell(&mut self) -> Result<(), String> {
@@ -236,11 +239,11 @@ impl Script<'_, '_> {
             self.next();
             let name = words.first().and_then(|it| it.variable.clone()).unwrap_or_default();
             let is_assignment =
-                !name.is_empty() && words.get(1).is_some_and(|it| it.text.start() == "=");
+                !name.is_empty() && words.get(1).is_some_and(|it| it.text.literal_prefix() == "=");
             words.drain(..if is_assignment { 2 } else { 0 });
-            let first = words.first().map_or("", |it| it.text.start()).to_lowercase();
+            let first = words.first().map_or("", |it| it.text.literal_prefix()).to_lowercase();
             match (&*first, &words[..]) {
-                ("new-object", [_, kind]) if kind.text.start().ends_with("Session") => {
+                ("new-object", [_, kind]) if kind.text.literal_prefix().ends_with("Session") => {
                     session.clear()
                 }
                 (_, [agent]) if name.ends_with(".USERAGENT") => {
@@ -258,14 +261,17 @@ impl Script<'_, '_> {
                         Ok(words) => {
                             self.commands.push(Command { line, words, ..Command::default() })
                         }
-                        Err(why) => self.test.report.leave_out(
+                        Err(why) => self.test.report.leave_out_request(
                             &format!("line {line}"),
                             &format!("{why}; copy the request as cURL"),
                         ),
                     }
                 }
                 _ => {
-                    if words.iter().any(|it| !it.values.is_empty() || it.text.start() == "--%") {
+                    if words
+                        .iter()
+                        .any(|it| !it.values.is_empty() || it.text.literal_prefix() == "--%")
+                    {
                         self.note(line, "brackets and `--%` of PowerShell are not translated");
                     }
                     let words = words.into_iter().map(|it| self.argument(line, it.text)).collect();

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::expression::variable;
 use crate::model::Test;
 use crate::names::is_secret;
-use crate::text::{Text, variable};
+use crate::text::Text;
 
 /// A command with its redirections.
 #[derive(Debug, Clone, Default)]
@@ -28,8 +29,8 @@ pub(super) enum Input {
 impl Command {
     pub(super) fn may_write(&self, file: &str) -> bool {
         let is_output = |pair: &[Text]| {
-            let option = pair[0].start();
-            pair[1].start() == file
+            let option = pair[0].literal_prefix();
+            pair[1].literal_prefix() == file
                 && (option == "--output" || (option.starts_with('-') && option.ends_with('o')))
         };
         self.writes.as_deref() == Some(file) || self.words.windows(2).any(is_output)
@@ -37,7 +38,7 @@ impl Command {
 
     /// The name of its program, without a directory or `.exe`.
     pub(super) fn program(&self) -> &str {
-        let path = self.words.first().map_or("", Text::start);
+        let path = self.words.first().map_or("", Text::literal_prefix);
         path.rsplit(['/', '\\']).next().unwrap_or_default().trim_end_matches(".exe")
     }
 }
@@ -89,18 +90,18 @@ impl<'s> Script<'s, '_> {
     }
 
     pub(super) fn value(&self, name: &str) -> Text {
-        self.values.get(name).cloned().unwrap_or_else(|| Text::value(variable(name)))
+        self.values.get(name).cloned().unwrap_or_else(|| Text::placeholder(variable(name)))
     }
 
     pub(super) fn assign(&mut self, name: &str, mut value: Text) {
-        if let Some(fixed) = value.as_fixed().filter(|it| is_secret(name) && !it.is_empty()) {
-            value = Text::value(self.test.secret(name, Some(fixed)));
+        if let Some(fixed) = value.as_literal().filter(|it| is_secret(name) && !it.is_empty()) {
+            value = Text::placeholder(self.test.declare_secret(name, Some(fixed)));
         }
         self.values.insert(name.to_owned(), value);
     }
 
     pub(super) fn note(&mut self, line: usize, what: &str) {
-        self.test.report.element(&format!("line {line}"), Err(what.to_owned()));
+        self.test.report.count_element(&format!("line {line}"), Err(what.to_owned()));
     }
 }
 

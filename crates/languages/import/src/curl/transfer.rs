@@ -7,7 +7,7 @@ use super::connection::{millis, share, static_host};
 use super::glob;
 use super::options::{Given, is_harmless, is_routing};
 use crate::multipart;
-use crate::names::topic;
+use crate::names::short_path_name;
 use crate::request::{Auth, Body, Part, Request};
 use crate::text::{Piece, Text};
 use crate::yaml::Yaml;
@@ -39,7 +39,7 @@ pub(super) struct Transfer {
 impl Transfer {
     fn header(&mut self, line: &Text) -> Result<(), String> {
         let (name, value) = line.split_once(':');
-        let name = name.as_fixed().ok_or("left out: a header without a fixed name")?;
+        let name = name.as_literal().ok_or("left out: a header without a fixed name")?;
         let (name, value) = match (name.trim_end().strip_suffix(';'), value.map(|it| it.trimmed()))
         {
             (Some(name), None) => (name, Some(Text::default())),
@@ -53,14 +53,14 @@ impl Transfer {
         if !self.named.insert(lower) && name.eq_ignore_ascii_case("authorization") {
             return Err("left out: a second header `authorization`".to_owned());
         }
-        value.map_or(Ok(()), |value| self.request.add_header(name, value))
+        Ok(value.map_or(Ok(()), |value| self.request.add_header(name, value))?)
     }
 
     fn data_file(&mut self, files: &mut Files<'_, '_>, name: &str, keeps_lines: bool) {
         match files.text(name) {
             Some(text) if keeps_lines => self.data.push(text),
             Some(text) => {
-                self.data.push(text.map_fixed(|it| it.replace(['\r', '\n'], "").as_str().into()))
+                self.data.push(text.map_literals(|it| it.replace(['\r', '\n'], "").as_str().into()))
             }
             None => self.request.body = Body::File(files.copy(name)),
         }
@@ -68,7 +68,8 @@ impl Transfer {
 
     fn take(&mut self, files: &mut Files<'_, '_>, given: Given) -> Result<(), String> {
         let Given { name, value, is_on } = given;
-        let (fixed, file) = (value.as_fixed().unwrap_or_default(), value.start().strip_prefix('@'));
+        let (fixed, file) =
+            (value.as_literal().unwrap_or_default(), value.literal_prefix().strip_prefix('@'));
         if name == "json" {
             self.switches.insert(name);
         }
@@ -90,7 +91,7 @@ impl Transfer {
                 lines.iter().try_for_each(|line| self.header(line))?;
             }
             "header" => self.header(&value)?,
-            "cookie" if value.as_fixed().is_none_or(|it| it.contains('=')) => {
+            "cookie" if value.as_literal().is_none_or(|it| it.contains('=')) => {
                 self.cookies.push(value)
             }
             "cookie" => self.jars.0.push(fixed.to_owned()),
@@ -100,7 +101,9 @@ impl Transfer {
             }
             "data" | "data-ascii" | "data-binary" | "data-raw" | "json" => self.data.push(value),
             "data-urlencode" => self.data.push(files.encoded(&value)?),
-            "url-query" if value.start().starts_with('+') => self.query.push(value.after(1)),
+            "url-query" if value.literal_prefix().starts_with('+') => {
+                self.query.push(value.skip_bytes(1))
+            }
             "url-query" => self.query.push(files.encoded(&value)?),
             "form" | "form-string" => self.parts.push(files.part(&value, name == "form-string")?),
             "resolve" if let Some(host) = static_host(fixed) => self.hosts.push(host),
@@ -121,26 +124,29 @@ impl Transfer {
             Self { request: files.test.verbatim_request(files.place, ""), ..Self::default() };
         for given in options {
             let result = transfer.take(files, given);
-            files.test.report.element(files.place, result);
+            files.test.report.count_element(files.place, result);
         }
         transfer
     }
 
     fn fixed(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(Text::start)
+        self.values.get(name).map(Text::literal_prefix)
     }
 
     /// Adds the headers that curl derives from its options.
     fn add_own_headers(&mut self) -> Result<(), String> {
         let referer = self.values.remove("referer");
-        let follows = referer.as_ref().is_some_and(|it| it.start().ends_with(";auto"));
+        let follows = referer.as_ref().is_some_and(|it| it.literal_prefix().ends_with(";auto"));
         let on = |switch, value: &str| self.switches.contains(switch).then(|| Text::from(value));
         let all = [
             ("accept", on("json", "application/json")),
             ("content-type", on("json", "application/json")),
             ("accept-encoding", on("compressed", "deflate, gzip, br, zstd")),
             ("user-agent", self.values.remove("user-agent")),
-            ("referer", referer.map(|it| it.map_fixed(|it| it.trim_end_matches(";auto").into()))),
+            (
+                "referer",
+                referer.map(|it| it.map_literals(|it| it.trim_end_matches(";auto").into())),
+            ),
             ("range", self.values.remove("range").map(|it| Text::from("bytes=").and(it))),
             ("cookie", Some(Text::joined(std::mem::take(&mut self.cookies), "; "))),
         ];
@@ -162,14 +168,15 @@ impl Transfer {
         let Some((user, password)) = self.values.get("user").map(|it| it.split_once(':')) else {
             return Ok(None);
         };
-        let password = password.unwrap_or_else(|| Text::value(files.test.secret("password", None)));
+        let password = password
+            .unwrap_or_else(|| Text::placeholder(files.test.declare_secret("password", None)));
         let Some(provider) = self.values.get("aws-sigv4") else {
             let kind = if self.switches.contains("digest") { "digest" } else { "basic" };
             return Ok(Some(Auth::password(kind, user, password)));
         };
         match &provider.split(':', 4)[..] {
             [first, second, region, service]
-                if (first.start(), second.start()) == ("aws", "amz") =>
+                if (first.literal_prefix(), second.literal_prefix()) == ("aws", "amz") =>
             {
                 let keys = [
                     ("region", region.clone()),
@@ -177,7 +184,7 @@ impl Transfer {
                     ("access_key_id", user),
                     ("secret_access_key", password),
                 ];
-                Ok(Some(Auth::Keys("aws", keys.into())))
+                Ok(Some(Auth::Scheme { name: "aws", keys: keys.into() }))
             }
             _ => Err("--aws-sigv4 is translated only as `aws:amz:REGION:SERVICE`".to_owned()),
         }
@@ -190,7 +197,7 @@ impl Transfer {
     fn set_body(&mut self, files: &mut Files<'_, '_>) {
         let (data, request) = (self.joined_data(), &mut self.request);
         if let Some(name) = self.values.get("upload-file") {
-            request.body = Body::File(files.copy(name.start()));
+            request.body = Body::File(files.copy(name.literal_prefix()));
             return;
         }
         if !self.parts.is_empty() {
@@ -201,21 +208,24 @@ impl Transfer {
             return;
         }
         if !self.named.contains("content-type") {
-            request.set_default_type("application/x-www-form-urlencoded");
+            request.set_default_content_type("application/x-www-form-urlencoded");
         }
-        let kind = request.header("content-type").map(|it| it.start().to_owned());
-        match (kind, data.as_fixed()) {
+        let kind = request.header("content-type").map(|it| it.literal_prefix().to_owned());
+        match (kind, data.as_literal()) {
             _ if request.body != Body::None && !data.is_empty() => {
-                files
-                    .test
-                    .report
-                    .note(files.place, "left out: the data that follow or precede a binary file");
+                files.test.report.note_difference(
+                    files.place,
+                    "left out: the data that follow or precede a binary file",
+                );
             }
             (None, Some(text)) if !text.is_empty() => {
                 request.body = Body::File(files.test.add_file("body", text.into()))
             }
             (None, None) => {
-                files.test.report.note(files.place, "a body with variables has a `content-type`");
+                files
+                    .test
+                    .report
+                    .note_difference(files.place, "a body with variables has a `content-type`");
                 request.set_body(data, "");
             }
             (Some(kind), Some(text))
@@ -255,25 +265,26 @@ impl Transfer {
     fn request_for(&self, files: &mut Files<'_, '_>, url: &Text, auth: Option<&Auth>) -> Request {
         let mut request = self.request.clone();
         let (mut url, query) = url.split_once('#').0.split_once('?');
-        if !url.start().is_empty() && !url.start().contains("://") {
+        if !url.literal_prefix().is_empty() && !url.literal_prefix().contains("://") {
             url = Text::from("http://").and(url);
         }
-        let fixed = |it: &Piece| if let Piece::Fixed(it) = it { it.clone() } else { String::new() };
+        let fixed =
+            |it: &Piece| if let Piece::Literal(it) = it { it.clone() } else { String::new() };
         let whole: String = url.pieces().iter().map(fixed).collect();
         let path = whole.rsplit("://").next().and_then(|it| it.split_once('/')).map(|it| it.1);
         if let Some(name) = self.fixed("upload-file").filter(|it| *it != "-") {
             let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
             match path {
-                None if url.as_fixed().is_some() => url = url.and("/").and(name),
-                _ if url.written().ends_with('/') => url.push_str(name),
+                None if url.as_literal().is_some() => url = url.and("/").and(name),
+                _ if url.to_template().ends_with('/') => url.push_str(name),
                 _ => {}
             }
         }
         if self.switches.contains("path-as-is") && whole.contains("/.") {
-            files
-                .test
-                .report
-                .note(files.place, "`.` and `..` are removed from a path, despite --path-as-is");
+            files.test.report.note_difference(
+                files.place,
+                "`.` and `..` are removed from a path, despite --path-as-is",
+            );
         }
         let query = Text::joined(
             query.into_iter().filter(|it| !it.is_empty()).chain(self.query.clone()),
@@ -284,18 +295,18 @@ impl Transfer {
             request.auth.clone_from(&self.request.auth);
         } else if auth.is_some() {
             request.auth = auth.cloned();
-        } else if let Some(Auth::Keys(kind, _)) =
+        } else if let Some(Auth::Scheme { name: kind, .. }) =
             request.auth.as_mut().filter(|_| self.switches.contains("digest"))
         {
             *kind = "digest";
         }
-        if let Ok(url) = url::Url::parse(request.url.start())
+        if let Ok(url) = url::Url::parse(request.url.literal_prefix())
             && let Some(host) = url.domain()
         {
             let is_it = |it: &&(String, u16, Yaml)| {
                 (it.0 == host || it.0 == "*") && Some(it.1) == url.port_or_known_default()
             };
-            files.test.resolve(
+            files.test.set_host_addresses(
                 files.place,
                 host.to_owned(),
                 self.hosts.iter().rfind(is_it).map(|it| it.2.clone()),
@@ -303,8 +314,11 @@ impl Transfer {
         } else if !self.hosts.is_empty() {
             files.test.report.note_target(files.place, "--resolve is not translated for this URL");
         }
-        request.name =
-            format!("{} {}", request.method.to_lowercase(), topic(path.unwrap_or_default()));
+        request.name = format!(
+            "{} {}",
+            request.method.to_lowercase(),
+            short_path_name(path.unwrap_or_default())
+        );
         request
     }
 
@@ -321,26 +335,26 @@ impl Transfer {
             () => "GET",
         });
         if method != method.to_uppercase() {
-            files.test.report.note(files.place, "a method is sent in capitals");
+            files.test.report.note_difference(files.place, "a method is sent in capitals");
         }
         self.request.method = method.to_uppercase();
         if ["request", "upload-file"].iter().all(|it| self.values.contains_key(it))
             && self.switches.contains("location")
         {
-            files
-                .test
-                .report
-                .note(files.place, "with --request, an upload is not sent again after 301 or 302");
+            files.test.report.note_difference(
+                files.place,
+                "with --request, an upload is not sent again after 301 or 302",
+            );
         }
         let has_upload = has_body || self.values.contains_key("upload-file");
         if let Some(range) = has_upload.then(|| self.values.remove("range")).flatten() {
             let is_followed = self.switches.contains("location");
-            match self.joined_data().as_fixed().filter(|it| !it.is_empty() && !is_followed) {
+            match self.joined_data().as_literal().filter(|it| !it.is_empty() && !is_followed) {
                 Some(data) => self.request.headers.push((
                     "content-range".to_owned(),
                     Text::from("bytes ").and(range).and(&*format!("/{}", data.len())),
                 )),
-                None => files.test.report.note(
+                None => files.test.report.note_difference(
                     files.place,
                     "left out: --range of a file, of a form, or of a body with --location",
                 ),
@@ -348,7 +362,7 @@ impl Transfer {
         }
         let (headers, auth) = (self.add_own_headers(), self.auth(files));
         for why in [headers.as_ref().err(), auth.as_ref().err()].into_iter().flatten() {
-            files.test.report.note(files.place, why);
+            files.test.report.note_difference(files.place, why);
         }
         self.set_body(files);
         self.set_limits();
@@ -363,7 +377,7 @@ impl Transfer {
                 glob::expand(url)
             };
             if urls.is_none() {
-                files.test.report.note(
+                files.test.report.note_difference(
                     files.place,
                     "`[` and `{` in a URL are sent as they are, and not expanded",
                 );
@@ -372,7 +386,10 @@ impl Transfer {
             all.extend(urls.iter().map(|url| self.request_for(files, url, auth.as_ref())));
         }
         if all.len() > 1 && self.values.contains_key("upload-file") {
-            files.test.report.note(files.place, "the file of --upload-file goes to all URLs");
+            files
+                .test
+                .report
+                .note_difference(files.place, "the file of --upload-file goes to all URLs");
         }
         all
     }

@@ -1,209 +1,226 @@
-//! The keys of a request as YAML.
+//! Renders a request as the keys of its step.
+
+use std::collections::BTreeMap;
 
 use hyperscale_plan::CaptureFrom;
 
+use super::mapping::Mapping;
 use crate::capture::{Capture, Check, Otherwise, Source};
-use crate::json_template::Data;
+use crate::expression::without_parentheses;
+use crate::fields::is_grouped_by_name;
+use crate::json_template::JsonTemplate;
 use crate::names::label;
-use crate::request::{Auth, Body, Part, Request, is_grouped};
+use crate::request::{Auth, Body, Part, Request};
 use crate::step::Sql;
-use crate::text::{Text, bare};
+use crate::text::Text;
 use crate::yaml::Yaml;
 
-const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
+/// The methods that have a key of their own, as in `get: /path`.
+const SHORTHAND_METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
 
-/// Builder for a mapping that keeps insertion order.
-#[derive(Default)]
-pub(super) struct Keys(pub(super) Vec<(String, Yaml)>);
+/// Adds an HTTP request to the keys of its step.
+pub(super) fn with_request(step: Mapping, request: &Request) -> Mapping {
+    let step = with_method_and_url(step, request)
+        .with("query", render_fields(&request.query))
+        .with("headers", render_fields(&request.headers))
+        .with("auth", request.auth.as_ref().map(render_auth));
+    let step = with_body(step, &request.body)
+        .with("redirects", request.redirects.map(Yaml::plain))
+        .with("resources", request.has_resources.then(|| Yaml::plain(true)));
+    with_common_keys(step, request)
+}
 
-impl Keys {
-    /// Adds a key, unless its value is absent or empty.
-    pub(super) fn with(mut self, key: &str, value: impl Into<Option<Yaml>>) -> Self {
-        let is_empty = |value: &Yaml| match value {
-            Yaml::List(items) => items.is_empty(),
-            Yaml::Map(entries) | Yaml::Block(entries) => entries.is_empty(),
-            Yaml::Plain(_) | Yaml::Text(_) | Yaml::Path(_) => false,
-        };
-        self.0.extend(
-            value.into().filter(|value| !is_empty(value)).map(|value| (key.to_owned(), value)),
-        );
-        self
-    }
-
-    pub(super) fn with_all(self, keys: &[(&str, Yaml)]) -> Self {
-        keys.iter().fold(self, |all, (key, value)| all.with(key, value.clone()))
-    }
-
-    pub(super) fn map(self) -> Yaml {
-        Yaml::Map(self.0)
-    }
-
-    pub(super) fn block(self) -> Yaml {
-        Yaml::Block(self.0)
+fn with_method_and_url(step: Mapping, request: &Request) -> Mapping {
+    let url = render_text(&request.url);
+    if SHORTHAND_METHODS.contains(&request.method.as_str()) {
+        step.with(&request.method.to_lowercase(), url)
+    } else {
+        step.with("http", Yaml::map([("method", Yaml::literal(&request.method)), ("url", url)]))
     }
 }
 
-pub(super) fn key(name: &str, value: Yaml) -> Keys {
-    Keys(vec![(name.to_owned(), value)])
-}
-
-pub(super) fn template(text: &Text) -> Yaml {
-    Yaml::Text(text.written())
-}
-
-fn one_or_list(mut all: Vec<Yaml>) -> Yaml {
-    if all.len() == 1 { all.remove(0) } else { Yaml::List(all) }
-}
-
-/// A mapping in which a repeated name has a list.
-fn grouped<'a>(pairs: impl Iterator<Item = (&'a String, Yaml)>) -> Yaml {
-    let (mut all, mut places) =
-        (Vec::<(&String, Vec<Yaml>)>::new(), std::collections::BTreeMap::new());
-    for (name, value) in pairs {
-        let at = *places.entry(name).or_insert(all.len());
-        if at == all.len() {
-            all.push((name, Vec::new()));
+/// Adds the body even if it is empty, because `json: {}` is not the same as no body.
+fn with_body(step: Mapping, body: &Body) -> Mapping {
+    match body {
+        Body::None => step,
+        Body::Json(json) => step.with_required("json", render_json(json)),
+        Body::Form(fields) => step.with_required("form", render_form(fields)),
+        Body::Multipart(parts) => {
+            let parts = parts.iter().map(|(name, part)| (name, render_part(part)));
+            step.with_required("multipart", group_by_name(parts))
         }
-        all[at].1.push(value);
-    }
-    Yaml::map(all.into_iter().map(|(name, values)| (name, one_or_list(values))))
-}
-
-pub(super) fn fields(fields: &[(String, Text)]) -> Yaml {
-    grouped(fields.iter().map(|(name, value)| (name, template(value))))
-}
-
-pub(super) fn json(data: &Data) -> Yaml {
-    match data {
-        Data::Plain(written) => Yaml::plain(written),
-        Data::Text(text) => template(text),
-        Data::Typed(expr) => template(&Text::value(expr.clone())),
-        Data::List(items) => Yaml::List(items.iter().map(json).collect()),
-        Data::Map(members) => Yaml::map(members.iter().map(|(key, value)| (key, json(value)))),
+        Body::Text(text) => step.with_required("text", render_text(text)),
+        Body::File(path) => step.with_required("file", Yaml::path(path)),
     }
 }
 
-pub(super) fn auth(auth: &Auth) -> Yaml {
+/// Adds an SQL statement to the keys of its step.
+pub(super) fn with_sql(step: Mapping, request: &Request, sql: &Sql) -> Mapping {
+    let mut keys = Mapping::default();
+    for (name, value) in &sql.connection {
+        keys = keys.with(name, render_text(value));
+    }
+    let keys = keys
+        .with("query", Yaml::literal(&sql.query))
+        .with("params", Yaml::List(sql.params.iter().map(render_json).collect()));
+
+    with_common_keys(step.with("sql", keys.into_block()), request)
+}
+
+/// Adds the keys that the requests of all protocols have.
+fn with_common_keys(step: Mapping, request: &Request) -> Mapping {
+    let captures = request.captures.iter().map(|capture| (&capture.name, render_capture(capture)));
+    step.with("timeout", request.timeout_ms.map(Yaml::millis))
+        .with_all(&request.keys)
+        .with("check", one_or_list(request.checks.iter().map(render_check).collect()))
+        .with("capture", Yaml::map(captures))
+}
+
+/// Returns the value of `websocket` for each step of a connection: connect, send, and close.
+pub(super) fn websocket_actions(request: &Request, messages: &[Text]) -> Vec<Yaml> {
+    let connect = Mapping::of("connect", render_text(&url_with_query(request)))
+        .with("headers", render_fields(&request.headers));
+
+    let mut actions = vec![connect.into_map()];
+    actions.extend(messages.iter().map(|message| Yaml::map([("send", render_text(message))])));
+    actions.push(Yaml::map([("close", Yaml::plain(true))]));
+    actions
+}
+
+/// Puts the query parameters of a request back into its URL.
+fn url_with_query(request: &Request) -> Text {
+    let mut url = request.url.clone();
+    for (index, (name, value)) in request.query.iter().enumerate() {
+        let separator = if index == 0 { "?" } else { "&" };
+        let name = Text::from(name.as_str()).encoded();
+        let value = Text::placeholder(format!("url_encode({})", value.expression()));
+        url = url.and(separator).and(name).and("=").and(value);
+    }
+    url
+}
+
+fn render_text(text: &Text) -> Yaml {
+    Yaml::Text(text.to_template())
+}
+
+/// Renders the value of a key that takes an expression without `${…}`, such as `when`.
+pub(super) fn render_expression(expr: &str) -> Yaml {
+    Yaml::Text(without_parentheses(expr).to_owned())
+}
+
+pub(super) fn render_fields(fields: &[(String, Text)]) -> Yaml {
+    group_by_name(fields.iter().map(|(name, value)| (name, render_text(value))))
+}
+
+/// Renders a form as a mapping or, if that would reorder its fields, as a list of single fields.
+fn render_form(fields: &[(String, Text)]) -> Yaml {
+    if is_grouped_by_name(fields) {
+        render_fields(fields)
+    } else {
+        Yaml::List(fields.chunks(1).map(render_fields).collect())
+    }
+}
+
+pub(super) fn render_json(json: &JsonTemplate) -> Yaml {
+    match json {
+        JsonTemplate::Plain(written) => Yaml::plain(written),
+        JsonTemplate::Text(text) => render_text(text),
+        JsonTemplate::Typed(expr) => render_text(&Text::placeholder(expr.clone())),
+        JsonTemplate::List(items) => Yaml::List(items.iter().map(render_json).collect()),
+        JsonTemplate::Map(members) => {
+            Yaml::map(members.iter().map(|(key, value)| (key, render_json(value))))
+        }
+    }
+}
+
+pub(super) fn render_auth(auth: &Auth) -> Yaml {
     match auth {
-        Auth::Bearer(token) => key("bearer", template(token)).map(),
-        Auth::Keys(kind, keys) => {
-            key(kind, Yaml::map(keys.iter().map(|(name, it)| (*name, template(it))))).map()
+        Auth::Bearer(token) => Yaml::map([("bearer", render_text(token))]),
+        Auth::Scheme { name, keys } => {
+            let keys = keys.iter().map(|(key, value)| (*key, render_text(value)));
+            Yaml::map([(*name, Yaml::map(keys))])
         }
     }
 }
 
-fn part(part: &Part) -> Yaml {
-    match part {
-        Part::Text(text, None) => template(text),
-        Part::Text(text, Some(kind)) => {
-            key("text", template(text)).with("content_type", Yaml::fixed(&label(kind))).map()
-        }
+fn render_part(part: &Part) -> Yaml {
+    let (keys, content_type) = match part {
+        Part::Text { text, content_type: None } => return render_text(text),
+        Part::Text { text, content_type } => (Mapping::of("text", render_text(text)), content_type),
         Part::File { path, filename, content_type } => {
-            let content = path
-                .as_ref()
-                .map_or(key("text", Yaml::fixed("")), |path| key("file", Yaml::path(path)));
-            let content_type = content_type.as_deref().map(|it| Yaml::fixed(&label(it)));
-            content.with("filename", Yaml::fixed(filename)).with("content_type", content_type).map()
+            let content = match path {
+                Some(path) => Mapping::of("file", Yaml::path(path)),
+                None => Mapping::of("text", Yaml::literal("")),
+            };
+            (content.with("filename", Yaml::literal(filename)), content_type)
         }
-    }
-}
-
-pub(super) fn expression(expr: &str) -> Yaml {
-    Yaml::Text(bare(expr).to_owned())
-}
-
-fn capture(capture: &Capture) -> Yaml {
-    let (source, value) = match &capture.from {
-        Source::Value(expr) => ("value", expression(expr)),
-        Source::Response(CaptureFrom::Json(path)) => ("json", Yaml::fixed(path)),
-        Source::Response(CaptureFrom::Css(selector)) => ("css", Yaml::fixed(selector)),
-        Source::Response(CaptureFrom::Xpath(path)) => ("xpath", Yaml::fixed(path)),
-        Source::Response(CaptureFrom::Regex(regex)) => ("regex", Yaml::fixed(regex)),
-        Source::Response(CaptureFrom::Header(name)) => ("header", Yaml::fixed(name)),
-        Source::Response(CaptureFrom::Cookie(name)) => ("cookie", Yaml::fixed(name)),
-        Source::Response(CaptureFrom::Status) => ("status", Yaml::plain(true)),
-        Source::Response(CaptureFrom::Url) => ("url", Yaml::plain(true)),
-        Source::Response(_) => ("body", Yaml::plain(true)),
     };
-    let keys = key(source, value).with("index", capture.index.map(Yaml::plain));
-    match &capture.otherwise {
+    keys.with("content_type", content_type.as_deref().map(render_label)).into_map()
+}
+
+/// Renders text from the input that has to be a single short line.
+fn render_label(text: &str) -> Yaml {
+    Yaml::literal(&label(text))
+}
+
+fn render_capture(capture: &Capture) -> Yaml {
+    let keys = capture_source(&capture.from).with("index", capture.index.map(Yaml::plain));
+    let keys = match &capture.otherwise {
         Otherwise::Fail => keys,
-        Otherwise::Text(text) => keys.with("default", Yaml::fixed(text)),
+        Otherwise::Text(text) => keys.with("default", Yaml::literal(text)),
         Otherwise::Null => keys.with("default", Yaml::plain("null")),
         Otherwise::False => keys.with("default", Yaml::plain(false)),
         Otherwise::EmptyList => keys.with("default", Yaml::plain("[]")),
         Otherwise::Keep => keys.with("keep", Yaml::plain(true)),
-    }
-    .map()
-}
-
-fn check(Check { name, condition, is_late }: &Check) -> Yaml {
-    if name.is_none() && !is_late {
-        return expression(condition);
-    }
-    let name = name.as_deref().map(|name| Yaml::fixed(&label(name)));
-    let keys = Keys::default().with("name", name).with("expect", expression(condition));
-    keys.with("after_capture", is_late.then(|| Yaml::plain(true))).map()
-}
-
-/// Adds the keys that the requests of all protocols have.
-fn with_response(step: Keys, request: &Request) -> Keys {
-    step.with("timeout", request.timeout_ms.map(Yaml::millis))
-        .with_all(&request.keys)
-        .with("check", one_or_list(request.checks.iter().map(check).collect()))
-        .with("capture", Yaml::map(request.captures.iter().map(|it| (&it.name, capture(it)))))
-}
-
-/// Adds a request to the keys of its step.
-pub(super) fn with_request(step: Keys, request: &Request) -> Keys {
-    let url = template(&request.url);
-    let step = match METHODS.contains(&&*request.method) {
-        true => step.with(&request.method.to_lowercase(), url),
-        false => {
-            step.with("http", key("method", Yaml::fixed(&request.method)).with("url", url).map())
-        }
     };
-    let mut step = step
-        .with("query", fields(&request.query))
-        .with("headers", fields(&request.headers))
-        .with("auth", request.auth.as_ref().map(auth));
-    let body = match &request.body {
-        Body::None => None,
-        Body::Json(data) => Some(("json", json(data))),
-        Body::Form(all) if is_grouped(all) => Some(("form", fields(all))),
-        Body::Form(all) => Some(("form", Yaml::List(all.chunks(1).map(fields).collect()))),
-        Body::Multipart(parts) => {
-            Some(("multipart", grouped(parts.iter().map(|(name, it)| (name, part(it))))))
-        }
-        Body::Text(text) => Some(("text", template(text))),
-        Body::File(path) => Some(("file", Yaml::path(path))),
+    keys.into_map()
+}
+
+fn capture_source(source: &Source) -> Mapping {
+    let (key, value) = match source {
+        Source::Value(expr) => ("value", render_expression(expr)),
+        Source::Response(CaptureFrom::Json(path)) => ("json", Yaml::literal(path)),
+        Source::Response(CaptureFrom::Css(selector)) => ("css", Yaml::literal(selector)),
+        Source::Response(CaptureFrom::Xpath(path)) => ("xpath", Yaml::literal(path)),
+        Source::Response(CaptureFrom::Regex(regex)) => ("regex", Yaml::literal(regex)),
+        Source::Response(CaptureFrom::Header(name)) => ("header", Yaml::literal(name)),
+        Source::Response(CaptureFrom::Cookie(name)) => ("cookie", Yaml::literal(name)),
+        Source::Response(CaptureFrom::Status) => ("status", Yaml::plain(true)),
+        Source::Response(CaptureFrom::Url) => ("url", Yaml::plain(true)),
+        Source::Response(_) => ("body", Yaml::plain(true)),
     };
-    step.0.extend(body.map(|(kind, body)| (kind.to_owned(), body)));
-    let step = step
-        .with("redirects", request.redirects.map(Yaml::plain))
-        .with("resources", request.has_resources.then(|| Yaml::plain(true)));
-    with_response(step, request)
+    Mapping::of(key, value)
 }
 
-pub(super) fn with_sql(step: Keys, request: &Request, sql: &Sql) -> Keys {
-    let keys =
-        sql.connection.iter().fold(Keys::default(), |all, (name, it)| all.with(name, template(it)));
-    let keys = keys
-        .with("query", Yaml::fixed(&sql.query))
-        .with("params", Yaml::List(sql.params.iter().map(json).collect()));
-    with_response(step.with("sql", keys.block()), request)
+/// Renders a check as its condition alone, or as a mapping if it has further keys.
+fn render_check(check: &Check) -> Yaml {
+    let condition = render_expression(&check.condition);
+    if check.name.is_none() && !check.is_after_capture {
+        return condition;
+    }
+
+    Mapping::default()
+        .with("name", check.name.as_deref().map(render_label))
+        .with("expect", condition)
+        .with("after_capture", check.is_after_capture.then(|| Yaml::plain(true)))
+        .into_map()
 }
 
-/// The values of `websocket` in the steps of a connection.
-pub(super) fn socket(request: &Request, messages: &[Text]) -> Vec<Yaml> {
-    let pairs = request.query.iter().enumerate().map(|(at, (name, value))| {
-        let name: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
-        let encoded = Text::value(format!("url_encode({})", value.expression()));
-        Text::from(if at == 0 { "?" } else { "&" }).and(name.as_str()).and("=").and(encoded)
-    });
-    let connect = key("connect", template(&pairs.fold(request.url.clone(), Text::and)));
-    let mut actions = vec![connect.with("headers", fields(&request.headers))];
-    actions.extend(messages.iter().map(|message| key("send", template(message))));
-    actions.push(key("close", Yaml::plain(true)));
-    actions.into_iter().map(Keys::map).collect()
+/// Returns a mapping in the order of first occurrence, in which a repeated name has a list.
+fn group_by_name<'a>(pairs: impl Iterator<Item = (&'a String, Yaml)>) -> Yaml {
+    let mut groups: Vec<(&String, Vec<Yaml>)> = Vec::new();
+    let mut index_by_name = BTreeMap::new();
+
+    for (name, value) in pairs {
+        let index = *index_by_name.entry(name).or_insert(groups.len());
+        match groups.get_mut(index) {
+            Some((_, values)) => values.push(value),
+            None => groups.push((name, vec![value])),
+        }
+    }
+    Yaml::map(groups.into_iter().map(|(name, values)| (name, one_or_list(values))))
+}
+
+fn one_or_list(mut values: Vec<Yaml>) -> Yaml {
+    if values.len() == 1 { values.remove(0) } else { Yaml::List(values) }
 }

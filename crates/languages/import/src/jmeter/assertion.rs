@@ -4,8 +4,11 @@ use super::pattern::{json_path, regex, whole};
 use super::tree::Element;
 use super::{LAST_OK, Reader};
 use crate::capture::{Capture, Check, Otherwise};
+use crate::expression::{
+    negated, reads_status, reads_variable, string_literal, without_parentheses,
+};
 use crate::request::Request;
-use crate::text::{Text, bare, negated, quoted, reads, reads_status};
+use crate::text::Text;
 
 /// Bits of the type of a Response Assertion.
 const CONTAINS: u64 = 2;
@@ -44,7 +47,7 @@ impl Reader<'_, '_, '_> {
         for written in element.list("Asserion.test_strings").map(Element::own_text) {
             let text = self.text(written, element);
             let is_literal =
-                text.as_fixed().is_some_and(|it| regex::escape(it) == it.replace('-', "\\-"));
+                text.as_literal().is_some_and(|it| regex::escape(it) == it.replace('-', "\\-"));
             let is_whole = kind & (CONTAINS | SUBSTRING) == 0;
             let (condition, pattern) = match () {
                 () if subject == "string(status)"
@@ -54,17 +57,17 @@ impl Reader<'_, '_, '_> {
                     (format!("status == {written}"), None)
                 }
                 () if kind & EQUALS != 0 || (is_whole && is_literal) => {
-                    (format!("{subject} == {}", text.as_string()), None)
+                    (format!("{subject} == {}", text.string_expression()), None)
                 }
                 () if kind & SUBSTRING != 0 || is_literal => {
-                    (format!("{subject}.contains({})", text.as_string()), None)
+                    (format!("{subject}.contains({})", text.string_expression()), None)
                 }
                 () => {
                     let pattern = if is_whole { whole(regex(&text)?) } else { regex(&text)? };
-                    (format!("{subject}.matches({})", pattern.as_string()), Some(pattern))
+                    (format!("{subject}.matches({})", pattern.string_expression()), Some(pattern))
                 }
             };
-            accepts_nothing |= match pattern.as_ref().map_or(text.as_fixed(), Text::as_fixed) {
+            accepts_nothing |= match pattern.as_ref().map_or(text.as_literal(), Text::as_literal) {
                 Some(it) if pattern.is_some() => {
                     regex::Regex::new(it).is_ok_and(|it| it.is_match(""))
                 }
@@ -93,21 +96,21 @@ impl Reader<'_, '_, '_> {
     }
 
     fn json_assertion(&mut self, element: &Element) -> Result<String, String> {
-        let path = quoted(&json_path(&self.constant(element, "JSON_PATH")?)?);
+        let path = string_literal(&json_path(&self.constant(element, "JSON_PATH")?)?);
         let expected = self.property(element, "EXPECTED_VALUE");
         let (is_regex, expects_null) =
             (element.text("ISREGEX") != "false", element.is("EXPECT_NULL"));
         let has = |value: &str| format!("json_has({path}, {value})");
-        let equal = match expected.as_fixed() {
+        let equal = match expected.as_literal() {
             _ if is_regex => {
-                format!("json_matches({path}, {})", whole(regex(&expected)?).as_string())
+                format!("json_matches({path}, {})", whole(regex(&expected)?).string_expression())
             }
             Some(text) if serde_json::from_str::<serde_json::Value>(text).is_ok() => {
                 has(text.trim())
             }
-            Some(text) => has(&quoted(text.trim())),
+            Some(text) => has(&string_literal(text.trim())),
             None => {
-                let text = expected.as_string();
+                let text = expected.string_expression();
                 has(&format!(
                     "{text}.matches(\"^(-?[1-9][0-9]*|0|true|false)$\") ? json_decode({text}) : {text}"
                 ))
@@ -159,7 +162,7 @@ impl Reader<'_, '_, '_> {
                 hyperscale_expr::PatternKind::XPath.check(&path)?;
                 format!(
                     "xpath({}) {} null",
-                    quoted(&path),
+                    string_literal(&path),
                     if element.is("XPath.negate") { "==" } else { "!=" }
                 )
             }
@@ -176,10 +179,11 @@ impl Reader<'_, '_, '_> {
         element.kind().ends_with("Assertion").then(|| {
             let condition = self.condition_of(element, request)?;
             // Extractors run before assertions.
-            let is_late = request.captures.iter().any(|it| reads(&condition, &it.name));
-            request
-                .checks
-                .extend((!condition.is_empty()).then(|| Check { is_late, ..condition.into() }));
+            let is_after_capture =
+                request.captures.iter().any(|it| reads_variable(&condition, &it.name));
+            request.checks.extend(
+                (!condition.is_empty()).then(|| Check { is_after_capture, ..condition.into() }),
+            );
             Ok(())
         })
     }
@@ -208,7 +212,7 @@ impl Reader<'_, '_, '_> {
             let all: Vec<String> = request
                 .checks
                 .iter()
-                .map(|it| format!("({})", bare(&it.condition)))
+                .map(|it| format!("({})", without_parentheses(&it.condition)))
                 .chain(status)
                 .collect();
             request.captures.push(Capture::value(LAST_OK, all.join(" && "), Otherwise::False));

@@ -11,7 +11,8 @@ use oxc::span::SourceType;
 use super::Reader;
 use super::template::call;
 use super::tree::Element;
-use crate::text::{Piece, Text, as_text, negated, variable};
+use crate::expression::{negated, optional_variable, stringified, variable};
+use crate::text::{Piece, Text};
 
 /// Delimits the number of a placeholder in the code. It can be part of a name.
 const MARK: char = 'ꙮ';
@@ -91,7 +92,7 @@ impl Code<'_, '_, '_, '_> {
             Term::Text(expr) => Some(expr),
             Term::Optional(expr) => {
                 self.need(format!("{expr} != null"));
-                Some(as_text(&expr))
+                Some(stringified(&expr))
             }
             _ => None,
         }
@@ -105,8 +106,8 @@ impl Code<'_, '_, '_, '_> {
             let Expression::StringLiteral(name) = argument? else { return None };
             let name = Some(name.value.as_str()).filter(|it| !it.contains(MARK))?;
             return Some(match self.reader.variable(name) {
-                plain if plain == variable(name) => Term::Optional(variable(&format!("?{name}"))),
-                derived => Term::Text(as_text(&derived)),
+                plain if plain == variable(name) => Term::Optional(optional_variable(name)),
+                derived => Term::Text(stringified(&derived)),
             });
         }
         if of.is_specific_id("Integer") && ["parseInt", "valueOf"].contains(&name) {
@@ -148,7 +149,7 @@ impl Code<'_, '_, '_, '_> {
             (Term::Optional(a), Term::Text(b)) | (Term::Text(b), Term::Optional(a))
                 if is_equality =>
             {
-                let is = format!("({a} != null && {} == {b})", as_text(&a));
+                let is = format!("({a} != null && {} == {b})", stringified(&a));
                 Some(Term::Truth(if sign == "==" { is } else { negated(&is) }))
             }
             (left @ Term::Truth(_), right) | (right, left @ Term::Truth(_)) if is_equality => {
@@ -174,10 +175,10 @@ impl Code<'_, '_, '_, '_> {
             Expression::StringLiteral(it) => {
                 let pieces =
                     it.value.as_str().split(MARK).enumerate().map(|(at, part)| match at % 2 {
-                        0 => Some(Piece::Fixed(part.to_owned())),
-                        _ => value(part).map(|it| Piece::Value(it.to_owned())),
+                        0 => Some(Piece::Literal(part.to_owned())),
+                        _ => value(part).map(|it| Piece::Placeholder(it.to_owned())),
                     });
-                Term::Text(pieces.collect::<Option<Text>>()?.as_string())
+                Term::Text(pieces.collect::<Option<Text>>()?.string_expression())
             }
             Expression::NumericLiteral(it) if it.value.abs() < 1e15 => {
                 Term::Number(it.value.to_string())
@@ -188,7 +189,7 @@ impl Code<'_, '_, '_, '_> {
                 let expr = value(it.name.as_str().strip_prefix(MARK)?.strip_suffix(MARK)?)?;
                 match ["vu.", "random_int(", "size("].iter().any(|it| expr.starts_with(it)) {
                     true => Term::Number(expr.to_owned()),
-                    false => Term::Pasted(as_text(expr)),
+                    false => Term::Pasted(stringified(expr)),
                 }
             }
             Expression::CallExpression(it) => self.call(it)?,
@@ -225,10 +226,10 @@ impl Reader<'_, '_, '_> {
         let mut source = String::new();
         for piece in text.pieces() {
             match piece {
-                Piece::Fixed(fixed) => {
+                Piece::Literal(fixed) => {
                     source.push_str(Some(fixed).filter(|it| !it.contains(MARK))?)
                 }
-                Piece::Value(expr) => {
+                Piece::Placeholder(expr) => {
                     source.push_str(&format!("{MARK}{}{MARK}", code.values.len()));
                     code.values.push(expr);
                 }
@@ -251,12 +252,10 @@ impl Reader<'_, '_, '_> {
         else {
             return None;
         };
-        Some(
-            needs.map_or_else(
-                || expr.clone(),
-                |needs| format!("({needs} ? {} : \"\")", as_text(&expr)),
-            ),
-        )
+        Some(needs.map_or_else(
+            || expr.clone(),
+            |needs| format!("({needs} ? {} : \"\")", stringified(&expr)),
+        ))
     }
 
     /// A condition that a property is `true`, or with `wanted` unset that it is `false`. Without a
@@ -277,9 +276,9 @@ impl Reader<'_, '_, '_> {
             None => (self.text(written, element), language),
         };
         let Some(language) = language else {
-            let is_known = !text.expression().contains(crate::model::UNKNOWN);
+            let is_known = !text.expression().contains(crate::model::UNKNOWN_VALUE);
             return is_known
-                .then(|| format!("{}.trim().lower() == \"{wanted}\"", text.as_string()));
+                .then(|| format!("{}.trim().lower() == \"{wanted}\"", text.string_expression()));
         };
         let (holds, needs) = match self.run(&text, language)? {
             (Term::Truth(expr), needs) => (if wanted { expr } else { negated(&expr) }, needs),

@@ -4,8 +4,8 @@ use super::condition::Language;
 use super::tree::Element;
 use super::{INCLUDES_MAX, LAST_OK, Reader, Scope};
 use crate::document::LEVELS_MAX;
-use crate::step::{Step, each_step};
-use crate::text::{negated, quoted, reads, variable};
+use crate::expression::{negated, reads_variable, string_literal, variable};
+use crate::step::{Choice, Step, each_step};
 use crate::yaml::Yaml;
 
 /// Controllers that run their children once, in order.
@@ -49,13 +49,15 @@ fn is_certain(element: &Element) -> bool {
 }
 
 fn set(name: &str, expr: &str) -> Step {
-    Step::Set(name.to_owned(), expr.to_owned())
+    Step::Set { variable: name.to_owned(), value: expr.to_owned() }
 }
 
 /// Whether steps set a variable that an expression reads.
 fn changes(steps: &mut [Step], expr: &str) -> bool {
     let mut changes = false;
-    each_step(steps, &mut |step| step.assigned(&mut |name| changes |= reads(expr, name)));
+    each_step(steps, &mut |step| {
+        step.visit_assigned_variables(&mut |name| changes |= reads_variable(expr, name))
+    });
     changes
 }
 
@@ -67,7 +69,7 @@ impl<'e> Reader<'_, '_, 'e> {
             if it.is_step() && !it.is_controller() {
                 has_samplers = true;
                 it.ignore();
-                self.test.report.leave_out(&it.place(), why);
+                self.test.report.leave_out_request(&it.place(), why);
             }
         });
         if !has_samplers {
@@ -99,14 +101,15 @@ impl<'e> Reader<'_, '_, 'e> {
             // JMeter drops an empty controller after its first pass.
             let done = self.state(first.attribute("testname"), "done", "false");
             body.first.push(set(&done, "true"));
-            body.first = vec![Step::If(format!("!{}", variable(&done)), body.first)];
+            body.first =
+                vec![Step::If { condition: format!("!{}", variable(&done)), steps: body.first }];
         }
         for element in steps {
             let mut steps = match element.is_controller() {
                 true => self.controller(element, &scope, &mut body),
                 false => self.sampler(element, &scope),
             };
-            if steps.iter_mut().any(|it| it.height() >= LEVELS_MAX) {
+            if steps.iter().any(|it| it.control_flow_levels() >= LEVELS_MAX) {
                 self.note(
                     element,
                     &format!("left out: more than {LEVELS_MAX} levels of controllers"),
@@ -159,9 +162,9 @@ impl<'e> Reader<'_, '_, 'e> {
                 .map(drop)
                 .map_err(|why| format!("{why}; its steps stand under the condition \"false\"")),
         );
-        before.extend(
-            steps.unwrap_or_else(|_listed| vec![Step::If("false".to_owned(), body.into_steps())]),
-        );
+        before.extend(steps.unwrap_or_else(|_listed| {
+            vec![Step::If { condition: "false".to_owned(), steps: body.into_steps() }]
+        }));
         before
     }
 
@@ -185,16 +188,16 @@ impl<'e> Reader<'_, '_, 'e> {
         let inner = |body: &mut Body<'e>| std::mem::take(body).into_steps();
         Ok(match kind {
             _ if PLAIN.contains(&kind) || kind == "TestFragmentController" => {
-                vec![Step::Group(name.to_owned(), inner(body))]
+                vec![Step::Group { name: name.to_owned(), steps: inner(body) }]
             }
             "OnceOnlyController" => {
                 let done = self.state(kind, &format!("{name} done"), "false");
                 around.again.push(set(&done, "false"));
                 around.reset.push(set(&done, "false"));
-                vec![Step::If(
-                    format!("!{}", variable(&done)),
-                    [inner(body), vec![set(&done, "true")]].concat(),
-                )]
+                vec![Step::If {
+                    condition: format!("!{}", variable(&done)),
+                    steps: [inner(body), vec![set(&done, "true")]].concat(),
+                }]
             }
             "LoopController" | "WhileController" | "ForeachController" => {
                 self.repeated(element, body)?
@@ -204,7 +207,7 @@ impl<'e> Reader<'_, '_, 'e> {
             "ThroughputController" => {
                 let is_shared = !element.is("ThroughputController.perThread");
                 let condition = self.share(element, is_shared, around)?;
-                vec![Step::If(condition, inner(body))]
+                vec![Step::If { condition, steps: inner(body) }]
             }
             "RandomController" | "InterleaveControl" => self.alternating(element, body, around),
             "RandomOrderController" | "CriticalSectionController" => {
@@ -213,7 +216,7 @@ impl<'e> Reader<'_, '_, 'e> {
                     element,
                     &format!("the steps of a {kind} run in order, and in all VUs at once"),
                 );
-                vec![Step::Group(name.to_owned(), inner(body))]
+                vec![Step::Group { name: name.to_owned(), steps: inner(body) }]
             }
             "RunTime" => {
                 let (end, millis) = (
@@ -223,7 +226,10 @@ impl<'e> Reader<'_, '_, 'e> {
                 self.note(element, "a Runtime Controller finishes its last pass");
                 vec![
                     set(&end, &format!("now + {millis}")),
-                    Step::While(format!("now < {}", variable(&end)), inner(body)),
+                    Step::While {
+                        condition: format!("now < {}", variable(&end)),
+                        steps: inner(body),
+                    },
                 ]
             }
             _ => return Err(format!("a {kind} is not translated")),
@@ -272,8 +278,10 @@ impl<'e> Reader<'_, '_, 'e> {
                     self.note(element, "a loop reads its count once, although its steps change it");
                 }
                 match times.parse::<i64>() {
-                    Ok(..0 | 1_000_000_000..) => Step::While("true".to_owned(), inner),
-                    _ => Step::Repeat(times, inner),
+                    Ok(..0 | 1_000_000_000..) => {
+                        Step::While { condition: "true".to_owned(), steps: inner }
+                    }
+                    _ => Step::Repeat { times, steps: inner },
                 }
             }
             "WhileController" if reads_last_sample(element) => {
@@ -284,14 +292,14 @@ impl<'e> Reader<'_, '_, 'e> {
                     &if is_blank { "true".to_owned() } else { variable(LAST_OK) },
                 ));
                 last.push(set(&more, &variable(LAST_OK)));
-                Step::While(variable(&more), inner(body, last))
+                Step::While { condition: variable(&more), steps: inner(body, last) }
             }
             "WhileController" => {
                 let ends = self.condition(element, "WhileController.condition", None, false);
                 let ends = ends
                     .filter(|_| self.before.is_empty())
                     .ok_or("a condition is not translated")?;
-                Step::While(negated(&format!("({ends})")), inner(body, last))
+                Step::While { condition: negated(&format!("({ends})")), steps: inner(body, last) }
             }
             _ => {
                 let (list, item) = (self.elements(element)?, self.state(kind, "item", "null"));
@@ -302,7 +310,7 @@ impl<'e> Reader<'_, '_, 'e> {
                     self.note(element, "a loop reads its list once, although its steps change it");
                 }
                 inner.insert(0, set(&name, &self.element_of(input, &variable(&item))));
-                Step::ForEach(item, list, inner)
+                Step::ForEach { variable: item, list, steps: inner }
             }
         };
         steps.push(repeating);
@@ -349,12 +357,17 @@ impl<'e> Reader<'_, '_, 'e> {
             // An iteration that ends below it puts the controllers there back to their start.
             let inside = self.state(element.kind(), "inside", "false");
             last.push(set(&inside, "false"));
-            self.group.first.push(Step::If(variable(&inside), [&body.reset[..], &last].concat()));
+            self.group.first.push(Step::If {
+                condition: variable(&inside),
+                steps: [&body.reset[..], &last].concat(),
+            });
             body.first.insert(0, set(&inside, "true"));
         }
         // A false condition puts the controllers below it back to their start.
-        let otherwise =
-            Step::If(negated(&format!("({condition})")), std::mem::take(&mut body.reset));
+        let otherwise = Step::If {
+            condition: negated(&format!("({condition})")),
+            steps: std::mem::take(&mut body.reset),
+        };
         let changing = is_each && body.children.iter_mut().any(|it| changes(&mut it.1, &condition));
         if changing || (is_each && changes(&mut body.first, &condition)) {
             if body.first.len() > last.len() || body.children.iter().any(|it| it.0.is_controller())
@@ -364,13 +377,17 @@ impl<'e> Reader<'_, '_, 'e> {
                     "a condition is evaluated before each child, not before each sampler",
                 );
             }
-            steps.push(Step::If(condition.clone(), body.first));
-            steps.extend(body.children.into_iter().map(|it| Step::If(condition.clone(), it.1)));
+            steps.push(Step::If { condition: condition.clone(), steps: body.first });
+            steps.extend(
+                body.children
+                    .into_iter()
+                    .map(|it| Step::If { condition: condition.clone(), steps: it.1 }),
+            );
             steps.push(otherwise);
             steps.extend(last);
             return Ok(steps);
         }
-        Ok(vec![otherwise, Step::If(condition, [body.into_steps(), last].concat())])
+        Ok(vec![otherwise, Step::If { condition, steps: [body.into_steps(), last].concat() }])
     }
 
     fn switch(&mut self, element: &Element, body: &mut Body<'e>) -> Vec<Step> {
@@ -383,7 +400,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 "a Throughput Controller that has finished keeps its number in a switch",
             );
         }
-        let value = self.property(element, "SwitchController.value").as_string();
+        let value = self.property(element, "SwitchController.value").string_expression();
         let names: Vec<&str> = children.iter().map(|it| it.0.attribute("testname")).collect();
         let mut cases: Vec<(String, usize)> =
             (0..names.len()).map(|at| (at.to_string(), at)).collect();
@@ -393,7 +410,7 @@ impl<'e> Reader<'_, '_, 'e> {
             cases.extend(cases.iter().all(|it| it.0 != *name).then(|| ((*name).to_owned(), at)));
         }
         let cases: Vec<String> =
-            cases.iter().map(|(key, at)| format!("{}: {at}", quoted(key))).collect();
+            cases.iter().map(|(key, at)| format!("{}: {at}", string_literal(key))).collect();
         let otherwise =
             names.iter().rposition(|it| it.eq_ignore_ascii_case("default")).unwrap_or(names.len());
         let chosen = self.state(element.kind(), "case", "0");
@@ -407,7 +424,7 @@ impl<'e> Reader<'_, '_, 'e> {
             children
                 .into_iter()
                 .enumerate()
-                .map(|(at, it)| Step::If(format!("{own} == {at}"), it.1)),
+                .map(|(at, it)| Step::If { condition: format!("{own} == {at}"), steps: it.1 }),
         );
         steps
     }
@@ -427,7 +444,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 "a controller that ignores sub-controllers takes their steps in turn",
             );
             for (child, steps) in &mut children {
-                if let [Step::Group(_, inner)] = &mut steps[..]
+                if let [Step::Group { steps: inner, .. }] = &mut steps[..]
                     && inner.iter().all(|it| matches!(it, Step::Request(_)))
                 {
                     let each = inner.drain(..).map(|it| (false, vec![it])).collect();
@@ -441,7 +458,9 @@ impl<'e> Reader<'_, '_, 'e> {
             );
         }
         if element.kind() == "RandomController" {
-            steps.push(Step::Choose(children.into_iter().map(|it| (1, it.1)).collect()));
+            steps.push(Step::Choose(
+                children.into_iter().map(|it| Choice { weight: 1, steps: it.1 }).collect(),
+            ));
         } else {
             let each = children.into_iter().map(|it| (it.0.is_controller(), it.1)).collect();
             steps.extend(self.in_turn(element, each, around));
@@ -459,7 +478,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let [turn, next] = ["turn", "next turn"].map(|it| self.state(element.kind(), it, "0"));
         let count = all.len().max(1);
         let mut steps = vec![match element.is("InterleaveControl.accrossThreads") {
-            true => set(&turn, &format!("sequence({}) % {count}", quoted(&turn))),
+            true => set(&turn, &format!("sequence({}) % {count}", string_literal(&turn))),
             false => set(&turn, &variable(&next)),
         }];
         around.reset.push(set(&next, "0"));
@@ -468,7 +487,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 if is_controller { inner.len() } else { 0 },
                 set(&next, &((at + 1) % count).to_string()),
             );
-            Step::If(format!("{} == {at}", variable(&turn)), inner)
+            Step::If { condition: format!("{} == {at}", variable(&turn)), steps: inner }
         }));
         steps
     }
@@ -476,7 +495,7 @@ impl<'e> Reader<'_, '_, 'e> {
     /// A Flow Control Action.
     pub(super) fn action(&mut self, element: &Element) -> Result<Option<Step>, String> {
         let time = self.property(element, "ActionProcessor.duration");
-        let stop = |what: &str| Ok(Some(Step::Plain("stop", Yaml::plain(what))));
+        let stop = |what: &str| Ok(Some(Step::Plain { action: "stop", value: Yaml::plain(what) }));
         match (element.text("ActionProcessor.action"), element.text("ActionProcessor.target")) {
             ("1", _) => Ok(super::timer::pause(self.whole(&time))),
             ("" | "0" | "2", "" | "0") => stop("vu"),

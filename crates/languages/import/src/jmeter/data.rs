@@ -5,10 +5,10 @@ use hyperscale_data_files::split_leniently;
 
 use super::tree::Element;
 use super::{Reader, Scope};
-use crate::model::UNKNOWN;
+use crate::expression::{string_literal, variable};
+use crate::model::UNKNOWN_VALUE;
 use crate::names::{UsedNames, identifier};
 use crate::step::Step;
-use crate::text::{quoted, variable};
 use crate::yaml::Yaml;
 
 fn csv_line(cells: &[String]) -> String {
@@ -29,7 +29,11 @@ fn formatted(number: &str, pattern: &str) -> Result<String, String> {
     }
     let (zeros, text) = (rest.matches('0').collect::<String>(), format!("string({number})"));
     let digits = format!("\"{zeros}\".slice(min(size({text}), {0}), {0}) + {text}", zeros.len());
-    let parts = [quoted(before), if zeros.len() > 1 { digits } else { text }, quoted(after)];
+    let parts = [
+        string_literal(before),
+        if zeros.len() > 1 { digits } else { text },
+        string_literal(after),
+    ];
     Ok(parts.into_iter().filter(|it| it != "\"\"").collect::<Vec<_>>().join(" + "))
 }
 
@@ -51,15 +55,15 @@ impl<'e> Reader<'_, '_, 'e> {
     }
 
     fn next_of(&mut self, own: &str, is_shared: bool) -> String {
-        self.test.initial.insert(own.to_owned(), "-1".to_owned());
+        self.test.initial_expressions.insert(own.to_owned(), "-1".to_owned());
         let next = match is_shared && self.group.threads > 1 {
             true => format!(
                 "sequence({})",
-                quoted(&own.replace('\n', " ").replace(" shareMode.", " of "))
+                string_literal(&own.replace('\n', " ").replace(" shareMode.", " of "))
             ),
             false => format!("{} + 1", variable(own)),
         };
-        self.before.push(Step::Set(own.to_owned(), next));
+        self.before.push(Step::Set { variable: own.to_owned(), value: next });
         variable(own)
     }
 
@@ -103,7 +107,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 "a data file is not beside the plan; fill in its stand-in, below the header row",
             );
             return (!names.is_empty())
-                .then(|| (vec![vec![UNKNOWN.to_owned(); names.len()]], names))
+                .then(|| (vec![vec![UNKNOWN_VALUE.to_owned(); names.len()]], names))
                 .ok_or(why);
         };
         let decoded = Encoding::named(&label)
@@ -156,8 +160,11 @@ impl<'e> Reader<'_, '_, 'e> {
         let stem = file.rsplit(['/', '\\']).next().and_then(|it| it.split('.').next());
         let name = self.test.names.unique(&identifier(stem.unwrap_or("rows")), '_');
         let path = self.test.add_file(file, (csv_line(&fields) + &lines).into_bytes());
-        let keys =
-            [("csv", Yaml::path(&path)), ("delimiter", Yaml::fixed(",")), ("skip", Yaml::plain(0))];
+        let keys = [
+            ("csv", Yaml::path(&path)),
+            ("delimiter", Yaml::literal(",")),
+            ("skip", Yaml::plain(0)),
+        ];
         let pick = (!pick.is_empty()).then(|| ("pick", Yaml::plain(pick)));
         self.test.data.push((name.clone(), Yaml::map(keys.into_iter().chain(pick))));
         self.files.entry(key).or_insert((name, fields)).clone()
@@ -228,16 +235,16 @@ impl<'e> Reader<'_, '_, 'e> {
             // At the end of the file, it waits until another data set has rewound it.
             let (over, next) =
                 (format!("{own} over"), format!("({} + {})", variable(&own), offset + 1));
-            self.test.initial.insert(own.clone(), "-1".to_owned());
+            self.test.initial_expressions.insert(own.clone(), "-1".to_owned());
             self.group.draws.insert(own.clone(), None);
-            self.before.push(Step::Set(
-                over.clone(),
-                format!("{next} > 0 && {next} % rows({source}) == 0"),
-            ));
-            self.before.push(Step::Set(
-                own.clone(),
-                format!("{} + ({} ? 0 : 1)", variable(&own), variable(&over)),
-            ));
+            self.before.push(Step::Set {
+                variable: over.clone(),
+                value: format!("{next} > 0 && {next} % rows({source}) == 0"),
+            });
+            self.before.push(Step::Set {
+                variable: own.clone(),
+                value: format!("{} + ({} ? 0 : 1)", variable(&own), variable(&over)),
+            });
             (format!("{} + {offset}", variable(&own)), variable(&over))
         } else {
             let position = match (self.next_of(&own, !is_of_thread), offset) {
@@ -247,20 +254,23 @@ impl<'e> Reader<'_, '_, 'e> {
             let is_over = format!("{position} >= rows({source})");
             (position, is_over)
         };
-        let stop = Step::If(is_over.clone(), vec![Step::Plain("stop", Yaml::plain("vu"))]);
+        let stop = Step::If {
+            condition: is_over.clone(),
+            steps: vec![Step::Plain { action: "stop", value: Yaml::plain("vu") }],
+        };
         self.before.extend(stops.then_some(stop));
         if is_random {
-            self.before.push(Step::Set(
-                format!("{own} chosen"),
-                format!("random_int(0, rows({source}) - 1)"),
-            ));
+            self.before.push(Step::Set {
+                variable: format!("{own} chosen"),
+                value: format!("random_int(0, rows({source}) - 1)"),
+            });
         }
         let position = if is_random { variable(&format!("{own} chosen")) } else { position };
         for (name, field) in names.into_iter().zip(fields) {
             let value = format!("row({source}, {position}).{field}");
             let value =
                 if recycles || stops { value } else { format!("{is_over} ? \"<EOF>\" : {value}") };
-            self.before.push(Step::Set(name, value));
+            self.before.push(Step::Set { variable: name, value });
         }
         Ok(())
     }
@@ -276,7 +286,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let own = self.state(element.kind(), &format!("{name} count"), "-1");
         let is_shared = !element.is("CounterConfig.per_user");
         if element.is("CounterConfig.reset_on_tg_iteration") && !is_shared {
-            self.group.first.push(Step::Set(own.clone(), "-1".to_owned()));
+            self.group.first.push(Step::Set { variable: own.clone(), value: "-1".to_owned() });
         }
         let offset = if is_shared { self.offset(&own, scope, element) } else { 0 };
         let format = self.constant(element, "CounterConfig.format")?;
@@ -299,7 +309,7 @@ impl<'e> Reader<'_, '_, 'e> {
             }
             false => formatted(&value, &format)?,
         };
-        self.before.push(Step::Set(name, value));
+        self.before.push(Step::Set { variable: name, value });
         Ok(())
     }
 
@@ -310,9 +320,15 @@ impl<'e> Reader<'_, '_, 'e> {
             (self.constant(element, "variableName")?, self.constant(element, "outputFormat")?);
         // Without a seed, it does not matter whether threads share their generator.
         element.text("perThread");
-        self.before.push(Step::Set(name.clone(), format!("random_int({low}, {})", high.max(low))));
+        self.before.push(Step::Set {
+            variable: name.clone(),
+            value: format!("random_int({low}, {})", high.max(low)),
+        });
         if !format.is_empty() {
-            self.before.push(Step::Set(name.clone(), formatted(&variable(&name), &format)?));
+            self.before.push(Step::Set {
+                variable: name.clone(),
+                value: formatted(&variable(&name), &format)?,
+            });
         }
         Ok(())
     }
@@ -331,7 +347,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 all => format!("[{}][(vu.id - 1) % {}]", all.join(", "), all.len()),
             };
             steps.append(&mut self.before);
-            steps.push(Step::Set(name.to_owned(), value));
+            steps.push(Step::Set { variable: name.to_owned(), value });
         }
         steps
     }

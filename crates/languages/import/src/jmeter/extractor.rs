@@ -7,8 +7,9 @@ use super::Reader;
 use super::pattern::{is_definite, json_path, regex};
 use super::tree::Element;
 use crate::capture::{Capture, Otherwise, Source};
+use crate::expression::{optional_variable, string_literal, stringified, variable};
 use crate::request::Request;
-use crate::text::{Piece, Text, as_text, quoted, variable};
+use crate::text::{Piece, Text};
 
 /// Stands for a match with its groups in a template.
 const MATCH: &str = "\u{3}";
@@ -45,7 +46,7 @@ fn single_spaced(text: &str) -> String {
 /// JSON's `null` counts as the default. Without one it is empty anyway.
 fn or_default(value: &str, default: &str) -> Option<String> {
     (!default.is_empty() && !default.contains("${"))
-        .then(|| format!("({value} == null ? {} : {value})", quoted(default)))
+        .then(|| format!("({value} == null ? {} : {value})", string_literal(default)))
 }
 
 /// The value of a template such as `$1$-$2$` for a [`MATCH`].
@@ -55,7 +56,7 @@ fn templated(template: &str) -> String {
         text.push_str(before);
         rest = match after.split_once('$').filter(|it| crate::names::is_number(it.0)) {
             Some((group, after)) => {
-                text.push(Piece::Value(format!("{MATCH}[{group}]")));
+                text.push(Piece::Placeholder(format!("{MATCH}[{group}]")));
                 after
             }
             None => {
@@ -125,7 +126,7 @@ impl Reader<'_, '_, '_> {
 
     /// The variable into which all values of a name are captured.
     pub(super) fn whole_list(&mut self, name: &str) -> String {
-        self.test.initial.insert(list_name(name), "null".to_owned());
+        self.test.initial_expressions.insert(list_name(name), "null".to_owned());
         list_name(name)
     }
 
@@ -156,7 +157,8 @@ impl Reader<'_, '_, '_> {
                 .filter(|it| crate::names::is_number(it.1))
                 .unwrap_or((name, ""));
             let (of, part) = start.rsplit_once('_').filter(|it| self.lists.contains_key(it.0))?;
-            let (list, none) = (variable(&list_name(of)), quoted(&self.test.without_value(name)));
+            let (list, none) =
+                (variable(&list_name(of)), string_literal(&self.test.unset_variable_text(name)));
             let value = match part {
                 "matchNr" | "#" => format!("size({list})"),
                 "ALL" => format!("{list}.join(\",\")"),
@@ -188,14 +190,21 @@ impl Reader<'_, '_, '_> {
         if let Some(name) = self.value_of(name) {
             return Some(self.variable(&name));
         }
-        let [Piece::Fixed(start), Piece::Value(number)] = name.pieces() else { return None };
+        let [Piece::Literal(start), Piece::Placeholder(number)] = name.pieces() else {
+            return None;
+        };
         let of = start.strip_suffix('_')?;
         let (list, at) = (self.list(of)?, format!("at\n{}", self.before.len()));
-        self.before
-            .push(crate::step::Step::Set(at.clone(), self.whole(&Text::value(number.clone()))));
+        self.before.push(crate::step::Step::Set {
+            variable: at.clone(),
+            value: self.whole(&Text::placeholder(number.clone())),
+        });
         let at = variable(&at);
         let value = self.element_of(of, &format!("{list}[{at} - 1]"));
-        Some(format!("({at} in 1..size({list}) ? {value} : {} + string({at}))", quoted(start)))
+        Some(format!(
+            "({at} in 1..size({list}) ? {value} : {} + string({at}))",
+            string_literal(start)
+        ))
     }
 
     /// The text that an extractor or an assertion reads if its scope is a variable. Lists what it
@@ -209,9 +218,9 @@ impl Reader<'_, '_, '_> {
         let name = self.constant(element, "Scope.variable")?;
         match element.text(property) {
             "variable" if self.variable(&name) == variable(&name) => {
-                Ok(Some(as_text(&variable(&format!("?{name}")))))
+                Ok(Some(stringified(&optional_variable(&name))))
             }
-            "variable" => Ok(Some(as_text(&self.variable(&name)))),
+            "variable" => Ok(Some(stringified(&self.variable(&name)))),
             "children" => {
                 Err("an element that reads only sub-samples is not translated".to_owned())
             }
@@ -239,7 +248,7 @@ impl Reader<'_, '_, '_> {
         captures: &mut Vec<Capture>,
     ) {
         let Wanted { name, number, default } = wanted;
-        let otherwise = match default.as_ref().map(Text::as_fixed) {
+        let otherwise = match default.as_ref().map(Text::as_literal) {
             Some(Some(text)) => Otherwise::Text(text.to_owned()),
             Some(None) => {
                 let value = default.as_ref().map(Text::expression).unwrap_or_default();
@@ -254,7 +263,7 @@ impl Reader<'_, '_, '_> {
         let own = if is_listed { list_name(name) } else { format!("{name} matches\n") };
         let is_direct = is_of_response && (0..=1).contains(number);
         if is_listed || !is_direct {
-            self.test.initial.insert(own.clone(), "null".to_owned());
+            self.test.initial_expressions.insert(own.clone(), "null".to_owned());
             let index = is_of_response.then_some("all");
             Capture { name: own.clone(), index, otherwise: Otherwise::EmptyList, ..all.clone() }
                 .add_to(captures);
@@ -283,7 +292,7 @@ impl Reader<'_, '_, '_> {
                     String::new()
                 };
                 if self.mentioned.contains(name) {
-                    value(name, format!("{unless}{}", quoted(text)), otherwise.clone());
+                    value(name, format!("{unless}{}", string_literal(text)), otherwise.clone());
                 }
                 return;
             }
@@ -293,7 +302,7 @@ impl Reader<'_, '_, '_> {
                 let chosen = format!("{list}[size({list}) == 1 ? 0 : {}]", number - 1);
                 default
                     .as_ref()
-                    .and_then(|it| or_default(&chosen, it.as_fixed()?))
+                    .and_then(|it| or_default(&chosen, it.as_literal()?))
                     .unwrap_or(chosen)
             }
             _ => format!("{list}[{}]", number - 1),
@@ -319,7 +328,7 @@ impl Reader<'_, '_, '_> {
             value(
                 &own,
                 format!("{found}[{group}]"),
-                Otherwise::Text(self.test.without_value(&own)),
+                Otherwise::Text(self.test.unset_variable_text(&own)),
             );
         }
     }
@@ -423,7 +432,7 @@ impl Reader<'_, '_, '_> {
             "RegexExtractor" => self.needs_groups(element, &wanted.name),
             _ => searched != "body",
         };
-        if let Some(pattern) = pattern.as_fixed().filter(|_| !has_groups) {
+        if let Some(pattern) = pattern.as_literal().filter(|_| !has_groups) {
             self.add(
                 &wanted,
                 Capture::new("", CaptureFrom::Regex(pattern.to_owned()))?,
@@ -437,7 +446,7 @@ impl Reader<'_, '_, '_> {
         } else {
             let all = Capture::value(
                 "",
-                format!("{searched}.groups({})", pattern.as_string()),
+                format!("{searched}.groups({})", pattern.string_expression()),
                 Otherwise::Fail,
             );
             self.add(&wanted, all, Some(&template), &mut request.captures);

@@ -3,8 +3,9 @@
 use super::Reader;
 use super::condition::Language;
 use super::tree::Element;
+use crate::expression::{string_literal, variable};
 use crate::step::Step;
-use crate::text::{Piece, Text, quoted, variable};
+use crate::text::{Piece, Text};
 
 const MONTHS: &str =
     "January February March April May June July August September October November December";
@@ -13,7 +14,7 @@ const PICKS_MAX: usize = 200;
 
 /// A time in milliseconds, formatted by a pattern of Java.
 fn time(millis: &str, mut pattern: &str) -> Option<Text> {
-    let formatted = |format: &str| format!("time_format({millis}, {})", quoted(format));
+    let formatted = |format: &str| format!("time_format({millis}, {})", string_literal(format));
     let (mut text, mut format) = (Text::default(), String::new());
     while let Some(c) = pattern.chars().next() {
         let rest = pattern.trim_start_matches(c);
@@ -44,9 +45,9 @@ fn time(millis: &str, mut pattern: &str) -> Option<Text> {
         };
         format.push_str(&directive);
         if !format.is_empty() && (computed.is_some() || pattern.is_empty()) {
-            text.push(Piece::Value(formatted(&std::mem::take(&mut format))));
+            text.push(Piece::Placeholder(formatted(&std::mem::take(&mut format))));
         }
-        computed.into_iter().for_each(|expr| text.push(Piece::Value(expr)));
+        computed.into_iter().for_each(|expr| text.push(Piece::Placeholder(expr)));
     }
     Some(text)
 }
@@ -87,12 +88,12 @@ pub(super) fn result_variable<'a>(name: &str, arguments: &[&'a str]) -> Option<&
 impl Reader<'_, '_, '_> {
     fn dated(&mut self, millis: &str, pattern: &str, element: &Element) -> Option<Text> {
         let pattern = match pattern {
-            "" => return Some(Text::value(millis.to_owned())),
+            "" => return Some(Text::placeholder(millis.to_owned())),
             "YMD" => "yyyyMMdd",
             "HMS" => "HHmmss",
             "YMDHMS" => "yyyyMMdd-HHmmss",
             _ if let Some(Ok(unit @ 1..)) = pattern.strip_prefix('/').map(str::parse::<u32>) => {
-                return Some(Text::value(format!("({millis} / {unit})")));
+                return Some(Text::placeholder(format!("({millis} / {unit})")));
             }
             _ => pattern,
         };
@@ -102,12 +103,12 @@ impl Reader<'_, '_, '_> {
 
     fn evaluated(&mut self, name: &str, given: &[Text], element: &Element) -> Option<Text> {
         let text = |at: usize| given.get(at).cloned().unwrap_or_default();
-        let fixed = |at: usize| given.get(at).map_or(Some(""), Text::as_fixed);
-        let first = text(0).as_string();
-        Some(Text::value(match name {
-            "__P" => self.test.environment(fixed(0)?.trim(), given.get(1).and(fixed(1))),
+        let fixed = |at: usize| given.get(at).map_or(Some(""), Text::as_literal);
+        let first = text(0).string_expression();
+        Some(Text::placeholder(match name {
+            "__P" => self.test.declare_env(fixed(0)?.trim(), given.get(1).and(fixed(1))),
             "__property" | "__env" => {
-                self.test.environment(fixed(0)?.trim(), given.get(2).and(fixed(2)))
+                self.test.declare_env(fixed(0)?.trim(), given.get(2).and(fixed(2)))
             }
             "__threadNum" => "vu.id".to_owned(),
             "__threadGroupName" => return Some(self.group.name.as_str().into()),
@@ -121,11 +122,11 @@ impl Reader<'_, '_, '_> {
             "__RandomString" => {
                 let count: usize = self.value_of(&text(0))?.trim().parse().ok()?;
                 let letters: Vec<String> =
-                    fixed(1)?.trim().chars().map(|it| quoted(&it.to_string())).collect();
+                    fixed(1)?.trim().chars().map(|it| string_literal(&it.to_string())).collect();
                 if letters.is_empty() {
                     self.note(element, "a random string has letters and digits, not any character");
                     return (count <= 1 << 16)
-                        .then(|| Text::value(format!("random_string({count})")));
+                        .then(|| Text::placeholder(format!("random_string({count})")));
                 }
                 let own = self.state(name, "letters", &format!("[{}]", letters.join(", ")));
                 let picks = (count <= PICKS_MAX)
@@ -160,7 +161,7 @@ impl Reader<'_, '_, '_> {
                 let kind = fixed(0)?.trim().to_lowercase().replace('-', "");
                 ["md5", "sha1", "sha256", "sha384", "sha512"].contains(&&*kind).then_some(())?;
                 let case = if fixed(3)?.trim() == "true" { ".upper()" } else { "" };
-                format!("hash(\"{kind}\", {}){case}", text(1).and(text(2)).as_string())
+                format!("hash(\"{kind}\", {}){case}", text(1).and(text(2)).string_expression())
             }
             "__intSum" | "__longSum" => {
                 let terms: Vec<String> = given.iter().map(|it| self.whole(it)).collect();
@@ -184,9 +185,9 @@ impl Reader<'_, '_, '_> {
         element: &Element,
     ) -> Option<Text> {
         let value = self.evaluated(name, given, element)?;
-        let written: Vec<&str> = given.iter().map(|it| it.as_fixed().unwrap_or("${}")).collect();
+        let written: Vec<&str> = given.iter().map(|it| it.as_literal().unwrap_or("${}")).collect();
         let Some(result) = result_variable(name, &written) else { return Some(value) };
-        self.before.push(Step::Set(result.to_owned(), value.expression()));
-        Some(Text::value(variable(result)))
+        self.before.push(Step::Set { variable: result.to_owned(), value: value.expression() });
+        Some(Text::placeholder(variable(result)))
     }
 }

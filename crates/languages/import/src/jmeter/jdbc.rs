@@ -3,23 +3,24 @@
 use super::tree::Element;
 use super::{Reader, Scope};
 use crate::capture::{Capture, Otherwise};
-use crate::json_template::Data;
+use crate::expression::string_literal;
+use crate::json_template::JsonTemplate;
 use crate::request::Request;
 use crate::step::{Sql, Step};
-use crate::text::{Piece, Text, quoted};
+use crate::text::{Piece, Text};
 
 /// Builds a statement whose values are parameters.
 #[derive(Default)]
 struct Statement {
     is_postgres: bool,
     query: String,
-    params: Vec<Data>,
+    params: Vec<JsonTemplate>,
     /// The string that is open.
     string: Option<Text>,
 }
 
 impl Statement {
-    fn bind(&mut self, value: Data) {
+    fn bind(&mut self, value: JsonTemplate) {
         self.params.push(value);
         self.query +=
             &if self.is_postgres { format!("${}", self.params.len()) } else { "?".to_owned() };
@@ -28,16 +29,16 @@ impl Statement {
     fn add_fixed(
         &mut self,
         text: &str,
-        arguments: &mut impl Iterator<Item = Data>,
+        arguments: &mut impl Iterator<Item = JsonTemplate>,
     ) -> Result<(), String> {
         let mut chars = text.chars().peekable();
         while let Some(c) = chars.next() {
             match (c, self.string.take()) {
                 ('\'', None) => self.string = Some(Text::default()),
                 ('\'', Some(string)) if chars.next_if_eq(&'\'').is_none() => {
-                    match string.as_fixed() {
+                    match string.as_literal() {
                         Some(fixed) => self.query += &format!("'{}'", fixed.replace('\'', "''")),
-                        None => self.bind(Data::Text(string)),
+                        None => self.bind(JsonTemplate::Text(string)),
                     }
                 }
                 (_, Some(mut string)) => {
@@ -55,7 +56,7 @@ impl Statement {
 
     fn add_value(&mut self, expr: &str) -> Result<(), String> {
         if let Some(string) = &mut self.string {
-            string.push(Piece::Value(expr.to_owned()));
+            string.push(Piece::Placeholder(expr.to_owned()));
             return Ok(());
         }
         let before = self.query.trim_end().to_lowercase();
@@ -63,13 +64,13 @@ impl Statement {
             || (self.query.ends_with(char::is_whitespace)
                 && ["limit", "offset", "between", "and"].iter().any(|it| before.ends_with(it)));
         is_value
-            .then(|| self.bind(number(&Text::value(expr.to_owned()))))
+            .then(|| self.bind(number(&Text::placeholder(expr.to_owned()))))
             .ok_or("a variable in its statement is not a value".to_owned())
     }
 }
 
-fn number(text: &Text) -> Data {
-    Data::Typed(format!("json_decode({})", text.as_string()))
+fn number(text: &Text) -> JsonTemplate {
+    JsonTemplate::Typed(format!("json_decode({})", text.string_expression()))
 }
 
 /// The names of the columns of a `SELECT`, as far as it spells them.
@@ -158,7 +159,8 @@ impl<'e> Reader<'_, '_, 'e> {
         scope: &Scope<'e>,
     ) -> Result<Vec<Step>, String> {
         let connection = self.connection(sampler)?;
-        let is_postgres = connection.iter().any(|it| it.1.start().starts_with("postgres:"));
+        let is_postgres =
+            connection.iter().any(|it| it.1.literal_prefix().starts_with("postgres:"));
         let text = match (sampler.text("queryType"), self.property(sampler, "query")) {
             (word @ ("Commit" | "Rollback"), _) => word.to_uppercase().as_str().into(),
             (kind, text)
@@ -171,24 +173,24 @@ impl<'e> Reader<'_, '_, 'e> {
         let types = sampler.text("queryArgumentsTypes").split(',').map(str::trim);
         let values = self.property(sampler, "queryArguments").split(',', usize::MAX);
         let mut arguments = values.into_iter().zip(types).map(|(value, kind)| match () {
-            () if value.as_fixed() == Some("]NULL[") => Data::Plain("null".to_owned()),
+            () if value.as_literal() == Some("]NULL[") => JsonTemplate::Plain("null".to_owned()),
             () if ["INT", "DOUBLE", "FLOAT", "REAL", "BOOLEAN"]
                 .iter()
                 .any(|it| kind.contains(it)) =>
             {
                 number(&value)
             }
-            () => Data::Text(Text::value(value.as_string())),
+            () => JsonTemplate::Text(Text::placeholder(value.string_expression())),
         });
         let mut statement = Statement { is_postgres, ..Statement::default() };
         for piece in text.pieces() {
             let constant = self.value_of(&[piece.clone()].into_iter().collect());
             match (piece, constant) {
-                (Piece::Fixed(text), _) => statement.add_fixed(text, &mut arguments)?,
+                (Piece::Literal(text), _) => statement.add_fixed(text, &mut arguments)?,
                 (_, Some(text)) if statement.string.is_none() => {
                     statement.add_fixed(&text, &mut arguments)?
                 }
-                (Piece::Value(expr), _) => statement.add_value(expr)?,
+                (Piece::Placeholder(expr), _) => statement.add_value(expr)?,
             }
         }
         let Statement { query, params, string: None, .. } = statement else {
@@ -211,7 +213,10 @@ impl<'e> Reader<'_, '_, 'e> {
                 .cloned()
                 .flatten()
                 .ok_or("a variable takes a column without a name")?;
-            let values = format!("json({})", quoted(&format!("$.rows[*][{}]", quoted(&column))));
+            let values = format!(
+                "json({})",
+                string_literal(&format!("$.rows[*][{}]", string_literal(&column)))
+            );
             request.captures.push(Capture::value(&self.whole_list(name), values, Otherwise::Keep));
         }
         if scope.in_order().any(|it| {
@@ -221,6 +226,6 @@ impl<'e> Reader<'_, '_, 'e> {
         }
         self.process(&mut request, scope, false);
         self.test.report.requests.add(true);
-        Ok(vec![Step::Sql(request.into(), Sql { connection, query, params })])
+        Ok(vec![Step::Sql { request: request.into(), sql: Sql { connection, query, params } }])
     }
 }

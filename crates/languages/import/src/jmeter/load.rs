@@ -28,7 +28,7 @@ fn ramp(vus: u64, [rise, hold, fall]: [u64; 3]) -> Yaml {
 pub(super) fn stop_loops_on_time(workflow: &mut Workflow) {
     let mut has_loop = false;
     each_step(&mut workflow.steps, &mut |step| {
-        has_loop |= matches!(step, Step::While(..) | Step::Repeat(..) | Step::ForEach(..));
+        has_loop |= matches!(step, Step::While { .. } | Step::Repeat { .. } | Step::ForEach { .. });
     });
     if !has_loop {
         return;
@@ -100,9 +100,9 @@ impl Reader<'_, '_, '_> {
             return Ok(threads);
         }
         if rise > 0 && threads > 1 {
-            workflow
-                .setup
-                .push(Step::PauseFor(format!("(vu.id - 1) * {} / {threads}", rise * 1_000)));
+            workflow.setup.push(Step::PauseFor {
+                millis: format!("(vu.id - 1) * {} / {threads}", rise * 1_000),
+            });
         }
         self.group.iterations =
             Some(loops.unsigned_abs()).filter(|it| duration == 0 && *it < 1 << 24);

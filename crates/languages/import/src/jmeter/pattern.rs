@@ -2,7 +2,8 @@
 
 use hyperscale_expr::PatternKind;
 
-use crate::text::{Text, in_quotes};
+use crate::expression::double_quoted;
+use crate::text::Text;
 
 /// Translates a Perl pattern. There, braces are literal unless they form a quantifier, any sign can
 /// be escaped, and classes do not nest.
@@ -42,8 +43,8 @@ fn translated(perl: &str) -> String {
 
 /// A pattern, with the variables in it. Fails if the engine does not support it.
 pub(super) fn regex(perl: &Text) -> Result<Text, String> {
-    let pattern = perl.map_fixed(|it| translated(it).as_str().into());
-    let Some(fixed) = pattern.as_fixed() else { return Ok(pattern) };
+    let pattern = perl.map_literals(|it| translated(it).as_str().into());
+    let Some(fixed) = pattern.as_literal() else { return Ok(pattern) };
     PatternKind::Regex.check(fixed).map_err(|why| format!("a pattern is not supported: {why}"))?;
     Ok(pattern)
 }
@@ -74,7 +75,11 @@ pub(super) fn json_path(written: &str) -> Result<String, String> {
             () if is_word && !name.is_empty() => ".",
             () => "",
         });
-        path.push_str(&if is_word { name.to_owned() } else { format!("[{}]", in_quotes(name)) });
+        path.push_str(&if is_word {
+            name.to_owned()
+        } else {
+            format!("[{}]", double_quoted(name))
+        });
         let mut depth = 0;
         let brackets = after.find(|c| {
             depth += i32::from(c == '[') - i32::from(c == ']');

@@ -4,9 +4,11 @@ use hyperscale_charset::Encoding;
 
 use super::tree::Element;
 use super::{LAST_OK, Reader, Scope, varies};
-use crate::request::{Body, Fields, Part, Request, encoded_fields, is_grouped};
+use crate::expression::{stringified, variable, variables_in};
+use crate::fields::{Fields, encoded_fields, is_grouped_by_name};
+use crate::request::{Body, Part, Request};
 use crate::step::Step;
-use crate::text::{Piece, Text, as_text, percent_decoded, variable, variables_in};
+use crate::text::{Piece, Text, percent_decoded};
 use crate::yaml::Yaml;
 
 /// A parameter of an HTTP sampler.
@@ -21,25 +23,28 @@ struct Argument<'e> {
 /// Whether a text may have characters other than ASCII.
 fn may_be_foreign(text: &Text) -> bool {
     text.pieces().iter().any(|piece| match piece {
-        Piece::Fixed(text) => !text.is_ascii(),
-        Piece::Value(expr) => !["uuid(", "random_", "now", "vu.", "time_format(", "url_encode("]
-            .iter()
-            .any(|it| expr.starts_with(it)),
+        Piece::Literal(text) => !text.is_ascii(),
+        Piece::Placeholder(expr) => {
+            !["uuid(", "random_", "now", "vu.", "time_format(", "url_encode("]
+                .iter()
+                .any(|it| expr.starts_with(it))
+        }
     })
 }
 
 /// JMeter decodes a field of a form that it need not encode, and encodes it again.
 fn decoded(text: &Text) -> Option<Text> {
     let pieces = text.pieces().iter().map(|piece| match piece {
-        Piece::Fixed(text) => percent_decoded(&text.replace('+', " ")).map(Piece::Fixed),
-        Piece::Value(expr)
-            if !may_be_foreign(&Text::value(expr.clone())) && !expr.starts_with("url_") =>
+        Piece::Literal(text) => percent_decoded(&text.replace('+', " ")).map(Piece::Literal),
+        Piece::Placeholder(expr)
+            if !may_be_foreign(&Text::placeholder(expr.clone())) && !expr.starts_with("url_") =>
         {
             Some(piece.clone())
         }
-        Piece::Value(expr) => {
-            Some(Piece::Value(format!("url_decode({}.replace(\"+\", \" \"))", as_text(expr))))
-        }
+        Piece::Placeholder(expr) => Some(Piece::Placeholder(format!(
+            "url_decode({}.replace(\"+\", \" \"))",
+            stringified(expr)
+        ))),
     });
     pieces.collect()
 }
@@ -89,7 +94,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let [scheme, host, port, mut path] =
             ["protocol", "domain", "port", "path"].map(|it| self.setting(http, it));
         // The start of a path may be a whole URL.
-        while let Some((first @ Piece::Value(_), rest)) = path.pieces().split_first()
+        while let Some((first @ Piece::Placeholder(_), rest)) = path.pieces().split_first()
             && let Some(value) = self.value_of(&[first.clone()].into_iter().collect())
         {
             path = Text::from(value.as_str()).and(rest.iter().cloned().collect::<Text>());
@@ -97,16 +102,17 @@ impl<'e> Reader<'_, '_, 'e> {
         // JMeter encodes the spaces of a path with its own query, but not those of parameters.
         let (path, query) = path.split_once('?');
         let query = query.map(|mut query| {
-            let plain =
-                query.values_mut().filter(|it| may_be_foreign(&Text::value((**it).clone())));
-            plain.for_each(|expr| *expr = format!("{}.replace(\" \", \"%20\")", as_text(expr)));
-            query.map_fixed(|it| it.replace(' ', "%20").as_str().into())
+            let plain = query
+                .placeholders_mut()
+                .filter(|it| may_be_foreign(&Text::placeholder((**it).clone())));
+            plain.for_each(|expr| *expr = format!("{}.replace(\" \", \"%20\")", stringified(expr)));
+            query.map_literals(|it| it.replace(' ', "%20").as_str().into())
         });
         let path = query.into_iter().fold(path, |path, query| path.and("?").and(query));
         let scheme = if scheme.is_empty() {
             "http".into()
         } else {
-            scheme.map_fixed(|it| it.to_lowercase().as_str().into())
+            scheme.map_literals(|it| it.to_lowercase().as_str().into())
         };
         let has_port =
             self.value_of(&port).is_none_or(|it| it.trim().parse::<u16>().is_ok_and(|it| it > 0));
@@ -115,13 +121,13 @@ impl<'e> Reader<'_, '_, 'e> {
         } else {
             Text::default()
         });
-        let start = path.start();
+        let start = path.literal_prefix();
         let is_whole = start.starts_with("http://") || start.starts_with("https://");
         // A variable that nothing sets stands for the origin.
         let first = path
             .pieces()
             .first()
-            .and_then(|it| if let Piece::Value(it) = it { Some(it) } else { None });
+            .and_then(|it| if let Piece::Placeholder(it) = it { Some(it) } else { None });
         let is_unknown = first.is_some_and(|expr| {
             variables_in(expr).any(|it| {
                 *expr == variable(&it)
@@ -133,7 +139,7 @@ impl<'e> Reader<'_, '_, 'e> {
             () if is_whole => path.clone(),
             () if start.is_empty() && is_unknown => path.clone(),
             () if start.is_empty() && !path.is_empty() => {
-                request.base = Some(origin);
+                request.fallback_origin = Some(origin);
                 path.clone()
             }
             () => origin.and(if start.starts_with('/') { "" } else { "/" }).and(path.clone()),
@@ -161,17 +167,17 @@ impl<'e> Reader<'_, '_, 'e> {
             );
         }
         let field = |it: &&Argument<'_>| {
-            Some((it.name.as_fixed().filter(|_| it.is_plain)?.to_owned(), it.value.clone()))
+            Some((it.name.as_literal().filter(|_| it.is_plain)?.to_owned(), it.value.clone()))
         };
         let start = request
             .url
             .pieces()
             .first()
-            .filter(|_| request.base.is_some() && !named.is_empty())
+            .filter(|_| request.fallback_origin.is_some() && !named.is_empty())
             .cloned();
         if let Some(fields) = named.iter().map(field).collect::<Option<Fields>>()
             && start.is_none()
-            && is_grouped(&[&request.query[..], &fields].concat())
+            && is_grouped_by_name(&[&request.query[..], &fields].concat())
         {
             return request.query.extend(fields);
         }
@@ -182,11 +188,11 @@ impl<'e> Reader<'_, '_, 'e> {
             name.and(between).and(value)
         });
         let query = Text::joined(pairs, "&");
-        self.note_refused(&query.map_fixed(|it| it.replace(' ', "|").as_str().into()), http);
+        self.note_refused(&query.map_literals(|it| it.replace(' ', "|").as_str().into()), http);
         if request.has_charset() && may_be_foreign(&query) {
             self.note(http.holders[0], "a query is encoded as UTF-8");
         }
-        let Some(Piece::Value(start)) = start else { return request.add_query(&query) };
+        let Some(Piece::Placeholder(start)) = start else { return request.add_query(&query) };
         // A variable can hold a whole URL.
         let own = std::mem::take(&mut request.query);
         let url = if own.is_empty() {
@@ -194,13 +200,13 @@ impl<'e> Reader<'_, '_, 'e> {
         } else {
             request.url.clone().and("?").and(encoded_fields(&own))
         };
-        let between = format!("({}.contains(\"?\") ? \"&\" : \"?\")", url.as_string());
+        let between = format!("({}.contains(\"?\") ? \"&\" : \"?\")", url.string_expression());
         let added = format!(
             "{}.matches(\"^https?://\") ? \"\" : {between} + {}",
-            as_text(&start),
-            query.as_string()
+            stringified(&start),
+            query.string_expression()
         );
-        request.url = url.and(Text::value(added));
+        request.url = url.and(Text::placeholder(added));
     }
 
     fn multipart(
@@ -216,7 +222,7 @@ impl<'e> Reader<'_, '_, 'e> {
         for Argument { name, value, element, .. } in
             arguments.iter().filter(|it| !it.name.is_empty())
         {
-            let name = name.as_fixed().ok_or("the name of one of its parts varies")?;
+            let name = name.as_literal().ok_or("the name of one of its parts varies")?;
             let kind = Some(element.text("HTTPArgument.content_type"))
                 .filter(|it| !it.is_empty())
                 .unwrap_or("text/plain");
@@ -236,7 +242,10 @@ impl<'e> Reader<'_, '_, 'e> {
             } else {
                 format!("{kind}; charset={charset}")
             };
-            parts.push((name.to_owned(), Part::Text(value.clone(), (!is_lax).then_some(kind))));
+            parts.push((
+                name.to_owned(),
+                Part::Text { text: value.clone(), content_type: (!is_lax).then_some(kind) },
+            ));
         }
         for file in files {
             let [source, name, kind] = ["path", "paramname", "mimetype"]
@@ -270,7 +279,7 @@ impl<'e> Reader<'_, '_, 'e> {
             _ if is_file && arguments.is_empty() => {
                 let path = self.constant(files[0], "File.path")?;
                 request.body = Body::File(self.test.copy_file(&request.place, &path));
-                request.set_default_type(files[0].text("File.mimetype"));
+                request.set_default_content_type(files[0].text("File.mimetype"));
             }
             _ if is_raw => {
                 let body = Text::joined(
@@ -286,20 +295,22 @@ impl<'e> Reader<'_, '_, 'e> {
                 }
                 let label =
                     if charset.is_empty() { String::new() } else { format!("; charset={charset}") };
-                request.set_default_type(&format!("text/plain{label}"));
+                request.set_default_content_type(&format!("text/plain{label}"));
                 request.set_body(body, "");
             }
             _ => {
                 let field = |it: &Argument<'_>| match it.is_plain {
-                    true => Some((it.name.as_fixed()?.to_owned(), it.value.clone())),
-                    false => Some((decoded(&it.name)?.as_fixed()?.to_owned(), decoded(&it.value)?)),
+                    true => Some((it.name.as_literal()?.to_owned(), it.value.clone())),
+                    false => {
+                        Some((decoded(&it.name)?.as_literal()?.to_owned(), decoded(&it.value)?))
+                    }
                 };
                 let fields: Option<Fields> =
                     arguments.iter().filter(|it| !it.name.is_empty()).map(field).collect();
                 let fields = fields
                     .ok_or("the name of one of its fields varies, or a value is not UTF-8")?;
                 let charset = if charset.is_empty() { "UTF-8" } else { &charset };
-                request.set_default_type(&format!(
+                request.set_default_content_type(&format!(
                     "application/x-www-form-urlencoded; charset={charset}"
                 ));
                 request.body = if fields.is_empty() { Body::None } else { Body::Form(fields) };
@@ -322,12 +333,12 @@ impl<'e> Reader<'_, '_, 'e> {
                 let is_replaced = at > 0 && nearer.contains(&name);
                 // A `host` header that repeats the URL is dropped, so that it follows the target.
                 let is_own_host = name == "host"
-                    && request.url.written().contains(&format!("://{}", value.written()));
+                    && request.url.to_template().contains(&format!("://{}", value.to_template()));
                 if !is_replaced
                     && !is_own_host
                     && let Err(why) = request.add_header(&name, value)
                 {
-                    self.note(manager, &why);
+                    self.note(manager, &why.to_string());
                 }
                 nearer.push(name);
             }
@@ -347,7 +358,7 @@ impl<'e> Reader<'_, '_, 'e> {
         if !charset.is_empty()
             && Encoding::named(&charset).ok_or("its encoding is not known")? != Encoding::UTF_8
         {
-            request.keys.push(("charset", Yaml::fixed(&charset)));
+            request.keys.push(("charset", Yaml::literal(&charset)));
         }
         let is_whole = self.set_url(&mut request, http);
         let mut arguments = self.arguments(http);
@@ -357,8 +368,8 @@ impl<'e> Reader<'_, '_, 'e> {
         {
             if varies(value) {
                 let own = self.state(element.text("Argument.value"), "value", "null");
-                self.before.push(Step::Set(own.clone(), value.expression()));
-                *value = Text::value(variable(&own));
+                self.before.push(Step::Set { variable: own.clone(), value: value.expression() });
+                *value = Text::placeholder(variable(&own));
             }
         }
         if ["GET", "DELETE", "OPTIONS"].contains(&&*request.method) && !is_whole {
@@ -445,7 +456,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let mut request = self.request(sampler, scope)?;
         sampler.attribute("testname").clone_into(&mut request.name);
         let clearing = self.use_managers(&mut request, scope);
-        let Some(mut request) = self.test.admit(request) else { return Ok(Vec::new()) };
+        let Some(mut request) = self.test.admit_request(request) else { return Ok(Vec::new()) };
         self.process(&mut request, scope, true);
         Ok(clearing.into_iter().chain([request.into()]).collect())
     }
@@ -455,30 +466,30 @@ impl<'e> Reader<'_, '_, 'e> {
         nested.into_iter().for_each(|it| self.leave_out(it, "a sampler cannot contain others"));
         let mut steps = self.preparation(&scope);
         sampler.visit();
-        let own = match kind {
-            _ if sampler.is_http() => self.http(sampler, &scope),
-            "JDBCSampler" => self.query(sampler, &scope),
-            "TestAction" => self.action(sampler).map(Vec::from_iter),
-            "DebugSampler" => {
-                sampler.ignore_own();
-                if scope.in_order().any(|it| {
-                    it.kind().ends_with("Assertion")
-                        || it.kind().ends_with("Extractor")
-                        || it.kind() == "JSONPostProcessor"
-                }) {
-                    self.note(
-                        sampler,
-                        "extractors and assertions do not run on the text of a Debug Sampler",
-                    );
+        let own =
+            match kind {
+                _ if sampler.is_http() => self.http(sampler, &scope),
+                "JDBCSampler" => self.query(sampler, &scope),
+                "TestAction" => self.action(sampler).map(Vec::from_iter),
+                "DebugSampler" => {
+                    sampler.ignore_own();
+                    if scope.in_order().any(|it| {
+                        it.kind().ends_with("Assertion")
+                            || it.kind().ends_with("Extractor")
+                            || it.kind() == "JSONPostProcessor"
+                    }) {
+                        self.note(
+                            sampler,
+                            "extractors and assertions do not run on the text of a Debug Sampler",
+                        );
+                    }
+                    Ok(Vec::from_iter(self.mentioned.contains(LAST_OK).then(|| Step::Set {
+                        variable: LAST_OK.to_owned(),
+                        value: "true".to_owned(),
+                    })))
                 }
-                Ok(Vec::from_iter(
-                    self.mentioned
-                        .contains(LAST_OK)
-                        .then(|| Step::Set(LAST_OK.to_owned(), "true".to_owned())),
-                ))
-            }
-            _ => Err(format!("a {kind} is not translated")),
-        };
+                _ => Err(format!("a {kind} is not translated")),
+            };
         steps.append(&mut self.before);
         match own {
             Ok(own) => steps.extend(own),
@@ -486,7 +497,7 @@ impl<'e> Reader<'_, '_, 'e> {
         }
         if sampler.is_disabled() {
             self.note(sampler, "switched off in the plan; it stands under the condition \"false\"");
-            return vec![Step::If("false".to_owned(), steps)];
+            return vec![Step::If { condition: "false".to_owned(), steps }];
         }
         steps
     }

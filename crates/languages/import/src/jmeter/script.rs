@@ -3,8 +3,8 @@
 use super::Reader;
 use super::condition::Language;
 use super::tree::Element;
+use crate::expression::stringified;
 use crate::step::Step;
-use crate::text::as_text;
 
 /// The name and the code of the value in `vars.put("name", value)`.
 fn assignment(line: &str) -> Option<(&str, &str)> {
@@ -42,7 +42,7 @@ impl Reader<'_, '_, '_> {
             let (name, value) = assignment(line)?;
             let value =
                 self.computed(&value.into(), Language::Groovy).filter(|it| !it.contains(" ? "))?;
-            Some(Step::Set(name.to_owned(), as_text(&value)))
+            Some(Step::Set { variable: name.to_owned(), value: stringified(&value) })
         };
         script.lines().map(str::trim).filter(is_needed).map(step).collect()
     }

@@ -48,8 +48,10 @@ impl<'e> Reader<'_, '_, 'e> {
             parts.extend((all.iter().filter(|it| clears(it)).count() > 0).then_some(part));
         }
         parts.extend(self.group.is_new_user.then_some("connections"));
-        (!parts.is_empty())
-            .then(|| Step::Plain("clear", Yaml::List(parts.into_iter().map(Yaml::plain).collect())))
+        (!parts.is_empty()).then(|| Step::Plain {
+            action: "clear",
+            value: Yaml::List(parts.into_iter().map(Yaml::plain).collect()),
+        })
     }
 
     /// The manager of a kind that applies: each replaces the one before, so the farthest does.
@@ -65,7 +67,7 @@ impl<'e> Reader<'_, '_, 'e> {
 
     /// The start of a URL, as far as it is known before the test runs.
     fn known_start(&self, request: &Request) -> String {
-        let pieces = request.base.as_ref().unwrap_or(&request.url).pieces().iter();
+        let pieces = request.fallback_origin.as_ref().unwrap_or(&request.url).pieces().iter();
         pieces
             .map_while(|piece: &Piece| self.value_of(&[piece.clone()].into_iter().collect()))
             .collect()
@@ -148,7 +150,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 let all: Result<Vec<IpAddr>, _> =
                     addresses.split(',').map(|it| it.trim().parse()).collect();
                 match all.ok().filter(|_| url::Host::parse(&name).is_ok()) {
-                    Some(all) => hosts.push((name.to_lowercase(), Yaml::List(all.iter().map(|it| Yaml::fixed(&it.to_string())).collect()))),
+                    Some(all) => hosts.push((name.to_lowercase(), Yaml::List(all.iter().map(|it| Yaml::literal(&it.to_string())).collect()))),
                     None => self.test.report.note_target(
                         &format!("{name}, {}", manager.place()),
                         "a static host that is not an IP address is left out, so its own name gets the load; set `defaults.net.resolve`",
@@ -160,14 +162,16 @@ impl<'e> Reader<'_, '_, 'e> {
             .ok()
             .and_then(|it| it.host_str().map(str::to_owned))
         else {
-            return hosts
-                .into_iter()
-                .for_each(|(name, to)| self.test.resolve(&request.place, name, Some(to)));
+            return hosts.into_iter().for_each(|(name, to)| {
+                self.test.set_host_addresses(&request.place, name, Some(to))
+            });
         };
         if hosts.iter().all(|(name, _)| *name != host) {
-            self.test.resolve(&request.place, host, None);
+            self.test.set_host_addresses(&request.place, host, None);
         }
-        hosts.into_iter().for_each(|(name, to)| self.test.resolve(&request.place, name, Some(to)));
+        hosts
+            .into_iter()
+            .for_each(|(name, to)| self.test.set_host_addresses(&request.place, name, Some(to)));
     }
 
     /// Applies the managers in the scope of a sampler. Returns a step that must precede it.
@@ -180,7 +184,9 @@ impl<'e> Reader<'_, '_, 'e> {
         self.use_credentials(request, scope);
         self.use_hosts(request, scope);
         let Some(cache) = self.manager("CacheManager", scope) else {
-            return request.has_resources.then(|| Step::Plain("clear", Yaml::plain("cache")));
+            return request
+                .has_resources
+                .then(|| Step::Plain { action: "clear", value: Yaml::plain("cache") });
         };
         let mode = Yaml::plain(if cache.is("useExpires") { "true" } else { "revalidate" });
         request.keys.extend((request.method == "GET").then_some(("cache", mode)));

@@ -2,8 +2,9 @@
 
 use super::Reader;
 use super::tree::Element;
-use crate::model::UNKNOWN;
-use crate::text::{CLOSE, OPEN, Piece, Text};
+use crate::expression::{VARIABLE_END, VARIABLE_START};
+use crate::model::UNKNOWN_VALUE;
+use crate::text::{Piece, Text};
 
 /// Maximum nesting of functions and variables that is resolved.
 const DEPTH_MAX: usize = 8;
@@ -55,13 +56,13 @@ impl Reader<'_, '_, '_> {
                 text = text.and(known.unwrap_or_else(|| {
                     let what = "is not translated; `CHANGE-ME` stands for its value";
                     self.note(element, &format!("the function `{name}` {what}"));
-                    UNKNOWN.into()
+                    UNKNOWN_VALUE.into()
                 }));
                 rest = after;
             } else if let Some((name, after)) =
                 rest.strip_prefix("${").and_then(|it| it.split_once('}'))
             {
-                text.push(Piece::Value(self.variable(name)));
+                text.push(Piece::Placeholder(self.variable(name)));
                 rest = after;
             } else {
                 let is_escape = rest.starts_with('\\') && rest[1..].starts_with(['\\', '$', ',']);
@@ -79,7 +80,7 @@ impl Reader<'_, '_, '_> {
             return written.into();
         }
         let text = self.nested(written, element, 0);
-        if text.as_fixed().is_some() && !written.contains("${__") { written.into() } else { text }
+        if text.as_literal().is_some() && !written.contains("${__") { written.into() } else { text }
     }
 
     pub(super) fn property(&mut self, element: &Element, name: &str) -> Text {
@@ -90,13 +91,13 @@ impl Reader<'_, '_, '_> {
         let piece = |piece: &Piece| {
             *left = left.checked_sub(1)?;
             let expr = match piece {
-                Piece::Fixed(fixed) => return Some(fixed.clone()),
-                Piece::Value(expr) => expr,
+                Piece::Literal(fixed) => return Some(fixed.clone()),
+                Piece::Placeholder(expr) => expr,
             };
             if let Some(name) = expr.strip_prefix("env.") {
-                return self.test.env.iter().find(|it| it.0 == name).map(|it| it.1.clone());
+                return self.test.env_default(name).map(str::to_owned);
             }
-            let name = expr.strip_prefix(OPEN)?.strip_suffix(CLOSE)?;
+            let name = expr.strip_prefix(VARIABLE_START)?.strip_suffix(VARIABLE_END)?;
             let value = self.test.variables.get(name).filter(|_| !self.assigned.contains(name))?;
             self.value_within(value, left)
         };
@@ -104,7 +105,7 @@ impl Reader<'_, '_, '_> {
             .iter()
             .map(piece)
             .collect::<Option<String>>()
-            .filter(|it| !it.contains(UNKNOWN))
+            .filter(|it| !it.contains(UNKNOWN_VALUE))
     }
 
     /// The value of text whose variables are constants, or properties with defaults.
@@ -139,12 +140,15 @@ impl Reader<'_, '_, '_> {
             return value.trim().parse::<i64>().unwrap_or(0).to_string();
         }
         match text.pieces() {
-            [Piece::Value(expr)]
+            [Piece::Placeholder(expr)]
                 if ["random_int(", "size(", "vu."].iter().any(|it| expr.starts_with(it)) =>
             {
                 expr.clone()
             }
-            _ => format!("({it}.matches(\"^-?[0-9]+$\") ? int({it}) : 0)", it = text.as_string()),
+            _ => format!(
+                "({it}.matches(\"^-?[0-9]+$\") ? int({it}) : 0)",
+                it = text.string_expression()
+            ),
         }
     }
 }

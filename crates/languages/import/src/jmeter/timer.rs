@@ -2,26 +2,27 @@
 
 use super::Reader;
 use super::tree::Element;
+use crate::expression::variable;
 use crate::step::Step;
-use crate::text::variable;
 use crate::yaml::Yaml;
 
 /// A pause for an expression of milliseconds.
 pub(super) fn pause(millis: String) -> Option<Step> {
     match millis.parse::<i64>() {
         Ok(..=0) => None,
-        Ok(millis) => {
-            Some(Step::Plain("pause", Yaml::millis(millis.unsigned_abs().min(i32::MAX as u64))))
-        }
-        Err(_) => Some(Step::PauseFor(millis)),
+        Ok(millis) => Some(Step::Plain {
+            action: "pause",
+            value: Yaml::millis(millis.unsigned_abs().min(i32::MAX as u64)),
+        }),
+        Err(_) => Some(Step::PauseFor { millis }),
     }
 }
 
 fn normal(mean: u64, deviation: u64) -> Step {
-    Step::Plain(
-        "pause",
-        Yaml::map([("normal", Yaml::millis(mean)), ("sd", Yaml::millis(deviation))]),
-    )
+    Step::Plain {
+        action: "pause",
+        value: Yaml::map([("normal", Yaml::millis(mean)), ("sd", Yaml::millis(deviation))]),
+    }
 }
 
 impl Reader<'_, '_, '_> {
@@ -42,8 +43,8 @@ impl Reader<'_, '_, '_> {
         let due = self.state(timer.kind(), "due", "0");
         let own = variable(&due);
         Ok(vec![
-            Step::Set(due, format!("max(now, {own} + {period})")),
-            Step::PauseFor(format!("{own} - now")),
+            Step::Set { variable: due, value: format!("max(now, {own} + {period})") },
+            Step::PauseFor { millis: format!("{own} - now") },
         ])
     }
 
@@ -62,14 +63,17 @@ impl Reader<'_, '_, '_> {
             (_, Ok((delay, 0))) if kind.ends_with("RandomTimer") => {
                 return Ok(Vec::from_iter(pause(delay.to_string())));
             }
-            ("UniformRandomTimer", Ok((delay, range))) => {
-                Step::Plain("pause", Yaml::plain(format!("{delay}ms..{}ms", delay + range)))
-            }
-            ("UniformRandomTimer", Err(_)) => Step::PauseFor(format!(
-                "{} + random_int(0, max(0, {}))",
-                self.whole(&delay),
-                self.whole(&range)
-            )),
+            ("UniformRandomTimer", Ok((delay, range))) => Step::Plain {
+                action: "pause",
+                value: Yaml::plain(format!("{delay}ms..{}ms", delay + range)),
+            },
+            ("UniformRandomTimer", Err(_)) => Step::PauseFor {
+                millis: format!(
+                    "{} + random_int(0, max(0, {}))",
+                    self.whole(&delay),
+                    self.whole(&range)
+                ),
+            },
             ("GaussianRandomTimer", Ok((delay, range))) => normal(delay, range),
             // The normal distribution with the same mean and variance.
             ("PoissonRandomTimer", Ok((delay, mean))) => normal(delay + mean, mean.isqrt()),

@@ -55,7 +55,7 @@ pub(super) fn list(plan: &Element, report: &mut Report) {
             let what = format!("the property `{name}` is not translated");
             match name.contains("proxy") || name.starts_with("DNS") {
                 true => report.note_target(&element.place(), &what),
-                false => report.note(&element.place(), &what),
+                false => report.note_difference(&element.place(), &what),
             }
         }
     });

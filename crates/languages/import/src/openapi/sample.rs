@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{Api, items, members};
-use crate::model::UNKNOWN;
+use crate::model::UNKNOWN_VALUE;
 use crate::names::is_secret;
 
 /// Placeholder for the content of a file.
@@ -26,8 +26,8 @@ fn text(schema: &Value, name: &str) -> Value {
         "uuid" => "00000000-0000-4000-8000-000000000001",
         "uri" | "url" => "https://example.com/",
         "ipv4" => "192.0.2.1",
-        "password" => UNKNOWN,
-        _ if is_secret(name) => UNKNOWN,
+        "password" => UNKNOWN_VALUE,
+        _ if is_secret(name) => UNKNOWN_VALUE,
         _ if name.to_lowercase().contains("email") => "user@example.com",
         _ => {
             let limit = |key: &str| schema[key].as_u64().and_then(|it| usize::try_from(it).ok());

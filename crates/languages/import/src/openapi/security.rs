@@ -31,12 +31,12 @@ impl Reader<'_, '_, '_> {
         let is_whole = url.starts_with('/') || url.contains("://");
         let mut keys = vec![
             ("token_url", Text::from(if is_whole { "" } else { "/" }).and(url)),
-            (plain, Text::value(self.test.environment(plain, None))),
-            (secret, Text::value(self.test.secret(secret, None))),
+            (plain, Text::placeholder(self.test.declare_env(plain, None))),
+            (secret, Text::placeholder(self.test.declare_secret(secret, None))),
         ];
         let scope: Vec<&str> = items(scopes).filter_map(Value::as_str).collect();
         keys.extend((!scope.is_empty()).then(|| ("scope", scope.join(" ").as_str().into())));
-        Some(Auth::Keys("oauth2", keys))
+        Some(Auth::Scheme { name: "oauth2", keys })
     }
 
     fn add_scheme(
@@ -59,13 +59,19 @@ impl Reader<'_, '_, '_> {
         let field = scheme["name"].as_str().unwrap_or(name);
         match &*kind {
             "basic" | "digest" => {
-                let (user, password) =
-                    (self.test.environment("user", None), self.test.secret("password", None));
+                let (user, password) = (
+                    self.test.declare_env("user", None),
+                    self.test.declare_secret("password", None),
+                );
                 let kind = if kind == "basic" { "basic" } else { "digest" };
-                request.auth = Some(Auth::password(kind, Text::value(user), Text::value(password)));
+                request.auth = Some(Auth::password(
+                    kind,
+                    Text::placeholder(user),
+                    Text::placeholder(password),
+                ));
             }
             "apikey" => {
-                let key = Text::value(self.test.secret(name, None));
+                let key = Text::placeholder(self.test.declare_secret(name, None));
                 match scheme["in"].as_str() {
                     Some("query") => {
                         request.query.retain(|(known, _)| known != field);
@@ -83,8 +89,9 @@ impl Reader<'_, '_, '_> {
             "bearer" | "oauth2" | "openidconnect" => {
                 let fetched = self.oauth2(scheme, scopes);
                 request.auth = fetched.or_else(|| {
-                    let token = self.token().unwrap_or_else(|| self.test.secret("token", None));
-                    Some(Auth::Bearer(Text::value(token)))
+                    let token =
+                        self.token().unwrap_or_else(|| self.test.declare_secret("token", None));
+                    Some(Auth::Bearer(Text::placeholder(token)))
                 });
             }
             _ => return Err(format!("the security scheme `{name}` is not translated")),
@@ -101,7 +108,7 @@ impl Reader<'_, '_, '_> {
     ) {
         for (name, scopes) in members(&requirements[0]) {
             let result = self.add_scheme(request, name, scopes);
-            self.test.report.element(&request.place, result);
+            self.test.report.count_element(&request.place, result);
         }
         request.auth.take_if(|auth| is_login && matches!(auth, Auth::Bearer(_)));
     }

@@ -4,7 +4,7 @@ use oxc::ast::ast::Expression;
 
 use super::script::Script;
 use super::value::{Value, argument, compared, pattern, same_type};
-use crate::text::{as_text, negated, quoted};
+use crate::expression::{negated, string_literal, stringified};
 
 /// Chai modifiers that change the subject of an assertion, which is not supported.
 const UNKNOWN: [&str; 5] = ["nested", "length", "lengthOf", "include", "contain"];
@@ -24,7 +24,7 @@ fn premise(of: &Value, word: &str, is_negated: bool) -> Option<String> {
         _ => of
             .holder()
             .filter(|it| is_negated && it.0 != "$")
-            .map(|it| format!("json({}) != null", quoted(it.0))),
+            .map(|it| format!("json({}) != null", string_literal(it.0))),
     }
 }
 
@@ -76,7 +76,7 @@ impl Script<'_, '_> {
                     ("a" | "an", Some(kind)) => of.is_of_type(&kind.fixed()?.to_lowercase())?,
                     ("include" | "includes" | "contain" | "contains", Some(Value::Text(part))) => {
                         let part = Value::Text(part).expr()?;
-                        let within = format!("{}.contains({part})", as_text(&expr));
+                        let within = format!("{}.contains({part})", stringified(&expr));
                         match &of {
                             Value::Other(list) if list.starts_with('[') => {
                                 format!("({part} in {expr})")
@@ -102,8 +102,8 @@ impl Script<'_, '_> {
                     }
                     ("match", _) => format!(
                         "{}.matches({})",
-                        as_text(&expr),
-                        quoted(&pattern(argument(call?, 0)?)?)
+                        stringified(&expr),
+                        string_literal(&pattern(argument(call?, 0)?)?)
                     ),
                     (word @ ("true" | "false"), None) => format!("({expr} == {word})"),
                     ("null", None) => compared(&of, "==", &Value::Null)?,

@@ -15,12 +15,12 @@ impl Reader<'_, '_> {
             _ => request.header("authorization").cloned(),
         };
         request.remove_header("authorization");
-        let value = match own.filter(|_| token.as_fixed().is_none_or(str::is_empty)) {
+        let value = match own.filter(|_| token.as_literal().is_none_or(str::is_empty)) {
             Some(own) if token.is_empty() => own,
-            Some(own) => Text::value(format!(
+            Some(own) => Text::placeholder(format!(
                 "{it} == \"\" ? {} : \"Bearer \" + {it}",
-                own.as_string(),
-                it = token.as_string()
+                own.string_expression(),
+                it = token.string_expression()
             )),
             None => return request.auth = (!token.is_empty()).then_some(Auth::Bearer(token)),
         };
@@ -65,10 +65,12 @@ impl Reader<'_, '_> {
                         )
                     },
                 );
-                Auth::Keys(
-                    "aws",
-                    keys.filter(|(key, it)| *key != "session_token" || !it.is_empty()).collect(),
-                )
+                Auth::Scheme {
+                    name: "aws",
+                    keys: keys
+                        .filter(|(key, it)| *key != "session_token" || !it.is_empty())
+                        .collect(),
+                }
             }
             ("basic", _) => Auth::password("basic", setting("username"), setting("password")),
             ("digest", _) => Auth::password("digest", setting("username"), setting("password")),
@@ -92,16 +94,17 @@ impl Reader<'_, '_> {
                         .then(|| ("client_auth", "body".into())),
                 );
                 if !is_usual {
-                    self.test
-                        .report
-                        .note(&self.place, "a token of OAuth 2 is sent as `authorization: Bearer`");
+                    self.test.report.note_difference(
+                        &self.place,
+                        "a token of OAuth 2 is sent as `authorization: Bearer`",
+                    );
                 }
-                Auth::Keys("oauth2", keys)
+                Auth::Scheme { name: "oauth2", keys }
             }
             ("oauth2", _) if is_usual => Auth::Bearer(
                 Some(setting("accessToken"))
                     .filter(|it| !it.is_empty())
-                    .unwrap_or(crate::model::UNKNOWN.into()),
+                    .unwrap_or(crate::model::UNKNOWN_VALUE.into()),
             ),
             ("apikey" | "oauth2", _) => {
                 let (name, prefix, mut value) = match kind {
@@ -116,19 +119,21 @@ impl Reader<'_, '_> {
                 }
                 let name =
                     self.constant(&name).ok_or("left out: a key whose name is a variable")?;
-                self.test.key_fields.insert(name.to_lowercase());
-                if let Some(fixed) = value.as_fixed() {
-                    value = Text::value(
-                        self.test.secret(&name, Some(fixed).filter(|it| !it.is_empty())),
+                self.test.api_key_fields.insert(name.to_lowercase());
+                if let Some(fixed) = value.as_literal() {
+                    value = Text::placeholder(
+                        self.test.declare_secret(&name, Some(fixed).filter(|it| !it.is_empty())),
                     );
                 }
                 if !is_in_query {
                     request.remove_header(&name);
                     request.auth.take_if(|_| name.eq_ignore_ascii_case("authorization"));
-                    return request.add_header(&name, Text::from(prefix.trim_start()).and(value));
+                    return Ok(
+                        request.add_header(&name, Text::from(prefix.trim_start()).and(value))?
+                    );
                 }
-                if request.url.written().contains(&format!("{name}=")) {
-                    self.test.report.note(
+                if request.url.to_template().contains(&format!("{name}=")) {
+                    self.test.report.note_difference(
                         &self.place,
                         "a key is added to the query, and replaces no parameter",
                     );

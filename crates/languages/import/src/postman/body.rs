@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use super::{Reader, entries, text_of};
-use crate::request::{Body, Fields, Part, Request, media_type};
+use crate::fields::Fields;
+use crate::request::{Body, Part, Request, media_type};
 use crate::text::Text;
 
 /// Postman lets JSON have comments, and does not send them.
@@ -30,7 +31,7 @@ impl Reader<'_, '_> {
         let Some((name, text)) = self.field(key, field) else { return Vec::new() };
         let kind = field["contentType"].as_str().filter(|it| !it.is_empty());
         if field["type"] != "file" {
-            return vec![(name, Part::Text(text, kind.map(str::to_owned)))];
+            return vec![(name, Part::Text { text, content_type: kind.map(str::to_owned) })];
         }
         let sources =
             field["src"].as_array().map_or(std::slice::from_ref(&field["src"]), Vec::as_slice);
@@ -57,7 +58,7 @@ impl Reader<'_, '_> {
                 let kind = request
                     .header("content-type")
                     .filter(|_| !has_language)
-                    .map_or(default, Text::start);
+                    .map_or(default, Text::literal_prefix);
                 let raw = text_of(&body["raw"]);
                 let raw = self
                     .text(&if kind.contains("json") { without_comments(&raw) } else { raw }.into());
@@ -78,7 +79,7 @@ impl Reader<'_, '_> {
             }
             "file" => {
                 let source = text_of(&body["file"]["src"]);
-                request.set_default_type(media_type(&source));
+                request.set_default_content_type(media_type(&source));
                 request.body = Body::File(self.test.copy_file(&self.place, &source));
             }
             "graphql" => {
@@ -102,7 +103,7 @@ impl Reader<'_, '_> {
             other => self
                 .test
                 .report
-                .note(&self.place, &format!("left out: a body of the mode `{other}`")),
+                .note_difference(&self.place, &format!("left out: a body of the mode `{other}`")),
         }
     }
 }

@@ -7,12 +7,14 @@ use regex::Regex;
 
 use super::scope::{Access, scope_of};
 use crate::capture::{Capture, Otherwise};
-use crate::json_template::{Data, is_key};
+use crate::expression::{optional_variable, string_literal, variable};
+use crate::json_template::JsonTemplate;
 use crate::model::Test;
 use crate::names::{UsedNames, identifier};
 use crate::request::Request;
 use crate::step::Step;
-use crate::text::{Text, quoted, variable};
+use crate::text::Text;
+use crate::yaml::is_valid_key;
 
 /// A dotted name, with the arguments after it as far as they are literal: a string, or the `key` of
 /// an object. Strings match by themselves, so that no name is found within one.
@@ -77,7 +79,7 @@ impl Uses {
         let (first, rest) = name.split_once('.').unwrap_or((name, ""));
         self.reads_request |= name.starts_with("pm.request") || name == "pm.info.requestName";
         self.sends |= name == "pm.sendRequest";
-        match (name, literal.filter(|it| is_key(it))) {
+        match (name, literal.filter(|it| is_valid_key(it))) {
             (_, Some(key))
                 if let Some((access, scope)) =
                     access.filter(|_| !name.contains("iterationData")) =>
@@ -206,9 +208,9 @@ impl Sandbox {
         (scripts, mut uses): (&[String], Uses),
         is_before: bool,
     ) -> Vec<Step> {
-        let (typed, fixed) = (Data::Typed, |text: &str| Data::Text(text.into()));
-        let map = |all: Vec<(&str, Data)>| {
-            Data::Map(all.into_iter().map(|(key, it)| (key.to_owned(), it)).collect())
+        let (typed, fixed) = (JsonTemplate::Typed, |text: &str| JsonTemplate::Text(text.into()));
+        let map = |all: Vec<(&str, JsonTemplate)>| {
+            JsonTemplate::Map(all.into_iter().map(|(key, it)| (key.to_owned(), it)).collect())
         };
         let mut argument = vec![("iteration", typed("vu.iteration".to_owned()))];
         if uses.reads_request {
@@ -220,10 +222,10 @@ impl Sandbox {
                     .filter(|it| !it.starts_with('$'))
                     .map(str::to_owned),
             );
-            let headers: BTreeMap<&str, Data> = written
+            let headers: BTreeMap<&str, JsonTemplate> = written
                 .headers
                 .iter()
-                .filter(|it| is_key(&it.0))
+                .filter(|it| is_valid_key(&it.0))
                 .map(|(name, it)| (&**name, fixed(it)))
                 .collect();
             let mut keys = vec![
@@ -236,7 +238,7 @@ impl Sandbox {
             argument.push(("request", map(keys)));
         }
         let mut variables: BTreeMap<&str, bool> =
-            uses.read.iter().filter(|it| is_key(it)).map(|it| (&**it, false)).collect();
+            uses.read.iter().filter(|it| is_valid_key(it)).map(|it| (&**it, false)).collect();
         for (name, access, _) in &uses.accesses {
             *variables.entry(name).or_default() |= *access != Access::Get;
         }
@@ -244,13 +246,13 @@ impl Sandbox {
         let unknown = variables
             .iter()
             .filter(|(name, is_set)| **is_set && !test.variables.contains_key(**name));
-        test.removed.extend(unknown.map(|(name, _)| (*name).to_owned()));
+        test.removed_variables.extend(unknown.map(|(name, _)| (*name).to_owned()));
         let value =
             |name: &str| match test.variables.contains_key(name) || self.changed.contains(name) {
                 true => typed(variable(name)),
                 false => {
                     let (own, none) =
-                        (variable(&format!("?{name}")), quoted(&test.without_value(name)));
+                        (optional_variable(name), string_literal(&test.unset_variable_text(name)));
                     typed(format!("{own} == null ? {none} : {own}"))
                 }
             };
@@ -262,7 +264,7 @@ impl Sandbox {
                 map(uses
                     .cookies
                     .iter()
-                    .map(|it| (&**it, typed(format!("cookie({})", quoted(it)))))
+                    .map(|it| (&**it, typed(format!("cookie({})", string_literal(it)))))
                     .collect()),
             ));
         }
@@ -274,7 +276,7 @@ impl Sandbox {
             argument.push(("response", typed(variable(response))));
         }
         if uses.sends {
-            crate::origin::note_other(
+            crate::origin::note_other_origin(
                 test,
                 &request.place,
                 "`pm.sendRequest` goes to its own URL, whatever the target is",
@@ -282,7 +284,8 @@ impl Sandbox {
         }
         let name = format!("{} {}", if is_before { "before" } else { "after" }, request.name);
         let (file, function) = self.function(test, &name, scripts);
-        let member = |of: &str, name: &str| format!("{}.{of}[{}]", variable(result), quoted(name));
+        let member =
+            |of: &str, name: &str| format!("{}.{of}[{}]", variable(result), string_literal(name));
         let mut steps = vec![Step::Script {
             name,
             file,
@@ -296,21 +299,21 @@ impl Sandbox {
             }
             // A request reads a map as JavaScript's text of it.
             let (own, all) = (format!("{header}\n"), variable(result));
-            steps.push(Step::Set(
-                own.clone(),
-                format!(
+            steps.push(Step::Set {
+                variable: own.clone(),
+                value: format!(
                     "{} in {all}.headers ? {} : \"\"",
-                    quoted(header),
+                    string_literal(header),
                     member("headers", header)
                 ),
-            ));
-            let added = request.add_header(header, Text::value(variable(&own)));
-            test.report.element(&request.place, added);
+            });
+            let added = request.add_header(header, Text::placeholder(variable(&own)));
+            test.report.count_element(&request.place, added);
         }
-        let sets = variables
-            .iter()
-            .filter(|(_, is_set)| **is_set)
-            .map(|(name, _)| Step::Set((*name).to_owned(), member("variables", name)));
+        let sets = variables.iter().filter(|(_, is_set)| **is_set).map(|(name, _)| Step::Set {
+            variable: (*name).to_owned(),
+            value: member("variables", name),
+        });
         steps.extend(sets);
         steps
     }

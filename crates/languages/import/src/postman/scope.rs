@@ -37,12 +37,12 @@ pub(super) fn scope_of(function: &str, access: Access) -> Option<usize> {
 
 pub(super) fn note_accesses(test: &mut Test<'_>, place: &str, all: &[(String, Access, usize)]) {
     for (name, access, scope) in all {
-        let scopes = test.scopes.entry(name.clone()).or_default();
+        let scopes = test.variable_scopes.entry(name.clone()).or_default();
         match access {
             Access::Get if *scope == LOCAL => continue,
             Access::Get => {}
             Access::Set => _ = scopes.insert(*scope),
-            Access::Unset => _ = test.removed.insert(name.clone()),
+            Access::Unset => _ = test.removed_variables.insert(name.clone()),
         }
         if scopes.iter().any(|other| {
             other > scope
@@ -53,7 +53,7 @@ pub(super) fn note_accesses(test: &mut Test<'_>, place: &str, all: &[(String, Ac
             let what = format!(
                 "`{name}` is used in several scopes, but the test has one variable for all"
             );
-            test.report.note(place, &what);
+            test.report.note_difference(place, &what);
         }
     }
 }

@@ -15,11 +15,15 @@ use oxc::span::{GetSpan as _, SourceType};
 use super::scope::{Access, note_accesses, scope_of};
 use super::value::{Value, argument};
 use crate::capture::{Capture, Check, Otherwise};
+use crate::expression::{
+    negated, reads_status, reads_variable, string_literal, variable, variables_in,
+    without_parentheses,
+};
 use crate::model::Test;
 use crate::names::{is_jwt, is_secret};
 use crate::request::Request;
 use crate::step::Step;
-use crate::text::{Text, bare, negated, quoted, reads, reads_status, variable, variables_in};
+use crate::text::Text;
 
 /// Limits the parser's recursion on brackets and chains; see [`crate::STACK_BYTES`].
 const CODE_BYTES_MAX: usize = 64 << 10;
@@ -124,7 +128,7 @@ impl<'s, 'o> Script<'s, 'o> {
         note_accesses(self.test, &self.request.place, &self.accesses);
         self.results
             .into_iter()
-            .for_each(|(place, result)| self.test.report.element(&place, result));
+            .for_each(|(place, result)| self.test.report.count_element(&place, result));
         (self.request, self.steps)
     }
 
@@ -133,7 +137,7 @@ impl<'s, 'o> Script<'s, 'o> {
         variables_in(expr).next().is_some_and(|name| {
             self.test.variables.contains_key(&name)
                 && !self.changed.contains(&name)
-                && expr.starts_with(crate::text::OPEN)
+                && expr.starts_with(crate::expression::VARIABLE_START)
         })
     }
 
@@ -147,10 +151,12 @@ impl<'s, 'o> Script<'s, 'o> {
     }
 
     fn check(&mut self, name: Option<&str>, condition: &str) -> Option<()> {
-        let condition = bare(&self.within_ifs(condition)).to_owned();
-        let is_late = self.request.captures.iter().any(|it| reads(&condition, &it.name));
+        let condition = without_parentheses(&self.within_ifs(condition)).to_owned();
+        let is_after_capture =
+            self.request.captures.iter().any(|it| reads_variable(&condition, &it.name));
         let name = name.or(self.name.as_deref()).map(str::to_owned);
-        (!self.is_before).then(|| self.request.checks.push(Check { name, condition, is_late }))
+        (!self.is_before)
+            .then(|| self.request.checks.push(Check { name, condition, is_after_capture }))
     }
 
     /// Notes a condition without which the script throws.
@@ -164,7 +170,7 @@ impl<'s, 'o> Script<'s, 'o> {
     /// Adds checks for what the statement has needed so far.
     fn check_needs(&mut self) -> Option<()> {
         for path in std::mem::take(&mut self.needs) {
-            let condition = format!("json({}) != null", quoted(&path));
+            let condition = format!("json({}) != null", string_literal(&path));
             if !self.passed.contains(&condition)
                 && !self.passed.contains(&self.within_ifs(&condition))
             {
@@ -179,7 +185,7 @@ impl<'s, 'o> Script<'s, 'o> {
     fn set(&mut self, name: &str, value: &Value) -> Option<()> {
         let expr = match value.fixed() {
             // Postman resolves it each time that the variable is sent.
-            Some(fixed) if fixed.contains("{{") && fixed != self.test.without_value(name) => {
+            Some(fixed) if fixed.contains("{{") && fixed != self.test.unset_variable_text(name) => {
                 return None;
             }
             Some(fixed)
@@ -187,9 +193,9 @@ impl<'s, 'o> Script<'s, 'o> {
                     && !fixed.contains("{{")
                     && (is_secret(name) || is_jwt(fixed)) =>
             {
-                self.test.secret(name, Some(fixed))
+                self.test.declare_secret(name, Some(fixed))
             }
-            _ => bare(&value.expr()?).to_owned(),
+            _ => without_parentheses(&value.expr()?).to_owned(),
         };
         self.check_needs()?;
         // An expression that reads JSON has no value if the body is none.
@@ -198,19 +204,25 @@ impl<'s, 'o> Script<'s, 'o> {
             self.passed.iter().filter(|it| !is_implied(it)).chain(&self.conditions).collect();
         let guard = guards.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(" && ");
         let is_set = self.request.captures.iter().any(|it| it.name == name);
-        let is_read_late =
-            self.request.checks.iter().any(|it| it.is_late && reads(&it.condition, name));
-        self.is_exact &=
-            guard.len() < CONDITION_BYTES_MAX && !is_read_late && !is_set && !reads(&guard, name);
+        let is_read_late = self
+            .request
+            .checks
+            .iter()
+            .any(|it| it.is_after_capture && reads_variable(&it.condition, name));
+        self.is_exact &= guard.len() < CONDITION_BYTES_MAX
+            && !is_read_late
+            && !is_set
+            && !reads_variable(&guard, name);
         // What was read from the variable is outdated.
         for value in self.bound.values_mut() {
-            value.take_if(|it| it.expr().is_some_and(|expr| reads(&expr, name)));
+            value.take_if(|it| it.expr().is_some_and(|expr| reads_variable(&expr, name)));
         }
         match (self.is_before, guard.is_empty()) {
-            (true, true) => self.steps.push(Step::Set(name.to_owned(), expr)),
-            (true, false) => {
-                self.steps.push(Step::If(guard, vec![Step::Set(name.to_owned(), expr)]))
-            }
+            (true, true) => self.steps.push(Step::Set { variable: name.to_owned(), value: expr }),
+            (true, false) => self.steps.push(Step::If {
+                condition: guard,
+                steps: vec![Step::Set { variable: name.to_owned(), value: expr }],
+            }),
             (false, is_certain) => {
                 let expr = if is_certain {
                     expr
@@ -247,7 +259,7 @@ impl<'s, 'o> Script<'s, 'o> {
         if is_random && let Some(random) = value {
             value = self.set(&own, &random).map(|()| match random {
                 Value::Number(_) => Value::Number(variable(&own)),
-                _ => Value::Text(Text::value(variable(&own))),
+                _ => Value::Text(Text::placeholder(variable(&own))),
             });
         }
         // After the `if` or the test, its value would depend on the course.
@@ -271,7 +283,7 @@ impl<'s, 'o> Script<'s, 'o> {
         let (name, value) = (property("key")?, property("value")?.text()?);
         let resolved =
             |it: &str| super::template::template(it, &self.request.place, &mut self.test.report);
-        Some((name.fixed()?.to_owned(), value.map_fixed(resolved)))
+        Some((name.fixed()?.to_owned(), value.map_literals(resolved)))
     }
 
     fn act(&mut self, name: &str, call: &CallExpression<'_>) -> Option<()> {
@@ -294,7 +306,7 @@ impl<'s, 'o> Script<'s, 'o> {
                 self.accesses.push((name.fixed()?.to_owned(), Access::Unset, scope));
                 self.set(
                     name.fixed()?,
-                    &Value::Text(self.test.without_value(name.fixed()?).as_str().into()),
+                    &Value::Text(self.test.unset_variable_text(name.fixed()?).as_str().into()),
                 )
             }
             "pm.request.headers.remove" if changes_request => {

@@ -4,8 +4,9 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use crate::expression::variable;
 use crate::report::Report;
-use crate::text::{Piece, Text, variable};
+use crate::text::{Piece, Text};
 
 /// The expression for one of Postman's dynamic variables.
 fn dynamic(name: &str) -> Option<String> {
@@ -56,7 +57,7 @@ pub(super) fn template(mut rest: &str, place: &str, report: &mut Report) -> Text
         };
         let known = dynamic(name);
         if name.starts_with('$') {
-            report.element(
+            report.count_element(
                 place,
                 known
                     .as_ref()
@@ -65,7 +66,7 @@ pub(super) fn template(mut rest: &str, place: &str, report: &mut Report) -> Text
             );
         }
         text.push_str(fixed);
-        text.push(Piece::Value(known.unwrap_or_else(|| variable(name))));
+        text.push(Piece::Placeholder(known.unwrap_or_else(|| variable(name))));
     }
     text.and(rest)
 }

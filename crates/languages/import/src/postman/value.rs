@@ -7,8 +7,9 @@ use oxc::ast::ast::{
 use super::scope::{Access, scope_of};
 use super::script::Script;
 use super::template::template;
+use crate::expression::{negated, optional_variable, string_literal, stringified};
 use crate::json_template::member_path;
-use crate::text::{Piece, Text, as_text, negated, quoted, variable};
+use crate::text::{Piece, Text};
 
 /// Maximum length of an expression after inlining the script's variables.
 const EXPR_BYTES_MAX: usize = 2_000;
@@ -35,10 +36,10 @@ pub(super) enum Value {
 impl Value {
     pub(super) fn expr(&self) -> Option<String> {
         let expr = match self {
-            Self::Json(path) => format!("json({})", quoted(path)),
-            Self::Header(name) => format!("header({})", quoted(name)),
+            Self::Json(path) => format!("json({})", string_literal(path)),
+            Self::Header(name) => format!("header({})", string_literal(name)),
             Self::Text(text) => match text.pieces() {
-                [Piece::Value(expr)] => as_text(expr),
+                [Piece::Placeholder(expr)] => stringified(expr),
                 _ => text.expression(),
             },
             Self::Truth(expr) | Self::Number(expr) | Self::Other(expr) => expr.clone(),
@@ -62,12 +63,12 @@ impl Value {
     pub(super) fn text(&self) -> Option<Text> {
         match self {
             Self::Text(text) => Some(text.clone()),
-            other => other.expr().map(Text::value),
+            other => other.expr().map(Text::placeholder),
         }
     }
 
     pub(super) fn fixed(&self) -> Option<&str> {
-        if let Self::Text(text) = self { text.as_fixed() } else { None }
+        if let Self::Text(text) = self { text.as_literal() } else { None }
     }
 
     /// A condition that it has a type, by its name in JavaScript.
@@ -82,11 +83,11 @@ impl Value {
             "object" => "^\\{",
             _ => return None,
         };
-        Some(format!("json_encode({}).matches({})", self.expr()?, quoted(pattern)))
+        Some(format!("json_encode({}).matches({})", self.expr()?, string_literal(pattern)))
     }
 
     pub(super) fn is_variable(&self) -> bool {
-        matches!(self, Self::Other(expr) if expr.starts_with(crate::text::OPEN))
+        matches!(self, Self::Other(expr) if expr.starts_with(crate::expression::VARIABLE_START))
     }
 
     /// A condition that it is `null` or `undefined`.
@@ -109,11 +110,11 @@ impl Value {
             }
             Some(open) => {
                 let (of, at) = open.rsplit_once('[')?;
-                return Some((of, format!("(size(json({})) > {at})", quoted(of))));
+                return Some((of, format!("(size(json({})) > {at})", string_literal(of))));
             }
-            None => path.rsplit_once('.').map(|(of, key)| (of, quoted(key)))?,
+            None => path.rsplit_once('.').map(|(of, key)| (of, string_literal(key)))?,
         };
-        Some((holder, format!("({key} in json({}))", quoted(holder))))
+        Some((holder, format!("({key} in json({}))", string_literal(holder))))
     }
 
     pub(super) fn member(self, name: &str) -> Option<Self> {
@@ -122,7 +123,7 @@ impl Value {
                 "pm.response.code" | "responseCode.code" => Self::Number("status".to_owned()),
                 "pm.response.responseTime" => Self::Number("(double(latency) * 1000)".to_owned()),
                 _ if ["environment", "globals", "data"].contains(&&*of) => {
-                    Self::Other(variable(&format!("?{name}")))
+                    Self::Other(optional_variable(name))
                 }
                 dotted => Self::Builtin(dotted.to_owned()),
             },
@@ -187,7 +188,7 @@ impl Script<'_, '_> {
             _ if let Some(scope) = scope_of(name, Access::Get) => {
                 let first = first?;
                 self.accesses.push((first.fixed()?.to_owned(), Access::Get, scope));
-                let value = variable(&format!("?{}", first.fixed()?));
+                let value = optional_variable(first.fixed()?);
                 match name.ends_with("has") {
                     true => Value::Truth(format!("({value} != null)")),
                     false => Value::Other(value),
@@ -200,7 +201,7 @@ impl Script<'_, '_> {
                 if call.arguments.len() == 1
                     && !matches!(first, Some(Value::Json(_) | Value::Other(_))) =>
             {
-                Value::Text(Text::value(format!("json_encode({})", first?.expr()?)))
+                Value::Text(Text::placeholder(format!("json_encode({})", first?.expr()?)))
             }
             "pm.response.headers.get" | "postman.getResponseHeader" => {
                 Value::Header(first?.fixed()?.to_ascii_lowercase())
@@ -217,9 +218,10 @@ impl Script<'_, '_> {
                 Value::Number(format!("double({})", first?.expr()?))
             }
             "String" => Value::Text(self.as_text(&first?)?),
-            "btoa" => {
-                Value::Text(Text::value(format!("base64({})", self.as_text(&first?)?.as_string())))
-            }
+            "btoa" => Value::Text(Text::placeholder(format!(
+                "base64({})",
+                self.as_text(&first?)?.string_expression()
+            ))),
             "Date.now" => Value::Number("now".to_owned()),
             "Array.isArray" => Value::Truth(first?.is_of_type("array")?),
             "Number.isInteger" => Value::Truth(first?.is_of_type("integer")?),
@@ -236,12 +238,12 @@ impl Script<'_, '_> {
         if name == "test" {
             return Some(Value::Truth(format!(
                 "{}.matches({})",
-                as_text(&self.argument(call, 0)?.expr()?),
-                quoted(&pattern(&method.object)?)
+                stringified(&self.argument(call, 0)?.expr()?),
+                string_literal(&pattern(&method.object)?)
             )));
         }
         let of = self.value(&method.object)?;
-        let (expr, text) = (of.expr()?, as_text(&of.expr()?));
+        let (expr, text) = (of.expr()?, stringified(&of.expr()?));
         match &of {
             Value::Json(path) if name == "hasOwnProperty" => self.needs.push(path.clone()),
             _ => drop(self.as_text(&of)),
@@ -251,22 +253,22 @@ impl Script<'_, '_> {
             "hasOwnProperty" => Value::Truth(format!("({} in {expr})", given(0)?)),
             "has" if expr == "body" => Value::Truth(format!("body.contains({})", given(0)?)),
             "includes" if !matches!(of, Value::Json(_)) => {
-                Value::Truth(format!("{text}.contains({})", as_text(&given(0)?)))
+                Value::Truth(format!("{text}.contains({})", stringified(&given(0)?)))
             }
             "startsWith" | "endsWith" => {
-                Value::Truth(format!("{text}.{name}({})", as_text(&given(0)?)))
+                Value::Truth(format!("{text}.{name}({})", stringified(&given(0)?)))
             }
             "toString" => Value::Text(of.text()?),
-            "toLowerCase" => Value::Text(Text::value(format!("{text}.lower()"))),
-            "toUpperCase" => Value::Text(Text::value(format!("{text}.upper()"))),
+            "toLowerCase" => Value::Text(Text::placeholder(format!("{text}.lower()"))),
+            "toUpperCase" => Value::Text(Text::placeholder(format!("{text}.upper()"))),
             "replace" => {
                 let Expression::RegExpLiteral(old) = argument(call, 0)? else { return None };
                 let literal = old.regex.pattern.text.as_str();
                 let is_plain = old.regex.flags.to_string() == "g"
                     && !literal.contains(|c| "\\^$.|?*+()[]{}".contains(c));
-                Value::Text(Text::value(format!(
+                Value::Text(Text::placeholder(format!(
                     "{text}.replace({}, {})",
-                    quoted(literal),
+                    string_literal(literal),
                     given(1).filter(|_| is_plain)?
                 )))
             }
@@ -302,7 +304,7 @@ impl Script<'_, '_> {
                 Value::Truth(if sign == "==" { is } else { negated(&is) })
             }
             BinaryOperator::Equality | BinaryOperator::Inequality => {
-                Value::Truth(format!("({} {sign} {})", as_text(&a), as_text(&b)))
+                Value::Truth(format!("({} {sign} {})", stringified(&a), stringified(&b)))
             }
             _ if operator.is_compare() => Value::Truth(compared(left, sign, right)?),
             _ => return None,

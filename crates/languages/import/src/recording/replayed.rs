@@ -53,7 +53,10 @@ impl Replayed {
         request.set_url(&format!("{origin}{target}").as_str().into());
         // A header that a step cannot set has no recorded value.
         headers(head).for_each(|(name, value)| drop(request.add_header(name, value.into())));
-        match multipart::split(request.header("content-type").map_or("", |it| it.start()), body) {
+        match multipart::split(
+            request.header("content-type").map_or("", |it| it.literal_prefix()),
+            body,
+        ) {
             Some(parts) => {
                 request.body = Body::Form(
                     parts.iter().map(|it| (it.name.to_owned(), it.content.into())).collect(),

@@ -139,8 +139,8 @@ fn in_order<'a>(entries: &'a [Entry<'a>], test: &mut Test<'_>) -> Vec<Timed<'a>>
                 url.set_fragment(None);
                 all.push((start, number, entry, url));
             }
-            Ok(_) => test.report.skip("URLs that a browser does not send, such as `data:`"),
-            Err(_) => test.report.leave_out(&format!("entry {number}"), "it is not HTTP"),
+            Ok(_) => test.report.skip_request("URLs that a browser does not send, such as `data:`"),
+            Err(_) => test.report.leave_out_request(&format!("entry {number}"), "it is not HTTP"),
         }
     }
     // Safari dates a redirect to 1970, and puts it before the request that follows it.
@@ -205,25 +205,27 @@ fn is_kept(
     let foreign = || format!("another site; --host {host} keeps it");
     match () {
         () if is_foreign && (is_static(entry, url) || is_beacon(entry)) => {
-            test.report.skip(&foreign())
+            test.report.skip_request(&foreign())
         }
-        () if is_foreign => test.report.leave_out(&place, &foreign()),
+        () if is_foreign => test.report.leave_out_request(&place, &foreign()),
         () if is_static(entry, url) => {
-            test.report.skip("static files; --resources loads those of pages")
+            test.report.skip_request("static files; --resources loads those of pages")
         }
-        () if entry.is_cached() => test.report.skip("responses from the browser's cache"),
+        () if entry.is_cached() => test.report.skip_request("responses from the browser's cache"),
         () if entry.request.header("access-control-request-method").is_some() => {
-            test.report.skip("the browser's CORS preflight");
+            test.report.skip_request("the browser's CORS preflight");
         }
         () if entry.request.method == "GET"
             && entry.response.media_type() == "text/event-stream" =>
         {
-            test.report.leave_out(
+            test.report.leave_out_request(
                 &place,
                 "a stream of events that stays open; add a step with `events` to wait for some",
             );
         }
-        () if entry.response.status < 100 => test.report.leave_out(&place, "it had no response"),
+        () if entry.response.status < 100 => {
+            test.report.leave_out_request(&place, "it had no response")
+        }
         () => return true,
     }
     false

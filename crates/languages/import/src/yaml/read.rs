@@ -1,91 +1,175 @@
-//! YAML as JSON values, for API descriptions.
+//! Parses YAML into JSON values, for API descriptions.
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 use serde_json::{Map, Value};
 
 const DEPTH_MAX: usize = 100;
-/// Maximum number of bytes copied for anchors and aliases.
-const COPIED_MAX: usize = 64 << 20;
+/// Maximum number of bytes copied for anchors and aliases. Without a limit, aliases of aliases let
+/// a small file grow exponentially.
+const COPIED_BYTES_MAX: usize = 64 << 20;
+/// The ID that the parser gives to a value without an anchor.
+const NO_ANCHOR: usize = 0;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum YamlError {
+    #[error("its YAML is broken: {0}")]
+    Syntax(#[from] ScanError),
+    #[error("its YAML has more than {} levels", DEPTH_MAX)]
+    TooDeep,
+    #[error("its YAML aliases expand too far")]
+    AliasesTooLarge,
+    #[error("a YAML alias refers to itself")]
+    RecursiveAlias,
+    #[error("its YAML is empty")]
+    Empty,
+}
+
+/// Parses the first document of a YAML text.
+pub(crate) fn parse(text: &str) -> Result<Value, YamlError> {
+    let mut parser = Parser::new_from_str(text);
+    let mut builder = TreeBuilder::default();
+
+    while let Some(event) = parser.next_event() {
+        let (event, _span) = event?;
+        match event {
+            Event::SequenceStart(anchor, _) => builder.open(Value::Array(Vec::new()), anchor)?,
+            Event::MappingStart(anchor, _) => builder.open(Value::Object(Map::new()), anchor)?,
+            Event::SequenceEnd | Event::MappingEnd => builder.close()?,
+            Event::Scalar(text, style, anchor, _) => builder.add(scalar(&text, style), anchor)?,
+            Event::Alias(anchor) => builder.add_alias(anchor)?,
+            Event::StreamEnd => break,
+            _ => {}
+        }
+
+        if let Some(root) = builder.root {
+            return Ok(root);
+        }
+    }
+    Err(YamlError::Empty)
+}
+
+/// Assembles a value from the events of the parser.
+#[derive(Default)]
+struct TreeBuilder {
+    /// The collections around the current position, outermost first.
+    stack: Vec<OpenCollection>,
+    /// The complete values that have an anchor, by its ID.
+    anchors: BTreeMap<usize, Value>,
+    budget: CopyBudget,
+    /// The document, once it is complete.
+    root: Option<Value>,
+}
+
+impl TreeBuilder {
+    fn open(&mut self, value: Value, anchor: usize) -> Result<(), YamlError> {
+        if self.stack.len() >= DEPTH_MAX {
+            return Err(YamlError::TooDeep);
+        }
+        self.stack.push(OpenCollection { value, pending_key: None, anchor });
+        Ok(())
+    }
+
+    fn close(&mut self) -> Result<(), YamlError> {
+        match self.stack.pop() {
+            Some(collection) => self.add(collection.value, collection.anchor),
+            None => self.add(Value::Null, NO_ANCHOR),
+        }
+    }
+
+    fn add_alias(&mut self, anchor: usize) -> Result<(), YamlError> {
+        // The parser rejects unknown anchors, so a missing one belongs to an open collection.
+        let original = self.anchors.get(&anchor).ok_or(YamlError::RecursiveAlias)?;
+        let copy = self.budget.copy(original)?;
+        self.add(copy, NO_ANCHOR)
+    }
+
+    /// Adds a complete value to the innermost collection, or makes it the root.
+    fn add(&mut self, value: Value, anchor: usize) -> Result<(), YamlError> {
+        if anchor != NO_ANCHOR {
+            self.anchors.insert(anchor, self.budget.copy(&value)?);
+        }
+
+        match self.stack.last_mut() {
+            Some(parent) => parent.push(value),
+            None => self.root = Some(value),
+        }
+        Ok(())
+    }
+}
 
 /// A list or mapping that is not closed yet.
 struct OpenCollection {
     value: Value,
-    key: Option<String>,
+    /// In a mapping, the key whose value comes next.
+    pending_key: Option<String>,
     anchor: usize,
 }
 
-fn scalar(text: &str, style: ScalarStyle) -> Value {
-    let is_bare = style == ScalarStyle::Plain && !text.starts_with(['"', '[', '{']);
-    match text {
-        "" | "~" if is_bare => Value::Null,
-        _ => serde_json::from_str(text).ok().filter(|_| is_bare).unwrap_or_else(|| text.into()),
+impl OpenCollection {
+    /// Adds the next child. The children of a mapping alternate between keys and values.
+    fn push(&mut self, child: Value) {
+        match (&mut self.value, self.pending_key.take(), child) {
+            (Value::Array(items), _, item) => items.push(item),
+            (_, None, Value::String(key)) => self.pending_key = Some(key),
+            // A JSON key is always a string, even a status code such as `200`.
+            (_, None, key) => self.pending_key = Some(key.to_string()),
+            // The merge key adds the entries that the mapping does not have itself.
+            (Value::Object(members), Some(key), Value::Object(merged)) if key == "<<" => {
+                for (key, value) in merged {
+                    members.entry(key).or_insert(value);
+                }
+            }
+            (mapping, Some(key), value) => mapping[key] = value,
+        }
     }
 }
 
-/// Approximate size in bytes; `None` if it is nested too deeply.
-fn weight(value: &Value, depth: usize) -> Option<usize> {
-    let inner = |value| weight(value, depth.checked_sub(1)?);
-    let own = match value {
-        Value::Array(items) => items.iter().map(inner).sum::<Option<usize>>()?,
+/// Enforces [`COPIED_BYTES_MAX`].
+#[derive(Default)]
+struct CopyBudget {
+    copied_bytes: usize,
+}
+
+impl CopyBudget {
+    fn copy(&mut self, value: &Value) -> Result<Value, YamlError> {
+        let size = approximate_size(value, DEPTH_MAX).ok_or(YamlError::AliasesTooLarge)?;
+        self.copied_bytes = self.copied_bytes.saturating_add(size);
+        if self.copied_bytes > COPIED_BYTES_MAX {
+            return Err(YamlError::AliasesTooLarge);
+        }
+        Ok(value.clone())
+    }
+}
+
+/// Returns the bytes that a value takes in memory, or `None` if it is nested too deeply.
+fn approximate_size(value: &Value, levels_left: usize) -> Option<usize> {
+    let mut size = size_of::<Value>();
+    match value {
+        Value::Array(items) => {
+            for item in items {
+                size += approximate_size(item, levels_left.checked_sub(1)?)?;
+            }
+        }
         Value::Object(members) => {
-            members.iter().map(|(key, it)| Some(key.len() + inner(it)?)).sum::<Option<usize>>()?
+            for (key, member) in members {
+                size += key.len() + approximate_size(member, levels_left.checked_sub(1)?)?;
+            }
         }
-        other => other.as_str().map_or(0, str::len),
-    };
-    Some(own + size_of::<Value>())
+        Value::String(text) => size += text.len(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+    Some(size)
 }
 
-/// The first document.
-pub(crate) fn parse(text: &str) -> Result<Value, String> {
-    let mut parser = Parser::new_from_str(text);
-    let (mut open, mut anchors, mut copied) =
-        (Vec::<OpenCollection>::new(), BTreeMap::new(), 0usize);
-    let mut copy = |value: &Value| {
-        copied = copied.saturating_add(weight(value, DEPTH_MAX).unwrap_or(usize::MAX));
-        (copied <= COPIED_MAX).then(|| value.clone()).ok_or("its YAML aliases expand too far")
-    };
-    while let Some(event) = parser.next_event() {
-        let (event, _) = event.map_err(|error| format!("its YAML is broken: {error}"))?;
-        let (value, anchor) = match event {
-            Event::SequenceStart(..) | Event::MappingStart(..) if open.len() >= DEPTH_MAX => {
-                return Err(format!("its YAML has more than {DEPTH_MAX} levels"));
-            }
-            Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
-                let is_list = matches!(event, Event::SequenceStart(..));
-                let value =
-                    if is_list { Value::Array(Vec::new()) } else { Value::Object(Map::new()) };
-                open.push(OpenCollection { value, key: None, anchor });
-                continue;
-            }
-            Event::SequenceEnd | Event::MappingEnd => {
-                open.pop().map_or((Value::Null, 0), |it| (it.value, it.anchor))
-            }
-            Event::Scalar(text, style, anchor, _) => (scalar(&text, style), anchor),
-            Event::Alias(anchor) => {
-                (copy(anchors.get(&anchor).ok_or("a YAML alias refers to itself")?)?, 0)
-            }
-            Event::StreamEnd => break,
-            _ => continue,
-        };
-        if anchor > 0 {
-            anchors.insert(anchor, copy(&value)?);
-        }
-        let Some(OpenCollection { value: around, key, .. }) = open.last_mut() else {
-            return Ok(value);
-        };
-        match (around, key.take(), value) {
-            (Value::Array(items), _, value) => items.push(value),
-            (_, None, Value::String(name)) => *key = Some(name),
-            (_, None, other) => *key = Some(other.to_string()),
-            (Value::Object(members), Some(name), Value::Object(merged)) if name == "<<" => {
-                merged
-                    .into_iter()
-                    .for_each(|(name, value)| _ = members.entry(name).or_insert(value));
-            }
-            (around, Some(name), value) => around[name] = value,
-        }
+/// An unquoted scalar is a number, a boolean, or null if JSON would read it as one.
+fn scalar(text: &str, style: ScalarStyle) -> Value {
+    if style != ScalarStyle::Plain || text.starts_with(['"', '[', '{']) {
+        return text.into();
     }
-    Err("its YAML is empty".to_owned())
+    match text {
+        "" | "~" => Value::Null,
+        _ => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+    }
 }

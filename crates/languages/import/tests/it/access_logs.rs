@@ -203,7 +203,7 @@ fn an_unknown_format_is_refused_with_the_cause_the_formats_and_the_recipe() {
         ("{\"m\":\"GET\",\"p\":\"/\"}\n{}", "no field with the path"),
         (MESSAGES, "no line records a request"),
     ] {
-        let message = import(log.as_bytes(), &REPLAY).unwrap_err();
+        let message = import(log.as_bytes(), &REPLAY).unwrap_err().to_string();
 
         for words in [cause, "IIS", "replay: log"] {
             assert!(message.contains(words), "{words}: {message}");
@@ -217,6 +217,8 @@ fn gzip_is_unpacked_and_other_compression_is_named() {
     let zstd = hyperscale_protocol::decode::encode("zstd", LINE.as_bytes()).unwrap();
 
     assert_eq!(import(&packed.repeat(2), &REPLAY).unwrap(), replay(&LINE.repeat(2)));
-    assert!(import(&packed[..packed.len() - 4], &REPLAY).unwrap_err().contains("cut off"));
-    assert!(import(&zstd, &REPLAY).unwrap_err().contains("zstdcat"));
+    assert!(
+        import(&packed[..packed.len() - 4], &REPLAY).unwrap_err().to_string().contains("cut off")
+    );
+    assert!(import(&zstd, &REPLAY).unwrap_err().to_string().contains("zstdcat"));
 }

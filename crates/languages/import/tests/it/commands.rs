@@ -31,7 +31,7 @@ fn the_value_of_an_option_is_never_a_url() {
     );
 
     assert_eq!(found.report.requests.found, 1);
-    let error = imported(b"curl --unheard 30 http://a.example/").unwrap_err();
+    let error = imported(b"curl --unheard 30 http://a.example/").unwrap_err().to_string();
     assert!(error.contains("curl has no option --unheard"), "{error}");
 }
 

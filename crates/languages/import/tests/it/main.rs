@@ -6,7 +6,7 @@ mod access_logs;
 mod commands;
 mod recordings;
 
-use hyperscale_import::{Imported, Options, import};
+use hyperscale_import::{ImportError, Imported, Options, import};
 use hyperscale_yaml::{CompileOptions, ScriptCode, compile};
 
 const HAR: &str = include_str!("inputs/shop.har");
@@ -29,7 +29,7 @@ const OPTIONS: Options<'_> = Options {
     read_file: &|_| None,
 };
 
-fn imported(bytes: &[u8]) -> Result<Imported, String> {
+fn imported(bytes: &[u8]) -> Result<Imported, ImportError> {
     import(bytes, &OPTIONS)
 }
 
@@ -291,7 +291,10 @@ fn a_file_gives_the_same_test_however_it_was_saved() {
             utf16,
         ];
         for other in others {
-            assert_eq!(imported(&Vec::into_boxed_slice(other)), imported(input.as_bytes()));
+            assert_eq!(
+                imported(&Vec::into_boxed_slice(other)).unwrap(),
+                imported(input.as_bytes()).unwrap()
+            );
         }
     }
 }
@@ -319,7 +322,7 @@ fn invalid_input_is_rejected_with_the_reason() {
         (b"{\"log\":{\"entries\":[]}}", "no request"),
         (b"hello", "none of"),
     ] {
-        assert!(imported(input).unwrap_err().contains(words), "{words}");
+        assert!(imported(input).unwrap_err().to_string().contains(words), "{words}");
     }
 }
 

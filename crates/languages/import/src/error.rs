@@ -1,0 +1,68 @@
+//! The failure of a whole import.
+//!
+//! A part of the input that cannot be translated does not fail the import. Its error becomes a
+//! note in the [`Report`](crate::Report), and the reader continues with the next part.
+
+use hyperscale_charset::DecodeError;
+
+use crate::Format;
+use crate::access_log::ReplayTooLarge;
+use crate::accounts::AccountsError;
+use crate::compression::UnpackError;
+use crate::detection::FormatError;
+
+/// The reason why an input cannot be imported at all.
+///
+/// The message is written to follow "cannot import FILE: ", so "it" means the input. The message
+/// includes all causes, which is why the error reports no source.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ImportError(pub(crate) ImportErrorKind);
+
+/// The errors of all stages of an import, in the order in which the stages run.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportErrorKind {
+    #[error(transparent)]
+    Unpack(#[from] UnpackError),
+
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+
+    #[error(transparent)]
+    Format(#[from] FormatError),
+
+    #[error("{} can have up to {mebibytes} MiB", format.words())]
+    TooLarge { format: Format, mebibytes: usize },
+
+    #[error("it is {}, and only an access log can be replayed", format.words())]
+    NotReplayable { format: Format },
+
+    #[error("{0}")]
+    Har(String), // BRIDGE
+
+    #[error("{0}")]
+    Curl(String), // BRIDGE
+
+    #[error("{0}")]
+    OpenApi(String), // BRIDGE
+
+    #[error("{0}")]
+    Postman(String), // BRIDGE
+
+    #[error("{0}")]
+    JMeter(String), // BRIDGE
+
+    #[error(transparent)]
+    AccessLog(ReplayTooLarge),
+
+    /// The notes are those of the report, and explain why the requests were left out.
+    #[error("it has no request that can be sent{}", indented_lines(notes))]
+    NoRequests { notes: Vec<String> },
+
+    #[error(transparent)]
+    Accounts(#[from] AccountsError),
+}
+
+fn indented_lines(lines: &[String]) -> String {
+    lines.iter().flat_map(|line| ["\n  ", line]).collect()
+}
