@@ -1,8 +1,15 @@
-//! How the messages of all outputs reach their receivers: transports, responses, and retries.
+//! How the messages of all outputs reach their backends: transports, responses, and retries.
 
 pub(crate) mod aws;
+pub(crate) mod connection;
 pub(crate) mod endpoint;
 pub(crate) mod failure;
-pub(crate) mod grpc;
+mod grpc;
+pub(crate) mod http;
 pub(crate) mod response;
-pub(crate) mod send;
+pub(crate) mod stats;
+pub(crate) mod transport;
+mod udp;
+
+/// Maximum number of one-second batches that wait for a live output (15 minutes).
+pub(crate) const QUEUED_SECONDS_MAX: usize = 900;

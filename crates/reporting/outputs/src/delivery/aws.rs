@@ -1,64 +1,90 @@
 //! Signs the requests of outputs for AWS, with the credentials in the environment.
 
-use hyper::Method;
-use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::{HeaderMap, Method};
 use hyperscale_net::{aws, clock};
 use url::Url;
 
-const EXAMPLE: &str = "write `authorization: AWS region:eu-west-1 service:monitoring`";
+use crate::delivery::endpoint::parse_header;
+use crate::delivery::failure::Failure;
+
+const ADVICE: &str = "write `authorization: AWS region:eu-west-1 service:monitoring`";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SignerError {
+    /// The word may be a secret key, so the error does not quote it.
+    #[error("`authorization` has an unknown word; {ADVICE}")]
+    UnknownWord,
+    #[error("the region is missing; set AWS_REGION, or {ADVICE}")]
+    MissingRegion,
+    #[error("the service is missing; {ADVICE}")]
+    MissingService,
+    #[error("an AWS signature needs {0}")]
+    MissingVariable(&'static str),
+}
 
 pub(crate) struct Signer(aws::Signer);
 
 impl Signer {
-    /// The signer for an `authorization` value that starts with `AWS`; `None` for any other.
-    pub(crate) fn from_authorization(authorization: &str) -> Option<Result<Self, String>> {
+    /// Parses an `authorization` value such as `AWS region:eu-west-1 service:monitoring`. Returns
+    /// `None` if the value has another scheme than `AWS`.
+    pub(crate) fn from_authorization(authorization: &str) -> Result<Option<Self>, SignerError> {
         let mut words = authorization.split_whitespace();
-        (words.next()? == "AWS").then(|| Self::of(words))
-    }
+        if words.next() != Some("AWS") {
+            return Ok(None);
+        }
 
-    fn of<'a>(words: impl Iterator<Item = &'a str>) -> Result<Self, String> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let needed = |name| variable(name).ok_or(format!("an AWS signature needs {name}"));
         let mut region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
         let mut service = None;
         for word in words {
             match word.split_once(':').filter(|(_, value)| !value.is_empty()) {
                 Some(("region", value)) => region = Some(value.to_owned()),
                 Some(("service", value)) => service = Some(value.to_owned()),
-                // The word may be a key, so the error does not quote it.
-                _ => return Err(format!("`authorization` has an unknown word; {EXAMPLE}")),
+                _ => return Err(SignerError::UnknownWord),
             }
         }
-        Ok(Self(aws::Signer {
-            region: region.ok_or(format!("the region is missing; set AWS_REGION, or {EXAMPLE}"))?,
-            service: service.ok_or(format!("the service is missing; {EXAMPLE}"))?,
-            key_id: needed("AWS_ACCESS_KEY_ID")?,
-            secret: needed("AWS_SECRET_ACCESS_KEY")?,
+
+        Ok(Some(Self(aws::Signer {
+            region: region.ok_or(SignerError::MissingRegion)?,
+            service: service.ok_or(SignerError::MissingService)?,
+            key_id: required_variable("AWS_ACCESS_KEY_ID")?,
+            secret: required_variable("AWS_SECRET_ACCESS_KEY")?,
             token: variable("AWS_SESSION_TOKEN"),
-        }))
+        })))
     }
 
-    /// Adds the headers of a signature, which is valid for some minutes.
+    /// Adds the headers of a signature. A signature expires within minutes, so each attempt needs
+    /// a new one.
     pub(crate) fn sign(
         &self,
         method: &Method,
         url: &Url,
         headers: &mut HeaderMap,
         body: &[u8],
-    ) -> Result<(), String> {
-        let line = |(name, value): (&HeaderName, &HeaderValue)| {
-            (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
-        };
-        let mut lines = headers.iter().map(line).collect();
-        let content = || aws::content_hash([body]);
+    ) -> Result<(), Failure> {
+        let mut pairs = Vec::new();
+        for (name, value) in headers.iter() {
+            pairs.push((name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
+        }
+
+        let content_hash = || aws::content_hash([body]);
         self.0
-            .sign((method.as_str(), url), &mut lines, content, clock::wall_millis())
-            .map_err(|error| error.to_string())?;
-        let header = |(name, value): (String, String)| {
-            Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?))
-        };
-        let signed = lines.into_iter().map(header).collect::<Option<_>>();
-        *headers = signed.ok_or("cannot sign for AWS: a header is invalid")?;
+            .sign((method.as_str(), url), &mut pairs, content_hash, clock::wall_millis())
+            .map_err(Failure::permanent)?;
+
+        *headers = pairs
+            .iter()
+            .map(|(name, value)| parse_header(name, value.as_bytes()))
+            .collect::<Result<_, _>>()
+            .map_err(|_invalid| Failure::permanent("cannot sign for AWS: a header is invalid"))?;
         Ok(())
     }
+}
+
+/// Reads an environment variable. An empty value counts as unset.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn required_variable(name: &'static str) -> Result<String, SignerError> {
+    variable(name).ok_or(SignerError::MissingVariable(name))
 }

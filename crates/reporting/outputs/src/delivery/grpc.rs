@@ -1,73 +1,90 @@
 //! A unary gRPC call, for OTLP: <https://opentelemetry.io/docs/specs/otlp/#otlpgrpc>.
 
+use h2::client::SendRequest;
 use hyper::body::Bytes;
-use hyper::{HeaderMap, Request};
+use hyper::{HeaderMap, Request, Response};
 use hyperscale_net::Dialer;
-use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::delivery::endpoint::origin;
+use crate::delivery::endpoint::{origin, percent_decode};
 use crate::delivery::failure::Failure;
-use crate::delivery::response::{ResponseRules, detail};
+use crate::delivery::response::{ResponseRules, detail_suffix};
 
-/// Length of the frame header before each message.
-const HEAD_BYTES: usize = 5;
+/// Each message is preceded by a compression flag of one byte and a length of four bytes.
+const PREFIX_BYTES: usize = 5;
+const UNCOMPRESSED: u8 = 0;
 /// A response holds only a count and a short message.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
+const STATUS_OK: &str = "0";
 /// gRPC status codes that OTLP defines as retryable.
-const TRANSIENT: [&str; 7] = ["1", "4", "8", "10", "11", "14", "15"];
+const RETRYABLE_STATUSES: [&str; 7] = ["1", "4", "8", "10", "11", "14", "15"];
 
-pub(crate) async fn call(
+/// Sends one message on a new HTTP/2 connection.
+pub(super) async fn call(
     dialer: &Dialer,
     url: &Url,
     headers: &HeaderMap,
     message: &[u8],
 ) -> Result<(), Failure> {
-    let transient = |error: h2::Error| Failure::Transient(error.to_string());
-    let permanent = |error: &dyn std::fmt::Display| Failure::Permanent(error.to_string());
-    let mut request = Request::post(url.as_str()).body(()).map_err(|error| permanent(&error))?;
+    let mut request = Request::post(url.as_str()).body(()).map_err(Failure::permanent)?;
     request.headers_mut().extend(headers.clone());
-    let length = u32::try_from(message.len()).map_err(|error| permanent(&error))?;
-    let frame = Bytes::from([&[0][..], &length.to_be_bytes(), message].concat());
-    let opened = dialer.dial(&origin(url), &[b"h2"]).await;
-    let (stream, _) = opened.map_err(|failure| Failure::Transient(failure.message))?;
-    let (sender, connection) = h2::client::handshake(stream).await.map_err(transient)?;
-    let exchange = async {
-        let (response, mut body) = sender.ready().await?.send_request(request, false)?;
-        body.send_data(frame, true)?;
-        let (mut head, mut body) = response.await?.into_parts();
-        let mut payload = Vec::new();
-        while let Some(data) = body.data().await.transpose()? {
-            body.flow_control().release_capacity(data.len())?;
-            payload.extend(data.iter().take(RESPONSE_BYTES_MAX - payload.len()));
-        }
-        head.headers.extend(body.trailers().await?.unwrap_or_default());
-        Ok::<_, h2::Error>((head, payload))
-    };
-    // If the connection fails, the exchange reports the error.
-    let carried = async {
+    let length = u32::try_from(message.len()).map_err(Failure::permanent)?;
+    let body = Bytes::from([&[UNCOMPRESSED][..], &length.to_be_bytes(), message].concat());
+
+    let (stream, _) = dialer.dial(&origin(url), &[b"h2"]).await?;
+    let (sender, connection) = h2::client::handshake(stream).await.map_err(Failure::transient)?;
+
+    // The connection does its I/O only while it is polled. If it fails, the exchange reports the
+    // error, so this future never completes.
+    let drive_connection = async {
         drop(connection.await);
         std::future::pending().await
     };
-    let (head, payload) = tokio::select! {
-        exchanged = exchange => exchanged.map_err(transient)?,
-        () = carried => return Err(Failure::Transient("the connection ended".to_owned())),
+    let response = tokio::select! {
+        response = exchange(sender, request, body) => response,
+        never = drive_connection => never,
     };
-    let message = payload.get(HEAD_BYTES..).unwrap_or_default();
-    ResponseRules::OtlpProtobuf.classify(head.status, &head.headers, message)?;
-    classify(&head.headers)
+    let response = response.map_err(Failure::transient)?;
+
+    let reply = response.body().get(PREFIX_BYTES..).unwrap_or_default();
+    ResponseRules::OtlpProtobuf.classify(response.status(), response.headers(), reply)?;
+    check_grpc_status(response.headers())
 }
 
-fn classify(headers: &HeaderMap) -> Result<(), Failure> {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let message = percent_decode_str(text("grpc-message").unwrap_or_default()).decode_utf8_lossy();
-    let why = |status| format!("the receiver answered gRPC status {status}{}", detail(&message));
-    match text("grpc-status") {
-        Some("0") => Ok(()),
-        Some(status) if TRANSIENT.contains(&status) => {
-            Err(Failure::Busy { why: why(status), wait: None })
-        }
-        Some(status) => Err(Failure::Permanent(why(status))),
-        None => Err(Failure::Permanent("the response has no gRPC status".to_owned())),
+/// Sends the request and reads its response. The trailers are merged into the headers, because the
+/// gRPC status can be in either.
+async fn exchange(
+    sender: SendRequest<Bytes>,
+    request: Request<()>,
+    body: Bytes,
+) -> Result<Response<Vec<u8>>, h2::Error> {
+    let (response, mut outgoing) = sender.ready().await?.send_request(request, false)?;
+    outgoing.send_data(body, true)?;
+
+    let (mut head, mut incoming) = response.await?.into_parts();
+    let mut payload = Vec::new();
+    while let Some(data) = incoming.data().await.transpose()? {
+        incoming.flow_control().release_capacity(data.len())?;
+        payload.extend(data.iter().take(RESPONSE_BYTES_MAX - payload.len()));
+    }
+
+    head.headers.extend(incoming.trailers().await?.unwrap_or_default());
+    Ok(Response::from_parts(head, payload))
+}
+
+fn check_grpc_status(headers: &HeaderMap) -> Result<(), Failure> {
+    let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let status = match header("grpc-status") {
+        Some(STATUS_OK) => return Ok(()),
+        Some(status) => status,
+        None => return Err(Failure::permanent("the response has no gRPC status")),
+    };
+
+    let message = percent_decode(header("grpc-message").unwrap_or_default());
+    let reason = format!("the receiver answered gRPC status {status}{}", detail_suffix(&message));
+    if RETRYABLE_STATUSES.contains(&status) {
+        Err(Failure::Busy { reason, wait: None })
+    } else {
+        Err(Failure::Permanent(reason))
     }
 }

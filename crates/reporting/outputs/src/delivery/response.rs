@@ -1,21 +1,22 @@
-//! Interprets a receiver's HTTP response. Status 200 does not always mean that everything was
+//! Interprets a backend's HTTP response. Status 200 does not always mean that everything was
 //! stored.
 
 use std::time::Duration;
 
 use hyper::{HeaderMap, StatusCode};
+use hyperscale_metrics::protobuf::{read_bytes, read_varint};
 use hyperscale_net::control;
 use serde_json::Value;
 
+use crate::delivery::QUEUED_SECONDS_MAX;
 use crate::delivery::failure::Failure;
-use hyperscale_metrics::protobuf::{read_bytes, read_varint};
 
 /// Upper limit for `retry-after`: metrics are not queued for longer.
-const WAIT_MAX: Duration = Duration::from_secs(crate::WAITING_MAX as u64);
+const WAIT_MAX: Duration = Duration::from_secs(QUEUED_SECONDS_MAX as u64);
 /// Maximum length of a response excerpt in an error message.
-const SHOWN_CHARS_MAX: usize = 300;
+pub(crate) const SHOWN_CHARS_MAX: usize = 300;
 
-/// How a receiver reports errors.
+/// How a backend reports errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResponseRules {
     /// HTTP statuses, plus the error flags in the bodies of Elasticsearch and Slack.
@@ -27,6 +28,7 @@ pub(crate) enum ResponseRules {
 }
 
 impl ResponseRules {
+    /// Decides whether the backend stored the whole message, and if not, whether to retry.
     pub(crate) fn classify(
         self,
         status: StatusCode,
@@ -34,68 +36,104 @@ impl ResponseRules {
         body: &[u8],
     ) -> Result<(), Failure> {
         if status.is_success() {
-            let rejection = self.rejection(body);
-            return rejection.map_or(Ok(()), |why| Err(Failure::Permanent(why)));
+            let rejection = match self {
+                Self::Generic => generic_rejection(body),
+                Self::Otlp => otlp_json_rejection(body),
+                Self::OtlpProtobuf => otlp_protobuf_rejection(body),
+            };
+            return rejection.map_or(Ok(()), Err);
         }
-        let why =
-            format!("the receiver answered {status}{}", detail(&String::from_utf8_lossy(body)));
-        let is_transient = match self {
+
+        let detail = detail_suffix(&String::from_utf8_lossy(body));
+        let reason = format!("the receiver answered {status}{detail}");
+        if self.is_retryable(status, body) {
+            Err(Failure::Busy { reason, wait: retry_after(headers) })
+        } else {
+            Err(Failure::Permanent(reason))
+        }
+    }
+
+    fn is_retryable(self, status: StatusCode, body: &[u8]) -> bool {
+        match self {
             Self::Generic if status == StatusCode::BAD_REQUEST => is_throttled(body),
             Self::Generic => status.is_server_error() || matches!(status.as_u16(), 408 | 429),
             Self::Otlp | Self::OtlpProtobuf => matches!(status.as_u16(), 429 | 502 | 503 | 504),
-        };
-        Err(match is_transient {
-            true => Failure::Busy { why, wait: retry_after(headers) },
-            false => Failure::Permanent(why),
-        })
-    }
-
-    fn rejection(self, body: &[u8]) -> Option<String> {
-        // Most receivers respond with an empty or plain-text body.
-        let json: Value = serde_json::from_slice(body).unwrap_or_default();
-        let excerpt = |value: &Value| detail(value.as_str().unwrap_or_default());
-        match self {
-            Self::Otlp => {
-                let partial = &json["partialSuccess"];
-                let (count, message) =
-                    (&partial["rejectedDataPoints"], excerpt(&partial["errorMessage"]));
-                // OTLP's JSON may encode 64-bit integers as strings.
-                let count = count.as_u64().or_else(|| count.as_str()?.parse().ok()).unwrap_or(0);
-                if count == 0 && !message.is_empty() {
-                    tracing::warn!(warning = &message[2..], "the OTLP receiver sent a warning");
-                }
-                (count > 0).then(|| format!("the receiver rejected {count} data points{message}"))
-            }
-            Self::OtlpProtobuf => {
-                // The count is the first field of the first field, and absent if it is zero.
-                let mut rest = read_bytes(body, 1)?.strip_prefix(&[1 << 3])?;
-                let count = read_varint(&mut rest)?;
-                let message =
-                    detail(&String::from_utf8_lossy(read_bytes(rest, 2).unwrap_or_default()));
-                (count > 0).then(|| format!("the receiver rejected {count} data points{message}"))
-            }
-            Self::Generic if json["errors"] == true => {
-                let items = json["items"].as_array().into_iter().flatten();
-                let mut results = items.filter_map(Value::as_object).flat_map(|item| item.values());
-                let error = results.find_map(|result| result.get("error"));
-                let reason = error.map(|error| excerpt(&error["reason"])).unwrap_or_default();
-                Some(format!("the receiver rejected rows{reason}"))
-            }
-            Self::Generic if json["ok"] == false => {
-                Some(format!("the receiver rejected the request{}", excerpt(&json["error"])))
-            }
-            Self::Generic => None,
         }
     }
+}
+
+/// Finds the errors that Elasticsearch (`errors: true`) and Slack (`ok: false`) report with status
+/// 200.
+fn generic_rejection(body: &[u8]) -> Option<Failure> {
+    let json = json_or_null(body);
+
+    if json["errors"] == true {
+        // Each item has the form `{"OPERATION": RESULT}`.
+        let items = json["items"].as_array().into_iter().flatten();
+        let mut results = items.filter_map(Value::as_object).flat_map(|item| item.values());
+        let first_error = results.find_map(|result| result.get("error"));
+        let reason = first_error.and_then(|error| error["reason"].as_str());
+        let detail = detail_suffix(reason.unwrap_or_default());
+        return Some(Failure::Permanent(format!("the receiver rejected rows{detail}")));
+    }
+
+    if json["ok"] == false {
+        let detail = detail_suffix(json["error"].as_str().unwrap_or_default());
+        return Some(Failure::Permanent(format!("the receiver rejected the request{detail}")));
+    }
+    None
+}
+
+fn otlp_json_rejection(body: &[u8]) -> Option<Failure> {
+    let json = json_or_null(body);
+    let partial_success = &json["partialSuccess"];
+    let detail = detail_suffix(partial_success["errorMessage"].as_str().unwrap_or_default());
+
+    // OTLP's JSON may encode 64-bit integers as strings.
+    let count = &partial_success["rejectedDataPoints"];
+    let count = count.as_u64().or_else(|| count.as_str()?.parse().ok()).unwrap_or(0);
+
+    if count == 0
+        && let Some(warning) = detail.strip_prefix(": ")
+    {
+        tracing::warn!(warning, "the OTLP backend sent a warning");
+    }
+    rejected_points(count, &detail)
+}
+
+fn otlp_protobuf_rejection(body: &[u8]) -> Option<Failure> {
+    const PARTIAL_SUCCESS_FIELD: u64 = 1;
+    const ERROR_MESSAGE_FIELD: u64 = 2;
+    /// The key of field 1 as a varint. The field comes first, and is absent if the count is zero.
+    const REJECTED_POINTS_KEY: u8 = 1 << 3;
+
+    let partial_success = read_bytes(body, PARTIAL_SUCCESS_FIELD)?;
+    let mut rest = partial_success.strip_prefix(&[REJECTED_POINTS_KEY])?;
+    let count = read_varint(&mut rest)?;
+    let message = read_bytes(rest, ERROR_MESSAGE_FIELD).unwrap_or_default();
+    rejected_points(count, &detail_suffix(&String::from_utf8_lossy(message)))
+}
+
+fn rejected_points(count: u64, detail: &str) -> Option<Failure> {
+    if count == 0 {
+        return None;
+    }
+    Some(Failure::Permanent(format!("the receiver rejected {count} data points{detail}")))
 }
 
 /// AWS services report throttling with status 400.
 fn is_throttled(body: &[u8]) -> bool {
-    let json: Value = serde_json::from_slice(body).unwrap_or_default();
-    json["__type"].as_str().is_some_and(|kind| kind.contains("Throttling"))
+    json_or_null(body)["__type"].as_str().is_some_and(|kind| kind.contains("Throttling"))
 }
 
-pub(crate) fn detail(text: &str) -> String {
+/// Most backends respond with an empty or plain-text body, which is not an error.
+fn json_or_null(body: &[u8]) -> Value {
+    serde_json::from_slice(body).unwrap_or_default()
+}
+
+/// Returns `: ` and a printable excerpt of a backend's text, to end an error message. Returns an
+/// empty string if the text is blank.
+pub(crate) fn detail_suffix(text: &str) -> String {
     let text: String = text.trim().chars().take(SHOWN_CHARS_MAX).collect();
     if text.is_empty() { text } else { format!(": {}", hyperscale_results::plain(&text)) }
 }
@@ -155,11 +193,11 @@ mod tests {
             |rules, status| matches!(classified(rules, status, &[], ""), Err(Failure::Busy { .. }));
 
         assert_eq!(
-            [400, 408, 429, 500, 503].map(|it| is_repeated(ResponseRules::Otlp, it)),
+            [400, 408, 429, 500, 503].map(|status| is_repeated(ResponseRules::Otlp, status)),
             [false, false, true, false, true]
         );
         assert_eq!(
-            [400, 408, 429, 500, 503].map(|it| is_repeated(ResponseRules::Generic, it)),
+            [400, 408, 429, 500, 503].map(|status| is_repeated(ResponseRules::Generic, status)),
             [false, true, true, true, true]
         );
     }
