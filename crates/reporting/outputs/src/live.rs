@@ -1,6 +1,11 @@
-//! What live outputs get each second, and the names and rows that they share.
+//! The pipeline of live outputs: `windows` produces one `batch` per second, and the `sender` of
+//! each output encodes it with a `format`. The formats share `names` and `rows`.
 
 pub(crate) mod batch;
+pub(crate) mod counts;
 pub(crate) mod custom;
+pub(crate) mod format;
 pub(crate) mod names;
 pub(crate) mod rows;
+pub(crate) mod sender;
+pub(crate) mod windows;

@@ -12,8 +12,10 @@ use hyperscale_results::ChartWindow;
 pub(crate) const STATISTICS: [&str; 8] =
     ["count", "sum", "last", "min", "p50", "p95", "p99", "max"];
 
+/// Tags or labels: values by name.
+pub(crate) type Tags = BTreeMap<String, String>;
+
 /// A series in one second, over all datacenters.
-#[derive(Debug)]
 pub(crate) struct SeriesStats {
     pub(crate) name: String,
     pub(crate) kind: MetricKind,
@@ -22,79 +24,109 @@ pub(crate) struct SeriesStats {
     pub(crate) statistics: Vec<Statistic>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Statistic {
     pub(crate) name: &'static str,
-    /// Of the whole second.
+    /// The value for the whole second.
     pub(crate) value: f64,
-    /// For additive statistics, the increase since this second was last sent.
-    pub(crate) more: Option<f64>,
+    /// The increase since this second was last sent. Only `count` and `sum` have one, because the
+    /// other statistics cannot be added up.
+    pub(crate) increase: Option<f64>,
+}
+
+impl Statistic {
+    const fn additive(name: &'static str, value: f64) -> Self {
+        Self { name, value, increase: Some(value) }
+    }
+
+    /// Reduces the increase by what has been sent of this statistic.
+    fn subtract_sent(&mut self, sent: &[Self]) {
+        let Some(increase) = &mut self.increase else { return };
+        let sent = sent.iter().find(|sent| sent.name == self.name).map_or(0.0, |sent| sent.value);
+
+        // Fixed-point arithmetic keeps decimal differences, such as 0.3 - 0.1, exact.
+        let billionths = Fixed::new(*increase).billionths() - Fixed::new(sent).billionths();
+        *increase = Fixed::from_billionths(billionths).get();
+    }
 }
 
 /// The statistics of each series that have been sent for one second.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct SentSeries(BTreeMap<Arc<SeriesKey>, Vec<Statistic>>);
 
 impl SentSeries {
-    /// The series that have changed since the last call.
-    pub(crate) fn changes<'w>(
+    /// Merges all windows of the second, and returns the series that have changed since the last
+    /// call, for example because a worker reported late.
+    pub(crate) fn take_changes<'w>(
         &mut self,
         windows: impl Iterator<Item = &'w ChartWindow>,
     ) -> Vec<SeriesStats> {
-        let mut all = BTreeMap::<_, Vec<_>>::new();
+        let mut merged = BTreeMap::<_, Values<Histogram>>::new();
         for (key, values) in windows.flat_map(|window| &window.metrics) {
-            all.entry(key).or_default().push(values);
+            merged.entry(key).or_insert_with(|| Values::new(values.kind())).merge(values);
         }
-        let changes = all.into_iter().filter_map(|(key, parts)| {
-            let mut values = Values::<Histogram>::new(parts.first()?.kind());
-            parts.into_iter().for_each(|part| values.merge(part));
-            let whole = statistics(&values);
-            let before = self.0.insert(Arc::clone(key), whole.clone()).unwrap_or_default();
-            let since = |now: &Statistic| {
-                let sent = before.iter().find(|sent| sent.name == now.name);
-                let sent = Fixed::new(sent.map_or(0.0, |sent| sent.value)).billionths();
-                let more = |all| Fixed::from_billionths(Fixed::new(all).billionths() - sent).get();
-                Statistic { more: now.more.map(more), ..*now }
-            };
-            (whole != before).then(|| SeriesStats {
+
+        let mut changes = Vec::new();
+        for (key, values) in merged {
+            let mut statistics = compute_statistics(&values);
+            let sent = self.0.insert(Arc::clone(key), statistics.clone()).unwrap_or_default();
+            if statistics == sent {
+                continue;
+            }
+
+            for statistic in &mut statistics {
+                statistic.subtract_sent(&sent);
+            }
+            changes.push(SeriesStats {
                 // A script's metric has this suffix if a built-in one has the same name.
                 name: key.metric.strip_suffix("{}").unwrap_or(&key.metric).to_owned(),
                 kind: values.kind(),
                 unit: key.unit.as_str().to_owned(),
                 tags: key.tags.iter().map(|(name, value)| (name.into(), value.into())).collect(),
-                statistics: whole.iter().map(since).collect(),
-            })
-        });
-        changes.collect()
+                statistics,
+            });
+        }
+        changes
     }
 }
 
+/// Returns the statistics that outputs send for this kind of metric.
 #[expect(clippy::cast_precision_loss, reason = "counts of a second")]
-fn statistics(values: &Values<Histogram>) -> Vec<Statistic> {
-    use Aggregate::{Last, Max, Min, Percentile};
-    let total = |name, value| Statistic { name, value, more: Some(value) };
-    let (mut all, levels): (Vec<Statistic>, &[(&str, Aggregate)]) = match values {
-        Values::Counter(sum) => (vec![total("sum", sum.get())], &[]),
-        Values::Rate { hits, total: count } => {
-            (vec![total("count", *count as f64), total("sum", *hits as f64)], &[])
-        }
-        Values::Gauge(_) => (Vec::new(), &[("last", Last), ("min", Min), ("max", Max)]),
-        Values::Distribution(all) => (
-            vec![total("count", all.len() as f64), total("sum", all.sum().get())],
-            &[
-                ("min", Min),
-                ("p50", Percentile(50.0)),
-                ("p95", Percentile(95.0)),
-                ("p99", Percentile(99.0)),
-                ("max", Max),
-            ],
-        ),
+fn compute_statistics(values: &Values<Histogram>) -> Vec<Statistic> {
+    let mut statistics = match values {
+        Values::Counter(sum) => vec![Statistic::additive("sum", sum.get())],
+        Values::Rate { hits, total } => vec![
+            Statistic::additive("count", *total as f64),
+            Statistic::additive("sum", *hits as f64),
+        ],
+        Values::Gauge(_) => Vec::new(),
+        Values::Distribution(histogram) => vec![
+            Statistic::additive("count", histogram.len() as f64),
+            Statistic::additive("sum", histogram.sum().get()),
+        ],
     };
-    all.extend(levels.iter().filter_map(|&(name, aggregate)| {
-        Some(Statistic { name, value: values.aggregate(aggregate, Duration::ZERO)?, more: None })
-    }));
-    all
+
+    for &(name, aggregate) in non_additive_aggregates(values.kind()) {
+        // None of these aggregates is per second, so the duration does not matter.
+        if let Some(value) = values.aggregate(aggregate, Duration::ZERO) {
+            statistics.push(Statistic { name, value, increase: None });
+        }
+    }
+    statistics
 }
 
-/// Tags or labels: values by name.
-pub(crate) type Tags = BTreeMap<String, String>;
+const fn non_additive_aggregates(kind: MetricKind) -> &'static [(&'static str, Aggregate)] {
+    use Aggregate::{Last, Max, Min, Percentile};
+
+    match kind {
+        MetricKind::Counter | MetricKind::Rate => &[],
+        MetricKind::Gauge => &[("last", Last), ("min", Min), ("max", Max)],
+        MetricKind::Distribution => &[
+            ("min", Min),
+            ("p50", Percentile(50.0)),
+            ("p95", Percentile(95.0)),
+            ("p99", Percentile(99.0)),
+            ("max", Max),
+        ],
+    }
+}

@@ -1,116 +1,143 @@
-//! Keeps names distinct in receivers that allow fewer characters or reserve some names.
+//! Keeps names distinct in backends that allow fewer characters or reserve some names.
 //!
 //! A name changes only if it would otherwise share a series, so existing dashboards keep theirs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::live::batch::Run;
 use crate::live::custom::Tags;
 
 /// Maximum length before the suffix. File names and Datadog's tags are limited to about 200.
 const STEM_CHARS_MAX: usize = 120;
 
-/// The naming rules of a receiver.
+/// The rules for the names of custom metrics, where they become part of a backend's metric name.
+pub(crate) const METRIC_NAMES: NamingRules = NamingRules::exact(|name| join_words(name, "_"));
+
+/// The naming rules of a backend.
 #[derive(Clone, Copy)]
-pub(crate) struct Alphabet {
+pub(crate) struct NamingRules {
     /// Replaces the characters that are not allowed.
-    pub(crate) clean: fn(&str) -> String,
-    /// What the receiver stores of a clean name; equal results are one series.
-    pub(crate) stored: fn(&str) -> String,
+    pub(crate) sanitize: fn(&str) -> String,
+    /// Returns what the backend stores for a sanitized name. Equal results share one series.
+    pub(crate) stored_form: fn(&str) -> String,
 }
 
-impl Alphabet {
-    /// For a receiver that stores names unchanged.
-    pub(crate) const fn exact(clean: fn(&str) -> String) -> Self {
-        Self { clean, stored: str::to_owned }
+impl NamingRules {
+    /// The rules of a backend that stores sanitized names unchanged.
+    pub(crate) const fn exact(sanitize: fn(&str) -> String) -> Self {
+        Self { sanitize, stored_form: str::to_owned }
     }
-}
-
-/// A clean name with a suffix that depends only on the original, so it is the same in every run.
-pub(crate) fn with_suffix(clean: &str, original: &str) -> String {
-    // FNV-1a: the hash of the standard library may change between releases.
-    let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    let hash = original.bytes().fold(0x811c_9dc5, step);
-    let stem: String = clean.chars().take(STEM_CHARS_MAX).collect();
-    if stem.is_empty() { format!("{hash:08x}") } else { format!("{stem}_{hash:08x}") }
-}
-
-/// Runs of ASCII letters, digits, and these other characters, joined by `_`.
-pub(crate) fn words(text: &str, others: &str) -> String {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !others.contains(c));
-    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")
 }
 
 /// Assigns a unique output name to each name of one kind, such as steps.
-pub(crate) struct Distinct {
-    alphabet: Alphabet,
-    given: BTreeMap<String, String>,
+pub(crate) struct UniqueNames {
+    rules: NamingRules,
+    /// Output names by original name.
+    assigned: BTreeMap<String, String>,
+    /// The stored forms of all assigned and reserved names.
     taken: BTreeSet<String>,
 }
 
-impl Distinct {
-    /// Of the known names that become equal, the shortest keeps its clean form.
+impl UniqueNames {
+    /// Assigns the `known` names in advance, so that their output names do not depend on the order
+    /// in which they appear. Of those that collide, the shortest gets no suffix.
     pub(crate) fn new<'a>(
-        alphabet: Alphabet,
+        rules: NamingRules,
         reserved: &[&str],
         known: impl IntoIterator<Item = &'a String>,
     ) -> Self {
-        let taken = reserved.iter().chain(&[""]).map(|name| (*name).to_owned()).collect();
-        let mut all = Self { alphabet, given: BTreeMap::new(), taken };
-        let known: BTreeSet<_> = known.into_iter().map(|name| (name.len(), name)).collect();
-        known.into_iter().for_each(|(_, name)| drop(all.of(name)));
-        all
+        let mut names =
+            Self { rules, assigned: BTreeMap::new(), taken: unavailable_names(reserved) };
+
+        let by_length: BTreeSet<_> = known.into_iter().map(|name| (name.len(), name)).collect();
+        for (_, name) in by_length {
+            names.assign(name);
+        }
+        names
     }
 
-    pub(crate) fn of(&mut self, name: &str) -> String {
-        if let Some(given) = self.given.get(name) {
-            return given.clone();
+    /// Returns the output name, which stays the same on later calls.
+    pub(crate) fn assign(&mut self, name: &str) -> String {
+        if let Some(assigned) = self.assigned.get(name) {
+            return assigned.clone();
         }
-        let clean = (self.alphabet.clean)(name);
-        let (mut given, mut original) = (clean.clone(), name.to_owned());
-        while !self.taken.insert((self.alphabet.stored)(&given)) {
-            given = with_suffix(&clean, &original);
-            original.push('\0');
+
+        let sanitized = (self.rules.sanitize)(name);
+        let mut candidate = sanitized.clone();
+        let mut hash_input = name.to_owned();
+        while !self.taken.insert((self.rules.stored_form)(&candidate)) {
+            candidate = with_hash_suffix(&sanitized, &hash_input);
+            // If that name is taken too, the next round needs another hash.
+            hash_input.push('\0');
         }
-        self.given.insert(name.to_owned(), given.clone());
-        given
+
+        self.assigned.insert(name.to_owned(), candidate.clone());
+        candidate
     }
 }
 
-/// The names and values of a series: the output's own, then the test's labels and the tags. A label
-/// whose name is taken becomes `label_NAME`, and a tag `tag_NAME`. Receivers treat an empty value
-/// as none.
+/// Returns the names and values that identify a series: first the output's `built_in` ones, then
+/// the test's labels, and then the tags.
+///
+/// A label whose name is taken becomes `label_NAME`, and a tag becomes `tag_NAME`. Labels and tags
+/// with an empty value are left out, because backends treat them as absent.
 pub(crate) fn dimensions(
-    alphabet: Alphabet,
+    rules: NamingRules,
     reserved: &[&str],
-    own: &[(&str, &str)],
-    (labels, tags): (&Tags, &Tags),
+    built_in: &[(&str, &str)],
+    labels: &Tags,
+    tags: &Tags,
 ) -> Vec<(String, String)> {
-    let own_names = own.iter().map(|(name, _)| name);
-    let mut taken: BTreeSet<String> =
-        own_names.chain(reserved).chain(&[""]).map(|name| (*name).to_owned()).collect();
-    let mut all: Vec<_> =
-        own.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    for (prefix, users) in [("label_", labels), ("tag_", tags)] {
-        let mut users: Vec<_> = users.iter().filter(|(_, value)| !value.is_empty()).collect();
-        // Names that are valid unchanged take precedence.
-        users.sort_by_key(|(name, _)| (alphabet.clean)(name) != **name || taken.contains(*name));
-        for (name, value) in users {
-            let mut name = (alphabet.clean)(name);
-            while !taken.insert((alphabet.stored)(&name)) {
+    let mut taken = unavailable_names(reserved);
+    let mut dimensions = Vec::new();
+    for &(name, value) in built_in {
+        taken.insert(name.to_owned());
+        dimensions.push((name.to_owned(), value.to_owned()));
+    }
+
+    for (prefix, pairs) in [("label_", labels), ("tag_", tags)] {
+        let mut pairs: Vec<_> = pairs.iter().filter(|(_, value)| !value.is_empty()).collect();
+        // Names that need no change come first, so that a changed name cannot displace them.
+        pairs.sort_by_key(|(name, _)| (rules.sanitize)(name) != **name || taken.contains(*name));
+
+        for (name, value) in pairs {
+            let mut name = (rules.sanitize)(name);
+            while !taken.insert((rules.stored_form)(&name)) {
                 name.insert_str(0, prefix);
             }
-            all.push((name, value.clone()));
+            dimensions.push((name, value.clone()));
         }
     }
-    all
+    dimensions
 }
 
-impl Run {
-    /// The names of its steps, in an alphabet.
-    pub(crate) fn step_names(&self, alphabet: Alphabet, reserved: &[&str]) -> Distinct {
-        Distinct::new(alphabet, reserved, self.steps.keys())
+/// Keeps the runs of ASCII letters, digits, and `also_allowed` characters, and joins them with `_`.
+pub(crate) fn join_words(text: &str, also_allowed: &str) -> String {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !also_allowed.contains(c));
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")
+}
+
+/// Returns eight hexadecimal digits that are the same in every run. This is FNV-1a, because the
+/// hash of the standard library may change between releases.
+pub(crate) fn stable_hash(text: &str) -> String {
+    const OFFSET_BASIS: u32 = 0x811c_9dc5;
+    const PRIME: u32 = 0x0100_0193;
+
+    let mut hash = OFFSET_BASIS;
+    for byte in text.bytes() {
+        hash = (hash ^ u32::from(byte)).wrapping_mul(PRIME);
     }
+    format!("{hash:08x}")
+}
+
+fn with_hash_suffix(sanitized: &str, original: &str) -> String {
+    let hash = stable_hash(original);
+    let stem: String = sanitized.chars().take(STEM_CHARS_MAX).collect();
+    if stem.is_empty() { hash } else { format!("{stem}_{hash}") }
+}
+
+/// Returns the reserved names and the empty name, which sanitizing can produce.
+fn unavailable_names(reserved: &[&str]) -> BTreeSet<String> {
+    reserved.iter().chain(&[""]).map(|name| (*name).to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -120,7 +147,7 @@ mod tests {
 
     use super::*;
 
-    const PATHS: Alphabet = Alphabet::exact(|name| words(name, "_"));
+    const PATHS: NamingRules = NamingRules::exact(|name| join_words(name, "_"));
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
@@ -130,13 +157,13 @@ mod tests {
             labels in prop::collection::btree_map("(label_|tag_)?(run|a)?[ _.я]{0,2}", "x", 0..8),
             tags in prop::collection::btree_map("(label_|tag_)?(run|a)?[ _.я]{0,2}", "x", 0..8),
         ) {
-            let all = dimensions(PATHS, &["a"], &[("run", "1")], (&labels, &tags));
+            let all = dimensions(PATHS, &["a"], &[("run", "1")], &labels, &tags);
             let names: BTreeSet<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
             prop_assert_eq!(names.len(), 1 + labels.len() + tags.len());
             prop_assert!(!names.contains("a") && !names.contains(""));
 
-            let mut steps = Distinct::new(PATHS, &["a"], labels.keys());
-            let given: BTreeSet<String> = labels.keys().map(|name| steps.of(name)).collect();
+            let mut steps = UniqueNames::new(PATHS, &["a"], labels.keys());
+            let given: BTreeSet<String> = labels.keys().map(|name| steps.assign(name)).collect();
             prop_assert_eq!(given.len(), labels.len());
             prop_assert!(!given.contains("a") && !given.contains(""));
         }
