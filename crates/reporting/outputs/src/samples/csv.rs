@@ -7,15 +7,55 @@ use hyperscale_report::csv_field;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-use crate::samples::lane::MESSAGE_BYTES;
+use crate::samples::encoder::{Encoder, MESSAGE_BYTES};
+use crate::samples::error::SettingsError;
 use crate::samples::variables::Variables;
-use crate::samples::{Encoder, Format, Place, SampleOutput};
+use crate::samples::{Destination, Format, SampleOutput};
 
 pub(super) const KIND: &str = "k6-csv";
 
-const FILE: &str = "K6_CSV_FILENAME";
-const INTERVAL: &str = "K6_CSV_SAVE_INTERVAL";
-const TIMES: &str = "K6_CSV_TIME_FORMAT";
+const FILE_VARIABLE: &str = "K6_CSV_FILENAME";
+const INTERVAL_VARIABLE: &str = "K6_CSV_SAVE_INTERVAL";
+const TIME_FORMAT_VARIABLE: &str = "K6_CSV_TIME_FORMAT";
+
+pub(super) fn read(
+    argument: &str,
+    variables: &mut Variables,
+) -> Result<SampleOutput, SettingsError> {
+    apply_argument(argument, variables)?;
+
+    let time_format = match variables.text(TIME_FORMAT_VARIABLE) {
+        Some(name) => serde_json::from_value(name.to_ascii_lowercase().into())
+            .map_err(SettingsError::InvalidTimeFormat)?,
+        None => TimeFormat::Unix,
+    };
+
+    Ok(SampleOutput {
+        interval: variables.interval(INTERVAL_VARIABLE, Duration::from_secs(1))?,
+        destination: Destination::file(
+            variables.text(FILE_VARIABLE).as_deref().unwrap_or("file.csv"),
+        ),
+        format: Format::Csv(time_format),
+    })
+}
+
+/// Overrides variables with the argument, which is a file name or a list `NAME=VALUE,…`.
+fn apply_argument(argument: &str, variables: &mut Variables) -> Result<(), SettingsError> {
+    if !argument.contains('=') {
+        variables.set(FILE_VARIABLE, argument);
+        return Ok(());
+    }
+
+    for pair in argument.split(',') {
+        match pair.split_once('=').filter(|(_, value)| !value.is_empty()) {
+            Some(("fileName", value)) => variables.set(FILE_VARIABLE, value),
+            Some(("saveInterval", value)) => variables.set(INTERVAL_VARIABLE, value),
+            Some(("timeFormat", value)) => variables.set(TIME_FORMAT_VARIABLE, value),
+            _ => return Err(SettingsError::InvalidCsvSetting(pair.to_owned())),
+        }
+    }
+    Ok(())
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -29,73 +69,51 @@ pub(super) enum TimeFormat {
 }
 
 impl TimeFormat {
-    pub(super) fn write(self, at_ns: u64) -> String {
-        let date = |fraction: &str| {
-            let at = OffsetDateTime::UNIX_EPOCH + Duration::from_nanos(at_ns);
-            let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
-            let month = u8::from(month);
-            format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
-        };
+    pub(super) fn format(self, at_ns: u64) -> String {
         match self {
             Self::Unix => (at_ns / 1_000_000_000).to_string(),
             Self::UnixMilli => (at_ns / 1_000_000).to_string(),
             Self::UnixMicro => (at_ns / 1_000).to_string(),
             Self::UnixNano => at_ns.to_string(),
-            Self::Rfc3339 => date(""),
+            Self::Rfc3339 => rfc3339(at_ns, ""),
             Self::Rfc3339Nano => {
                 let fraction = format!(".{:09}", at_ns % 1_000_000_000);
-                date(fraction.trim_end_matches('0').trim_end_matches('.'))
+                rfc3339(at_ns, fraction.trim_end_matches('0').trim_end_matches('.'))
             }
         }
     }
 }
 
-pub(super) fn read(argument: &str, variables: &mut Variables) -> Result<SampleOutput, String> {
-    if argument.contains('=') {
-        for pair in argument.split(',') {
-            match pair.split_once('=').filter(|(_, value)| !value.is_empty()) {
-                Some(("fileName", value)) => variables.set(FILE, value),
-                Some(("saveInterval", value)) => variables.set(INTERVAL, value),
-                Some(("timeFormat", value)) => variables.set(TIMES, value),
-                _ => {
-                    return Err(format!(
-                        "invalid setting `{pair}`; expected fileName=…, saveInterval=…, or timeFormat=…"
-                    ));
-                }
-            }
-        }
-    } else {
-        variables.set(FILE, argument);
-    }
-    let times = variables.text(TIMES).unwrap_or_else(|| "unix".to_owned());
-    let times = serde_json::from_value(times.to_ascii_lowercase().into())
-        .map_err(|error| format!("invalid time format: {error}"))?;
-    Ok(SampleOutput {
-        interval: variables.interval(INTERVAL, Duration::from_secs(1))?,
-        place: Place::file(variables.text(FILE).as_deref().unwrap_or("file.csv")),
-        format: Format::Csv(times),
-    })
+/// Formats a time in UTC, with `fraction` after its whole seconds.
+fn rfc3339(at_ns: u64, fraction: &str) -> String {
+    let time = OffsetDateTime::UNIX_EPOCH + Duration::from_nanos(at_ns);
+    let (year, month, day) = time.to_calendar_date();
+    let (hour, minute, second) = time.to_hms();
+    let month = u8::from(month);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
 pub(super) struct Csv {
-    times: TimeFormat,
+    time_format: TimeFormat,
     /// The tags that have a column; known once the header is written.
     columns: Option<Vec<String>>,
     text: String,
 }
 
 impl Csv {
-    pub(super) const fn new(times: TimeFormat) -> Self {
-        Self { times, columns: None, text: String::new() }
+    pub(super) const fn new(time_format: TimeFormat) -> Self {
+        Self { time_format, columns: None, text: String::new() }
     }
 
     /// Writes the header once, and returns the tag columns.
-    fn begin(&mut self, test: &SampledTest) -> &[String] {
+    fn ensure_header(&mut self, test: &SampledTest) -> &[String] {
         self.columns.get_or_insert_with(|| {
             let mut columns = test.system_tags.clone();
+            // k6 treats these two as metadata.
             columns.retain(|name| name != "vu" && name != "iter");
             columns.sort();
             columns.dedup();
+
             self.text.push_str("metric_name,timestamp,metric_value,");
             self.text.extend(columns.iter().map(|name| csv_field(name) + ","));
             self.text.push_str("extra_tags,metadata\n");
@@ -104,28 +122,40 @@ impl Csv {
     }
 }
 
-/// The tag fields at the end of a sample's row.
-fn tail(columns: &[String], SampleTags { tags, metadata }: &SampleTags) -> String {
-    let others = [tags, metadata].map(|tags| {
-        let others = tags.iter().filter(|(name, _)| columns.iter().all(|column| column != name));
-        others.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
-    });
-    let own = columns.iter().map(|column| tags.get(column).unwrap_or_default());
-    let fields = own.chain(others.iter().map(String::as_str));
-    fields.fold(String::new(), |row, field| row + "," + &csv_field(field)) + "\n"
+/// Returns the end of a sample's row: the tag columns, `extra_tags`, and `metadata`.
+fn row_suffix(columns: &[String], SampleTags { tags, metadata }: &SampleTags) -> String {
+    let mut suffix = String::new();
+    for column in columns {
+        suffix.push(',');
+        suffix.push_str(&csv_field(tags.get(column).unwrap_or_default()));
+    }
+
+    for pairs in [tags, metadata] {
+        let without_column: Vec<String> = pairs
+            .iter()
+            .filter(|(name, _)| columns.iter().all(|column| column != name))
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        suffix.push(',');
+        suffix.push_str(&csv_field(&without_column.join("&")));
+    }
+    suffix + "\n"
 }
 
 impl Encoder for Csv {
     fn add(&mut self, batch: &SampleBatch) -> u64 {
-        let columns = self.begin(&batch.test);
-        let tails: Vec<String> = batch.tags.iter().map(|tags| tail(columns, tags)).collect();
-        let names: Vec<String> = batch.metrics.iter().map(|it| csv_field(&it.name)).collect();
-        for of_moment in batch.values.chunk_by(|a, b| a.at_ns == b.at_ns) {
-            let time = self.times.write(of_moment[0].at_ns);
-            for sample in of_moment {
-                let (name, tail) = (&names[sample.metric], &tails[sample.tags]);
+        let columns = self.ensure_header(&batch.test);
+
+        // Many samples share their tags, their metric, or their time, so each is formatted once.
+        let suffixes: Vec<_> = batch.tags.iter().map(|tags| row_suffix(columns, tags)).collect();
+        let names: Vec<_> = batch.metrics.iter().map(|metric| csv_field(&metric.name)).collect();
+
+        for simultaneous in batch.values.chunk_by(|a, b| a.at_ns == b.at_ns) {
+            let time = self.time_format.format(simultaneous[0].at_ns);
+            for sample in simultaneous {
+                let name = names[sample.metric].as_str();
                 let value = format!("{:.6}", sample.value);
-                self.text.extend([name.as_str(), ",", &time, ",", &value, tail]);
+                self.text.extend([name, ",", &time, ",", &value, &suffixes[sample.tags]]);
             }
         }
         0
@@ -140,7 +170,8 @@ impl Encoder for Csv {
     }
 
     fn end(&mut self, now_ns: u64) -> Vec<Vec<u8>> {
-        self.begin(&SampledTest::default());
+        // A file without samples still gets a header.
+        self.ensure_header(&SampledTest::default());
         self.take(now_ns)
     }
 }

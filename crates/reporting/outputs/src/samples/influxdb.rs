@@ -5,19 +5,22 @@ use std::time::Duration;
 
 use hyperscale_metrics::{SampleBatch, SampleTags};
 use hyperscale_plan::redact_credentials;
-use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use url::{Position, Url};
 
-use crate::delivery::send::Transport;
-use crate::destinations::influxdb::{RESERVED, tag};
-use crate::samples::lane::MESSAGE_BYTES;
-use crate::samples::variables::Variables;
-use crate::samples::{Encoder, Format, Place, Receiver, SampleOutput};
+use crate::delivery::endpoint::{parse_http_url, percent_decode};
+use crate::destinations::influxdb::{RESERVED_TAGS, escape_tag};
+use crate::samples::backend::Backend;
+use crate::samples::encoder::{Encoder, MESSAGE_BYTES};
+use crate::samples::error::SettingsError;
+use crate::samples::variables::{Variables, parse_bool};
+use crate::samples::{Destination, Format, SampleOutput};
 
 pub(super) const KIND: &str = "k6-influxdb";
 
 const DEFAULT_ADDRESS: &str = "http://localhost:8086";
+/// These tags have many values, each of which would otherwise create a series.
+const DEFAULT_TAGS_AS_FIELDS: &str = "vu,iter,url";
 
 /// Parameters of the argument, with their variables.
 const PARAMETERS: [(&str, &str); 7] = [
@@ -34,7 +37,8 @@ const PARAMETERS: [(&str, &str); 7] = [
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
     /// The URL of the query that creates the database.
-    pub(super) creation: String,
+    #[serde(rename = "creation")]
+    pub(super) create_database_url: String,
     /// Timestamp precision in nanoseconds.
     unit_ns: u64,
     /// Tags that are written as fields.
@@ -50,120 +54,145 @@ enum FieldKind {
     Int,
 }
 
+/// Reads k6's settings for this output. The argument takes precedence over the variables.
+pub(super) fn read(
+    argument: &str,
+    variables: &mut Variables,
+) -> Result<SampleOutput, SettingsError> {
+    apply_argument(argument, variables)?;
+    variables.reject_if_set("K6_INFLUXDB_PROXY", "name an address that needs no proxy")?;
+    variables.warn_if_set("K6_INFLUXDB_PAYLOAD_SIZE", "it only applies to UDP");
+    variables.warn_if_set("K6_INFLUXDB_CONCURRENT_WRITES", "one request is sent at a time");
+
+    let address = variables.text("K6_INFLUXDB_ADDR");
+    let base_url = parse_http_url(address.as_deref().unwrap_or(DEFAULT_ADDRESS))?;
+    let precision = read_precision(variables)?;
+    let database = variables.text("K6_INFLUXDB_DB").unwrap_or_else(|| "k6".to_owned());
+
+    let write_url =
+        api_url(&base_url, "write", &[("db", &database), ("precision", precision.name)]);
+    let backend = read_backend(write_url, variables)?;
+
+    let create_database = format!("CREATE DATABASE {}", quoted(&database));
+    let settings = Settings {
+        create_database_url: api_url(&base_url, "query", &[("q", &create_database)]).into(),
+        unit_ns: precision.unit_ns,
+        fields: read_tags_as_fields(variables)?,
+    };
+
+    Ok(SampleOutput {
+        interval: variables.interval("K6_INFLUXDB_PUSH_INTERVAL", Duration::from_secs(1))?,
+        destination: Destination::Backend(backend.into()),
+        format: Format::Influxdb(settings),
+    })
+}
+
 /// Translates `http://USER:PASSWORD@HOST:PORT/DATABASE?…`, or a database name, into variables.
-fn read_argument(argument: &str, variables: &mut Variables) -> Result<(), String> {
+fn apply_argument(argument: &str, variables: &mut Variables) -> Result<(), SettingsError> {
     let has_host = argument.contains("://");
+    // A colon suggests `HOST:PORT` rather than the name of a database.
     if !has_host && argument.split('?').next().is_some_and(|name| name.contains(':')) {
-        return Err(format!("expected a URL; write http://{}", redact_credentials(argument)));
+        return Err(SettingsError::MissingScheme { address: redact_credentials(argument) });
     }
-    let url = Transport::url(DEFAULT_ADDRESS)?.join(argument);
-    let url = url.map_err(|error| format!("invalid URL: {error}"))?;
-    let decoded = |text| percent_decode_str(text).decode_utf8_lossy();
+
+    // A database name is parsed as a relative URL.
+    let url = parse_http_url(DEFAULT_ADDRESS)?.join(argument).map_err(SettingsError::InvalidUrl)?;
     if has_host {
         let host = &url[Position::BeforeHost..Position::AfterPort];
         variables.set("K6_INFLUXDB_ADDR", &format!("{}://{host}", url.scheme()));
     }
-    variables.set("K6_INFLUXDB_DB", &decoded(url.path().trim_start_matches('/')));
-    variables.set("K6_INFLUXDB_USERNAME", &decoded(url.username()));
-    variables.set("K6_INFLUXDB_PASSWORD", &decoded(url.password().unwrap_or_default()));
+    variables.set("K6_INFLUXDB_DB", &percent_decode(url.path().trim_start_matches('/')));
+    variables.set("K6_INFLUXDB_USERNAME", &percent_decode(url.username()));
+    variables.set("K6_INFLUXDB_PASSWORD", &percent_decode(url.password().unwrap_or_default()));
+
+    apply_parameters(&url, variables)
+}
+
+fn apply_parameters(url: &Url, variables: &mut Variables) -> Result<(), SettingsError> {
+    // Unlike the other parameters, `tagsAsFields` can be repeated.
     let mut fields = Vec::new();
     for (name, value) in url.query_pairs() {
         match PARAMETERS.iter().find(|(known, _)| *known == name) {
             Some((_, variable)) => variables.set(variable, &value),
             None if name == "tagsAsFields" => fields.push(value),
             None => {
-                let known = PARAMETERS.map(|(name, _)| name).join(", ");
-                return Err(format!(
-                    "unknown parameter `{name}`; expected one of: {known}, tagsAsFields"
-                ));
+                let mut known = PARAMETERS.map(|(name, _)| name).to_vec();
+                known.push("tagsAsFields");
+                return Err(SettingsError::UnknownParameter { name: name.into_owned(), known });
             }
         }
     }
+
     variables.set("K6_INFLUXDB_TAGS_AS_FIELDS", &fields.join(","));
     Ok(())
 }
 
-fn fields(list: &str) -> Result<BTreeMap<String, FieldKind>, String> {
-    let mut fields = BTreeMap::new();
-    for field in list.split(',') {
-        let (name, kind) = field.split_once(':').unwrap_or((field, "string"));
-        let kind = serde_json::from_value(kind.into())
-            .map_err(|error| format!("invalid type of the field `{name}`: {error}"))?;
-        if name == "value" || fields.insert(name.to_owned(), kind).is_some() {
-            return Err(format!("the field `{name}` would be written twice"));
-        }
-    }
-    Ok(fields)
+/// The unit of timestamps.
+struct Precision {
+    /// The value of InfluxDB's parameter `precision`.
+    name: &'static str,
+    unit_ns: u64,
 }
 
-pub(super) fn read(argument: &str, variables: &mut Variables) -> Result<SampleOutput, String> {
-    read_argument(argument, variables)?;
-    variables.refuse("K6_INFLUXDB_PROXY", "name an address that needs no proxy")?;
-    variables.warn_if_set("K6_INFLUXDB_PAYLOAD_SIZE", "it only applies to UDP");
-    variables.warn_if_set("K6_INFLUXDB_CONCURRENT_WRITES", "one request is sent at a time");
-    let address = variables.text("K6_INFLUXDB_ADDR").unwrap_or_else(|| DEFAULT_ADDRESS.to_owned());
-    let base = Transport::url(&address)
-        .map_err(|why| why.replace(&address, &redact_credentials(&address)))?;
-    let at = |path: &str| -> Url {
-        let mut url = base.clone();
-        url.set_path(&format!("{}/{path}", base.path().trim_end_matches('/')));
-        url
-    };
-    let (precision, unit_ns) = match variables.text("K6_INFLUXDB_PRECISION").as_deref() {
+fn read_precision(variables: &mut Variables) -> Result<Precision, SettingsError> {
+    let (name, unit_ns) = match variables.text("K6_INFLUXDB_PRECISION").as_deref() {
         None | Some("ns") => ("ns", 1),
         Some("us" | "µs" | "u") => ("u", 1_000),
         Some("ms") => ("ms", 1_000_000),
         Some("s") => ("s", 1_000_000_000),
         Some("m") => ("m", 60_000_000_000),
         Some("h") => ("h", 3_600_000_000_000),
-        Some(other) => {
-            return Err(format!("invalid precision `{other}`; expected ns, us, ms, s, m, or h"));
-        }
+        Some(other) => return Err(SettingsError::InvalidPrecision(other.to_owned())),
     };
-    let database = variables.text("K6_INFLUXDB_DB").unwrap_or_else(|| "k6".to_owned());
-    let (mut write, mut creation) = (at("write"), at("query"));
-    creation.query_pairs_mut().append_pair("q", &format!("CREATE DATABASE {}", quoted(&database)));
-    write.query_pairs_mut().append_pair("db", &database).append_pair("precision", precision);
-    for (name, variable) in
-        [("rp", "K6_INFLUXDB_RETENTION"), ("consistency", "K6_INFLUXDB_CONSISTENCY")]
-    {
-        write.query_pairs_mut().extend_pairs(variables.text(variable).map(|value| (name, value)));
+    Ok(Precision { name, unit_ns })
+}
+
+fn api_url(base_url: &Url, endpoint: &str, parameters: &[(&str, &str)]) -> Url {
+    let mut url = base_url.clone();
+    url.set_path(&format!("{}/{endpoint}", base_url.path().trim_end_matches('/')));
+    url.query_pairs_mut().extend_pairs(parameters);
+    url
+}
+
+/// Reads the optional parameters of writes, and the credentials.
+fn read_backend(mut write_url: Url, variables: &mut Variables) -> Result<Backend, SettingsError> {
+    if let Some(retention_policy) = variables.text("K6_INFLUXDB_RETENTION") {
+        write_url.query_pairs_mut().append_pair("rp", &retention_policy);
     }
+    if let Some(consistency) = variables.text("K6_INFLUXDB_CONSISTENCY") {
+        write_url.query_pairs_mut().append_pair("consistency", &consistency);
+    }
+
     let is_insecure = variables.flag("K6_INFLUXDB_INSECURE")?;
-    let mut receiver = Receiver { url: write.into(), is_insecure, ..Receiver::default() };
-    receiver.header("content-type", "text/plain; charset=utf-8");
+    let mut backend = Backend { url: write_url.into(), is_insecure, ..Backend::default() };
+    backend.set_header("content-type", "text/plain; charset=utf-8");
+
     if let Some(user) = variables.text("K6_INFLUXDB_USERNAME") {
-        receiver.log_in(&user, &variables.text("K6_INFLUXDB_PASSWORD").unwrap_or_default());
+        backend.set_basic_auth(&user, &variables.text("K6_INFLUXDB_PASSWORD").unwrap_or_default());
+    } else {
+        variables.warn_if_set("K6_INFLUXDB_PASSWORD", "K6_INFLUXDB_USERNAME is not set");
     }
-    variables.warn_if_set("K6_INFLUXDB_PASSWORD", "K6_INFLUXDB_USERNAME is not set");
-    let fields =
-        fields(variables.text("K6_INFLUXDB_TAGS_AS_FIELDS").as_deref().unwrap_or("vu,iter,url"))?;
-    Ok(SampleOutput {
-        interval: variables.interval("K6_INFLUXDB_PUSH_INTERVAL", Duration::from_secs(1))?,
-        place: Place::Receiver(receiver.into()),
-        format: Format::Influxdb(Settings { creation: creation.into(), unit_ns, fields }),
-    })
+    Ok(backend)
 }
 
-fn quoted(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
-}
+/// Reads a list of the form `NAME[:TYPE],…`.
+fn read_tags_as_fields(
+    variables: &mut Variables,
+) -> Result<BTreeMap<String, FieldKind>, SettingsError> {
+    let list = variables.text("K6_INFLUXDB_TAGS_AS_FIELDS");
 
-/// A value that does not have the type of its field stays text.
-fn field(kind: FieldKind, text: &str) -> String {
-    let typed = match kind {
-        FieldKind::String => None,
-        FieldKind::Bool => match text.to_ascii_lowercase().as_str() {
-            "1" | "t" | "true" => Some("true".to_owned()),
-            "0" | "f" | "false" => Some("false".to_owned()),
-            _ => None,
-        },
-        FieldKind::Float => {
-            text.parse::<f64>().ok().filter(|it| it.is_finite()).map(|it| it.to_string())
+    let mut fields = BTreeMap::new();
+    for field in list.as_deref().unwrap_or(DEFAULT_TAGS_AS_FIELDS).split(',') {
+        let (name, kind) = field.split_once(':').unwrap_or((field, "string"));
+        let kind = serde_json::from_value(kind.into())
+            .map_err(|source| SettingsError::InvalidFieldType { name: name.to_owned(), source })?;
+
+        // Every point already has the field `value`.
+        if name == "value" || fields.insert(name.to_owned(), kind).is_some() {
+            return Err(SettingsError::DuplicateField(name.to_owned()));
         }
-        FieldKind::Int => text.parse::<i64>().ok().map(|number| format!("{number}i")),
-    };
-    typed.unwrap_or_else(|| quoted(text))
+    }
+    Ok(fields)
 }
 
 pub(super) struct Influxdb {
@@ -176,16 +205,19 @@ impl Influxdb {
         Self { settings, text: String::new() }
     }
 
-    /// The tags and fields between a line's measurement and its value.
-    fn middle(&self, set: &SampleTags) -> String {
-        let (mut tags, mut fields) = (String::new(), String::new());
+    /// Returns the part of a line between its measurement and the sample's value.
+    fn tags_and_fields(&self, set: &SampleTags) -> String {
+        let mut tags = String::new();
+        let mut fields = String::new();
+
         for (name, value) in set.tags.iter().filter(|(name, _)| !name.is_empty()) {
-            let key =
-                format!("{}{}", if RESERVED.contains(&name) { "tag_" } else { "" }, tag(name));
+            let prefix = if RESERVED_TAGS.contains(&name) { "tag_" } else { "" };
+            let key = format!("{prefix}{}", escape_tag(name));
             match self.settings.fields.get(name) {
-                Some(kind) => fields.push_str(&format!("{key}={},", field(*kind, value))),
+                Some(kind) => fields.push_str(&format!("{key}={},", field_value(*kind, value))),
+                // The line protocol does not allow a tag without a value.
                 None if value.is_empty() => {}
-                None => tags.push_str(&format!(",{key}={}", tag(value))),
+                None => tags.push_str(&format!(",{key}={}", escape_tag(value))),
             }
         }
         format!("{tags} {fields}value=")
@@ -194,11 +226,14 @@ impl Influxdb {
 
 impl Encoder for Influxdb {
     fn add(&mut self, batch: &SampleBatch) -> u64 {
-        let names: Vec<String> = batch.metrics.iter().map(|metric| tag(&metric.name)).collect();
-        let middles: Vec<String> = batch.tags.iter().map(|tags| self.middle(tags)).collect();
+        // Many samples share their metric or their tags, so each is formatted once.
+        let names: Vec<_> = batch.metrics.iter().map(|metric| escape_tag(&metric.name)).collect();
+        let tags: Vec<_> = batch.tags.iter().map(|tags| self.tags_and_fields(tags)).collect();
+
         for sample in &batch.values {
-            let end = format!("{} {}\n", sample.value, sample.at_ns / self.settings.unit_ns.max(1));
-            self.text.extend([names[sample.metric].as_str(), &middles[sample.tags], &end]);
+            let timestamp = sample.at_ns / self.settings.unit_ns.max(1);
+            let end = format!("{} {timestamp}\n", sample.value);
+            self.text.extend([names[sample.metric].as_str(), &tags[sample.tags], &end]);
         }
         0
     }
@@ -210,4 +245,22 @@ impl Encoder for Influxdb {
     fn take(&mut self, _: u64) -> Vec<Vec<u8>> {
         vec![std::mem::take(&mut self.text).into_bytes()]
     }
+}
+
+/// Converts the value of a tag to the type of its field. If that fails, it stays a string.
+fn field_value(kind: FieldKind, text: &str) -> String {
+    let typed = match kind {
+        FieldKind::String => None,
+        FieldKind::Bool => parse_bool(text).map(|value| value.to_string()),
+        FieldKind::Float => match text.parse::<f64>() {
+            Ok(number) if number.is_finite() => Some(number.to_string()),
+            _ => None,
+        },
+        FieldKind::Int => text.parse::<i64>().ok().map(|number| format!("{number}i")),
+    };
+    typed.unwrap_or_else(|| quoted(text))
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }

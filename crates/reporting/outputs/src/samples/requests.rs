@@ -13,9 +13,10 @@ use hyperscale_metrics::{SampleBatch, SampleTags, SampleValue};
 use hyperscale_report::csv_field;
 use serde_json::json;
 
-use crate::samples::lane::MESSAGE_BYTES;
+use crate::samples::encoder::{Encoder, MESSAGE_BYTES};
+use crate::samples::error::SettingsError;
 use crate::samples::variables::Variables;
-use crate::samples::{Encoder, Format, Place, SampleOutput};
+use crate::samples::{Destination, Format, SampleOutput};
 
 pub(super) const KIND: &str = "requests";
 
@@ -37,12 +38,12 @@ const METRIC_COLUMNS: [&str; 7] = [
 const SHOWN_TAGS: [&str; 8] =
     ["scenario", "name", "method", "url", "status", "outcome", "error", "expected_response"];
 
-pub(super) fn read(path: &str, _: &mut Variables) -> Result<SampleOutput, String> {
+pub(super) fn read(path: &str, _: &mut Variables) -> Result<SampleOutput, SettingsError> {
     if path.is_empty() {
-        return Err("the path is missing; write requests=requests.csv".to_owned());
+        return Err(SettingsError::MissingRequestLogPath);
     }
     let interval = Duration::from_secs(1);
-    Ok(SampleOutput { interval, place: Place::file(path), format: Format::Requests })
+    Ok(SampleOutput { interval, destination: Destination::file(path), format: Format::Requests })
 }
 
 pub(super) struct RequestLog {
@@ -128,6 +129,8 @@ impl Event<'_> {
         Some(fields.join(",") + "\n")
     }
 
+    /// Recognizes the kind of request by its metrics. A step of a YAML test records `latency` once,
+    /// and `http_req_*` for each attempt. A k6 script records only `http_req_*` or `grpc_req_*`.
     fn request_result(&self) -> Option<RequestResult<'_>> {
         // The status 0 stands for a missing response.
         let status = if self.tag("status") == "0" { "" } else { self.tag("status") };
@@ -142,10 +145,12 @@ impl Event<'_> {
             return self.script_grpc_result().or_else(|| self.unmeasured_result());
         };
 
-        // Only the last try of a step has a latency. A script's requests have a URL and no outcome.
+        // Only the last attempt of a step has a latency, so an earlier one was retried. A script's
+        // requests differ from those attempts in that they have a URL and no outcome.
         if !outcome.is_empty() && self.tag("url").is_empty() {
             return Some(RequestResult { status, outcome, latency_ms: None, is_retried: true });
         }
+
         let has_failed = match self.value("http_req_failed") {
             Some(failed) => failed > 0.0,
             None => !self.tag("error").is_empty(),
@@ -184,7 +189,7 @@ impl Event<'_> {
         Some(sample.value)
     }
 
-    /// Returns an empty text for a missing tag.
+    /// Returns an empty string for a missing tag.
     fn tag(&self, name: &str) -> &str {
         self.batch.tags[self.first.tags].tags.get(name).unwrap_or_default()
     }

@@ -1,11 +1,17 @@
 use std::sync::Arc;
 
-use hyperscale_metrics::{MetricKind, SampleMetric, SampleTags, SampleUnit, SampleValue};
+use hyper::HeaderMap;
+use hyperscale_metrics::{
+    MetricKind, SampleBatch, SampleMetric, SampleTags, SampleUnit, SampleValue,
+};
 
 use super::*;
 use crate::samples::totals::{SERIES_MAX, Totals};
 
-fn parse(out: &str, variables: &[(&str, &str)]) -> (Result<SampleOutput, String>, Vec<String>) {
+fn parse(
+    out: &str,
+    variables: &[(&str, &str)],
+) -> (Result<SampleOutput, SettingsError>, Vec<String>) {
     let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let mut variables: Variables = variables.iter().map(own).collect();
     let (kind, argument) = out.split_once('=').unwrap();
@@ -55,7 +61,8 @@ fn a_setting_that_is_not_applied_is_reported() {
         let (output, warnings) = parse(out, &[(name, value)]);
 
         assert_eq!(output.is_err(), is_refused, "{name}");
-        assert!(output.err().unwrap_or(warnings.concat()).contains(name), "{name}");
+        let message = output.err().map_or(warnings.concat(), |error| error.to_string());
+        assert!(message.contains(name), "{name}");
     }
 }
 

@@ -1,9 +1,14 @@
-//! The `K6_…` variables of outputs. Each is read, or named in a warning.
+//! The `K6_…` variables of outputs.
+//!
+//! Reading a variable removes it. Those that remain have had no effect, and can be named in a
+//! warning.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Variables that no output has read yet, and the warnings so far. An empty one is not set.
+use crate::samples::error::SettingsError;
+
+/// Variables that no output has read yet, and the warnings so far. An empty value counts as unset.
 #[derive(Default)]
 pub struct Variables {
     unread: BTreeMap<String, String>,
@@ -26,6 +31,7 @@ impl FromIterator<(String, String)> for Variables {
 impl Variables {
     /// The environment variables of this process.
     #[must_use]
+    // RENAME: from_env
     pub fn of_process() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
@@ -37,7 +43,7 @@ impl Variables {
         self.warnings
     }
 
-    /// Reads a variable.
+    /// Removes a variable, and returns its value.
     pub fn text(&mut self, name: &str) -> Option<String> {
         self.unread.remove(name)
     }
@@ -49,17 +55,16 @@ impl Variables {
         }
     }
 
-    /// Reads a switch, which is off by default.
+    /// Reads a Boolean, which is `false` by default.
     ///
     /// # Errors
     ///
-    /// If it is neither on nor off.
-    pub fn flag(&mut self, name: &str) -> Result<bool, String> {
-        match self.text(name).map(|text| text.to_ascii_lowercase()).as_deref() {
-            Some("1" | "t" | "true") => Ok(true),
-            None | Some("0" | "f" | "false") => Ok(false),
-            Some(other) => Err(format!("{name}: expected `true` or `false`, found `{other}`")),
-        }
+    /// If the value is not a Boolean.
+    pub fn flag(&mut self, name: &str) -> Result<bool, SettingsError> {
+        let Some(text) = self.text(name) else { return Ok(false) };
+        parse_bool(&text).ok_or_else(|| {
+            SettingsError::unknown_choice(name, "`true` or `false`", &text.to_ascii_lowercase())
+        })
     }
 
     /// Warns if a variable is set.
@@ -87,28 +92,50 @@ impl Variables {
     }
 
     /// Rejects an unsupported setting that would change where or how samples are sent.
-    pub(super) fn refuse(&mut self, name: &str, advice: &str) -> Result<(), String> {
-        self.text(name).map_or(Ok(()), |_| Err(format!("{name} is not supported; {advice}")))
+    pub(super) fn reject_if_set(
+        &mut self,
+        variable: &'static str,
+        advice: &'static str,
+    ) -> Result<(), SettingsError> {
+        match self.text(variable) {
+            Some(_) => Err(SettingsError::Unsupported { variable, advice }),
+            None => Ok(()),
+        }
     }
 
-    /// Reads a time above zero. A plain number is in milliseconds, as in k6.
-    pub(super) fn interval(&mut self, name: &str, usual: Duration) -> Result<Duration, String> {
-        let Some(mut text) = self.text(name) else { return Ok(usual) };
+    /// Reads a positive duration. A plain number is in milliseconds, as in k6.
+    pub(super) fn interval(
+        &mut self,
+        variable: &'static str,
+        default: Duration,
+    ) -> Result<Duration, SettingsError> {
+        let Some(mut text) = self.text(variable) else { return Ok(default) };
         if text.parse::<f64>().is_ok() {
             text.push_str("ms");
         }
+
         match hyperscale_plan::units::duration(&text) {
-            Ok(Duration::ZERO) => Err(format!("{name}: expected a time above zero")),
-            read => read.map_err(|error| format!("{name}: {error}")),
+            Ok(Duration::ZERO) => Err(SettingsError::ZeroInterval { variable }),
+            Ok(interval) => Ok(interval),
+            Err(source) => Err(SettingsError::InvalidInterval { variable, source }),
         }
     }
 
     /// Reads the file that a variable names.
-    pub(super) fn file(&mut self, name: &str) -> Result<Option<String>, String> {
-        let read = |path: String| {
-            std::fs::read_to_string(&path)
-                .map_err(|error| format!("{name}: cannot read {path}: {error}"))
-        };
-        self.text(name).map(read).transpose()
+    pub(super) fn file(&mut self, variable: &'static str) -> Result<Option<String>, SettingsError> {
+        let Some(path) = self.text(variable) else { return Ok(None) };
+        match std::fs::read_to_string(&path) {
+            Ok(contents) => Ok(Some(contents)),
+            Err(source) => Err(SettingsError::UnreadableFile { variable, path, source }),
+        }
+    }
+}
+
+/// Parses the spellings of a Boolean that k6 accepts.
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
     }
 }
