@@ -1,4 +1,4 @@
-//! One module for each kind of live output. Those for samples in `samples` share their encodings.
+//! One module for each kind of live output. [`influxdb`] is the one to copy.
 
 pub(crate) mod csv;
 pub(crate) mod influxdb;
@@ -18,7 +18,26 @@ pub(crate) mod sql;
 pub(crate) mod sqlite;
 pub(crate) mod template;
 
-use crate::OutputKind;
+use crate::delivery::transport::Transport;
+use crate::live::format::Format;
+
+/// An entry of [`ALL`].
+pub(crate) struct OutputKind {
+    /// The `KIND` in `--out KIND=DESTINATION`.
+    pub(crate) name: &'static str,
+    /// Parses the `DESTINATION`. It must not connect, because it also runs just to validate.
+    pub(crate) open: fn(&str) -> Result<OutputParts, OpenError>,
+}
+
+/// The error type of one of the modules. It may quote the whole destination, which is redacted
+/// before it is shown, but it must not quote a part that can be secret.
+pub(crate) type OpenError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The encoding and the transport of an output.
+pub(crate) struct OutputParts {
+    pub(crate) format: Box<dyn Format>,
+    pub(crate) transport: Transport,
+}
 
 /// All outputs of aggregated metrics.
 pub(crate) static ALL: &[OutputKind] = &[
@@ -57,9 +76,15 @@ pub(crate) static ALL: &[OutputKind] = &[
 ];
 
 #[cfg(not(all(feature = "kafka", feature = "mongodb", feature = "parquet", feature = "sql")))]
-fn built_without(feature: &str) -> Result<crate::OutputParts, String> {
-    Err(format!(
-        "this build cannot do that; build one with `cargo install --locked --path crates/cli \
-         --features {feature}`"
-    ))
+fn built_without(feature: &'static str) -> Result<OutputParts, OpenError> {
+    #[derive(Debug, thiserror::Error)]
+    #[error(
+        "this build lacks the feature `{feature}`; use a package, or build with `cargo install \
+         --locked --path crates/cli --features {feature}`"
+    )]
+    struct MissingFeature {
+        feature: &'static str,
+    }
+
+    Err(Box::new(MissingFeature { feature }))
 }

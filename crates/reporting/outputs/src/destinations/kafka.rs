@@ -1,18 +1,89 @@
 //! Apache Kafka and compatible brokers: one message per row.
 
 use hyperscale_protocol_brokers::{KafkaAddress, KafkaProducer};
-use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
+use crate::delivery::endpoint::{EndpointError, split_login, with_default_port};
 use crate::delivery::failure::Failure;
-use crate::delivery::send::{LocalReceiver, Sending, Transport};
-use crate::destinations::json::Json;
-use crate::{OutputKind, OutputParts};
+use crate::delivery::transport::{LocalClient, SendFuture, Transport};
+use crate::destinations::json::JsonLines;
+use crate::destinations::{OpenError, OutputKind, OutputParts};
 
-pub(crate) const OUTPUT: OutputKind = OutputKind { name: "kafka", open };
+pub(crate) const OUTPUT: OutputKind =
+    OutputKind { name: "kafka", open: |destination| Ok(open(destination)?) };
 
+const DEFAULT_PORT: u16 = 9092;
 /// Well below the brokers' default limit of 1 MiB.
 const REQUEST_BYTES_MAX: usize = 500_000;
+
+#[derive(Debug, thiserror::Error)]
+enum KafkaUrlError {
+    #[error("`{destination}` names no topic; write HOST:9092/TOPIC")]
+    MissingTopic { destination: String },
+    #[error("unknown option `{name}`; expected `tls` or `sasl`")]
+    UnknownOption { name: String },
+    #[error(transparent)]
+    InvalidBroker(#[from] EndpointError),
+    #[error(transparent)]
+    RejectedByClient(OpenError),
+}
+
+/// Parses `[kafka://][USER:PASSWORD@]HOST:PORT,…/TOPIC[?tls&sasl=MECHANISM]`.
+fn open(destination: &str) -> Result<OutputParts, KafkaUrlError> {
+    let missing_topic = || KafkaUrlError::MissingTopic { destination: destination.to_owned() };
+
+    let rest = destination.strip_prefix("kafka://").unwrap_or(destination);
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (authority, topic) = rest.rsplit_once('/').ok_or_else(missing_topic)?;
+    let (login, hosts) = split_login(authority);
+    if hosts.is_empty() || topic.is_empty() || hosts.contains('/') {
+        return Err(missing_topic());
+    }
+
+    let brokers: Vec<_> = hosts
+        .split(',')
+        .map(|host| with_default_port(host, DEFAULT_PORT))
+        .collect::<Result<_, _>>()?;
+    let Options { is_tls, sasl_mechanism } = Options::parse(query)?;
+    let login = login.map(|login| (login.user, login.password, sasl_mechanism));
+    let address = KafkaAddress::new(&brokers, is_tls, login)
+        .map_err(|error| KafkaUrlError::RejectedByClient(error.into()))?;
+
+    let topic = topic.to_owned();
+    let create = move || Box::new(KafkaProducer::new(&address, &topic)) as Box<dyn LocalClient>;
+    Ok(OutputParts { format: Box::new(JsonLines), transport: Transport::Local(Box::new(create)) })
+}
+
+struct Options<'a> {
+    is_tls: bool,
+    sasl_mechanism: &'a str,
+}
+
+impl<'a> Options<'a> {
+    fn parse(query: &'a str) -> Result<Self, KafkaUrlError> {
+        let mut options = Self { is_tls: false, sasl_mechanism: "plain" };
+        for option in query.split('&').filter(|option| !option.is_empty()) {
+            match option.split_once('=').unwrap_or((option, "true")) {
+                ("tls", value) => options.is_tls = value == "true",
+                ("sasl", value) => options.sasl_mechanism = value,
+                (name, _) => return Err(KafkaUrlError::UnknownOption { name: name.to_owned() }),
+            }
+        }
+        Ok(options)
+    }
+}
+
+impl LocalClient for KafkaProducer {
+    fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a> {
+        Box::pin(async {
+            for request in split_into_requests(lines)? {
+                // This calls the producer's inherent method.
+                Self::send(self, request.key, &request.messages).await?;
+            }
+            Ok(())
+        })
+    }
+}
 
 /// The fields of a row that determine its key and timestamp.
 #[derive(Deserialize)]
@@ -21,64 +92,28 @@ struct Row<'a> {
     run: &'a str,
 }
 
-/// `HOST:PORT,…/TOPIC`, with `USER:PASSWORD@` before it, and `?tls` and `?sasl=…` after it, if
-/// needed.
-fn open(destination: &str) -> Result<OutputParts, String> {
-    let wrong = || format!("`{destination}` names no topic; write HOST:9092/TOPIC");
-    let destination = destination.strip_prefix("kafka://").unwrap_or(destination);
-    let (rest, options) = destination.split_once('?').unwrap_or((destination, ""));
-    let (hosts, topic) = rest.rsplit_once('/').ok_or_else(wrong)?;
-    let (login, hosts) =
-        hosts.rsplit_once('@').map_or((None, hosts), |(login, hosts)| (Some(login), hosts));
-    if hosts.is_empty() || topic.is_empty() || hosts.contains('/') {
-        return Err(wrong());
-    }
-    let brokers: Vec<_> =
-        hosts.split(',').map(|host| Transport::address(host, 9092)).collect::<Result<_, _>>()?;
-    let (mut is_tls, mut sasl) = (false, "plain");
-    for option in options.split('&').filter(|option| !option.is_empty()) {
-        match option.split_once('=').unwrap_or((option, "true")) {
-            ("tls", value) => is_tls = value == "true",
-            ("sasl", value) => sasl = value,
-            (name, _) => {
-                return Err(format!("unknown option `{name}`; there are `tls` and `sasl`"));
-            }
-        }
-    }
-    let login = login.map(|login| {
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        (plain(user), plain(password), sasl)
-    });
-    let (address, topic) = (KafkaAddress::new(&brokers, is_tls, login)?, topic.to_owned());
-    let create = move || Box::new(KafkaProducer::new(&address, &topic)) as Box<dyn LocalReceiver>;
-    Ok((Box::new(Json), Transport::Local(Box::new(create))))
+struct ProduceRequest<'a> {
+    /// The ID of the run, which all rows share. They go to one partition, and keep their order.
+    key: &'a str,
+    /// The timestamp and the value of each message.
+    messages: Vec<(i64, &'a [u8])>,
+    bytes: usize,
 }
 
-impl LocalReceiver for KafkaProducer {
-    fn send<'a>(&'a mut self, lines: &'a [u8]) -> Sending<'a> {
-        Box::pin(async {
-            let (mut requests, mut left, mut key) = (Vec::new(), 0, "");
-            for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-                let Row { at, run } = serde_json::from_slice(line)
-                    .map_err(|error| Failure::Permanent(error.to_string()))?;
-                // All rows of a run go to one partition, which keeps their order.
-                key = run;
-                let bytes = line.len() + run.len();
-                match requests.last_mut() {
-                    Some(messages) if bytes <= left => Vec::push(messages, (at, line)),
-                    _ => {
-                        left = REQUEST_BYTES_MAX;
-                        requests.push(vec![(at, line)]);
-                    }
-                }
-                left = left.saturating_sub(bytes);
+/// Groups JSON lines into requests. A line that exceeds the limit gets a request of its own.
+fn split_into_requests(lines: &[u8]) -> Result<Vec<ProduceRequest<'_>>, Failure> {
+    let mut requests: Vec<ProduceRequest<'_>> = Vec::new();
+
+    for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        let Row { at, run } = serde_json::from_slice(line).map_err(Failure::permanent)?;
+        let bytes = line.len() + run.len();
+        match requests.last_mut() {
+            Some(request) if request.bytes + bytes <= REQUEST_BYTES_MAX => {
+                request.messages.push((at, line));
+                request.bytes += bytes;
             }
-            for messages in requests {
-                let sent = Self::send(self, key, &messages).await;
-                sent.map_err(|failure| Failure::Transient(failure.message))?;
-            }
-            Ok(())
-        })
+            _ => requests.push(ProduceRequest { key: run, messages: vec![(at, line)], bytes }),
+        }
     }
+    Ok(requests)
 }

@@ -1,53 +1,203 @@
 //! OpenTelemetry: metrics in JSON over HTTP, <https://opentelemetry.io/docs/specs/otlp/#otlphttp>.
+//!
+//! With delta temporality, a request has the increase since the previous request. With cumulative
+//! temporality, it has the totals since the start of the test.
 
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::otlp::{self, Kind, Message, PointValue, Temporality};
 use serde_json::json;
 
-use crate::delivery::endpoint::take_parameter;
+use crate::delivery::endpoint::{EndpointError, parse_http_url, take_parameter};
+use crate::delivery::http::HttpEndpoint;
 use crate::delivery::response::ResponseRules;
-use crate::delivery::send::Transport;
-use crate::live::batch::{AlreadySent, Batch, Counts, Run, StepStats, exponential};
-use crate::live::custom::Tags;
-use crate::live::names::{Alphabet, Distinct, dimensions, words};
-use crate::{Format, OutputKind};
+use crate::delivery::transport::Transport;
+use crate::destinations::{OutputKind, OutputParts};
+use crate::live::batch::{AlreadySent, Batch, DatacenterStats, Run, StepStats};
+use crate::live::counts::{Counts, EXPONENTIAL_SCALE};
+use crate::live::custom::{SeriesStats, Tags};
+use crate::live::format::Format;
+use crate::live::names::{METRIC_NAMES, NamingRules, UniqueNames, dimensions, join_words};
 
-pub(crate) const OUTPUT: OutputKind = OutputKind {
-    name: "otlp",
-    open: |destination| {
-        let mut url = Transport::url(destination)?;
-        let temporality = match take_parameter(&mut url, "temporality").as_deref() {
-            None | Some("delta") => Temporality::Delta,
-            Some("cumulative") => Temporality::Cumulative,
-            Some(other) => {
-                return Err(format!(
-                    "unknown temporality `{other}`; there are delta and cumulative"
-                ));
-            }
-        };
-        if !url.path().ends_with("/v1/metrics") {
-            let path = format!("{}/v1/metrics", url.path().trim_end_matches('/'));
-            url.set_path(&path);
-        }
-        let transport = Transport::http(url, &[("content-type", "application/json")])?;
-        let metric_names = Distinct::new(Alphabet::exact(|name| words(name, "_")), &[], []);
-        let otlp = Otlp { temporality, last_sent_at: 0, points: BTreeMap::new(), metric_names };
-        Ok((Box::new(otlp), transport.with_rules(ResponseRules::Otlp)))
-    },
-};
+pub(crate) const OUTPUT: OutputKind =
+    OutputKind { name: "otlp", open: |destination| Ok(open(destination)?) };
+
+#[derive(Debug, thiserror::Error)]
+enum OtlpUrlError {
+    #[error("unknown temporality `{0}`; expected delta or cumulative")]
+    UnknownTemporality(String),
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+}
+
+/// Accepts the base URL of a collector, or the full URL of its endpoint for metrics.
+fn open(destination: &str) -> Result<OutputParts, OtlpUrlError> {
+    let mut url = parse_http_url(destination)?;
+    let temporality = match take_parameter(&mut url, "temporality").as_deref() {
+        None | Some("delta") => Temporality::Delta,
+        Some("cumulative") => Temporality::Cumulative,
+        Some(other) => return Err(OtlpUrlError::UnknownTemporality(other.to_owned())),
+    };
+
+    if !url.path().ends_with("/v1/metrics") {
+        let path = format!("{}/v1/metrics", url.path().trim_end_matches('/'));
+        url.set_path(&path);
+    }
+    let mut endpoint = HttpEndpoint::for_destination(url, &[("content-type", "application/json")])?;
+    endpoint.rules = ResponseRules::Otlp;
+
+    let metric_names = UniqueNames::new(METRIC_NAMES, &[], []);
+    let otlp = Otlp { temporality, last_sent_ms: None, points: BTreeMap::new(), metric_names };
+    Ok(OutputParts { format: Box::new(otlp), transport: Transport::Http(endpoint) })
+}
 
 struct Otlp {
     temporality: Temporality,
-    last_sent_at: u64,
+    /// The timestamp of the previous request, in Unix milliseconds.
+    last_sent_ms: Option<u64>,
     /// The data points of the next request.
     points: BTreeMap<Instrument, BTreeMap<Attributes, Point>>,
-    metric_names: Distinct,
+    metric_names: UniqueNames,
 }
 
-/// The name and the unit of a metric.
-type Instrument = (String, String);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Instrument {
+    name: String,
+    unit: String,
+}
+
 type Attributes = Vec<(String, String)>;
+
+impl Format for Otlp {
+    fn accumulates(&self) -> bool {
+        !self.is_cumulative()
+    }
+
+    fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
+        self.discard_sent_points();
+        self.add_batch(batch);
+
+        // Another gate sent this batch before a failover, so it only counts toward the totals.
+        if batch.already_sent != AlreadySent::No {
+            return Vec::new();
+        }
+
+        // Timestamps must increase, even when late data repeats an earlier second.
+        let end_ms = batch.end_ms.max(self.last_sent_ms.unwrap_or(0) + 1);
+        let start_ms = if self.is_cumulative() {
+            batch.run.started_ms
+        } else {
+            self.last_sent_ms.unwrap_or(end_ms.saturating_sub(1_000))
+        };
+        self.last_sent_ms = Some(end_ms);
+
+        vec![json!(self.request(&batch.run, start_ms, end_ms)).to_string().into_bytes()]
+    }
+}
+
+impl Otlp {
+    fn is_cumulative(&self) -> bool {
+        self.temporality == Temporality::Cumulative
+    }
+
+    /// Keeps only cumulative totals. Deltas and gauges are valid for one request.
+    fn discard_sent_points(&mut self) {
+        let is_cumulative = self.is_cumulative();
+        for points in self.points.values_mut() {
+            points.retain(|_, point| is_cumulative && !matches!(point, Point::Gauge(_)));
+        }
+    }
+
+    fn add_batch(&mut self, batch: &Batch) {
+        for stats in &batch.steps {
+            self.add_step(stats);
+        }
+        for load in &batch.loads {
+            self.add_load(load);
+        }
+        for metric in &batch.metrics {
+            self.add_custom_metric(metric);
+        }
+    }
+
+    fn add_step(&mut self, stats: &StepStats) {
+        let increase = &stats.increase;
+        let attributes = step_attributes(stats, &[]);
+        let requests = Point::Count(increase.requests);
+        self.add_point("hyperscale.requests", "{request}", attributes.clone(), requests);
+        self.add_point("hyperscale.latency", "s", attributes, Point::Latencies(increase.clone()));
+
+        for (outcome, count) in &increase.failed {
+            let attributes = step_attributes(stats, &[("outcome", outcome)]);
+            let failed = Point::Count(*count);
+            self.add_point("hyperscale.requests.failed", "{request}", attributes, failed);
+        }
+
+        for (check, counts) in &increase.checks {
+            for (result, count) in [("passed", counts.passed), ("failed", counts.failed)] {
+                let attributes = step_attributes(stats, &[("check", check), ("result", result)]);
+                self.add_point("hyperscale.checks", "{check}", attributes, Point::Count(count));
+            }
+        }
+    }
+
+    fn add_load(&mut self, load: &DatacenterStats) {
+        let attributes = vec![("datacenter".to_owned(), load.datacenter.clone())];
+        self.add_point("hyperscale.vus", "{vu}", attributes.clone(), Point::Gauge(load.vus.into()));
+        self.add_point("hyperscale.busy", "1", attributes, Point::Gauge(load.busy_share));
+    }
+
+    fn add_custom_metric(&mut self, metric: &SeriesStats) {
+        let metric_name = self.metric_names.assign(&metric.name);
+        let attributes = merge_attributes(&[], &Tags::new(), &metric.tags);
+
+        for statistic in &metric.statistics {
+            let name = format!("hyperscale.metric.{metric_name}.{}", statistic.name);
+            let unit = statistic_unit(statistic.name, &metric.unit);
+            let point = statistic.increase.map_or(Point::Gauge(statistic.value), Point::Sum);
+            self.add_point(&name, &unit, attributes.clone(), point);
+        }
+    }
+
+    /// Adds a point to the total of its series. A gauge replaces the previous value instead.
+    fn add_point(&mut self, name: &str, unit: &str, attributes: Attributes, point: Point) {
+        let instrument = Instrument { name: name.to_owned(), unit: unit.to_owned() };
+        let points = self.points.entry(instrument).or_default();
+
+        match (points.get_mut(&attributes), point) {
+            (Some(Point::Count(total)), Point::Count(increase)) => *total += increase,
+            (Some(Point::Sum(total)), Point::Sum(increase)) => *total += increase,
+            (Some(Point::Latencies(total)), Point::Latencies(increase)) => total.add(&increase),
+            (_, point) => {
+                points.insert(attributes, point);
+            }
+        }
+    }
+
+    fn request(&self, run: &Run, start_ms: u64, end_ms: u64) -> Message {
+        let span_ns = [start_ms, end_ms].map(|ms| ms.saturating_mul(1_000_000));
+
+        let mut metrics = Vec::new();
+        for (Instrument { name, unit }, points) in &self.points {
+            let Some(kind) = points.values().next().map(Point::kind) else { continue };
+            let points = points.iter().map(|(attributes, point)| point.encode(attributes, span_ns));
+            metrics.push(otlp::metric((name, unit), kind, self.temporality, points.collect()));
+        }
+
+        let resource = encode_attributes(&self.resource_attributes(run));
+        otlp::metrics_request(resource, "hyperscale", metrics)
+    }
+
+    fn resource_attributes(&self, run: &Run) -> Attributes {
+        let mut built_in =
+            vec![("service.name", "hyperscale"), ("test", &run.test), ("run", &run.job)];
+        if self.is_cumulative() {
+            // Prometheus distinguishes the totals of two runs only by this attribute.
+            built_in.push(("service.instance.id", &run.job));
+        }
+        merge_attributes(&built_in, &run.labels, &Tags::new())
+    }
+}
 
 enum Point {
     Count(u64),
@@ -57,139 +207,58 @@ enum Point {
     Latencies(Counts),
 }
 
-fn attributes(own: &[(&str, &str)], labels: &Tags, tags: &Tags) -> Attributes {
-    // Receivers often copy the resource attributes to each point.
-    let reserved = ["test", "run"];
-    dimensions(Alphabet::exact(str::to_owned), &reserved, own, (labels, tags))
-}
-
-fn encoded(attributes: &Attributes) -> Vec<Message> {
-    attributes.iter().map(|(key, value)| otlp::text_attribute(key, value)).collect()
-}
-
-impl Otlp {
-    fn add(&mut self, (name, unit): (&str, &str), own: &[(&str, &str)], tags: &Tags, point: Point) {
-        let points = self.points.entry((name.to_owned(), unit.to_owned())).or_default();
-        let attributes = attributes(own, &Tags::new(), tags);
-        match (points.get_mut(&attributes), point) {
-            (Some(Point::Count(all)), Point::Count(more)) => *all += more,
-            (Some(Point::Sum(all)), Point::Sum(more)) => *all += more,
-            (Some(Point::Latencies(all)), Point::Latencies(more)) => all.add(&more),
-            (_, point) => drop(points.insert(attributes, point)),
-        }
-    }
-
-    fn step(&mut self, StepStats { step, datacenter, tags, more, .. }: &StepStats) {
-        let mut add = |instrument, others: &[(&str, &str)], point| {
-            let own = [&[("step", &**step), ("datacenter", &**datacenter)], others].concat();
-            self.add(instrument, &own, tags, point);
-        };
-        add(("hyperscale.requests", "{request}"), &[], Point::Count(more.requests));
-        for (outcome, count) in &more.failed {
-            add(
-                ("hyperscale.requests.failed", "{request}"),
-                &[("outcome", outcome)],
-                Point::Count(*count),
-            );
-        }
-        add(("hyperscale.latency", "s"), &[], Point::Latencies(more.clone()));
-        for (check, counts) in &more.checks {
-            for (result, count) in [("passed", counts.passed), ("failed", counts.failed)] {
-                add(
-                    ("hyperscale.checks", "{check}"),
-                    &[("check", check), ("result", result)],
-                    Point::Count(count),
-                );
-            }
-        }
-    }
-
-    fn take(&mut self, batch: &Batch) {
-        batch.steps.iter().for_each(|stats| self.step(stats));
-        for load in &batch.loads {
-            let (own, tags) = ([("datacenter", load.datacenter.as_str())], Tags::new());
-            self.add(("hyperscale.vus", "{vu}"), &own, &tags, Point::Gauge(load.vus.into()));
-            self.add(("hyperscale.busy", "1"), &own, &tags, Point::Gauge(load.busy_share));
-        }
-        for metric in &batch.metrics {
-            let name = self.metric_names.of(&metric.name);
-            for statistic in &metric.statistics {
-                let unit = match (statistic.name, metric.unit.as_str()) {
-                    ("count", _) | ("sum", "share") | (_, "") => String::new(),
-                    (_, "seconds") => "s".to_owned(),
-                    (_, "bytes") => "By".to_owned(),
-                    (_, other) => format!("{{{}}}", words(other, "_")),
-                };
-                let name = format!("hyperscale.metric.{name}.{}", statistic.name);
-                let point = statistic.more.map_or(Point::Gauge(statistic.value), Point::Sum);
-                self.add((&name, &unit), &[], &metric.tags, point);
-            }
-        }
-    }
-
-    fn request(&self, run: &Run, start: u64, at: u64) -> Message {
-        let time = [start, at].map(|ms| ms.saturating_mul(1_000_000));
-        let metrics = self.points.iter().filter_map(|((name, unit), points)| {
-            let kind = match points.values().next()? {
-                Point::Count(_) => Kind::Counter,
-                Point::Sum(_) => Kind::Sum,
-                Point::Gauge(_) => Kind::Gauge,
-                Point::Latencies(_) => Kind::Exponential,
-            };
-            let points = points.iter().map(|(attributes, point)| point.encoded(attributes, time));
-            Some(otlp::metric((name, unit), kind, self.temporality, points.collect()))
-        });
-        let mut own = vec![("service.name", "hyperscale"), ("test", &run.test), ("run", &run.job)];
-        // Prometheus distinguishes the totals of two runs only by this attribute.
-        own.extend(
-            (self.temporality == Temporality::Cumulative)
-                .then_some(("service.instance.id", &*run.job)),
-        );
-        let resource = encoded(&attributes(&own, &run.labels, &Tags::new()));
-        otlp::metrics_request(resource, "hyperscale", metrics.collect())
-    }
-}
-
 impl Point {
-    fn encoded(&self, attributes: &Attributes, time: [u64; 2]) -> Message {
-        let point = |reading: PointValue<'_>| otlp::point(encoded(attributes), time, reading);
+    const fn kind(&self) -> Kind {
         match self {
-            Self::Count(count) => point(PointValue::Count(*count)),
-            Self::Sum(value) | Self::Gauge(value) => point(PointValue::Double(*value)),
-            Self::Latencies(all) => {
-                let (offset, buckets) = exponential(&all.latency);
-                point(PointValue::Exponential {
-                    sum: all.seconds,
-                    scale: 3,
-                    offset,
-                    buckets: &buckets,
-                })
-            }
+            Self::Count(_) => Kind::Counter,
+            Self::Sum(_) => Kind::Sum,
+            Self::Gauge(_) => Kind::Gauge,
+            Self::Latencies(_) => Kind::Exponential,
         }
+    }
+
+    fn encode(&self, attributes: &Attributes, span_ns: [u64; 2]) -> Message {
+        let buckets;
+        let value = match self {
+            Self::Count(count) => PointValue::Count(*count),
+            Self::Sum(value) | Self::Gauge(value) => PointValue::Double(*value),
+            Self::Latencies(counts) => {
+                buckets = counts.exponential_buckets();
+                PointValue::Exponential {
+                    sum: counts.latency_sum_seconds,
+                    scale: EXPONENTIAL_SCALE.into(),
+                    offset: buckets.first_index,
+                    buckets: &buckets.counts,
+                }
+            }
+        };
+        otlp::point(encode_attributes(attributes), span_ns, value)
     }
 }
 
-impl Format for Otlp {
-    fn adds(&self) -> bool {
-        self.temporality != Temporality::Cumulative
+/// Returns the unit in OpenTelemetry's notation, where braces enclose a nonstandard unit.
+fn statistic_unit(statistic: &str, metric_unit: &str) -> String {
+    match (statistic, metric_unit) {
+        // The sum of a rate, whose unit is `share`, is a plain count too.
+        ("count", _) | ("sum", "share") | (_, "") => String::new(),
+        (_, "seconds") => "s".to_owned(),
+        (_, "bytes") => "By".to_owned(),
+        (_, other) => format!("{{{}}}", join_words(other, "_")),
     }
+}
 
-    fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
-        let is_cumulative = self.temporality == Temporality::Cumulative;
-        for points in self.points.values_mut() {
-            points.retain(|_, point| is_cumulative && !matches!(point, Point::Gauge(_)));
-        }
-        self.take(batch);
-        // Send nothing, but keep the totals: they continue those of the previous owner gate.
-        if batch.sent != AlreadySent::Nothing {
-            return Vec::new();
-        }
-        let at = batch.at.max(self.last_sent_at + 1);
-        let start = match std::mem::replace(&mut self.last_sent_at, at) {
-            _ if is_cumulative => batch.run.started,
-            0 => at.saturating_sub(1_000),
-            before => before,
-        };
-        vec![json!(self.request(&batch.run, start, at)).to_string().into_bytes()]
-    }
+fn step_attributes(stats: &StepStats, extra: &[(&str, &str)]) -> Attributes {
+    let built_in =
+        [&[("step", stats.step.as_str()), ("datacenter", &stats.datacenter)], extra].concat();
+    merge_attributes(&built_in, &Tags::new(), &stats.tags)
+}
+
+fn merge_attributes(built_in: &[(&str, &str)], labels: &Tags, tags: &Tags) -> Attributes {
+    // Backends often copy these resource attributes to each point.
+    let reserved = ["test", "run"];
+    dimensions(NamingRules::exact(str::to_owned), &reserved, built_in, labels, tags)
+}
+
+fn encode_attributes(attributes: &Attributes) -> Vec<Message> {
+    attributes.iter().map(|(key, value)| otlp::text_attribute(key, value)).collect()
 }

@@ -4,6 +4,8 @@ mod encoder;
 mod schema;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
 
 use hyperscale_net::Dialer;
 use object_store::path::Path;
@@ -12,21 +14,99 @@ use serde::Deserialize;
 use url::Url;
 
 use crate::delivery::failure::Failure;
-use crate::delivery::send::{Receiver, Sending, Transport};
-use crate::destinations::json::Json;
+use crate::delivery::response::SHOWN_CHARS_MAX;
+use crate::delivery::transport::{Client, SendFuture, Transport};
+use crate::destinations::json::JsonLines;
+use crate::destinations::{OutputKind, OutputParts};
 use crate::live::custom::Tags;
-use crate::{OutputKind, OutputParts};
 
-pub(crate) const OUTPUT: OutputKind = OutputKind { name: "parquet", open };
+pub(crate) const OUTPUT: OutputKind =
+    OutputKind { name: "parquet", open: |destination| Ok(open(destination)?) };
 
 /// Number of minutes kept in memory, so that late data can update their files.
-const RETAINED: usize = 4;
-/// Number of seconds buffered before a write.
-const AT_ONCE: usize = 60;
+const RETAINED_MINUTES: usize = 4;
+/// Number of one-second batches buffered before a write.
+const BATCHES_PER_WRITE: usize = 60;
+
+#[derive(Debug, thiserror::Error)]
+enum StorageError {
+    #[error("`{destination}` is not a URL: {source}")]
+    InvalidUrl { destination: String, source: url::ParseError },
+    #[error(transparent)]
+    InvalidPath(io::Error),
+    #[error("cannot create the directory {path}: {source}")]
+    CreateDirectory { path: PathBuf, source: io::Error },
+    #[error("`{destination}` is not a directory")]
+    NotADirectory { destination: String },
+    #[error(transparent)]
+    Store(#[from] Error),
+}
+
+/// Opens `s3://BUCKET/PATH`, `gs://…`, `az://…`, or a directory.
+fn open(destination: &str) -> Result<OutputParts, StorageError> {
+    let url = if destination.contains("://") {
+        Url::parse(destination).map_err(|source| StorageError::InvalidUrl {
+            destination: destination.to_owned(),
+            source,
+        })?
+    } else {
+        create_directory(destination)?
+    };
+
+    // The HTTP client of `object_store` needs a default provider for TLS. Installing it fails
+    // harmlessly if another output has done so.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let (store, directory) = parse_url_opts(&url, cloud_settings())?;
+
+    let hint = if url.scheme() == "s3" && std::env::var_os("AWS_ACCESS_KEY_ID").is_none() {
+        "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set: "
+    } else {
+        ""
+    };
+    let storage = Storage { store, hint, directory, minutes: BTreeMap::new() };
+    Ok(OutputParts { format: Box::new(JsonLines), transport: Transport::Custom(Box::new(storage)) })
+}
+
+/// Creates a local directory, and returns its `file:` URL.
+fn create_directory(destination: &str) -> Result<Url, StorageError> {
+    let path = std::path::absolute(destination).map_err(StorageError::InvalidPath)?;
+    if let Err(source) = std::fs::create_dir_all(&path) {
+        return Err(StorageError::CreateDirectory { path, source });
+    }
+    Url::from_directory_path(&path)
+        .map_err(|()| StorageError::NotADirectory { destination: destination.to_owned() })
+}
+
+/// Returns the credentials and endpoints in the environment variables that the clouds' own tools
+/// read. The names are in lower case, as `object_store` expects.
+fn cloud_settings() -> BTreeMap<String, String> {
+    // Variables that are not UTF-8 cannot be cloud settings.
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
+        Some((name.into_string().ok()?.to_lowercase(), value.into_string().ok()?))
+    });
+    let mut settings: BTreeMap<_, _> = variables.filter(|(name, _)| is_setting(name)).collect();
+
+    // An explicit `http://` endpoint opts out of TLS.
+    let uses_plain_http = ["aws_endpoint", "aws_endpoint_url", "aws_endpoint_url_s3"]
+        .iter()
+        .any(|name| settings.get(*name).is_some_and(|endpoint| endpoint.starts_with("http://")));
+    if uses_plain_http {
+        settings.insert("aws_allow_http".to_owned(), "true".to_owned());
+    }
+    settings
+}
+
+/// `object_store` would also take variables such as `TOKEN` and `ENDPOINT`, which belong to the
+/// test. These are the ones that its own `from_env` reads.
+fn is_setting(name: &str) -> bool {
+    ["aws_", "google_", "azure_"].iter().any(|cloud| name.starts_with(cloud))
+        || ["service_account", "identity_endpoint"].contains(&name)
+}
 
 /// The key of a row, which determines its file and the row that it replaces.
 #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
-struct Row {
+struct RowKey {
+    /// End of the row's second, in Unix milliseconds.
     at: u64,
     run: String,
     step: Option<String>,
@@ -36,7 +116,12 @@ struct Row {
     tags: Tags,
 }
 
-impl Row {
+impl RowKey {
+    /// Minutes since the Unix epoch. A second that ends on a full minute belongs to the one before.
+    const fn minute(&self) -> u64 {
+        self.at.saturating_sub(1) / 60_000
+    }
+
     const fn table(&self) -> &'static str {
         match (&self.step, &self.metric) {
             (Some(_), _) => "steps",
@@ -47,7 +132,7 @@ impl Row {
 }
 
 /// The rows of one minute, as JSON by key.
-type Minute = BTreeMap<Row, String>;
+type Minute = BTreeMap<RowKey, String>;
 
 struct Storage {
     store: Box<dyn ObjectStore>,
@@ -57,67 +142,25 @@ struct Storage {
     minutes: BTreeMap<u64, Minute>,
 }
 
-/// `s3://BUCKET/PATH`, `gs://…`, `az://…`, or a directory. Credentials come from the variables that
-/// the tools of these clouds read.
-fn open(destination: &str) -> Result<OutputParts, String> {
-    let url = if destination.contains("://") {
-        Url::parse(destination).map_err(|error| format!("`{destination}` is not a URL: {error}"))?
-    } else {
-        let path = std::path::absolute(destination).map_err(|error| error.to_string())?;
-        std::fs::create_dir_all(&path)
-            .map_err(|error| format!("cannot create the directory {}: {error}", path.display()))?;
-        Url::from_directory_path(&path)
-            .map_err(|()| format!("`{destination}` is not a directory"))?
-    };
-    // Variables that are not UTF-8 cannot be cloud settings.
-    let own = std::env::vars_os().filter_map(|(name, value)| {
-        Some((name.into_string().ok()?.to_lowercase(), value.into_string().ok()?))
-    });
-    let own: BTreeMap<String, String> = own.filter(|(name, _)| is_setting(name)).collect();
-    // An explicit `http://` endpoint opts out of TLS.
-    let is_plain = ["aws_endpoint", "aws_endpoint_url", "aws_endpoint_url_s3"]
-        .iter()
-        .any(|name| own.get(*name).is_some_and(|endpoint| endpoint.starts_with("http://")));
-    let plain = is_plain.then(|| ("aws_allow_http".to_owned(), "true".to_owned()));
-    // Fails harmlessly if another output has installed it.
-    drop(rustls::crypto::ring::default_provider().install_default());
-    let (store, directory) =
-        parse_url_opts(&url, own.into_iter().chain(plain)).map_err(|error| error.to_string())?;
-    let hint = if url.scheme() == "s3" && std::env::var_os("AWS_ACCESS_KEY_ID").is_none() {
-        "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set: "
-    } else {
-        ""
-    };
-    let storage = Storage { store, hint, directory, minutes: BTreeMap::new() };
-    Ok((Box::new(Json), Transport::Custom(Box::new(storage))))
-}
-
-/// `object_store` would also take variables such as `TOKEN` and `ENDPOINT`, which belong to the
-/// test. These are the ones that its own `from_env` reads.
-fn is_setting(name: &str) -> bool {
-    ["aws_", "google_", "azure_"].iter().any(|cloud| name.starts_with(cloud))
-        || ["service_account", "identity_endpoint"].contains(&name)
-}
-
-impl Receiver for Storage {
-    fn at_once(&self) -> usize {
-        AT_ONCE
+impl Client for Storage {
+    fn batches_per_send(&self) -> usize {
+        BATCHES_PER_WRITE
     }
 
-    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> Sending<'a> {
+    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> SendFuture<'a> {
         Box::pin(async {
-            let mut changed = BTreeSet::new();
+            let mut changed_minutes = BTreeSet::new();
             for line in String::from_utf8_lossy(lines).lines() {
-                let row: Row = serde_json::from_str(line)
-                    .map_err(|error| Failure::Permanent(error.to_string()))?;
-                let minute = row.at.saturating_sub(1) / 60_000;
-                self.minutes.entry(minute).or_default().insert(row, line.to_owned());
-                changed.insert(minute);
+                let key: RowKey = serde_json::from_str(line).map_err(Failure::permanent)?;
+                changed_minutes.insert(key.minute());
+                self.minutes.entry(key.minute()).or_default().insert(key, line.to_owned());
             }
-            for minute in changed {
-                self.write(minute).await?;
+
+            for minute in changed_minutes {
+                self.write_files(minute).await?;
             }
-            while self.minutes.len() > RETAINED {
+
+            while self.minutes.len() > RETAINED_MINUTES {
                 self.minutes.pop_first();
             }
             Ok(())
@@ -126,33 +169,36 @@ impl Receiver for Storage {
 }
 
 impl Storage {
-    async fn write(&self, number: u64) -> Result<(), Failure> {
-        let Some(minute) = self.minutes.get(&number) else { return Ok(()) };
-        for (name, schema) in schema::tables() {
-            let own = minute.iter().filter(|(row, _)| row.table() == name);
-            let mut lines = own.map(|(row, line)| (&row.run, line)).peekable();
-            let Some((run, _)) = lines.peek().copied() else { continue };
-            // The start of the minute in Unix seconds.
-            let file = format!("{run}-{}.parquet", number * 60);
-            let bytes = encoder::encode(&schema, lines.map(|(_, line)| line.as_str()))
-                .map_err(|error| Failure::Permanent(error.to_string()))?;
-            let destination = self.directory.clone().join(name).join(file);
-            let stored = self.store.put(&destination, bytes.into()).await;
-            stored.map_err(|error| failure(&error, self.hint))?;
+    /// Writes or replaces the file of each table that has rows in this minute.
+    async fn write_files(&self, minute: u64) -> Result<(), Failure> {
+        let Some(all_rows) = self.minutes.get(&minute) else { return Ok(()) };
+        let start_unix_seconds = minute * 60;
+
+        for (table, schema) in schema::tables() {
+            let mut rows = all_rows.iter().filter(|(key, _)| key.table() == table).peekable();
+            let Some((first_key, _)) = rows.peek() else { continue };
+            let file_name = format!("{}-{start_unix_seconds}.parquet", first_key.run);
+
+            let lines = rows.map(|(_, line)| line.as_str());
+            let bytes = encoder::encode(&schema, lines).map_err(Failure::permanent)?;
+
+            let path = self.directory.clone().join(table).join(file_name);
+            let stored = self.store.put(&path, bytes.into()).await;
+            stored.map_err(|error| classify_error(&error, self.hint))?;
         }
         Ok(())
     }
 }
 
-fn failure(error: &Error, hint: &str) -> Failure {
+fn classify_error(error: &Error, hint: &str) -> Failure {
     // The service's error details can fill a screen.
-    let why: String = format!("{hint}{error}").chars().take(300).collect();
+    let reason: String = format!("{hint}{error}").chars().take(SHOWN_CHARS_MAX).collect();
     match error {
         Error::NotFound { .. }
         | Error::InvalidPath { .. }
         | Error::NotSupported { .. }
         | Error::PermissionDenied { .. }
-        | Error::Unauthenticated { .. } => Failure::Permanent(why),
-        _ => Failure::Transient(why),
+        | Error::Unauthenticated { .. } => Failure::Permanent(reason),
+        _ => Failure::Transient(reason),
     }
 }

@@ -1,203 +1,63 @@
 //! PostgreSQL and MySQL. The rows are sent as one JSON value, which the database unpacks.
 
+mod dialects;
+
 use hyperscale_protocol_sql::{SqlAddress, SqlClient, SqlError};
 use serde_json::Value;
 use url::Url;
 
 use crate::delivery::failure::Failure;
-use crate::delivery::send::{LocalReceiver, Sending, Transport};
-use crate::destinations::json::Json;
-use crate::live::rows;
-use crate::live::rows::Details;
-use crate::{OutputKind, OutputParts};
+use crate::delivery::transport::{LocalClient, SendFuture, Transport};
+use crate::destinations::json::JsonLines;
+use crate::destinations::sql::dialects::{Dialect, MYSQL_SQL, POSTGRES_SQL};
+use crate::destinations::{OpenError, OutputKind, OutputParts};
+use crate::live::rows::{self, Details};
 
 pub(crate) const POSTGRES: OutputKind = OutputKind {
     name: "postgres",
-    open: |destination| open(destination, &["postgres", "postgresql"], &POSTGRES_SQL),
+    open: |destination| Ok(open(destination, &["postgres", "postgresql"], &POSTGRES_SQL)?),
 };
 pub(crate) const MYSQL: OutputKind = OutputKind {
     name: "mysql",
-    open: |destination| open(destination, &["mysql", "mariadb"], &MYSQL_SQL),
+    open: |destination| Ok(open(destination, &["mysql", "mariadb"], &MYSQL_SQL)?),
 };
 
-/// The SQL statements for one database system.
-struct Dialect {
-    /// Creates the step and load tables unless they exist.
-    create: [&'static str; 2],
-    /// Upserts rows into those tables.
-    insert: [&'static str; 2],
-    /// Optional tables. A user who may not create them still gets the first two.
-    tags: Table,
-    checks: Table,
-    metrics: Table,
+/// The SQLSTATE for a missing table in PostgreSQL and in MySQL.
+const MISSING_TABLE_STATES: [&str; 2] = ["42P01", "42S02"];
+
+#[derive(Debug, thiserror::Error)]
+enum SqlUrlError {
+    #[error("`{url}` is not a URL ({source}); write {scheme}://USER:PASSWORD@HOST/DATABASE")]
+    Malformed { url: String, scheme: &'static str, source: url::ParseError },
+    #[error("the URL begins with {found}://; write {scheme}://USER:PASSWORD@HOST/DATABASE")]
+    WrongScheme { found: String, scheme: &'static str },
+    #[error(transparent)]
+    RejectedByClient(OpenError),
 }
 
-struct Table {
-    create: &'static str,
-    insert: &'static str,
+/// Parses a URL that has one of the `schemes`. Errors recommend the first scheme.
+fn open(
+    destination: &str,
+    schemes: &[&'static str],
+    dialect: &'static Dialect,
+) -> Result<OutputParts, SqlUrlError> {
+    let scheme = schemes[0];
+    let url = Url::parse(destination).map_err(|source| SqlUrlError::Malformed {
+        url: destination.to_owned(),
+        scheme,
+        source,
+    })?;
+    if !schemes.contains(&url.scheme()) {
+        return Err(SqlUrlError::WrongScheme { found: url.scheme().to_owned(), scheme });
+    }
+
+    let address = SqlAddress::new(&url, &|name| std::env::var(name).ok())
+        .map_err(|error| SqlUrlError::RejectedByClient(error.into()))?;
+    let create = move || -> Box<dyn LocalClient> {
+        Box::new(Database { address: address.clone(), dialect, client: None })
+    };
+    Ok(OutputParts { format: Box::new(JsonLines), transport: Transport::Local(Box::new(create)) })
 }
-
-static POSTGRES_SQL: Dialect = Dialect {
-    create: [
-        "CREATE TABLE IF NOT EXISTS hyperscale_steps (
-           at timestamptz, run text, test text, step text, datacenter text,
-           requests bigint NOT NULL, failed bigint NOT NULL, failures jsonb NOT NULL,
-           p50_ms float8, p95_ms float8, p99_ms float8, max_ms float8, labels jsonb NOT NULL,
-           PRIMARY KEY (run, at, step, datacenter))",
-        "CREATE TABLE IF NOT EXISTS hyperscale_load (
-           at timestamptz, run text, test text, datacenter text,
-           vus integer NOT NULL, busy_share float8, lag_ms float8, labels jsonb NOT NULL,
-           PRIMARY KEY (run, at, datacenter))",
-    ],
-    // A second may occur twice because of late data: the row with the larger count is newer.
-    insert: [
-        "INSERT INTO hyperscale_steps (at, run, test, step, datacenter, requests, failed, failures,
-           p50_ms, p95_ms, p99_ms, max_ms, labels)
-         SELECT DISTINCT ON (run, at, step, datacenter)
-           to_timestamp(at / 1000.0), run, test, step, datacenter, requests, failed, failures,
-           p50_ms, p95_ms, p99_ms, max_ms, labels
-         FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, step text,
-           datacenter text, requests bigint, failed bigint, failures jsonb, p50_ms float8,
-           p95_ms float8, p99_ms float8, max_ms float8, labels jsonb)
-         WHERE step IS NOT NULL
-         ORDER BY run, at, step, datacenter, requests DESC
-         ON CONFLICT (run, at, step, datacenter) DO UPDATE SET
-           requests = excluded.requests, failed = excluded.failed, failures = excluded.failures,
-           p50_ms = excluded.p50_ms, p95_ms = excluded.p95_ms, p99_ms = excluded.p99_ms,
-           max_ms = excluded.max_ms",
-        "INSERT INTO hyperscale_load (at, run, test, datacenter, vus, busy_share, lag_ms, labels)
-         SELECT DISTINCT ON (run, at, datacenter)
-           to_timestamp(at / 1000.0), run, test, datacenter, vus, busy_share, lag_ms, labels
-         FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, datacenter text,
-           vus integer, busy_share float8, lag_ms float8, labels jsonb)
-         WHERE vus IS NOT NULL
-         ON CONFLICT (run, at, datacenter) DO UPDATE SET
-           vus = excluded.vus, busy_share = excluded.busy_share, lag_ms = excluded.lag_ms",
-    ],
-    tags: Table {
-        create: "CREATE TABLE IF NOT EXISTS hyperscale_tags (
-           run text, step text, name text, value text NOT NULL, PRIMARY KEY (run, step, name))",
-        insert: "INSERT INTO hyperscale_tags (run, step, name, value)
-         SELECT run, step, name, value
-         FROM jsonb_to_recordset($1::jsonb) AS r (run text, step text, name text, value text)
-         ON CONFLICT DO NOTHING",
-    },
-    checks: Table {
-        create: "CREATE TABLE IF NOT EXISTS hyperscale_checks (
-           at timestamptz, run text, test text, step text, datacenter text, name text,
-           passed bigint NOT NULL, failed bigint NOT NULL,
-           PRIMARY KEY (run, at, step, datacenter, name))",
-        insert: "INSERT INTO hyperscale_checks (at, run, test, step, datacenter, name, passed, failed)
-         SELECT to_timestamp(at / 1000.0), run, test, step, datacenter, name, passed, failed
-         FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, step text,
-           datacenter text, name text, passed bigint, failed bigint)
-         ON CONFLICT (run, at, step, datacenter, name) DO UPDATE SET
-           passed = excluded.passed, failed = excluded.failed",
-    },
-    metrics: Table {
-        create: "CREATE TABLE IF NOT EXISTS hyperscale_metrics (
-           at timestamptz, run text, test text, metric text, series text, tags jsonb NOT NULL,
-           kind text, unit text, count float8, sum float8, last float8, min float8, p50 float8,
-           p95 float8, p99 float8, max float8, labels jsonb NOT NULL, PRIMARY KEY (run, at, series))",
-        insert: "INSERT INTO hyperscale_metrics (at, run, test, metric, series, tags, kind, unit,
-           count, sum, last, min, p50, p95, p99, max, labels)
-         SELECT to_timestamp(at / 1000.0), run, test, metric, encode(sha256(convert_to(metric || tags::text, 'UTF8')), 'hex'), tags, kind,
-           unit, count, sum, last, min, p50, p95, p99, max, labels
-         FROM jsonb_to_recordset($1::jsonb) AS r (at bigint, run text, test text, metric text,
-           tags jsonb, kind text, unit text, count float8, sum float8, last float8, min float8,
-           p50 float8, p95 float8, p99 float8, max float8, labels jsonb)
-         ON CONFLICT (run, at, series) DO UPDATE SET
-           count = excluded.count, sum = excluded.sum, last = excluded.last, min = excluded.min,
-           p50 = excluded.p50, p95 = excluded.p95, p99 = excluded.p99, max = excluded.max",
-    },
-};
-
-static MYSQL_SQL: Dialect = Dialect {
-    create: [
-        "CREATE TABLE IF NOT EXISTS hyperscale_steps (
-           at timestamp(3) NOT NULL, run varchar(40), test text, step varchar(500),
-           datacenter varchar(100), requests bigint NOT NULL, failed bigint NOT NULL,
-           failures json NOT NULL, p50_ms double, p95_ms double, p99_ms double, max_ms double,
-           labels json NOT NULL, PRIMARY KEY (run, at, step, datacenter))
-           CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-        "CREATE TABLE IF NOT EXISTS hyperscale_load (
-           at timestamp(3) NOT NULL, run varchar(40), test text, datacenter varchar(100),
-           vus integer NOT NULL, busy_share double, lag_ms double, labels json NOT NULL,
-           PRIMARY KEY (run, at, datacenter)) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-    ],
-    insert: [
-        "INSERT INTO hyperscale_steps (at, run, test, step, datacenter, requests, failed, failures,
-           p50_ms, p95_ms, p99_ms, max_ms, labels)
-         SELECT FROM_UNIXTIME(at / 1000), run, test, step, datacenter, requests, failed, failures,
-           p50_ms, p95_ms, p99_ms, max_ms, labels
-         FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
-           test text PATH '$.test', step varchar(500) PATH '$.step',
-           datacenter varchar(100) PATH '$.datacenter', requests bigint PATH '$.requests',
-           failed bigint PATH '$.failed', failures json PATH '$.failures',
-           p50_ms double PATH '$.p50_ms', p95_ms double PATH '$.p95_ms',
-           p99_ms double PATH '$.p99_ms', max_ms double PATH '$.max_ms',
-           labels json PATH '$.labels')) AS r
-         WHERE step IS NOT NULL
-         ON DUPLICATE KEY UPDATE
-           requests = r.requests, failed = r.failed, failures = r.failures, p50_ms = r.p50_ms,
-           p95_ms = r.p95_ms, p99_ms = r.p99_ms, max_ms = r.max_ms",
-        "INSERT INTO hyperscale_load (at, run, test, datacenter, vus, busy_share, lag_ms, labels)
-         SELECT FROM_UNIXTIME(at / 1000), run, test, datacenter, vus, busy_share, lag_ms, labels
-         FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
-           test text PATH '$.test', datacenter varchar(100) PATH '$.datacenter',
-           vus integer PATH '$.vus', busy_share double PATH '$.busy_share',
-           lag_ms double PATH '$.lag_ms', labels json PATH '$.labels')) AS r
-         WHERE vus IS NOT NULL
-         ON DUPLICATE KEY UPDATE vus = r.vus, busy_share = r.busy_share, lag_ms = r.lag_ms",
-    ],
-    // Keys are limited to 768 characters, so names that can be long are hashed.
-    tags: Table {
-        create: "CREATE TABLE IF NOT EXISTS hyperscale_tags (
-           run varchar(40), step varchar(500), name varchar(200), value text NOT NULL,
-           PRIMARY KEY (run, step, name)) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-        insert: "INSERT INTO hyperscale_tags (run, step, name, value)
-         SELECT run, step, name, value
-         FROM JSON_TABLE(?, '$[*]' COLUMNS (run varchar(40) PATH '$.run',
-           step varchar(500) PATH '$.step', name varchar(200) PATH '$.name',
-           value text PATH '$.value')) AS r
-         ON DUPLICATE KEY UPDATE value = r.value",
-    },
-    checks: Table {
-        create: "CREATE TABLE IF NOT EXISTS hyperscale_checks (
-           at timestamp(3) NOT NULL, run varchar(40), test text, step varchar(500),
-           datacenter varchar(100), name text, name_hash char(64), passed bigint NOT NULL,
-           failed bigint NOT NULL, PRIMARY KEY (run, at, step, datacenter, name_hash))
-           CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-        insert: "INSERT INTO hyperscale_checks (at, run, test, step, datacenter, name, name_hash,
-           passed, failed)
-         SELECT FROM_UNIXTIME(at / 1000), run, test, step, datacenter, name, SHA2(name, 256),
-           passed, failed
-         FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
-           test text PATH '$.test', step varchar(500) PATH '$.step',
-           datacenter varchar(100) PATH '$.datacenter', name text PATH '$.name',
-           passed bigint PATH '$.passed', failed bigint PATH '$.failed')) AS r
-         ON DUPLICATE KEY UPDATE passed = r.passed, failed = r.failed",
-    },
-    metrics: Table {
-        create: "CREATE TABLE IF NOT EXISTS hyperscale_metrics (
-           at timestamp(3) NOT NULL, run varchar(40), test text, metric text, series char(64),
-           tags json NOT NULL, kind text, unit text, count double, sum double, last double,
-           min double, p50 double, p95 double, p99 double, max double, labels json NOT NULL,
-           PRIMARY KEY (run, at, series)) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-        insert: "INSERT INTO hyperscale_metrics (at, run, test, metric, series, tags, kind, unit,
-           count, sum, last, min, p50, p95, p99, max, labels)
-         SELECT FROM_UNIXTIME(at / 1000), run, test, metric, SHA2(JSON_ARRAY(metric, tags), 256),
-           tags, kind, unit, count, sum, last, min, p50, p95, p99, max, labels
-         FROM JSON_TABLE(?, '$[*]' COLUMNS (at bigint PATH '$.at', run varchar(40) PATH '$.run',
-           test text PATH '$.test', metric text PATH '$.metric', tags json PATH '$.tags',
-           kind text PATH '$.kind', unit text PATH '$.unit', count double PATH '$.count',
-           sum double PATH '$.sum', last double PATH '$.last', min double PATH '$.min',
-           p50 double PATH '$.p50', p95 double PATH '$.p95', p99 double PATH '$.p99',
-           max double PATH '$.max', labels json PATH '$.labels')) AS r
-         ON DUPLICATE KEY UPDATE count = r.count, sum = r.sum, last = r.last, min = r.min,
-           p50 = r.p50, p95 = r.p95, p99 = r.p99, max = r.max",
-    },
-};
 
 struct Database {
     address: SqlAddress,
@@ -205,43 +65,28 @@ struct Database {
     client: Option<SqlClient>,
 }
 
-fn open(
-    destination: &str,
-    schemes: &[&str],
-    dialect: &'static Dialect,
-) -> Result<OutputParts, String> {
-    let example = format!("{}://USER:PASSWORD@HOST/DATABASE", schemes[0]);
-    let url = Url::parse(destination)
-        .map_err(|error| format!("`{destination}` is not a URL ({error}); write {example}"))?;
-    if !schemes.contains(&url.scheme()) {
-        return Err(format!("the URL begins with {}://; write {example}", url.scheme()));
-    }
-    let address = SqlAddress::new(&url, &|name| std::env::var(name).ok())?;
-    let create = move || {
-        Box::new(Database { address: address.clone(), dialect, client: None })
-            as Box<dyn LocalReceiver>
-    };
-    Ok((Box::new(Json), Transport::Local(Box::new(create))))
-}
-
-impl LocalReceiver for Database {
-    fn send<'a>(&'a mut self, lines: &'a [u8]) -> Sending<'a> {
+impl LocalClient for Database {
+    fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a> {
         Box::pin(async {
-            let details = Details::of(&rows::parse(lines)?);
+            let details = Details::from_rows(&rows::parse(lines)?);
             let lines = String::from_utf8_lossy(lines);
-            let rows = format!("[{}]", lines.trim_end().replace('\n', ","));
+            let json_array = format!("[{}]", lines.trim_end().replace('\n', ","));
+
             let client = match &mut self.client {
                 Some(client) => client,
-                none => none.insert(SqlClient::connect(&self.address).await.map_err(lost)?),
+                None => self.client.insert(SqlClient::connect(&self.address).await?),
             };
             let Dialect { create, insert, tags, checks, metrics } = self.dialect;
-            store_or_create(client, create, insert, &rows).await?;
-            for (table, rows) in
-                [(tags, details.tags), (checks, details.checks), (metrics, details.metrics)]
-            {
+            store_or_create(client, create, insert, &json_array).await?;
+
+            // These tables come last and in separate transactions, so that a user who may not
+            // create them still gets the steps and the load.
+            let optional_tables =
+                [(tags, details.tags), (checks, details.checks), (metrics, details.metrics)];
+            for (table, rows) in optional_tables {
                 if !rows.is_empty() {
-                    let rows = rows.into_values().collect::<Value>().to_string();
-                    store_or_create(client, &[table.create], &[table.insert], &rows).await?;
+                    let json_array = rows.into_values().collect::<Value>().to_string();
+                    store_or_create(client, &[table.create], &[table.insert], &json_array).await?;
                 }
             }
             Ok(())
@@ -249,6 +94,8 @@ impl LocalReceiver for Database {
     }
 }
 
+/// Inserts the rows. Only if a table is missing does it create the tables and try again, so a user
+/// with existing tables needs no permission to create any.
 async fn store_or_create(
     client: &mut SqlClient,
     create: &[&str],
@@ -256,38 +103,38 @@ async fn store_or_create(
     rows: &str,
 ) -> Result<(), Failure> {
     match store(client, insert, rows).await? {
-        // The table is missing, as PostgreSQL and MySQL say it.
-        Err(error) if matches!(&*error.state, "42P01" | "42S02") => {}
-        stored => return stored.map_err(rejected),
+        Err(error) if MISSING_TABLE_STATES.contains(&&*error.state) => {}
+        stored => return stored.map_err(classify_error),
     }
+
     for statement in std::iter::once(&"ROLLBACK").chain(create) {
-        client.execute(statement, None).await.map_err(lost)?.map_err(rejected)?;
+        client.execute(statement, None).await?.map_err(classify_error)?;
     }
-    store(client, insert, rows).await?.map_err(rejected)
+    store(client, insert, rows).await?.map_err(classify_error)
 }
 
-/// Runs the statements in one transaction, which stays open after an error.
+/// Runs the inserts in one transaction. The outer error is a failed connection. The inner error is
+/// a rejected statement, after which the transaction is still open.
 async fn store(
     client: &mut SqlClient,
-    statements: &[&str],
+    inserts: &[&str],
     rows: &str,
 ) -> Result<Result<(), SqlError>, Failure> {
-    let inserts = statements.iter().map(|statement| (*statement, Some(rows)));
-    for (statement, rows) in [("BEGIN", None)].into_iter().chain(inserts).chain([("COMMIT", None)])
-    {
-        if let Err(error) = client.execute(statement, rows).await.map_err(lost)? {
+    let mut statements = vec![("BEGIN", None)];
+    statements.extend(inserts.iter().map(|insert| (*insert, Some(rows))));
+    statements.push(("COMMIT", None));
+
+    for (statement, parameter) in statements {
+        if let Err(error) = client.execute(statement, parameter).await? {
             return Ok(Err(error));
         }
     }
     Ok(Ok(()))
 }
 
-fn lost(failure: hyperscale_net::Failure) -> Failure {
-    Failure::Transient(failure.message)
-}
-
-/// Data, constraint, syntax, and access errors are permanent; all others are retried.
-fn rejected(SqlError { state, message, .. }: SqlError) -> Failure {
+/// Errors in the SQLSTATE classes for data (22), constraints (23), and syntax or access (42) are
+/// permanent. All others are retried.
+fn classify_error(SqlError { state, message, .. }: SqlError) -> Failure {
     match state.get(..2) {
         Some("22" | "23" | "42") => Failure::Permanent(message),
         _ => Failure::Transient(message),

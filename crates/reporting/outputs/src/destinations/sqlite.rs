@@ -8,16 +8,84 @@ use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 use serde_json::Value;
 
 use crate::delivery::failure::Failure;
-use crate::delivery::send::{Receiver, Sending, Transport};
-use crate::destinations::json::Json;
-use crate::live::rows;
-use crate::live::rows::Details;
-use crate::{OutputKind, OutputParts};
+use crate::delivery::transport::{Client, SendFuture, Transport};
+use crate::destinations::json::JsonLines;
+use crate::destinations::{OutputKind, OutputParts};
+use crate::live::rows::{self, Details};
 
-pub(crate) const OUTPUT: OutputKind = OutputKind { name: "sqlite", open };
+pub(crate) const OUTPUT: OutputKind =
+    OutputKind { name: "sqlite", open: |destination| Ok(open(destination)?) };
 
-/// How long one try waits for another writer.
-const LOCKED_MAX: Duration = Duration::from_secs(2);
+/// How long one attempt waits for another writer.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+enum SqlitePathError {
+    #[error("expected the path of a file, such as sqlite=metrics.db")]
+    NotAFile,
+    #[error("`{path}`: {source}")]
+    Unresolvable { path: String, source: std::io::Error },
+}
+
+fn open(path: &str) -> Result<OutputParts, SqlitePathError> {
+    if path.is_empty() || path == "-" || path.contains("://") {
+        return Err(SqlitePathError::NotAFile);
+    }
+
+    // SQLite gives some relative names, such as `:memory:`, a meaning of their own.
+    let path = std::path::absolute(path)
+        .map_err(|source| SqlitePathError::Unresolvable { path: path.to_owned(), source })?;
+    let transport = Transport::Custom(Box::new(Sqlite { path }));
+    Ok(OutputParts { format: Box::new(JsonLines), transport })
+}
+
+struct Sqlite {
+    path: PathBuf,
+}
+
+impl Client for Sqlite {
+    fn is_file(&self) -> bool {
+        true
+    }
+
+    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> SendFuture<'a> {
+        Box::pin(async {
+            let path = self.path.clone();
+            let rows = rows::parse(lines)?;
+
+            // SQLite blocks, and the other outputs of the job share this thread.
+            let stored = tokio::task::spawn_blocking(move || store(&path, &rows)).await;
+            stored.map_err(Failure::permanent)?.map_err(classify_error)
+        })
+    }
+}
+
+/// Writes the rows to their tables, in one transaction.
+fn store(path: &Path, rows: &[Value]) -> rusqlite::Result<()> {
+    let mut connection = Connection::open(path)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+
+    let rows_with = |field: &'static str| rows.iter().filter(move |row| row.get(field).is_some());
+    STEPS.upsert(&transaction, rows_with("step"))?;
+    LOAD.upsert(&transaction, rows_with("vus"))?;
+
+    let Details { tags, checks, metrics } = Details::from_rows(rows);
+    TAGS.upsert(&transaction, tags.values())?;
+    CHECKS.upsert(&transaction, checks.values())?;
+    METRICS.upsert(&transaction, metrics.values())?;
+
+    transaction.commit()
+}
+
+fn classify_error(error: rusqlite::Error) -> Failure {
+    match error.sqlite_error_code() {
+        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked | ErrorCode::DiskFull) => {
+            Failure::transient(error)
+        }
+        _ => Failure::permanent(error),
+    }
+}
 
 struct Table {
     name: &'static str,
@@ -59,85 +127,55 @@ const METRICS: Table = Table {
 };
 
 impl Table {
-    /// Upserts rows in order, preserving columns that a user has added.
-    fn store<'a>(
+    /// Inserts or updates rows in order. The table is created only once there is a row for it.
+    fn upsert<'a>(
         &self,
         connection: &Connection,
         rows: impl Iterator<Item = &'a Value>,
     ) -> rusqlite::Result<()> {
-        let Self { name, columns, key } = self;
         let mut rows = rows.peekable();
         if rows.peek().is_none() {
             return Ok(());
         }
-        connection.execute(
-            &format!("CREATE TABLE IF NOT EXISTS {name} ({columns}, PRIMARY KEY ({key}))"),
-            [],
-        )?;
-        let list = |part: fn(&str) -> String| {
-            let names = columns.split(", ").filter_map(|column| column.split(' ').next());
-            names.map(part).collect::<Vec<_>>().join(", ")
-        };
-        let values = list(|name| match name {
-            "at" => "strftime('%Y-%m-%d %H:%M:%f', (?1 ->> 'at') / 1000.0, 'unixepoch')".to_owned(),
-            "series" => "(?1 ->> 'metric') || (?1 ->> 'tags')".to_owned(),
-            name => format!("?1 ->> '{name}'"),
-        });
-        let (names, updates) =
-            (list(str::to_owned), list(|name| format!("{name} = excluded.{name}")));
-        let mut insert = connection.prepare(&format!(
-            "INSERT INTO {name} ({names}) VALUES ({values}) ON CONFLICT ({key}) DO UPDATE SET {updates}"
-        ))?;
-        rows.try_for_each(|row| insert.execute([row.to_string()]).map(drop))
-    }
-}
 
-struct Sqlite(PathBuf);
+        let Self { name, columns, key } = self;
+        let create = format!("CREATE TABLE IF NOT EXISTS {name} ({columns}, PRIMARY KEY ({key}))");
+        connection.execute(&create, [])?;
 
-fn open(destination: &str) -> Result<OutputParts, String> {
-    if destination.is_empty() || destination == "-" || destination.contains("://") {
-        return Err("expected the path of a file, such as sqlite=metrics.db".to_owned());
-    }
-    // SQLite gives some relative names, such as `:memory:`, a meaning of their own.
-    let path =
-        std::path::absolute(destination).map_err(|error| format!("`{destination}`: {error}"))?;
-    Ok((Box::new(Json), Transport::Custom(Box::new(Sqlite(path)))))
-}
-
-impl Receiver for Sqlite {
-    fn is_file(&self) -> bool {
-        true
-    }
-
-    fn send<'a>(&'a mut self, lines: &'a [u8], _: &'a Dialer) -> Sending<'a> {
-        Box::pin(async {
-            let (path, rows) = (self.0.clone(), rows::parse(lines)?);
-            let stored = tokio::task::spawn_blocking(move || store(&path, &rows)).await;
-            stored.map_err(|error| Failure::Permanent(error.to_string()))?.map_err(failure)
-        })
-    }
-}
-
-fn store(path: &Path, rows: &[Value]) -> rusqlite::Result<()> {
-    let mut connection = Connection::open(path)?;
-    connection.busy_timeout(LOCKED_MAX)?;
-    let whole = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let with = |field: &'static str| rows.iter().filter(move |row| row.get(field).is_some());
-    let Details { tags, checks, metrics } = Details::of(rows);
-    STEPS.store(&whole, with("step"))?;
-    LOAD.store(&whole, with("vus"))?;
-    TAGS.store(&whole, tags.values())?;
-    CHECKS.store(&whole, checks.values())?;
-    METRICS.store(&whole, metrics.values())?;
-    whole.commit()
-}
-
-fn failure(error: rusqlite::Error) -> Failure {
-    match error.sqlite_error_code() {
-        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked | ErrorCode::DiskFull) => {
-            Failure::Transient(error.to_string())
+        let mut statement = connection.prepare(&self.upsert_sql())?;
+        for row in rows {
+            statement.execute([row.to_string()])?;
         }
-        _ => Failure::Permanent(error.to_string()),
+        Ok(())
+    }
+
+    /// Returns a statement that takes one row as JSON. Unlike `INSERT OR REPLACE`, it preserves the
+    /// columns that a user has added.
+    fn upsert_sql(&self) -> String {
+        let Self { name, key, .. } = self;
+        let columns = self.join_columns(str::to_owned);
+        let values = self.join_columns(value_expression);
+        let updates = self.join_columns(|column| format!("{column} = excluded.{column}"));
+
+        format!(
+            "INSERT INTO {name} ({columns}) VALUES ({values}) \
+             ON CONFLICT ({key}) DO UPDATE SET {updates}"
+        )
+    }
+
+    /// Returns a comma-separated list with one item for each column name.
+    fn join_columns(&self, to_sql: fn(&str) -> String) -> String {
+        let names = self.columns.split(", ").filter_map(|column| column.split(' ').next());
+        names.map(to_sql).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Returns the SQL that computes a column from the JSON row in parameter 1.
+fn value_expression(column: &str) -> String {
+    match column {
+        "at" => "strftime('%Y-%m-%d %H:%M:%f', (?1 ->> 'at') / 1000.0, 'unixepoch')".to_owned(),
+        "series" => "(?1 ->> 'metric') || (?1 ->> 'tags')".to_owned(),
+        name => format!("?1 ->> '{name}'"),
     }
 }
 

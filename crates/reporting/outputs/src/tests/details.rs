@@ -3,60 +3,27 @@
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
 
-use hyperscale_metrics::{CheckCounts, Fixed, Gauge, SeriesKey, Unit, Values};
-use hyperscale_results::PlannedStep;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::fixtures::{deliver_one_second, detailed_window, tagged_plan};
 use super::*;
+use crate::delivery::http::HttpEndpoint;
+use crate::delivery::transport::Transport;
 
-/// A plan whose steps all have the tag `stage=qa`.
 fn tagged(steps: &[&str]) -> Windows {
-    let step = |name: &&str| PlannedStep {
-        name: (*name).to_owned(),
-        workflow: 0,
-        requests: 1.0,
-        tags: [("stage".to_owned(), "qa".to_owned())].into(),
-    };
-    Windows::of(&ChartPlan {
-        name: "t".to_owned(),
-        steps: steps.iter().map(step).collect(),
-        ..plan()
-    })
-}
-
-/// A second in which each step has the given number of requests and passed checks. A counter has
-/// the first step's number.
-fn detailed(second: u64, steps: &[(&str, u32)]) -> ChartWindow {
-    let cell = |&(step, count): &(&str, u32)| ChartStep {
-        step: step.to_owned(),
-        checks: [("is ok".to_owned(), CheckCounts { passed: count.into(), failed: 0 })].into(),
-        ..window(0, count.into()).cells.remove(0)
-    };
-    let key = |metric: &str| {
-        let tags = [("workflow", "w")].into_iter().collect();
-        Arc::new(SeriesKey { metric: metric.to_owned(), tags, unit: Unit::NONE })
-    };
-    let metrics = vec![
-        (key("orders"), Values::Counter(Fixed::new(steps[0].1.into()))),
-        (key("stock"), Values::Gauge(Gauge::of(Duration::ZERO, Fixed::new(-2.0)))),
-    ];
-    ChartWindow { cells: steps.iter().map(cell).collect(), metrics, ..window(second, 1) }
-}
-
-fn request_file(directory: &tempfile::TempDir, bytes: impl AsRef<[u8]>) -> String {
-    let path = directory.path().join("request.http");
-    std::fs::write(&path, bytes).unwrap();
-    path.display().to_string()
+    Windows::new(&tagged_plan(steps))
 }
 
 #[test]
 fn late_checks_and_metrics_are_added_or_replaced_as_the_receiver_needs() {
     let mut windows = tagged(&["w/a", "w/b"]);
-    let batches =
-        [10, 13].map(|count| windows.take(&detailed(0, &[("w/a", count), ("w/b", 5)])).remove(0));
+    let batches = [10, 13]
+        .map(|count| windows.add(&detailed_window(0, &[("w/a", count), ("w/b", 5)])).remove(0));
 
-    let (statsd, graphite) =
-        (text("statsd", "localhost", &batches[1..]), text("graphite", "localhost", &batches[1..]));
+    let (statsd, graphite) = (
+        encode("statsd", "localhost", &batches[1..]),
+        encode("graphite", "localhost", &batches[1..]),
+    );
 
     for (path, more, whole) in [
         ("fra_1.w_a.checks.is_ok.passed", 3, 13),
@@ -70,11 +37,11 @@ fn late_checks_and_metrics_are_added_or_replaced_as_the_receiver_needs() {
 
 #[test]
 fn tags_checks_and_metrics_are_in_rows_and_lines() {
-    let batch = [tagged(&["w/script"]).take(&detailed(0, &[("w/GET /a", 4)])).remove(0)];
+    let batch = [tagged(&["w/script"]).add(&detailed_window(0, &[("w/GET /a", 4)])).remove(0)];
     let directory = tempfile::tempdir().unwrap();
     let request = request_file(&directory, "POST http://host/\n\n${row}");
 
-    for (kind, place, wanted) in [
+    for (kind, destination, wanted) in [
         (
             "jsonl",
             "rows",
@@ -106,7 +73,7 @@ fn tags_checks_and_metrics_are_in_rows_and_lines() {
             ],
         ),
     ] {
-        let lines = text(kind, place, &batch);
+        let lines = encode(kind, destination, &batch);
         assert!(wanted.iter().all(|part| lines.contains(part)), "{lines}");
     }
 }
@@ -114,10 +81,10 @@ fn tags_checks_and_metrics_are_in_rows_and_lines() {
 #[test]
 fn steps_whose_names_become_equal_keep_their_own_series() {
     let steps = ["w/GET /items/{}", "w/GET /items", "w/get /items", "w/Поиск", "w/登录"];
-    let batch = [tagged(&steps).take(&detailed(0, &steps.map(|step| (step, 1)))).remove(0)];
+    let batch = [tagged(&steps).add(&detailed_window(0, &steps.map(|step| (step, 1)))).remove(0)];
 
     for kind in ["graphite", "statsd", "datadog"] {
-        let lines = text(kind, "localhost", &batch);
+        let lines = encode(kind, "localhost", &batch);
         let series =
             lines.lines().filter(|line| line.contains(".requests") && !line.contains(".tags."));
         // Datadog stores tags in lower case, and without braces.
@@ -133,14 +100,16 @@ fn steps_whose_names_become_equal_keep_their_own_series() {
 #[test]
 fn cumulative_otlp_has_the_totals_since_the_start_also_after_another_gate() {
     let mut windows = tagged(&["w/a"]);
-    windows.sent_until_ms = 1_000;
-    let batches = [0, 1].map(|second| windows.take(&detailed(second, &[("w/a", 4)])).remove(0));
+    windows.resume_after(0..1_000);
+    let batches =
+        [0, 1].map(|second| windows.add(&detailed_window(second, &[("w/a", 4)])).remove(0));
 
     for (query, temporality, start, count) in
         [("", 1, STARTED + 1_000, 4), ("?temporality=cumulative", 2, STARTED, 8)]
     {
         let request: Value =
-            serde_json::from_str(&text("otlp", &format!("http://host{query}"), &batches)).unwrap();
+            serde_json::from_str(&encode("otlp", &format!("http://host{query}"), &batches))
+                .unwrap();
 
         let metrics =
             request["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap();
@@ -166,10 +135,10 @@ fn a_request_as_editors_save_it_goes_to_its_url() {
                  Content-Length: 1\r\nx-a: 1\r\nx-a: 2\r\n \r\n{}";
     let saved: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
 
-    let mut output = Output::parse("webhook", &request_file(&directory, saved)).unwrap().unwrap();
+    let mut output = open("webhook", &request_file(&directory, saved));
 
-    assert_eq!(output.format.end(&json!({})), [b"{}"]);
-    let Transport::Http { url, headers, .. } = output.transport else {
+    assert_eq!(output.format.encode_end(&json!({})), [b"{}"]);
+    let Transport::Http(HttpEndpoint { url, headers, .. }) = output.transport else {
         panic!("it is reached over HTTP")
     };
     assert_eq!(url.as_str(), "http://host/hook");
@@ -180,18 +149,11 @@ fn a_request_as_editors_save_it_goes_to_its_url() {
 fn a_live_csv_of_an_earlier_release_gets_no_longer_rows() {
     let directory = tempfile::tempdir().unwrap();
     let header = "at,run,test,step,datacenter,requests,failed,p50_ms,p95_ms,p99_ms,max_ms,vus,busy_share,lag_ms\n";
-    let batch = tagged(&["w/a"]).take(&detailed(0, &[("w/a", 4)])).remove(0);
+    let batch = tagged(&["w/a"]).add(&detailed_window(0, &[("w/a", 4)])).remove(0);
 
-    let rows = text("live-csv", &request_file(&directory, header), &[batch]);
+    let rows = encode("live-csv", &request_file(&directory, header), &[batch]);
 
     assert_eq!(rows.lines().map(|row| row.split(',').count()).collect::<Vec<_>>(), [14, 14]);
-}
-
-fn deliver(kind: &str, place: &str) -> Delivery {
-    let mut exporter = Exporter::start(vec![Output::parse(kind, place).unwrap().unwrap()]).unwrap();
-    exporter.plan(&plan());
-    exporter.window(&window(0, 10));
-    exporter.finish(None, Duration::from_secs(60)).remove(0)
 }
 
 #[test]
@@ -202,8 +164,10 @@ fn statsd_on_localhost_is_found_on_either_address() {
         addresses.filter_map(|address| UdpSocket::bind(address).ok()).collect();
     assert!(!agents.is_empty());
     for agent in agents {
-        let delivery =
-            deliver("statsd", &format!("localhost:{}", agent.local_addr().unwrap().port()));
+        let delivery = deliver_one_second(
+            "statsd",
+            &format!("localhost:{}", agent.local_addr().unwrap().port()),
+        );
 
         assert_eq!((delivery.sent, delivery.error), (1, None));
         agent.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -213,13 +177,13 @@ fn statsd_on_localhost_is_found_on_either_address() {
 
 #[test]
 fn retries_wait_for_retry_after() {
-    let receiver = MockServer::http(|request| match request.index {
+    let backend = MockServer::http(|request| match request.index {
         0 => Response::status("503 Not Now").header("retry-after", 1).then_close(),
         _ => Response::ok().then_close(),
     });
 
-    assert_eq!(deliver("otlp", &receiver.url()).sent, 1);
+    assert_eq!(deliver_one_second("otlp", &backend.url()).sent, 1);
 
-    let requests = receiver.requests();
+    let requests = backend.requests();
     assert!(requests[1].arrived - requests[0].arrived >= Duration::from_secs(1));
 }

@@ -1,4 +1,4 @@
-//! Commands to one server of MongoDB, as `OP_MSG`.
+//! Sends commands to one MongoDB server, as `OP_MSG` messages of its wire protocol.
 
 use bson::spec::BinarySubtype;
 use bson::{Binary, Bson, Document, doc};
@@ -7,13 +7,16 @@ use rsasl::prelude::{Mechname, SASLClient, SASLConfig};
 use tokio::io::AsyncReadExt as _;
 
 use crate::delivery::failure::Failure;
-use crate::delivery::response::detail;
+use crate::delivery::response::detail_suffix;
 
 const OP_MSG: u32 = 2013;
 /// Only one request is in flight at a time.
 const REQUEST_ID: u32 = 1;
-/// Length, two IDs, operation, flags, and the kind of the only section.
+/// A message starts with five 32-bit integers: its length, its ID, the ID that it responds to, the
+/// operation, and flags. One byte with the kind of its only section follows.
 const HEAD_BYTES: usize = 21;
+/// The kind of section that contains one document.
+const BODY_SECTION: u8 = 0;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 const MECHANISM: &str = "SCRAM-SHA-256";
 /// Error codes of a server that is shutting down, has stepped down, or cannot reach a peer.
@@ -22,14 +25,10 @@ const TRANSIENT: [i32; 14] =
 
 pub(super) struct Connection(Stream);
 
-fn permanent(error: impl std::fmt::Display) -> Failure {
-    Failure::Permanent(error.to_string())
-}
-
 impl Connection {
     pub(super) async fn open(dialer: &Dialer, origin: &Origin) -> Result<Self, Failure> {
-        let dialed = dialer.dial(origin, &[]).await;
-        Ok(Self(dialed.map_err(|failure| Failure::Transient(failure.message))?.0))
+        let (stream, _) = dialer.dial(origin, &[]).await?;
+        Ok(Self(stream))
     }
 
     /// Runs a command. Fails if any part of it fails, including single writes.
@@ -38,34 +37,48 @@ impl Connection {
         database: &str,
         mut command: Document,
     ) -> Result<Document, Failure> {
-        let lost =
-            |error: std::io::Error| Failure::Transient(format!("the connection is lost: {error}"));
         command.insert("$db", database);
-        let body = command.to_vec().map_err(permanent)?;
-        let length = u32::try_from(HEAD_BYTES + body.len()).map_err(permanent)?;
-        let head = [length, REQUEST_ID, 0, OP_MSG, 0].map(u32::to_le_bytes);
-        self.0.write(&[head.as_flattened(), &[0], &body].concat()).await.map_err(lost)?;
+        self.write_command(&command).await?;
 
-        let mut head = [0; HEAD_BYTES];
-        self.0.read_exact(&mut head).await.map_err(lost)?;
-        let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
-        if head[8..16] != *[REQUEST_ID, OP_MSG].map(u32::to_le_bytes).as_flattened()
-            || !(HEAD_BYTES..REPLY_BYTES_MAX).contains(&length)
-        {
-            return Err(permanent(format!(
-                "the server is not MongoDB: it sent `{}`",
-                head.escape_ascii()
-            )));
+        let reply = self.read_reply().await?;
+        match find_error(&reply) {
+            Some(error) => Err(classify_error(error)),
+            None => Ok(reply),
         }
-        let mut body = vec![0; length - HEAD_BYTES];
-        self.0.read_exact(&mut body).await.map_err(lost)?;
-        let reply = Document::from_reader(&body[..]).map_err(permanent)?;
-        let Some(error) = error_in(&reply) else { return Ok(reply) };
-        let why = format!("MongoDB refused{}", detail(error.get_str("errmsg").unwrap_or_default()));
-        let is_transient = error.get_i32("code").is_ok_and(|code| TRANSIENT.contains(&code));
-        Err(if is_transient { Failure::Transient(why) } else { Failure::Permanent(why) })
     }
 
+    async fn write_command(&mut self, command: &Document) -> Result<(), Failure> {
+        let body = command.to_vec().map_err(Failure::permanent)?;
+        let length = u32::try_from(HEAD_BYTES + body.len()).map_err(Failure::permanent)?;
+        let head = [length, REQUEST_ID, 0, OP_MSG, 0].map(u32::to_le_bytes);
+
+        let message = [head.as_flattened(), &[BODY_SECTION], &body].concat();
+        self.0.write(&message).await.map_err(connection_lost)?;
+        Ok(())
+    }
+
+    async fn read_reply(&mut self) -> Result<Document, Failure> {
+        let mut head = [0; HEAD_BYTES];
+        self.0.read_exact(&mut head).await.map_err(connection_lost)?;
+
+        let (integers, _section_kind) = head.as_chunks();
+        let length = u32::from_le_bytes(integers[0]) as usize;
+        let responds_to = u32::from_le_bytes(integers[2]);
+        let operation = u32::from_le_bytes(integers[3]);
+        if responds_to != REQUEST_ID
+            || operation != OP_MSG
+            || !(HEAD_BYTES..REPLY_BYTES_MAX).contains(&length)
+        {
+            let head = head.escape_ascii();
+            return Err(Failure::Permanent(format!("the server is not MongoDB: it sent `{head}`")));
+        }
+
+        let mut body = vec![0; length - HEAD_BYTES];
+        self.0.read_exact(&mut body).await.map_err(connection_lost)?;
+        Document::from_reader(&body[..]).map_err(Failure::permanent)
+    }
+
+    /// Authenticates with SCRAM, by relaying messages between the SASL library and the server.
     pub(super) async fn log_in(
         &mut self,
         database: &str,
@@ -73,33 +86,56 @@ impl Connection {
         password: &str,
     ) -> Result<(), Failure> {
         let config = SASLConfig::with_credentials(None, user.to_owned(), password.to_owned());
-        let mechanism = Mechname::parse(MECHANISM.as_bytes()).map_err(permanent)?;
-        let client = SASLClient::new(config.map_err(permanent)?);
-        let mut session = client.start_suggested(&[mechanism]).map_err(permanent)?;
-        let mut command = doc! { "saslStart": 1, "mechanism": MECHANISM, "options": { "skipEmptyExchange": true } };
+        let mechanism = Mechname::parse(MECHANISM.as_bytes()).map_err(Failure::permanent)?;
+        let client = SASLClient::new(config.map_err(Failure::permanent)?);
+        let mut session = client.start_suggested(&[mechanism]).map_err(Failure::permanent)?;
+
+        let mut command = doc! {
+            "saslStart": 1,
+            "mechanism": MECHANISM,
+            "options": { "skipEmptyExchange": true },
+        };
         let mut challenge: Option<Vec<u8>> = None;
+
         loop {
             let mut bytes = Vec::new();
-            // The last step verifies the server's signature.
-            if session.step(challenge.as_deref(), &mut bytes).map_err(permanent)?.is_finished() {
+            let state =
+                session.step(challenge.as_deref(), &mut bytes).map_err(Failure::permanent)?;
+            // The last step only verifies the server's signature, and has nothing to send.
+            if state.is_finished() {
                 return Ok(());
             }
+
             command.insert("payload", Binary { subtype: BinarySubtype::Generic, bytes });
             let reply = self.execute(database, command).await?;
-            challenge = Some(reply.get_binary_generic("payload").map_err(permanent)?.clone());
+            challenge =
+                Some(reply.get_binary_generic("payload").map_err(Failure::permanent)?.clone());
             command = doc! { "saslContinue": 1, "conversationId": reply.get("conversationId") };
         }
     }
 }
 
-/// A write that fails still has `ok: 1`.
-fn error_in(reply: &Document) -> Option<&Document> {
-    if ![Bson::Double(1.0), Bson::Int32(1), Bson::Int64(1)]
-        .iter()
-        .any(|ok| reply.get("ok") == Some(ok))
-    {
+/// Returns the part of a reply that has the `code` and the `errmsg` of its first error.
+fn find_error(reply: &Document) -> Option<&Document> {
+    let is_ok =
+        matches!(reply.get("ok"), Some(Bson::Double(1.0) | Bson::Int32(1) | Bson::Int64(1)));
+    if !is_ok {
         return Some(reply);
     }
-    let of_row = reply.get_array("writeErrors").ok().and_then(|all| all.first()?.as_document());
-    of_row.or_else(|| reply.get_document("writeConcernError").ok())
+
+    // A command whose writes fail still has `ok: 1`.
+    let write_error =
+        reply.get_array("writeErrors").ok().and_then(|errors| errors.first()?.as_document());
+    write_error.or_else(|| reply.get_document("writeConcernError").ok())
+}
+
+fn classify_error(error: &Document) -> Failure {
+    let message = error.get_str("errmsg").unwrap_or_default();
+    let reason = format!("MongoDB refused{}", detail_suffix(message));
+    let is_transient = error.get_i32("code").is_ok_and(|code| TRANSIENT.contains(&code));
+    if is_transient { Failure::Transient(reason) } else { Failure::Permanent(reason) }
+}
+
+fn connection_lost(error: std::io::Error) -> Failure {
+    Failure::Transient(format!("the connection is lost: {error}"))
 }
