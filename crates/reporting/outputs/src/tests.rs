@@ -249,6 +249,16 @@ fn a_request_template_has_each_row_and_escapes_json() {
 }
 
 #[test]
+fn an_unset_variable_in_the_head_of_a_template_is_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = request_file(&directory, "POST http://host/\nx-key: ${env.NOT_SET_HERE}\n\nbody");
+
+    let error = parse_error("webhook", &path);
+
+    assert!(error.contains("the environment variable NOT_SET_HERE is not set"), "{error}");
+}
+
+#[test]
 fn a_webhook_is_only_sent_at_the_end() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("request.http");

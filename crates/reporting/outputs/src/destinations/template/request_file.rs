@@ -56,7 +56,7 @@ impl RequestFile {
     pub(super) fn parse(text: &str) -> Result<Self, RequestFileError> {
         let (head, body) = split_head_and_body(text).ok_or(RequestFileError::MissingBody)?;
 
-        let head = fill_environment(&head, Escaping::None).unwrap_or(head);
+        let head = fill_environment(&head, Escaping::None)?;
         if head.contains("${") {
             return Err(RequestFileError::PlaceholderInHead);
         }
