@@ -50,7 +50,7 @@ pub(crate) fn parse(
         return Err("the report cannot be compressed; name a file without `.gz`".to_owned());
     }
     let (host, port) = (variables.text(&variable("host")), variables.text(&variable("port")));
-    let opens = variables.flag(&variable("open"))?;
+    let opens = variables.flag(&variable("open")).map_err(|error| error.to_string())?;
     variables.warn_of_unread(PREFIX);
     let port = port.as_deref().unwrap_or("5665");
     if port.parse::<i64>().is_ok_and(|port| port < 0) {

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::{Abort, Verdict};
-use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
+use hyperscale_outputs::{InvalidDestination, Output, SampleOutput, Variables, redact_credentials};
 use hyperscale_page::html;
 use hyperscale_plan::SavedFile;
 use hyperscale_report::{
@@ -113,7 +113,9 @@ impl Out {
     }
 
     /// Creates the outputs that receive aggregated metrics, for one test.
-    pub(crate) fn streaming(outs: &[Self]) -> impl Iterator<Item = Result<Output, String>> {
+    pub(crate) fn streaming(
+        outs: &[Self],
+    ) -> impl Iterator<Item = Result<Output, InvalidDestination>> {
         outs.iter().filter_map(|out| {
             let Kind::Stream(kind) = out.kind else { return None };
             Output::parse(kind, &out.path.to_string_lossy())
@@ -241,7 +243,7 @@ fn parse_of_k6(out: &str) -> Result<Option<Vec<Out>>, Failure> {
         let Some(output) = SampleOutput::parse(kind, argument, &mut variables) else {
             return Ok(None);
         };
-        let output = output.map_err(invalid)?;
+        let output = output.map_err(|error| invalid(error.to_string()))?;
         // Its file is checked by creating it, here or on a worker, before any load.
         let path = output.file().map(Path::to_owned).unwrap_or_default();
         outs.push(Out { kind: Kind::Samples(output.into()), path });

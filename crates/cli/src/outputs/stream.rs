@@ -54,8 +54,8 @@ impl Streaming {
             tokio::spawn(page.serve(api.clone(), job));
         }
         // These were validated earlier, so this only fails if a file has changed since.
-        let outputs: Result<Vec<Output>, String> = Out::streaming(outs).collect();
-        let outputs = outputs.map_err(|why| Failure::new(Exit::Io, why))?;
+        let outputs: Result<Vec<Output>, _> = Out::streaming(outs).collect();
+        let outputs = outputs.map_err(|error| Failure::new(Exit::Io, error.to_string()))?;
         if outputs.is_empty() {
             return Ok(None);
         }

@@ -51,7 +51,9 @@ impl SampleOutputs for Outputs {
             });
         }
         let site = Site { instance: Some(instance), targets: targets.clone() };
-        Ok(Box::new(Writer(hyperscale_outputs::SampleWriter::start(placed, site)?)))
+        let writer = hyperscale_outputs::SampleWriter::start(placed, site)
+            .map_err(|error| error.to_string())?;
+        Ok(Box::new(Writer(writer)))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_gate::{ChartCursor, Export, Reply, Request};
 use hyperscale_model::{ClientId, Fence, JobId};
 use hyperscale_node::GateHandle;
-use hyperscale_outputs::{Exporter, Output};
+use hyperscale_outputs::{Exporter, InvalidDestination, Output};
 use hyperscale_results::AnnotationContent;
 
 /// Maximum time to flush the outputs at the end of a test.
@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// owner continues the export. `outputs` creates the outputs of each job.
 pub(super) async fn export_all_jobs(
     gate: GateHandle,
-    outputs: impl Fn() -> Vec<Result<Output, String>>,
+    outputs: impl Fn() -> Vec<Result<Output, InvalidDestination>>,
 ) {
     let mut known = BTreeSet::new();
     loop {
@@ -30,7 +30,7 @@ pub(super) async fn export_all_jobs(
                 let (outputs, wrong): (Vec<_>, Vec<_>) =
                     outputs().into_iter().partition(Result::is_ok);
                 for why in wrong.into_iter().filter_map(Result::err) {
-                    tracing::error!(%job, why, "cannot send figures");
+                    tracing::error!(%job, why = why.to_string(), "cannot send metrics");
                 }
                 let outputs = outputs.into_iter().flatten().collect();
                 tokio::spawn(export(gate.clone(), (job, fence), outputs));
