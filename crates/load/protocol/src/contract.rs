@@ -8,14 +8,13 @@
 //! - An iteration never inherits an open transaction.
 //! - An error that arrives after its call has ended counts for that call's step ([`Late`]).
 
-use std::cell::RefCell;
-use std::rc::Rc;
+mod late;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_plan::StepIndex;
 
-use crate::delivery::Deliveries;
+pub use crate::contract::late::{Late, LateResults};
 pub use crate::effect::{Binding, Effect};
 use crate::spec::MetricSpec;
 use crate::trace::Trace;
@@ -233,126 +232,5 @@ pub(crate) fn abandon(state: &mut dyn Transactional, ending: Ending) {
     }
 }
 
-/// What becomes known of a call after its end.
-#[derive(Debug)]
-pub struct Late {
-    /// The step of the call.
-    pub step: StepIndex,
-    /// Counts as a further, failed request of that step.
-    pub failure: Option<Failure>,
-    /// Samples of the protocol's metrics.
-    pub values: Vec<(&'static MetricSpec, f64)>,
-}
-
-/// The [`Late`] results of a core, until the engine counts them.
-#[derive(Debug, Clone, Default)]
-pub struct LateResults {
-    results: Rc<RefCell<Vec<Late>>>,
-    /// The stamped messages, whose outcome only the gate can determine.
-    pub deliveries: Deliveries,
-}
-
-impl LateResults {
-    /// Adds one.
-    pub fn push(&self, late: Late) {
-        self.results.borrow_mut().push(late);
-    }
-
-    /// Takes all.
-    #[must_use]
-    pub fn take(&self) -> Vec<Late> {
-        self.results.take()
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use super::Mark::{Begin, Commit, Implicit, Join, Rollback};
-    use super::*;
-
-    struct Server(Guard, Status);
-
-    impl Transactional for Server {
-        fn guard(&mut self) -> &mut Guard {
-            &mut self.0
-        }
-
-        fn drop_closed(&mut self) {}
-
-        fn status(&self) -> Status {
-            self.1
-        }
-
-        fn roll_back(&mut self) {
-            self.1 = Status::None;
-        }
-    }
-
-    impl Server {
-        fn new() -> Self {
-            Self(Guard::default(), Status::None)
-        }
-
-        /// A call that ends as given if it is sent. Returns whether it was, and its binding.
-        fn call(&mut self, marks: &[Mark], end: Option<bool>, after: Status) -> (bool, Binding) {
-            let (marks, trace) = (marks.iter().copied().map(Some).collect(), Trace::default());
-            let is_sent = admit(self, marks, &trace).is_ok();
-            if is_sent {
-                self.1 = after;
-                settle(self, marks, end, (&trace, &LateResults::default()));
-            }
-            (is_sent, trace.binding.get())
-        }
-
-        fn begun() -> Self {
-            let mut server = Self::new();
-            assert_eq!(server.call(&[Begin], Some(true), Status::Open), (true, Binding::Free));
-            server
-        }
-    }
-
-    #[test]
-    fn a_statement_can_be_repeated_only_while_its_transaction_can_commit() {
-        for (end, after, binding) in [
-            (Some(false), Status::Open, Binding::Free),
-            (Some(false), Status::Failed, Binding::State),
-            (Some(false), Status::None, Binding::State),
-            (None, Status::None, Binding::State),
-        ] {
-            assert_eq!(Server::begun().call(&[], end, after), (true, binding));
-        }
-        assert_eq!(Server::begun().call(&[Commit], Some(false), Status::None).1, Binding::Commit);
-    }
-
-    #[test]
-    fn the_rest_of_a_lost_transaction_is_not_sent() {
-        for (marks, is_sent) in [(Join, false), (Commit, false), (Begin, true), (Rollback, true)] {
-            let mut server = Server::begun();
-            server.call(&[], None, Status::None);
-            assert!(!server.call(&[], Some(true), Status::None).0);
-            assert_eq!(server.call(&[marks], Some(true), Status::None).0, is_sent);
-            assert_eq!(server.call(&[], Some(true), Status::None).0, marks != Join);
-        }
-    }
-
-    #[test]
-    fn a_whole_transaction_in_one_call_is_rolled_back_at_its_error() {
-        let mut server = Server::new();
-        assert_eq!(server.call(&[Begin, Commit], Some(false), Status::Open), (true, Binding::Free));
-        assert_eq!(server.1, Status::None);
-        assert!(server.call(&[], Some(true), Status::None).0);
-    }
-
-    #[test]
-    fn a_commit_of_what_an_earlier_iteration_has_left_fails_once() {
-        for (status, is_sent) in [(Status::Open, false), (Status::Empty, true)] {
-            let mut server = Server::new();
-            server.call(&[Implicit], Some(true), status);
-            abandon(&mut server, Ending::Unfinished);
-            assert_eq!(server.1, Status::None);
-            assert!(server.call(&[Implicit], Some(true), Status::Open).0);
-            assert_eq!(server.call(&[Commit], Some(true), Status::None).0, is_sent);
-            assert!(server.call(&[Commit], Some(true), Status::None).0);
-        }
-    }
-}
+mod tests;

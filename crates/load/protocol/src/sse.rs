@@ -1,6 +1,8 @@
 //! A streaming parser for server-sent events. It measures their number, the time to the first, and
 //! the gaps between them.
 
+mod json;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -8,10 +10,11 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::pace::Pace;
 use crate::spec::MetricSpec;
+use crate::sse::json::has;
+pub use crate::sse::json::{as_json, pointer_of};
 
 /// The additional metrics of a step with `events`.
 pub static METRICS: [MetricSpec; 3] = [
@@ -273,49 +276,6 @@ impl Events {
     }
 }
 
-/// Whether data is JSON with a value at a pointer that is neither empty nor `null`.
-fn has(data: &[u8], pointer: &str) -> bool {
-    serde_json::from_slice::<Value>(data).is_ok_and(|json| match json.pointer(pointer) {
-        None | Some(Value::Null) => false,
-        Some(Value::String(text)) => !text.is_empty(),
-        Some(Value::Array(items)) => !items.is_empty(),
-        Some(Value::Object(fields)) => !fields.is_empty(),
-        Some(Value::Bool(_) | Value::Number(_)) => true,
-    })
-}
-
-/// The JSON pointer of a path such as `$.choices[0].text`; `None` if it has more than names and
-/// indexes.
-#[must_use]
-pub fn pointer_of(path: &str) -> Option<String> {
-    let pointer = path.strip_prefix('$')?.replace(['.', '['], "/").replace(']', "");
-    let is_name = |part: &str| {
-        !part.is_empty()
-            && !part.starts_with('-')
-            && part.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
-    };
-    pointer.strip_prefix('/')?.split('/').all(is_name).then_some(pointer)
-}
-
-/// The data of all complete events as a JSON array. Data that is not JSON becomes a string.
-#[must_use]
-pub fn as_json(stream: &str) -> String {
-    let stream = stream.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-    let (mut events, mut data) = (Vec::new(), Vec::new());
-    for line in stream.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
-        match line.split_once(':').unwrap_or((line, "")) {
-            ("data", text) => data.push(text.strip_prefix(' ').unwrap_or(text)),
-            _ if line.is_empty() && !data.is_empty() => {
-                let text = std::mem::take(&mut data).join("\n");
-                let is_json = serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok();
-                events.push(if is_json { text } else { Value::from(text).to_string() });
-            }
-            _ => {}
-        }
-    }
-    format!("[{}]", events.join(","))
-}
-
 /// The condition that ends the reading of an event stream. By default, it is read to its end.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct EventLimit {
@@ -343,68 +303,4 @@ impl EventLimit {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(limit: &EventLimit, pieces: &[&[u8]]) -> Events {
-        let mut events = Events::new(limit);
-        pieces.iter().for_each(|piece| events.take(piece));
-        events
-    }
-
-    #[test]
-    fn events_are_the_same_however_they_are_cut_and_end_their_lines() {
-        let text = ": hello\n\nevent: price\ndata: 1\ndata: 2\n\ndata\n\nid: 7\n\ndata: [DONE]\n\ndata: x\n\n";
-        let until = EventLimit { until: Some("[DONE]".to_owned()), ..EventLimit::default() };
-        for text in [text.to_owned(), text.replace('\n', "\r\n"), text.replace('\n', "\r")] {
-            for cut in 0..text.len() {
-                let (first, second) = text.as_bytes().split_at(cut);
-                let all = read(&EventLimit::default(), &[first, second]);
-                assert_eq!((all.count, all.is_over, all.gaps.len()), (4, false, 3), "{cut}");
-                let some = read(&until, &[first, second]);
-                assert_eq!((some.count, some.is_over), (3, true), "{cut}");
-                assert!(some.check().is_ok());
-            }
-        }
-    }
-
-    #[test]
-    fn only_events_with_a_value_count_and_all_can_be_read_as_json() {
-        let text = "data: {\"a\":[{\"b\":\"\"}]}\r\n\r\n: hi\n\ndata: {\"a\":\ndata: [{\"b\":1.50}]}\n\ndata: [DONE]\n\ndata: cut";
-        let having = |path| {
-            read(
-                &EventLimit { having: pointer_of(path), ..EventLimit::default() },
-                &[text.as_bytes()],
-            )
-        };
-
-        assert_eq!(having("$.a[0].b").count, 1);
-        assert!(having("$.c").check().unwrap_err().message.starts_with("none of 3 events"));
-        assert_eq!(as_json(text), "[{\"a\":[{\"b\":\"\"}]},{\"a\":\n[{\"b\":1.50}]},\"[DONE]\"]");
-        assert_eq!(["a", "$..a", "$.a[*]", "$[-1]"].map(pointer_of), [const { None }; 4]);
-    }
-
-    #[test]
-    fn a_graphql_subscription_must_end_with_complete() {
-        let next = b"event: next\ndata: {\"data\":{\"price\":1}}\n\n";
-        for having in [EventLimit::ANY_RESULT, "/data/price"] {
-            let limit = EventLimit { having: Some(having.to_owned()), ..EventLimit::default() };
-
-            let failure = read(&limit, &[next]).check().unwrap_err();
-
-            assert!(failure.message.ends_with("before the event `complete`"));
-            assert!(read(&limit, &[next, b"event: complete\n\n"]).check().is_ok());
-            assert!(read(&EventLimit { count: Some(1), ..limit }, &[next]).check().is_ok());
-        }
-        assert!(read(&EventLimit::default(), &[next]).check().is_ok());
-    }
-
-    #[test]
-    fn a_response_that_ends_early_names_the_missing_event() {
-        let limit = EventLimit { count: Some(3), ..EventLimit::default() };
-        let events = read(&limit, &[b"data: 1\n\ndata: 2\n\ndata: 3\n"]);
-        let failure = events.check().unwrap_err();
-        assert_eq!(failure.message, "the response ended after 2 events, before event 3");
-        assert!(read(&EventLimit::default(), &[]).check().is_ok());
-    }
-}
+mod tests;

@@ -1,21 +1,25 @@
 //! WebSocket framing for clients (RFC 6455, section 5) and compression (RFC 7692), without I/O.
 #![expect(missing_docs, clippy::missing_errors_doc, reason = "the names are those of the RFCs")]
 
+mod deflate;
+mod violation;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+use flate2::Decompress;
 use sha1::{Digest as _, Sha1};
 
 use crate::budget::KEPT_BYTES_MAX;
+pub use crate::websocket::deflate::Deflate;
+use crate::websocket::deflate::{TAIL, decompressed};
+pub use crate::websocket::violation::Violation;
+use crate::websocket::violation::{INVALID_TEXT, invalid, too_large};
 
 /// The GUID that servers hash with the client's key.
 const MAGIC: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// Codes of close frames (RFC 6455, section 7.4.1).
 pub const NORMAL: u16 = 1000;
-const INVALID_FRAME: u16 = 1002;
-const INVALID_TEXT: u16 = 1007;
-const TOO_LARGE: u16 = 1009;
 
 const IS_LAST: u8 = 0x80;
 const IS_COMPRESSED: u8 = 0x40;
@@ -23,8 +27,6 @@ const IS_RESERVED: u8 = 0x30;
 const IS_MASKED: u8 = 0x80;
 /// Maximum payload of a control frame.
 const CONTROL_BYTES_MAX: usize = 125;
-/// The end of each compressed message, which is omitted on the wire.
-const TAIL: [u8; 4] = [0, 0, 0xff, 0xff];
 
 /// A new value for `sec-websocket-key`.
 #[must_use]
@@ -92,73 +94,6 @@ impl Message {
     pub fn text(&self) -> Option<&str> {
         str::from_utf8(&self.data).ok().filter(|_| self.kind == Kind::Text)
     }
-}
-
-/// A protocol violation by the server: the code to close with, and a description.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Violation(pub u16, pub String);
-
-fn invalid<T>(why: impl Into<String>) -> Result<T, Violation> {
-    Err(Violation(INVALID_FRAME, why.into()))
-}
-
-/// Compresses without context takeover, so that all connections of a core can share it.
-#[derive(Debug)]
-pub struct Deflate {
-    compress: Compress,
-    decompress: Decompress,
-}
-
-impl Default for Deflate {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Deflate {
-    pub fn new() -> Self {
-        let compress = Compress::new(Compression::default(), false);
-        Self { compress, decompress: Decompress::new(false) }
-    }
-
-    fn compressed(&mut self, data: &[u8]) -> Vec<u8> {
-        self.compress.reset();
-        let mut out = Vec::with_capacity(data.len() / 2 + 64);
-        loop {
-            let read = usize::try_from(self.compress.total_in()).unwrap_or(data.len());
-            // It fails only if it is used after its end, which a flush is not.
-            let status = self.compress.compress_vec(&data[read..], &mut out, FlushCompress::Sync);
-            if status.is_err() || out.len() < out.capacity() {
-                out.truncate(out.len().saturating_sub(TAIL.len()));
-                return out;
-            }
-            out.reserve(out.len());
-        }
-    }
-}
-
-/// Decompresses a message to which [`TAIL`] has been appended.
-fn decompressed(decompress: &mut Decompress, data: &[u8]) -> Result<Vec<u8>, Violation> {
-    let mut out = Vec::with_capacity((4 * data.len()).min(KEPT_BYTES_MAX));
-    let start = decompress.total_in();
-    loop {
-        let (read, made) = (decompress.total_in() - start, out.len());
-        let rest = &data[usize::try_from(read).unwrap_or(data.len())..];
-        let status = decompress.decompress_vec(rest, &mut out, FlushDecompress::Sync);
-        match status {
-            Err(error) => return invalid(format!("invalid compression: {error}")),
-            Ok(_) if out.len() > KEPT_BYTES_MAX => return too_large(),
-            Ok(Status::StreamEnd) => return Ok(out),
-            Ok(_) if out.len() == out.capacity() => out.reserve(out.len().max(1_024)),
-            // The decoder may stop early; it is done when it makes no progress.
-            Ok(_) if out.len() == made && decompress.total_in() - start == read => return Ok(out),
-            Ok(_) => {}
-        }
-    }
-}
-
-fn too_large<T>() -> Result<T, Violation> {
-    Err(Violation(TOO_LARGE, format!("a message has more than {} MiB", KEPT_BYTES_MAX >> 20)))
 }
 
 /// Appends a message as one frame, compressed if `deflate` is given.
@@ -380,117 +315,4 @@ pub fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn read(reader: &mut Reader, pieces: &[&[u8]]) -> Result<Vec<Message>, Violation> {
-        let (mut messages, mut deflate) = (Vec::new(), Deflate::new());
-        for piece in pieces {
-            reader.take(piece, &mut deflate, |message| messages.push(message))?;
-        }
-        Ok(messages)
-    }
-
-    /// Converts client frames to server frames.
-    fn unmasked(bytes: &[u8]) -> Vec<u8> {
-        let (mut out, mut rest) = (Vec::new(), bytes);
-        while let &[head, length, ..] = rest {
-            let (size, length) = match length & 0x7f {
-                126 => (2, usize::from(u16::from_be_bytes([rest[2], rest[3]]))),
-                127 => (
-                    8,
-                    usize::try_from(u64::from_be_bytes(rest[2..10].try_into().unwrap())).unwrap(),
-                ),
-                length => (0, usize::from(length)),
-            };
-            let mask = &rest[2 + size..6 + size];
-            let data = &rest[6 + size..][..length];
-            out.extend([head, rest[1] & 0x7f]);
-            out.extend_from_slice(&rest[2..2 + size]);
-            out.extend(data.iter().zip(mask.iter().cycle()).map(|(byte, mask)| byte ^ mask));
-            rest = &rest[6 + size + length..];
-        }
-        out
-    }
-
-    fn message() -> impl Strategy<Value = Message> {
-        let long = (".{1,9}", 0_usize..20_000).prop_map(|(part, count)| part.repeat(count));
-        let text = prop_oneof![".{0,40}", long];
-        prop_oneof![
-            text.prop_map(|text| Message { kind: Kind::Text, data: text.into_bytes() }),
-            proptest::collection::vec(any::<u8>(), 0..300)
-                .prop_map(|data| Message { kind: Kind::Binary, data }),
-            proptest::collection::vec(any::<u8>(), 0..125)
-                .prop_map(|data| Message { kind: Kind::Ping, data }),
-        ]
-    }
-
-    proptest! {
-        #[test]
-        fn what_is_written_is_read_however_it_is_cut(
-            messages in proptest::collection::vec(message(), 1..5),
-            is_compressed: bool,
-            cut in 1_usize..2_000,
-        ) {
-            let (mut sent, mut deflate) = (Vec::new(), Deflate::new());
-            for Message { kind, data } in &messages {
-                write(&mut sent, *kind, data, is_compressed.then_some(&mut deflate));
-            }
-            let sent = unmasked(&sent);
-            let pieces: Vec<&[u8]> = sent.chunks(cut).collect();
-            let mut reader = Reader { may_compress: is_compressed, ..Reader::default() };
-
-            prop_assert_eq!(read(&mut reader, &pieces), Ok(messages));
-            prop_assert_eq!(reader.rest.capacity(), 0, "an idle connection needs no memory");
-        }
-
-        #[test]
-        fn no_bytes_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), context: bool) {
-            let mut reader = Reader { may_compress: true, ..Reader::default() };
-            reader.context = context.then(|| Box::new(Decompress::new(false)));
-            if let Ok(messages) = read(&mut reader, &[&bytes]) {
-                prop_assert!(messages.iter().all(|message| message.kind != Kind::Text
-                    || std::str::from_utf8(&message.data).is_ok()));
-            }
-            // The same as the data of a compressed message.
-            let mut sent = vec![IS_LAST | IS_COMPRESSED | 2, 126];
-            sent.extend(u16::try_from(bytes.len()).unwrap().to_be_bytes());
-            sent.extend(&bytes);
-            drop((read(&mut reader, &[&sent]), closing(&bytes).is_ok()));
-        }
-    }
-
-    #[test]
-    fn protocol_violations_are_reported() {
-        let cases: [(&[u8], u16, &str); 10] = [
-            (&[0x91, 0], INVALID_FRAME, "reserved"),
-            (&[0x81, 0x81, 0, 0, 0, 0, 0], INVALID_FRAME, "masks"),
-            (&[0x83, 0], INVALID_FRAME, "unknown type 3"),
-            (&[0x80, 0], INVALID_FRAME, "no beginning"),
-            (&[0x01, 0, 0x81, 0], INVALID_FRAME, "in another one"),
-            (&[0xc1, 0], INVALID_FRAME, "not agreed"),
-            (&[0x09, 0], INVALID_FRAME, "ping frame"),
-            (&[0x81, 1, 0xff], INVALID_TEXT, "UTF-8"),
-            (&[0x01, 2, 0xc3, 0x28], INVALID_TEXT, "UTF-8"),
-            (&[0x82, 127, 0, 0, 0, 1, 0, 0, 0, 0], TOO_LARGE, "16 MiB"),
-        ];
-        for (bytes, code, why) in cases {
-            let broken = read(&mut Reader::default(), &[bytes]).unwrap_err();
-            assert!(broken.0 == code && broken.1.contains(why), "{bytes:?}: {broken:?}");
-        }
-        assert_eq!(closing(&[3, 232, b'b']), Ok(Some((1000, "b"))));
-        assert!([&[3, 237][..], &[3], &[3, 232, 0xff]].iter().all(|data| closing(data).is_err()));
-    }
-
-    #[test]
-    fn a_small_message_that_becomes_large_is_refused() {
-        let mut sent = Vec::new();
-        write(&mut sent, Kind::Binary, &vec![0; 17 << 20], Some(&mut Deflate::new()));
-        assert!(sent.len() < 100_000);
-        let mut reader = Reader { may_compress: true, ..Reader::default() };
-
-        assert_eq!(read(&mut reader, &[&unmasked(&sent)]).unwrap_err().0, TOO_LARGE);
-    }
-}
+mod tests;

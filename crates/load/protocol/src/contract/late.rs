@@ -1,0 +1,42 @@
+//! Results that become known only after their call has returned.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use hyperscale_net::Failure;
+use hyperscale_plan::StepIndex;
+
+use crate::delivery::Deliveries;
+use crate::spec::MetricSpec;
+
+/// What becomes known of a call after its end.
+#[derive(Debug)]
+pub struct Late {
+    /// The step of the call.
+    pub step: StepIndex,
+    /// Counts as a further, failed request of that step.
+    pub failure: Option<Failure>,
+    /// Samples of the protocol's metrics.
+    pub values: Vec<(&'static MetricSpec, f64)>,
+}
+
+/// The [`Late`] results of a core, until the engine counts them.
+#[derive(Debug, Clone, Default)]
+pub struct LateResults {
+    results: Rc<RefCell<Vec<Late>>>,
+    /// The stamped messages, whose outcome only the gate can determine.
+    pub deliveries: Deliveries,
+}
+
+impl LateResults {
+    /// Adds one.
+    pub fn push(&self, late: Late) {
+        self.results.borrow_mut().push(late);
+    }
+
+    /// Takes all.
+    #[must_use]
+    pub fn take(&self) -> Vec<Late> {
+        self.results.take()
+    }
+}

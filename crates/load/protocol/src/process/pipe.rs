@@ -1,0 +1,170 @@
+//! The tasks that serve the standard streams of a child process. They write queued requests, match
+//! each response line to its request by ID, and keep the end of stderr for error messages.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::io;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use hyperscale_model::Outcome;
+use hyperscale_net::clock;
+use serde::Deserialize;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::unix::pipe::{Receiver, Sender};
+use tokio::sync::{Notify, oneshot};
+
+use crate::budget::KEPT_BYTES_MAX;
+use crate::process::group::ProcessGroup;
+
+/// Maximum length of a line of output.
+const LINE_BYTES_MAX: usize = KEPT_BYTES_MAX;
+
+/// Maximum length of program output that an error message quotes.
+const QUOTED_BYTES_MAX: usize = 300;
+
+/// The state that a process's reader and writer tasks share.
+#[derive(Default)]
+pub(super) struct Pipe {
+    pub(super) calls: Cell<u64>,
+    pub(super) out: RefCell<Vec<u8>>,
+    /// Signals that `out` has data.
+    has_output: Notify,
+    /// Signals that `out` is drained.
+    pub(super) written: Notify,
+    pub(super) waiting: RefCell<HashMap<u64, oneshot::Sender<Reply>>>,
+    /// The last bytes of standard error.
+    stderr_tail: RefCell<Vec<u8>>,
+    /// The reason why the output has ended.
+    pub(super) end: RefCell<Option<String>>,
+}
+
+impl Pipe {
+    pub(super) fn send(&self, line: &str) {
+        self.out.borrow_mut().extend_from_slice(line.as_bytes());
+        self.has_output.notify_one();
+    }
+
+    pub(super) async fn write(self: Rc<Self>, mut to: Sender) {
+        let mut bytes = Vec::new();
+        loop {
+            std::mem::swap(&mut bytes, &mut self.out.borrow_mut());
+            if bytes.is_empty() {
+                self.written.notify_waiters();
+                self.has_output.notified().await;
+            } else if to.write_all(&bytes).await.is_err() {
+                return; // The process has ended, which the reader reports.
+            }
+            bytes.clear();
+        }
+    }
+
+    pub(super) async fn read(
+        self: Rc<Self>,
+        mut from: BufReader<Receiver>,
+        group: Rc<ProcessGroup>,
+        name: String,
+    ) {
+        let end = loop {
+            let line = match line(&mut from).await {
+                Ok(line) if !line.is_empty() => line,
+                Ok(_) => break format!("`{name}` ended{}", self.exit_summary(&group).await),
+                Err(error) => break format!("`{name}` cannot be understood: {error}"),
+            };
+            match serde_json::from_slice::<Head>(&line) {
+                Ok(head) => {
+                    // The caller may have been cancelled.
+                    let caller = self.waiting.borrow_mut().remove(&head.id);
+                    let reply = Reply { at: clock::now(), head, line };
+                    let _given_up = caller.map(|caller| caller.send(reply));
+                }
+                Err(error) => {
+                    let shown = shown(&line);
+                    break format!("`{name}` wrote an invalid response ({error}): `{shown}`");
+                }
+            }
+        };
+        *self.end.borrow_mut() = Some(end);
+        self.waiting.borrow_mut().clear();
+    }
+
+    /// Keeps the tail of standard error.
+    pub(super) async fn listen(self: Rc<Self>, mut from: Receiver) {
+        let mut bytes = [0; 1_024];
+        while let Ok(read @ 1..) = from.read(&mut bytes).await {
+            let mut stderr_tail = self.stderr_tail.borrow_mut();
+            stderr_tail.extend_from_slice(&bytes[..read]);
+            let too_many = stderr_tail.len().saturating_sub(4 * QUOTED_BYTES_MAX);
+            stderr_tail.drain(..too_many);
+        }
+    }
+
+    /// The exit status and the last line of standard error, for an error message.
+    pub(super) async fn exit_summary(&self, group: &ProcessGroup) -> String {
+        let end = clock::now() + Duration::from_millis(200);
+        let status = loop {
+            match group.exited() {
+                Some(status) => break format!(" ({status})"),
+                None if clock::now() >= end => break String::new(),
+                None => clock::sleep_until(clock::now() + Duration::from_millis(5)).await,
+            }
+        };
+        tokio::task::yield_now().await; // Lets the stderr task read the final output.
+        let stderr_tail = self.stderr_tail.borrow();
+        let mut lines = stderr_tail.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+        let last = lines.rfind(|line| !line.is_empty());
+        last.map_or(status.clone(), |last| format!("{status}: {}", shown(last)))
+    }
+}
+
+/// A response of the process.
+pub struct Reply {
+    /// Arrival time.
+    pub at: Instant,
+    /// The fields that all programs share.
+    pub head: Head,
+    /// The complete JSON line.
+    pub line: Vec<u8>,
+}
+
+/// The fields of a response that the engine reads; checks read the rest.
+#[derive(Debug, Deserialize)]
+pub struct Head {
+    id: u64,
+    /// Latency in microseconds, if the program measured it.
+    us: Option<f64>,
+    /// A status code, which the program defines.
+    pub status: Option<u16>,
+    /// Bytes sent to the target.
+    pub sent: Option<usize>,
+    /// Bytes received from the target.
+    pub received: Option<usize>,
+    /// The error message, if the request failed.
+    pub error: Option<String>,
+    /// The outcome, if the program classified it.
+    pub outcome: Option<Outcome>,
+}
+
+impl Head {
+    /// The latency, if the program measured it.
+    pub fn took(&self) -> Option<Duration> {
+        self.us.map(|us| Duration::try_from_secs_f64(us / 1e6).unwrap_or_default())
+    }
+}
+
+pub(super) async fn line(from: &mut BufReader<Receiver>) -> io::Result<Vec<u8>> {
+    let mut line = Vec::new();
+    from.take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line).await?;
+    if line.len() > LINE_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "it wrote a line of more than {LINE_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(line)
+}
+
+/// The start of a line of output, escaped for an error message.
+pub fn shown(line: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&line[..line.len().min(QUOTED_BYTES_MAX)]);
+    text.trim().escape_debug().to_string()
+}
