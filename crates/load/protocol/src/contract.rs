@@ -1,12 +1,19 @@
-//! What a session is after a failure, a retry, or a reconnect. The rules hold for every protocol
-//! that declares its state through [`Protocol::transaction`](crate::Protocol::transaction):
+//! The state of a session after a failure, a retry, or a reconnect.
 //!
-//! - A call ends as done, refused, or of unknown outcome ([`Effect`]).
-//! - A new connection restores the state of the last one, or the call fails. A transaction cannot
-//!   be restored, so the rest of a lost one is not sent.
-//! - No retry crosses lost state ([`Binding`]).
+//! These rules apply to every protocol that declares its state through
+//! [`Protocol::transaction`](crate::Protocol::transaction):
+//!
+//! - A call ends as done, refused, or with an unknown outcome ([`Effect`]).
+//! - A new connection restores the state of the previous one, or the call fails. A transaction
+//!   cannot be restored, so the remaining calls of a lost transaction are not sent.
+//! - A call is not retried if it depends on lost state ([`StateDependency`]).
 //! - An iteration never inherits an open transaction.
-//! - An error that arrives after its call has ended counts for that call's step ([`Late`]).
+//! - An error that arrives after its call has ended counts for that call's step ([`LateResult`]).
+//!
+//! To enforce them, this module compares what the test expects ([`TransactionState`]) with what the
+//! server has ([`Status`]). A transaction is *lost* if the test expects it and the server does not
+//! have it, for example after a disconnect. It is *abandoned* if the test leaves it open and the
+//! engine rolls it back.
 
 mod late;
 
@@ -33,65 +40,73 @@ pub const TRANSACTIONS_ABANDONED: MetricSpec = MetricSpec::counter(
      open](../databases.md#unfinished-transactions)",
 );
 
-/// The meaning of a statement or a command for a transaction.
+/// How a statement or a command affects a transaction. Ordinary statements have no mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// Begins one, in place of any that is open.
+    /// Begins a transaction, and replaces any that is open.
     Begin,
-    /// Begins one, or continues the open one.
+    /// Begins a transaction or continues the open one, like `WATCH` and `MULTI` in Redis.
     Join,
-    /// Like `Join`, but begins none if the server refuses it.
+    /// An SQL statement with autocommit off. It acts like `Join`, but need not begin a transaction
+    /// if the server rejects it.
     Implicit,
-    /// Commits it.
+    /// Commits the transaction.
     Commit,
-    /// Discards it.
+    /// Discards the transaction.
     Rollback,
 }
 
 /// The marks of all statements of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Marks {
-    /// That of the first statement, if it has one.
+    /// The mark of the first statement, if that statement has one.
     pub first: Option<Mark>,
-    /// The last one.
+    /// The last mark, even if unmarked statements follow it.
     pub last: Option<Mark>,
+    /// Whether any statement is marked `Begin` or `Join`.
     opens: bool,
+    /// Whether any statement is marked `Commit`.
     commits: bool,
 }
 
 impl FromIterator<Option<Mark>> for Marks {
-    fn from_iter<T: IntoIterator<Item = Option<Mark>>>(all: T) -> Self {
-        all.into_iter().enumerate().fold(Self::default(), |marks, (at, mark)| Self {
-            first: if at == 0 { mark } else { marks.first },
-            last: mark.or(marks.last),
-            opens: marks.opens || matches!(mark, Some(Mark::Begin | Mark::Join)),
-            commits: marks.commits || mark == Some(Mark::Commit),
-        })
+    fn from_iter<T: IntoIterator<Item = Option<Mark>>>(statements: T) -> Self {
+        let mut marks = Self::default();
+        for (index, mark) in statements.into_iter().enumerate() {
+            if index == 0 {
+                marks.first = mark;
+            }
+            marks.last = mark.or(marks.last);
+            marks.opens |= matches!(mark, Some(Mark::Begin | Mark::Join));
+            marks.commits |= mark == Some(Mark::Commit);
+        }
+        marks
     }
 }
 
-/// A transaction as the server has it.
+/// Server-side transaction state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// There is none, or no connection.
+    /// There is no transaction, or no connection.
     None,
-    /// It is open, but a rollback would undo nothing.
+    /// A transaction is open, but a rollback would undo nothing.
     Empty,
-    /// It is open.
+    /// A transaction is open.
     Open,
-    /// It is open, but can only be rolled back.
+    /// A transaction is open, but can only be rolled back.
     Failed,
 }
 
 /// A VU's state at a server that has transactions.
 pub trait Transactional {
-    /// The place for the engine's own state.
+    /// Returns the client-side state, which the protocol stores and this module updates.
     fn guard(&mut self) -> &mut Guard;
 
     /// Forgets connections that the server has closed since the last call.
     fn drop_closed(&mut self);
 
-    /// The transaction after the last call. A call that is dropped must take its connection along.
+    /// Returns the status after the last call. A cancelled call must drop its connection, so that
+    /// the status is then `None`.
     fn status(&self) -> Status;
 
     /// Ends the transaction without waiting, so that the status is `None`.
@@ -104,29 +119,59 @@ pub trait Transactional {
 /// A point at which the engine ends a transaction that the test has left open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// Later steps may mean to commit it: those of the next iteration, or of `finally`.
+    /// The steps ended with the transaction open. The next iteration or the `finally` steps may try
+    /// to commit it.
     Unfinished,
-    /// Its iteration has failed.
+    /// The iteration has failed.
     Failed,
-    /// Its group starts over.
+    /// The group of steps that contains the transaction is about to be retried.
     Retried,
 }
 
-/// A transaction as the test has it.
+/// How the server responded to a call.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum CallEnd {
+    Accepted,
+    Rejected,
+    NoResponse,
+}
+
+/// Client-side transaction state.
 #[derive(Debug, Default)]
+// RENAME: TransactionState
 pub struct Guard {
-    /// The test has begun one, and not ended it. If the server has none, it is lost.
+    /// Whether the test has begun a transaction, and not ended it.
     pub(crate) is_expected: bool,
-    /// The same before the last call.
+    /// The value of `is_expected` before the latest call. All its attempts start from this value.
     was_expected: bool,
-    /// The last one was rolled back although its iteration had not failed, so the test may mean to
-    /// commit it later.
+    /// Whether the last transaction was rolled back although its iteration had not failed. The
+    /// test may still try to commit it, and that commit must not appear to succeed.
     is_orphaned: bool,
-    /// The step that has begun the last one.
+    /// The step that began the last transaction, and the queue for that step's late samples.
     begun_by: Option<(StepIndex, LateResults)>,
 }
 
 impl Guard {
+    /// Updates the test's expectation as if all statements of a call succeeded.
+    fn apply_marks(&mut self, marks: Marks) {
+        // After an explicit transaction statement, later commits do not refer to the orphan.
+        self.is_orphaned &= matches!(marks.last, None | Some(Mark::Implicit));
+        self.is_expected = match marks.last {
+            Some(Mark::Begin | Mark::Join | Mark::Implicit) => true,
+            Some(Mark::Commit | Mark::Rollback) => false,
+            None => self.was_expected,
+        };
+    }
+
+    /// Remembers the step to report if the new transaction is abandoned.
+    fn record_begin(&mut self, step: StepIndex, late: &LateResults) {
+        let previous = self.begun_by.replace((step, late.clone()));
+        if previous.is_none() {
+            // Thresholds need a sample, even if no transaction is ever abandoned.
+            self.count_abandoned(0.0);
+        }
+    }
+
     fn count_abandoned(&self, count: f64) {
         if let Some((step, late)) = &self.begun_by {
             static METRIC: MetricSpec = TRANSACTIONS_ABANDONED;
@@ -136,47 +181,60 @@ impl Guard {
     }
 }
 
-/// Refuses a call whose transaction is lost. Leaves the state that holds if the call is dropped.
-pub(crate) fn admit(
+/// Decides whether an attempt may be sent, and rejects it if its transaction no longer exists.
+///
+/// A cancelled attempt never reaches [`after_call`], so this function leaves the client state and
+/// the trace as they must be if the connection is lost.
+pub(crate) fn before_call(
     state: &mut dyn Transactional,
     marks: Marks,
     trace: &Trace,
 ) -> Result<(), Failure> {
     state.drop_closed();
-    let (status, guard) = (state.status(), state.guard());
+    let status = state.status();
     let is_open = status != Status::None;
+    let client = state.guard();
     if !trace.is_retry.get() {
-        guard.was_expected = guard.is_expected;
+        client.was_expected = client.is_expected;
     }
-    let is_inside =
-        guard.was_expected && !matches!(marks.first, Some(Mark::Begin | Mark::Rollback));
-    let is_orphan = guard.is_orphaned && marks.commits && !marks.opens;
-    guard.is_orphaned &= matches!(marks.last, None | Some(Mark::Implicit));
-    guard.is_expected =
-        marks.last.map_or(guard.was_expected, |it| !matches!(it, Mark::Commit | Mark::Rollback));
-    trace
-        .is_tentative
-        .set(guard.is_expected && !marks.commits && (is_inside || marks.first.is_some()));
-    trace.binding.set(match (is_inside || is_orphan, marks.commits) {
-        (false, _) => Binding::Free,
-        (true, false) => Binding::State,
-        (true, true) => Binding::Commit,
+
+    // A call that starts with `BEGIN` or `ROLLBACK` does not need the previous transaction.
+    let continues_transaction =
+        client.was_expected && !matches!(marks.first, Some(Mark::Begin | Mark::Rollback));
+    let commits_orphan = client.is_orphaned && marks.commits && !marks.opens;
+    client.apply_marks(marks);
+
+    // The retry logic reads both values. A call is tentative if all of it runs in a transaction
+    // that stays open, so that it has no effect without a later commit.
+    let starts_in_transaction = continues_transaction || marks.first.is_some();
+    trace.is_tentative.set(client.is_expected && !marks.commits && starts_in_transaction);
+    trace.binding.set(if !continues_transaction && !commits_orphan {
+        Binding::Free
+    } else if marks.commits {
+        Binding::Commit
+    } else {
+        Binding::State
     });
-    // MySQL would commit the open one, and PostgreSQL would continue it.
-    let replaces = !is_inside && matches!(marks.first, Some(Mark::Begin | Mark::Join));
-    if is_open && (replaces || is_orphan) {
+
+    // On a second `BEGIN`, MySQL would commit the open transaction, and PostgreSQL would continue
+    // it. A rollback gives the same result on every server.
+    let begins_new =
+        !continues_transaction && matches!(marks.first, Some(Mark::Begin | Mark::Join));
+    if is_open && (begins_new || commits_orphan) {
+        // A retry finds the transaction of its own previous attempt, which was not abandoned.
         if status == Status::Open && !trace.is_retry.get() {
-            guard.count_abandoned(1.0);
+            client.count_abandoned(1.0);
         }
         state.roll_back();
     }
-    if is_orphan {
+
+    if commits_orphan {
         return Err(Failure::new(
             Outcome::Rejected,
             "not sent: its transaction was rolled back at the end of an earlier iteration",
         ));
     }
-    if is_inside && !is_open {
+    if continues_transaction && !is_open {
         return Err(Failure::new(
             Outcome::Rejected,
             "not sent: its transaction was lost in an earlier step",
@@ -185,49 +243,60 @@ pub(crate) fn admit(
     Ok(())
 }
 
-/// Takes note of the end of a call. `is_accepted` is `None` if the server has not answered.
-pub(crate) fn settle(
+/// Corrects the assumptions of [`before_call`] with the server's actual state after an attempt.
+pub(crate) fn after_call(
     state: &mut dyn Transactional,
     marks: Marks,
-    is_accepted: Option<bool>,
-    (trace, late): (&Trace, &LateResults),
+    end: CallEnd,
+    trace: &Trace,
+    late: &LateResults,
 ) {
-    let (is_open, guard) = (state.status() != Status::None, state.guard());
-    let has_begun_none =
-        is_accepted.is_some() && marks.last == Some(Mark::Implicit) && !guard.was_expected;
-    if is_open && (!guard.was_expected || marks.first == Some(Mark::Begin))
-        // Thresholds need a sample, even if none is ever abandoned.
-        && guard.begun_by.replace((trace.step(), late.clone())).is_none()
-    {
-        guard.count_abandoned(0.0);
+    let is_open = state.status() != Status::None;
+    let client = state.guard();
+    if is_open && (!client.was_expected || marks.first == Some(Mark::Begin)) {
+        client.record_begin(trace.step(), late);
     }
-    if is_accepted == Some(true) || has_begun_none {
-        guard.is_expected = is_open;
-    } else if is_open && !guard.is_expected {
-        // It, or its procedure, has failed before its own `COMMIT`. Later steps must not join that.
+
+    // After an error, the expectation normally stays, so that the next call detects a lost
+    // transaction. But a rejected statement that would have begun one implicitly has lost nothing.
+    let follows_server = match end {
+        CallEnd::Accepted => true,
+        CallEnd::Rejected => marks.last == Some(Mark::Implicit) && !client.was_expected,
+        CallEnd::NoResponse => false,
+    };
+    if follows_server {
+        client.is_expected = is_open;
+    } else if is_open && !client.is_expected {
+        // The call, or a stored procedure in it, failed before its own `COMMIT`. Later steps must
+        // not join that transaction.
         state.roll_back();
     }
+
+    // If the transaction is still usable, the call can be retried within it, unless the retry
+    // could apply a part of the call twice.
     if !marks.commits && matches!(state.status(), Status::Open | Status::Empty) {
-        // The transaction would have a part of it twice.
         let is_partial = trace.effect.get() == Some(Effect::Unknown);
         trace.binding.set(if is_partial { Binding::State } else { Binding::Free });
     }
 }
 
-/// Ends the transaction at a point where the test has not.
+/// Rolls back any transaction that the test has left open.
 pub(crate) fn abandon(state: &mut dyn Transactional, ending: Ending) {
     let status = state.status();
     if status != Status::None {
         state.roll_back();
     }
-    let guard = state.guard();
+
+    let client = state.guard();
     if status == Status::Open && ending != Ending::Retried {
-        guard.count_abandoned(1.0);
+        client.count_abandoned(1.0);
     }
-    let is_unfinished = std::mem::take(&mut guard.is_expected) && status != Status::Empty;
+
+    // An empty transaction has lost no changes, so a later commit may succeed.
+    let is_unfinished = std::mem::take(&mut client.is_expected) && status != Status::Empty;
     match ending {
-        Ending::Unfinished => guard.is_orphaned |= is_unfinished,
-        Ending::Failed => guard.is_orphaned = false,
+        Ending::Unfinished => client.is_orphaned |= is_unfinished,
+        Ending::Failed => client.is_orphaned = false,
         Ending::Retried => {}
     }
 }

@@ -1,24 +1,26 @@
-//! What a try has done at its server, and what it has needed there.
+//! Side effects of a call, which decide whether a retry is safe.
 
-/// What a try has done to the server's data. A protocol keeps it true at every `await`.
+/// Whether an attempt has changed the server's data. A call can be cancelled at every `await`, so
+/// the protocol must update this value before each one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// The server has confirmed it.
+    /// The server has confirmed the request.
     Done,
-    /// It was not sent, or the server has declined all of it.
+    /// The request was not sent, or the server has rejected all of it.
     Refused,
-    /// It was sent, and any part of it may have taken effect.
+    /// The request was sent, and any part of it may have taken effect.
     Unknown,
 }
 
-/// The state of the session that a try has needed, and that is gone now.
+/// Session state that a failed attempt depended on, and that is now lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// RENAME: StateDependency
 pub enum Binding {
-    /// None, so the call can be repeated.
+    /// No state was lost, so the call can be retried.
     #[default]
     Free,
-    /// A transaction or a lock. Only a repetition from its beginning makes sense.
+    /// A transaction or a lock was lost. A retry would have to start from its beginning.
     State,
-    /// A transaction that the call was to commit.
+    /// The transaction that the call should have committed was lost.
     Commit,
 }

@@ -1,4 +1,7 @@
 //! Type-erased calls, and the protocol state of cores and VUs.
+//!
+//! Each [`Protocol`] has its own types for calls and sessions. The wrappers here hide those types
+//! from the engine, and apply the transaction rules of [`contract`] around every call.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -12,7 +15,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 
 use crate::answer::Answer;
-use crate::contract::{self, Effect, Ending, Transactional};
+use crate::contract::{self, CallEnd, Effect, Ending, Transactional};
 use crate::protocol::{Protocol, Shared, VuContext};
 
 /// A future that does not make the task of a VU larger.
@@ -31,39 +34,43 @@ impl fmt::Debug for dyn AnySession {
     }
 }
 
+/// A VU's session of any protocol. The methods forward to those of [`Protocol`].
 trait AnySession: Any {
     fn close(&mut self) -> Boxed<'_, ()>;
-    fn end_iteration(&mut self, is_whole: bool);
+    fn end_iteration(&mut self, is_complete: bool);
     fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional));
     /// Creates an empty session of the same protocol.
-    fn another(&self) -> Box<dyn AnySession>;
+    fn new_empty(&self) -> Box<dyn AnySession>;
     fn hand_over(&mut self, connection: u64, to: &mut dyn Any);
 }
 
-struct Session<P: Protocol>(P::Session, Rc<P::Core>);
+struct Session<P: Protocol> {
+    state: P::Session,
+    core: Rc<P::Core>,
+}
 
 impl<P: Protocol> AnySession for Session<P> {
     fn close(&mut self) -> Boxed<'_, ()> {
-        Box::pin(P::close(&mut self.0))
+        Box::pin(P::close(&mut self.state))
     }
 
-    fn end_iteration(&mut self, is_whole: bool) {
-        let ending = if is_whole { Ending::Unfinished } else { Ending::Failed };
-        P::transactions(&mut self.0, &mut |state| contract::abandon(state, ending));
-        P::end_iteration(&mut self.0, is_whole);
+    fn end_iteration(&mut self, is_complete: bool) {
+        let ending = if is_complete { Ending::Unfinished } else { Ending::Failed };
+        P::transactions(&mut self.state, &mut |state| contract::abandon(state, ending));
+        P::end_iteration(&mut self.state, is_complete);
     }
 
     fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional)) {
-        P::transactions(&mut self.0, visit);
+        P::transactions(&mut self.state, visit);
     }
 
-    fn another(&self) -> Box<dyn AnySession> {
-        Box::new(Self(P::session(&self.1), Rc::clone(&self.1)))
+    fn new_empty(&self) -> Box<dyn AnySession> {
+        Box::new(Self { state: P::session(&self.core), core: Rc::clone(&self.core) })
     }
 
     fn hand_over(&mut self, connection: u64, to: &mut dyn Any) {
         if let Some(to) = to.downcast_mut::<Self>() {
-            P::hand_over(connection, &mut self.0, &mut to.0);
+            P::hand_over(connection, &mut self.state, &mut to.state);
         }
     }
 }
@@ -105,44 +112,56 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
         answer: &'a mut Answer<'_>,
     ) -> Boxed<'a, Result<Outcome, Failure>> {
         pin_in_place(move || async move {
-            let lost = || Failure::new(Outcome::Protocol, "the protocol could not be started");
-            let session = match sessions.0.get_or_insert_default().entry(P::SPEC.key.name) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) => {
-                    let core = cores.of::<P>().ok_or_else(lost)?;
-                    place.insert(Box::new(Session::<P>(P::session(&core), core)))
-                }
-            };
-            let session: &mut dyn Any = &mut **session;
-            let session = session.downcast_mut::<Session<P>>().ok_or_else(lost)?;
-            let (Session(session, _), trace) = (session, answer.trace);
+            let session = sessions.get_or_start::<P>(cores).ok_or_else(|| {
+                Failure::new(Outcome::Protocol, "the protocol could not be started")
+            })?;
+
+            // `UNKNOWN` is set if the protocol tracks side effects. Nothing has been sent yet, so
+            // the attempt starts without any.
+            let trace = answer.trace;
             trace.effect.set(P::UNKNOWN.map(|_| Effect::Refused));
-            let counted = &mut CountsUnknown(answer, P::UNKNOWN);
+            let counter = &mut UnknownEffectCounter { answer, metric: P::UNKNOWN };
+
+            // A call that belongs to a lost transaction fails here, without being sent.
             if let Some((state, marks)) = P::transaction(session, &self.0) {
-                contract::admit(state, marks, trace)?;
+                contract::before_call(state, marks, trace)?;
             }
-            let result = P::call(session, &self.0, vu, counted.0).await;
+
+            let result = P::call(session, &self.0, vu, counter.answer).await;
+
             if let Some((state, marks)) = P::transaction(session, &self.0) {
-                let is_accepted = result.as_ref().ok().map(|outcome| *outcome == Outcome::Ok);
-                contract::settle(state, marks, is_accepted, (trace, &cores.shared.late));
+                let end = match result {
+                    Ok(Outcome::Ok) => CallEnd::Accepted,
+                    Ok(_) => CallEnd::Rejected,
+                    Err(_) => CallEnd::NoResponse,
+                };
+                contract::after_call(state, marks, end, trace, &cores.shared.late);
             }
             result
         })
     }
 }
 
-/// Adds to the metric of this index whether a try's outcome is unknown, however the try ends.
-struct CountsUnknown<'a, 'b>(&'a mut Answer<'b>, Option<usize>);
+/// Records whether an attempt ended with an unknown effect. It does so on drop, so that cancelled
+/// attempts are counted too.
+struct UnknownEffectCounter<'a, 'b> {
+    answer: &'a mut Answer<'b>,
+    /// The index of the metric `calls_unknown`, if the protocol has it.
+    metric: Option<usize>,
+}
 
-impl Drop for CountsUnknown<'_, '_> {
+impl Drop for UnknownEffectCounter<'_, '_> {
     fn drop(&mut self) {
-        let is_unknown = self.0.trace.effect.get() == Some(Effect::Unknown);
-        self.0.values.extend(self.1.map(|metric| (metric, f64::from(is_unknown))));
+        if let Some(metric) = self.metric {
+            let is_unknown = self.answer.trace.effect.get() == Some(Effect::Unknown);
+            self.answer.values.push((metric, f64::from(is_unknown)));
+        }
     }
 }
 
 /// The state of each protocol on a core, which is created at its first call.
 #[derive(Debug)]
+// RENAME: CoreStates
 pub struct Cores {
     /// The input of [`Protocol::core`].
     pub shared: Shared,
@@ -156,7 +175,7 @@ impl Cores {
         Self { shared, started: RefCell::default() }
     }
 
-    fn of<P: Protocol>(&self) -> Option<Rc<P::Core>> {
+    fn get_or_start<P: Protocol>(&self) -> Option<Rc<P::Core>> {
         let mut started = self.started.borrow_mut();
         let core =
             started.entry(P::SPEC.key.name).or_insert_with(|| Rc::new(P::core(&self.shared)));
@@ -170,34 +189,51 @@ impl Cores {
 pub struct OpenSessions(Option<Box<BTreeMap<&'static str, Box<dyn AnySession>>>>);
 
 impl OpenSessions {
-    /// Closes all gracefully; `None` if there are none.
+    /// Returns the session of a protocol. It is `None` only if two protocols have the same name.
+    #[inline]
+    fn get_or_start<P: Protocol>(&mut self, cores: &Cores) -> Option<&mut P::Session> {
+        let session = match self.0.get_or_insert_default().entry(P::SPEC.key.name) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let core = cores.get_or_start::<P>()?;
+                entry.insert(Box::new(Session::<P> { state: P::session(&core), core }))
+            }
+        };
+
+        let session: &mut dyn Any = &mut **session;
+        Some(&mut session.downcast_mut::<Session<P>>()?.state)
+    }
+
+    /// Closes all sessions gracefully. Returns `None` if the VU has never had a session.
     pub fn close(&mut self) -> Option<impl Future<Output = ()>> {
-        let all = self.0.as_mut()?;
+        let sessions = self.0.as_mut()?;
         Some(async move {
-            for session in all.values_mut() {
+            for session in sessions.values_mut() {
                 session.close().await;
             }
         })
     }
 
     /// Ends the transactions of a VU's setup. See also [`Transactional::end_setup`].
-    pub fn end_setup(&mut self, is_whole: bool) {
-        self.abandon_transactions(if is_whole { Ending::Unfinished } else { Ending::Failed });
+    pub fn end_setup(&mut self, is_complete: bool) {
+        self.abandon_transactions(if is_complete { Ending::Unfinished } else { Ending::Failed });
         self.transactions(&mut |state| state.end_setup());
     }
 
     /// See [`Protocol::end_iteration`].
     #[inline]
-    pub fn end_iteration(&mut self, is_whole: bool) {
-        let all = self.0.iter_mut().flat_map(|all| all.values_mut());
-        all.for_each(|session| session.end_iteration(is_whole));
+    pub fn end_iteration(&mut self, is_complete: bool) {
+        let Some(sessions) = &mut self.0 else { return };
+        for session in sessions.values_mut() {
+            session.end_iteration(is_complete);
+        }
     }
 
     /// Whether the test has begun a transaction, and not ended it.
     pub fn has_transaction(&mut self) -> bool {
-        let mut has_one = false;
-        self.transactions(&mut |state| has_one |= state.guard().is_expected);
-        has_one
+        let mut has_transaction = false;
+        self.transactions(&mut |state| has_transaction |= state.guard().is_expected);
+        has_transaction
     }
 
     /// Rolls back all transactions.
@@ -206,22 +242,28 @@ impl OpenSessions {
     }
 
     fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional)) {
-        self.0.iter_mut().flat_map(|all| all.values_mut()).for_each(|it| it.transactions(visit));
+        let Some(sessions) = &mut self.0 else { return };
+        for session in sessions.values_mut() {
+            session.transactions(visit);
+        }
     }
 
     /// Swaps the sessions of one protocol with `other`.
     pub fn swap(&mut self, protocol: &'static str, other: &mut Self) {
-        let [own, others] = [self, other].map(|it| it.0.get_or_insert_default());
-        let (taken, given) = (own.remove(protocol), others.remove(protocol));
+        let own = self.0.get_or_insert_default();
+        let others = other.0.get_or_insert_default();
+
+        let taken = own.remove(protocol);
+        let given = others.remove(protocol);
         own.extend(given.map(|session| (protocol, session)));
         others.extend(taken.map(|session| (protocol, session)));
     }
 
-    /// Moves a connection that a script has numbered, if this has it.
+    /// Moves a script's connection to `other`, if one of these sessions has it.
     pub fn hand_over(&mut self, protocol: &'static str, connection: u64, other: &mut Self) {
         let Some(own) = self.0.as_mut().and_then(|all| all.get_mut(protocol)) else { return };
         let other =
-            other.0.get_or_insert_default().entry(protocol).or_insert_with(|| own.another());
+            other.0.get_or_insert_default().entry(protocol).or_insert_with(|| own.new_empty());
         own.hand_over(connection, &mut **other);
     }
 }

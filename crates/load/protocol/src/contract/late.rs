@@ -9,8 +9,9 @@ use hyperscale_plan::StepIndex;
 use crate::delivery::Deliveries;
 use crate::spec::MetricSpec;
 
-/// What becomes known of a call after its end.
+/// A failure or samples that belong to a call that has already returned.
 #[derive(Debug)]
+// RENAME: LateResult
 pub struct Late {
     /// The step of the call.
     pub step: StepIndex,
@@ -20,7 +21,7 @@ pub struct Late {
     pub values: Vec<(&'static MetricSpec, f64)>,
 }
 
-/// The [`Late`] results of a core, until the engine counts them.
+/// Queues the late results of a core until the engine counts them. Clones share the queue.
 #[derive(Debug, Clone, Default)]
 pub struct LateResults {
     results: Rc<RefCell<Vec<Late>>>,
@@ -29,12 +30,12 @@ pub struct LateResults {
 }
 
 impl LateResults {
-    /// Adds one.
+    /// Queues a result.
     pub fn push(&self, late: Late) {
         self.results.borrow_mut().push(late);
     }
 
-    /// Takes all.
+    /// Removes and returns all queued results.
     #[must_use]
     pub fn take(&self) -> Vec<Late> {
         self.results.take()
