@@ -18,11 +18,11 @@ use tokio::sync::oneshot;
 use crate::process::group::ProcessGroup;
 pub use crate::process::group::{SpawnedProcess, spawn};
 pub use crate::process::pipe::{Head, Reply, shown};
-use crate::process::pipe::{Pipe, line};
+use crate::process::pipe::{Pipe, read_line};
 use crate::protocol::Pump;
 
 /// Maximum size of the requests that are queued for writing.
-const CALLS_BYTES_MAX: usize = 16 << 20;
+const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// Minimum interval between two starts of a program.
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -31,12 +31,21 @@ type StartFuture<A, E> = Shared<LocalBoxFuture<'static, StartResult<A, E>>>;
 
 /// A program that is started on demand and restarted after it exits. A pending start survives if
 /// the call that began it is dropped. Every call that waits for a failed start gets a clone of its
-/// error `E`.
-pub struct Program<A, E>(RefCell<Option<(Instant, StartFuture<A, E>)>>);
+/// error `E`. `A` is the parsed first line of the program's output.
+pub struct Program<A, E> {
+    last_start: RefCell<Option<Start<A, E>>>,
+}
+
+/// An attempt to start a program, which may be pending.
+struct Start<A, E> {
+    /// The time for which the attempt was scheduled.
+    at: Instant,
+    result: StartFuture<A, E>,
+}
 
 impl<A, E> Default for Program<A, E> {
     fn default() -> Self {
-        Self(RefCell::new(None))
+        Self { last_start: RefCell::new(None) }
     }
 }
 
@@ -49,26 +58,38 @@ impl<A: 'static, E: Clone + 'static> Program<A, E> {
     where
         F: Future<Output = Result<Process<A>, E>> + 'static,
     {
-        let has_ended =
-            |started: &StartResult<A, E>| !started.as_ref().is_ok_and(|it| it.is_running());
-        let last = self.0.borrow().clone();
-        let current = match last {
-            Some((_, last)) if !last.peek().is_some_and(has_ended) => last,
-            last => {
-                let at = last.map(|(at, _)| (at + RESTART_INTERVAL).max(clock::now()));
-                let start = start();
-                let next = async move {
-                    if let Some(at) = at {
-                        clock::sleep_until(at).await;
-                    }
-                    start.await.map(Rc::new)
-                };
-                let next = next.boxed_local().shared();
-                self.0.replace(Some((at.unwrap_or_else(clock::now), next.clone())));
-                next
+        let result = self.usable_start().unwrap_or_else(|| self.schedule_start(start()));
+        result.await
+    }
+
+    /// Returns the last start if it is still pending, or its process is still running.
+    fn usable_start(&self) -> Option<StartFuture<A, E>> {
+        let result = self.last_start.borrow().as_ref()?.result.clone();
+        match result.peek() {
+            None => Some(result),
+            Some(Ok(process)) if process.is_running() => Some(result),
+            Some(_) => None,
+        }
+    }
+
+    /// Schedules a start. Restarts are delayed, so that a crashing program causes no busy loop.
+    fn schedule_start(
+        &self,
+        start: impl Future<Output = Result<Process<A>, E>> + 'static,
+    ) -> StartFuture<A, E> {
+        let previous_at = self.last_start.borrow().as_ref().map(|previous| previous.at);
+        let restart_at = previous_at.map(|at| (at + RESTART_INTERVAL).max(clock::now()));
+        let delayed_start = async move {
+            if let Some(at) = restart_at {
+                clock::sleep_until(at).await;
             }
+            start.await.map(Rc::new)
         };
-        current.await
+
+        let result = delayed_start.boxed_local().shared();
+        let at = restart_at.unwrap_or_else(clock::now);
+        self.last_start.replace(Some(Start { at, result: result.clone() }));
+        result
     }
 }
 
@@ -88,40 +109,45 @@ pub struct Process<A> {
     /// The parsed greeting, which is its first line.
     pub greeting: A,
     pipe: Rc<Pipe>,
-    _pumps: [Pump; 3],
+    _tasks: [Pump; 3],
     _group: Rc<ProcessGroup>,
 }
 
 impl<A> Process<A> {
-    /// Waits for the first line, and parses it with `read`, which also gets the process ID.
+    /// Waits for the first line, and parses it with `parse`, which also gets the process ID.
     ///
     /// # Errors
-    /// If the process exits before its first line, or `read` fails.
+    /// If the process exits before its first line, or `parse` fails.
     pub async fn handshake<E>(
         name: &str,
-        SpawnedProcess(group, stdin, stdout, stderr): SpawnedProcess,
-        read: impl FnOnce(&[u8], u32) -> Result<A, E>,
+        SpawnedProcess { group, stdin, stdout, stderr }: SpawnedProcess,
+        parse: impl FnOnce(&[u8], u32) -> Result<A, E>,
     ) -> Result<Self, HandshakeError<E>> {
-        let (group, pipe) = (Rc::new(group), Rc::new(Pipe::default()));
-        let listener = Pump::new(Rc::clone(&pipe).listen(stderr));
+        let group = Rc::new(group);
+        let pipe = Rc::new(Pipe::default());
+        // Stderr is read from the start, because it explains an early exit.
+        let stderr_reader = Pump::new(Rc::clone(&pipe).read_stderr(stderr));
+
         let mut stdout = BufReader::with_capacity(16 << 10, stdout);
-        let greeting = match &line(&mut stdout).await {
+        let greeting = match &read_line(&mut stdout).await {
             Ok(line) if !line.is_empty() => {
-                read(line, group.id).map_err(HandshakeError::Greeting)?
+                parse(line, group.id).map_err(HandshakeError::Greeting)?
             }
             _ => {
                 let exit_summary = pipe.exit_summary(&group).await;
                 return Err(HandshakeError::Exited { name: name.to_owned(), exit_summary });
             }
         };
-        let reader = Pump::new(Rc::clone(&pipe).read(stdout, Rc::clone(&group), name.to_owned()));
-        let writer = Pump::new(Rc::clone(&pipe).write(stdin));
-        Ok(Self { greeting, pipe, _pumps: [listener, reader, writer], _group: group })
+
+        let reader =
+            Pump::new(Rc::clone(&pipe).read_responses(stdout, Rc::clone(&group), name.to_owned()));
+        let writer = Pump::new(Rc::clone(&pipe).write_requests(stdin));
+        Ok(Self { greeting, pipe, _tasks: [stderr_reader, reader, writer], _group: group })
     }
 
     /// False once the process has closed its output or written an invalid line.
     pub fn is_running(&self) -> bool {
-        self.pipe.end.borrow().is_none()
+        self.pipe.end_reason.borrow().is_none()
     }
 
     /// Sends a line that gets no response.
@@ -147,30 +173,40 @@ impl<A> Process<A> {
         cancel: fn(u64) -> Option<String>,
     ) -> Result<Reply, Failure> {
         let pipe = &self.pipe;
-        let ended = || Failure::new(Outcome::Reset, pipe.end.borrow().clone().unwrap_or_default());
+        let ended =
+            || Failure::new(Outcome::Reset, pipe.end_reason.borrow().clone().unwrap_or_default());
         if !self.is_running() {
             return Err(ended());
         }
-        if pipe.out.borrow().len() > CALLS_BYTES_MAX {
-            return Err(Failure::new(Outcome::Protocol, "the program does not read its calls"));
+        if pipe.queued.borrow().len() > QUEUED_BYTES_MAX {
+            return Err(Failure::new(
+                Outcome::Protocol,
+                "the program is not reading requests from its standard input",
+            ));
         }
-        let id = pipe.calls.replace(pipe.calls.get() + 1);
+
+        let id = pipe.next_id.replace(pipe.next_id.get() + 1);
         let (sender, reply) = oneshot::channel();
         pipe.waiting.borrow_mut().insert(id, sender);
-        let _waiting = PendingRequest(pipe, id, cancel);
+        let _waiting = PendingRequest { pipe, id, cancel };
+
         pipe.send(&line(id));
         reply.await.map_err(|_gone| ended())
     }
 }
 
 /// On drop, removes an unanswered request and sends its cancellation line, if it has one.
-struct PendingRequest<'a>(&'a Pipe, u64, fn(u64) -> Option<String>);
+struct PendingRequest<'a> {
+    pipe: &'a Pipe,
+    id: u64,
+    cancel: fn(u64) -> Option<String>,
+}
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        let Self(pipe, id, cancel) = self;
-        if let Some(line) = pipe.waiting.borrow_mut().remove(id).and_then(|_| cancel(*id)) {
-            pipe.send(&line);
+        let is_unanswered = self.pipe.waiting.borrow_mut().remove(&self.id).is_some();
+        if is_unanswered && let Some(line) = (self.cancel)(self.id) {
+            self.pipe.send(&line);
         }
     }
 }

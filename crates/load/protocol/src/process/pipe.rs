@@ -22,98 +22,114 @@ const LINE_BYTES_MAX: usize = KEPT_BYTES_MAX;
 
 /// Maximum length of program output that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 300;
+const STDERR_TAIL_BYTES: usize = 4 * QUOTED_BYTES_MAX;
+
+/// The time to wait for the exit status, which is available only after the output has closed.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The state that a process's reader and writer tasks share.
 #[derive(Default)]
 pub(super) struct Pipe {
-    pub(super) calls: Cell<u64>,
-    pub(super) out: RefCell<Vec<u8>>,
-    /// Signals that `out` has data.
+    pub(super) next_id: Cell<u64>,
+    /// Lines that have not been written to stdin yet.
+    pub(super) queued: RefCell<Vec<u8>>,
+    /// Signals that `queued` has data.
     has_output: Notify,
-    /// Signals that `out` is drained.
+    /// Signals that `queued` is drained.
     pub(super) written: Notify,
+    /// The callers that wait for a response, by request ID.
     pub(super) waiting: RefCell<HashMap<u64, oneshot::Sender<Reply>>>,
     /// The last bytes of standard error.
     stderr_tail: RefCell<Vec<u8>>,
     /// The reason why the output has ended.
-    pub(super) end: RefCell<Option<String>>,
+    pub(super) end_reason: RefCell<Option<String>>,
 }
 
 impl Pipe {
     pub(super) fn send(&self, line: &str) {
-        self.out.borrow_mut().extend_from_slice(line.as_bytes());
+        self.queued.borrow_mut().extend_from_slice(line.as_bytes());
         self.has_output.notify_one();
     }
 
-    pub(super) async fn write(self: Rc<Self>, mut to: Sender) {
+    pub(super) async fn write_requests(self: Rc<Self>, mut stdin: Sender) {
         let mut bytes = Vec::new();
         loop {
-            std::mem::swap(&mut bytes, &mut self.out.borrow_mut());
+            std::mem::swap(&mut bytes, &mut self.queued.borrow_mut());
             if bytes.is_empty() {
                 self.written.notify_waiters();
                 self.has_output.notified().await;
-            } else if to.write_all(&bytes).await.is_err() {
+            } else if stdin.write_all(&bytes).await.is_err() {
                 return; // The process has ended, which the reader reports.
             }
             bytes.clear();
         }
     }
 
-    pub(super) async fn read(
+    /// Delivers responses until the process exits or writes an invalid line. Then all waiting
+    /// requests fail.
+    pub(super) async fn read_responses(
         self: Rc<Self>,
-        mut from: BufReader<Receiver>,
+        mut stdout: BufReader<Receiver>,
         group: Rc<ProcessGroup>,
         name: String,
     ) {
-        let end = loop {
-            let line = match line(&mut from).await {
+        let end_reason = loop {
+            let line = match read_line(&mut stdout).await {
                 Ok(line) if !line.is_empty() => line,
                 Ok(_) => break format!("`{name}` ended{}", self.exit_summary(&group).await),
-                Err(error) => break format!("`{name}` cannot be understood: {error}"),
+                Err(error) => break format!("cannot read the output of `{name}`: {error}"),
             };
+
             match serde_json::from_slice::<Head>(&line) {
-                Ok(head) => {
-                    // The caller may have been cancelled.
-                    let caller = self.waiting.borrow_mut().remove(&head.id);
-                    let reply = Reply { at: clock::now(), head, line };
-                    let _given_up = caller.map(|caller| caller.send(reply));
-                }
+                Ok(head) => self.deliver(head, line),
                 Err(error) => {
-                    let shown = shown(&line);
-                    break format!("`{name}` wrote an invalid response ({error}): `{shown}`");
+                    let excerpt = shown(&line);
+                    break format!("`{name}` wrote an invalid response ({error}): `{excerpt}`");
                 }
             }
         };
-        *self.end.borrow_mut() = Some(end);
+
+        // Dropping the senders wakes the callers, which then read the reason.
+        *self.end_reason.borrow_mut() = Some(end_reason);
         self.waiting.borrow_mut().clear();
     }
 
+    /// Passes a response to its caller, or discards it if the request was cancelled.
+    fn deliver(&self, head: Head, line: Vec<u8>) {
+        let Some(caller) = self.waiting.borrow_mut().remove(&head.id) else { return };
+        let _cancelled = caller.send(Reply { at: clock::now(), head, line });
+    }
+
     /// Keeps the tail of standard error.
-    pub(super) async fn listen(self: Rc<Self>, mut from: Receiver) {
+    pub(super) async fn read_stderr(self: Rc<Self>, mut from: Receiver) {
         let mut bytes = [0; 1_024];
         while let Ok(read @ 1..) = from.read(&mut bytes).await {
             let mut stderr_tail = self.stderr_tail.borrow_mut();
             stderr_tail.extend_from_slice(&bytes[..read]);
-            let too_many = stderr_tail.len().saturating_sub(4 * QUOTED_BYTES_MAX);
-            stderr_tail.drain(..too_many);
+            let excess = stderr_tail.len().saturating_sub(STDERR_TAIL_BYTES);
+            stderr_tail.drain(..excess);
         }
     }
 
     /// The exit status and the last line of standard error, for an error message.
     pub(super) async fn exit_summary(&self, group: &ProcessGroup) -> String {
-        let end = clock::now() + Duration::from_millis(200);
+        let deadline = clock::now() + EXIT_TIMEOUT;
         let status = loop {
-            match group.exited() {
+            match group.exit_status() {
                 Some(status) => break format!(" ({status})"),
-                None if clock::now() >= end => break String::new(),
-                None => clock::sleep_until(clock::now() + Duration::from_millis(5)).await,
+                None if clock::now() >= deadline => break String::new(),
+                None => clock::sleep_until(clock::now() + EXIT_POLL_INTERVAL).await,
             }
         };
+
         tokio::task::yield_now().await; // Lets the stderr task read the final output.
         let stderr_tail = self.stderr_tail.borrow();
         let mut lines = stderr_tail.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
-        let last = lines.rfind(|line| !line.is_empty());
-        last.map_or(status.clone(), |last| format!("{status}: {}", shown(last)))
+        match lines.rfind(|line| !line.is_empty()) {
+            Some(last_line) => format!("{status}: {}", shown(last_line)),
+            None => status,
+        }
     }
 }
 
@@ -147,12 +163,14 @@ pub struct Head {
 
 impl Head {
     /// The latency, if the program measured it.
+    // RENAME: latency
     pub fn took(&self) -> Option<Duration> {
         self.us.map(|us| Duration::try_from_secs_f64(us / 1e6).unwrap_or_default())
     }
 }
 
-pub(super) async fn line(from: &mut BufReader<Receiver>) -> io::Result<Vec<u8>> {
+/// Reads a line with its line feed. The result is empty at the end of the output.
+pub(super) async fn read_line(from: &mut BufReader<Receiver>) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     from.take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line).await?;
     if line.len() > LINE_BYTES_MAX {
@@ -164,6 +182,7 @@ pub(super) async fn line(from: &mut BufReader<Receiver>) -> io::Result<Vec<u8>> 
 }
 
 /// The start of a line of output, escaped for an error message.
+// RENAME: line_excerpt
 pub fn shown(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(QUOTED_BYTES_MAX)]);
     text.trim().escape_debug().to_string()
