@@ -9,7 +9,7 @@ pub const KEPT_BYTES_MAX: usize = 16 << 20;
 /// Bodies up to this size are not charged to the budget.
 pub(crate) const SMALL_BODY_BYTES: usize = 64 << 10;
 
-/// Memory for large response bodies, shared by all VUs of an engine.
+/// The number of bytes still available for large response bodies, shared by all VUs of an engine.
 #[derive(Debug)]
 pub struct BodyBudget(pub(crate) AtomicUsize);
 
@@ -39,11 +39,13 @@ impl Reservation {
     /// Resizes the reservation. Returns false and changes nothing if the budget is too small.
     pub fn resize(&mut self, bytes: usize) -> bool {
         let bytes = if bytes > SMALL_BODY_BYTES { bytes } else { 0 };
-        let Some(budget) = self.budget.as_ref().filter(|_| bytes != self.bytes) else {
+        let Some(budget) = &self.budget else { return true };
+        if bytes == self.bytes {
             return true;
-        };
-        let take = |left: usize| (left + self.bytes).checked_sub(bytes);
-        let has_room = budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
+        }
+
+        let adjust = |available: usize| (available + self.bytes).checked_sub(bytes);
+        let has_room = budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, adjust).is_ok();
         if has_room {
             self.bytes = bytes;
         }
@@ -51,7 +53,7 @@ impl Reservation {
     }
 
     /// Reserves memory for a body of this size, if the budget allows.
-    pub(crate) fn covers(&mut self, bytes: usize) -> bool {
+    pub(crate) fn reserve_for_body(&mut self, bytes: usize) -> bool {
         // A vector that grows doubles its memory.
         bytes <= SMALL_BODY_BYTES || self.resize(2 * bytes)
     }

@@ -23,31 +23,34 @@ pub(crate) fn header_text(bytes: &[u8]) -> Cow<'_, str> {
         .map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(bytes).0, Cow::Borrowed)
 }
 
-/// The value after `name=`, in quotes or not.
-fn value_of<'a>(text: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
-    let places = text.windows(name.len()).enumerate();
-    let mut rests = places.filter(|(_, found)| found.eq_ignore_ascii_case(name));
-    let rest =
-        rests.find_map(|(at, _)| text[at + name.len()..].trim_ascii_start().strip_prefix(b"="))?;
-    let mut words = rest.split(|byte| b"\"'; \t\r\n>/?,".contains(byte));
-    words.find(|word| !word.is_empty())
+/// Returns the value after `name=`, which may be quoted.
+fn parameter_value<'a>(text: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    for (start, candidate) in text.windows(name.len()).enumerate() {
+        if candidate.eq_ignore_ascii_case(name)
+            && let Some(rest) = text[start + name.len()..].trim_ascii_start().strip_prefix(b"=")
+        {
+            let mut words = rest.split(|byte| b"\"'; \t\r\n>/?,".contains(byte));
+            return words.find(|word| !word.is_empty());
+        }
+    }
+    None
 }
 
 /// The character set that an XML declaration or a `meta` element names.
-fn declared_within(body: &[u8], is_html: bool) -> Option<&'static Encoding> {
-    let begin = &body[..body.len().min(PRESCAN_BYTES)];
-    let mut tags = begin.split(|&byte| byte == b'<').skip(1).filter_map(|tag| {
+fn declared_in_body(body: &[u8], is_html: bool) -> Option<&'static Encoding> {
+    let prefix = &body[..body.len().min(PRESCAN_BYTES)];
+    let mut labels = prefix.split(|&byte| byte == b'<').skip(1).filter_map(|tag| {
         let tag = tag.split(|&byte| byte == b'>').next()?;
         match tag.split_at_checked(4)? {
-            (b"?xml", rest) => value_of(rest, b"encoding"),
+            (b"?xml", rest) => parameter_value(rest, b"encoding"),
             (name, rest) if is_html && name.eq_ignore_ascii_case(b"meta") => {
-                value_of(rest, b"charset")
+                parameter_value(rest, b"charset")
             }
             _ => None,
         }
     });
     // A declaration that could be read as ASCII is not in UTF-16, whatever it says.
-    tags.find_map(Encoding::for_label_no_replacement).map(Encoding::output_encoding)
+    labels.find_map(Encoding::for_label_no_replacement).map(Encoding::output_encoding)
 }
 
 /// Decodes a body by its byte order mark, else by its `content-type`, else by its own declaration.
@@ -57,48 +60,65 @@ fn declared_within(body: &[u8], is_html: bool) -> Option<&'static Encoding> {
 ///
 /// If its character set is unknown, and it is not UTF-8.
 pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>, BodyError> {
-    let decode = |encoding: &'static Encoding, bytes: &'a [u8]| {
-        let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
-        Ok(BodyText { text, has_errors })
-    };
+    // UTF-32 is not supported, and its little-endian mark would be mistaken for that of UTF-16.
     if body.starts_with(b"\xff\xfe\0\0") || body.starts_with(b"\0\0\xfe\xff") {
         return Err(BodyError::Utf32);
     }
-    if let Some((encoding, length)) = Encoding::for_bom(body) {
-        return decode(encoding, &body[length..]);
+    if let Some((encoding, mark_length)) = Encoding::for_bom(body) {
+        return Ok(decode_as(encoding, &body[mark_length..]));
     }
-    let (kind, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
-    let is = |end: &str| {
-        let kind = kind.trim().as_bytes();
-        kind.len()
-            .checked_sub(end.len())
-            .is_some_and(|at| kind[at..].eq_ignore_ascii_case(end.as_bytes()))
-    };
-    let label = value_of(parameters.as_bytes(), b"charset");
+
+    let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
+    let label = parameter_value(parameters.as_bytes(), b"charset");
     let declared = match label {
         Some(label) => Encoding::for_label_no_replacement(label),
-        None if is("json") => None,
-        None => declared_within(body, kind.is_empty() || is("html")),
+        None if has_suffix(media_type, "json") => None,
+        None => declared_in_body(body, media_type.is_empty() || has_suffix(media_type, "html")),
     };
-    // JSON is UTF-8 by its standard, and servers add their default `charset` to it.
-    let may_be_mislabeled = |encoding: &'static Encoding| {
-        encoding.is_ascii_compatible()
-            && (is("json") || label.is_some_and(|label| label.eq_ignore_ascii_case(b"us-ascii")))
-    };
-    if let Some(encoding) = declared.filter(|encoding| !may_be_mislabeled(encoding)) {
-        return decode(encoding, body);
+    if let Some(encoding) = declared
+        && !may_be_mislabeled_utf8(encoding, media_type, label)
+    {
+        return Ok(decode_as(encoding, body));
     }
+
+    // Without a reliable declaration, a body that is valid UTF-8 is read as UTF-8.
     if let Some(text) = UTF_8.decode_without_bom_handling_and_without_replacement(body) {
         return Ok(BodyText { text, has_errors: false });
     }
-    match (declared, label) {
-        (Some(encoding), _) => decode(encoding, body),
-        (None, Some(label)) => Err(BodyError::UnknownCharset(header_text(label).into())),
-        (None, None) if body.utf8_chunks().all(|chunk| chunk.valid().is_ascii()) => {
-            decode(WINDOWS_1252, body)
-        }
-        (None, None) => decode(UTF_8, body),
-    }
+
+    let fallback = match (declared, label) {
+        (Some(encoding), _) => encoding,
+        (None, Some(label)) => return Err(BodyError::UnknownCharset(header_text(label).into())),
+        (None, None) if body.utf8_chunks().all(|chunk| chunk.valid().is_ascii()) => WINDOWS_1252,
+        // Some multi-byte characters are valid, so this is UTF-8 with damaged parts.
+        (None, None) => UTF_8,
+    };
+    Ok(decode_as(fallback, body))
+}
+
+/// Whether UTF-8 should be tried before the declared encoding. JSON is UTF-8 by its standard, but
+/// servers add their default `charset` to it. True ASCII reads the same in UTF-8.
+fn may_be_mislabeled_utf8(
+    declared: &'static Encoding,
+    media_type: &str,
+    label: Option<&[u8]>,
+) -> bool {
+    declared.is_ascii_compatible()
+        && (has_suffix(media_type, "json")
+            || label.is_some_and(|label| label.eq_ignore_ascii_case(b"us-ascii")))
+}
+
+/// Whether a media type ends with `suffix`, ignoring case.
+#[inline]
+fn has_suffix(media_type: &str, suffix: &str) -> bool {
+    let media_type = media_type.trim().as_bytes();
+    let Some(start) = media_type.len().checked_sub(suffix.len()) else { return false };
+    media_type[start..].eq_ignore_ascii_case(suffix.as_bytes())
+}
+
+fn decode_as<'a>(encoding: &'static Encoding, bytes: &'a [u8]) -> BodyText<'a> {
+    let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
+    BodyText { text, has_errors }
 }
 
 #[cfg(test)]

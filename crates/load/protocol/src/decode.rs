@@ -38,34 +38,33 @@ pub struct Decoded {
 pub fn encode(encodings: &str, body: &[u8]) -> Option<Vec<u8>> {
     let mut body = body.to_vec();
     for encoding in encodings.split(',').map(str::trim) {
-        let level = flate2::Compression::default();
-        let mut encoded = Vec::new();
-        // Reading from memory cannot fail.
-        match encoding {
-            "gzip" => flate2::read::GzEncoder::new(&*body, level).read_to_end(&mut encoded).ok()?,
-            "deflate" => {
-                flate2::read::ZlibEncoder::new(&*body, level).read_to_end(&mut encoded).ok()?
-            }
-            "zstd" => {
-                encoded = compress_to_vec(&*body, CompressionLevel::Fastest);
-                encoded.len()
-            }
-            "br" => {
-                encoded = brotli(&body);
-                encoded.len()
-            }
-            _ => return None,
-        };
-        body = encoded;
+        body = encode_once(encoding, &body)?;
     }
     Some(body)
 }
 
+fn encode_once(encoding: &str, body: &[u8]) -> Option<Vec<u8>> {
+    let level = flate2::Compression::default();
+    let encoder: &mut dyn Read = match encoding {
+        "gzip" => &mut flate2::read::GzEncoder::new(body, level),
+        "deflate" => &mut flate2::read::ZlibEncoder::new(body, level),
+        "zstd" => return Some(compress_to_vec(body, CompressionLevel::Fastest)),
+        "br" => return Some(encode_brotli(body)),
+        _ => return None,
+    };
+
+    // Reading from memory cannot fail.
+    let mut encoded = Vec::new();
+    encoder.read_to_end(&mut encoded).ok()?;
+    Some(encoded)
+}
+
 /// Wraps a body in uncompressed Brotli blocks (RFC 7932, section 9): any server can read them, and
 /// no encoder is needed.
-fn brotli(body: &[u8]) -> Vec<u8> {
+fn encode_brotli(body: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::with_capacity(body.len() + 8);
-    // The smallest window is one bit before the first block.
+
+    // The stream begins with one zero bit for the window size, which shifts the first header.
     let mut window_bits = 1;
     for block in body.chunks(1 << 16) {
         // Block header: not last, 16-bit length, uncompressed.
@@ -74,15 +73,18 @@ fn brotli(body: &[u8]) -> Vec<u8> {
         encoded.extend_from_slice(block);
         window_bits = 0;
     }
+
     encoded.push(0b11 << window_bits); // The last block, which is empty.
     encoded
 }
 
-/// Decodes a body; `None` if one of its encodings is not supported.
+/// Decodes a body. Returns `None` if there is nothing to decode, or if the encodings are
+/// unsupported or too many.
 pub fn decode(encodings: &str, body: &[u8]) -> Option<Decoded> {
     if encodings.split(',').count() > ENCODINGS_MAX {
         return None;
     }
+
     let mut decoded: Option<Decoded> = None;
     // Encodings are listed in the order in which they were applied.
     for encoding in encodings.rsplit(',').map(str::trim) {
@@ -92,10 +94,10 @@ pub fn decode(encodings: &str, body: &[u8]) -> Option<Decoded> {
         };
         let next = match encoding.to_ascii_lowercase().as_str() {
             "" | "identity" => continue,
-            "gzip" | "x-gzip" => read(MultiGzDecoder::new(bytes)),
-            "deflate" => deflate(bytes),
-            "br" => read(BrotliDecoder::new(bytes, BROTLI_BUFFER_BYTES)),
-            "zstd" => zstd(bytes),
+            "gzip" | "x-gzip" => read_limited(MultiGzDecoder::new(bytes)),
+            "deflate" => decode_deflate(bytes),
+            "br" => read_limited(BrotliDecoder::new(bytes, BROTLI_BUFFER_BYTES)),
+            "zstd" => decode_zstd(bytes),
             _ => return None,
         };
         decoded = Some(Decoded { is_whole: next.is_whole && was_whole, ..next });
@@ -104,33 +106,38 @@ pub fn decode(encodings: &str, body: &[u8]) -> Option<Decoded> {
 }
 
 /// The standard means zlib by "deflate", but some servers send raw deflate.
-fn deflate(bytes: &[u8]) -> Decoded {
-    let zlib = read(ZlibDecoder::new(bytes));
-    if zlib.is_whole || !zlib.bytes.is_empty() { zlib } else { read(DeflateDecoder::new(bytes)) }
+fn decode_deflate(bytes: &[u8]) -> Decoded {
+    let zlib = read_limited(ZlibDecoder::new(bytes));
+    if zlib.is_whole || !zlib.bytes.is_empty() {
+        zlib
+    } else {
+        read_limited(DeflateDecoder::new(bytes))
+    }
 }
 
 /// A body may have several frames (RFC 8878, section 3.1).
-fn zstd(mut bytes: &[u8]) -> Decoded {
-    let mut all = Decoded { bytes: Vec::new(), is_whole: !bytes.is_empty(), ends_early: false };
-    while all.is_whole && !bytes.is_empty() && (all.bytes.len() as u64) < BYTES_MAX {
+fn decode_zstd(mut bytes: &[u8]) -> Decoded {
+    let mut decoded = Decoded { bytes: Vec::new(), is_whole: !bytes.is_empty(), ends_early: false };
+    while decoded.is_whole && !bytes.is_empty() && (decoded.bytes.len() as u64) < BYTES_MAX {
         // A skippable frame, with its length (section 3.1.2).
         if let [0x50..=0x5f, 0x2a, 0x4d, 0x18, a, b, c, d, rest @ ..] = bytes {
             let length =
                 usize::try_from(u32::from_le_bytes([*a, *b, *c, *d])).unwrap_or(usize::MAX);
-            all.is_whole = length <= rest.len();
+            decoded.is_whole = length <= rest.len();
             bytes = rest.get(length..).unwrap_or_default();
             continue;
         }
+
         let mut decoder = FrameDecoder::new();
         decoder.set_max_window_size(ZSTD_WINDOW_MAX);
-        let left = BYTES_MAX - all.bytes.len() as u64;
-        all.is_whole = StreamingDecoder::new_with_decoder(&mut bytes, decoder)
-            .is_ok_and(|frame| frame.take(left).read_to_end(&mut all.bytes).is_ok());
+        let remaining = BYTES_MAX - decoded.bytes.len() as u64;
+        decoded.is_whole = StreamingDecoder::new_with_decoder(&mut bytes, decoder)
+            .is_ok_and(|frame| frame.take(remaining).read_to_end(&mut decoded.bytes).is_ok());
     }
-    all
+    decoded
 }
 
-fn read(decoder: impl Read) -> Decoded {
+fn read_limited(decoder: impl Read) -> Decoded {
     let mut bytes = Vec::new();
     let result: io::Result<usize> = decoder.take(BYTES_MAX).read_to_end(&mut bytes);
     let ends_early =

@@ -27,17 +27,25 @@ pub struct Feed(RefCell<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each with its size.
+    /// The parts that the script has not read yet, each with its size in bytes.
     parts: VecDeque<(FeedPart, usize)>,
+    /// The total size of `parts`.
     waiting_bytes: usize,
+    /// The complete lines of the current event.
     lines: Vec<String>,
+    /// The current, incomplete line.
     line: Vec<u8>,
+    /// The size of the current event so far.
     event_bytes: usize,
+    /// Whether the headers of the final response have arrived.
     has_head: bool,
+    /// Whether a line has ended. Only the first line may begin with a byte order mark.
     has_line: bool,
+    /// Whether the last byte was a carriage return, which a line feed may follow.
     is_after_return: bool,
     is_closed: bool,
-    request: Option<Waker>,
+    /// Wakes the request when the queue shrinks or is closed.
+    request_waker: Option<Waker>,
 }
 
 impl Feed {
@@ -46,31 +54,35 @@ impl Feed {
         let state = &mut *self.0.borrow_mut();
         let (part, bytes) = state.parts.pop_front()?;
         state.waiting_bytes -= bytes;
-        state.request.take().into_iter().for_each(Waker::wake);
+        state.wake_request();
         Some(part)
     }
 
     /// Ends the response, which counts as complete.
     pub fn close(&self) {
         let state = &mut *self.0.borrow_mut();
-        (state.is_closed, state.waiting_bytes) = (true, 0);
+        state.is_closed = true;
+        state.waiting_bytes = 0;
         state.parts.clear();
-        state.request.take().into_iter().for_each(Waker::wake);
+        state.wake_request();
     }
 
     /// Records the arrival of the headers. The body of a redirect is ignored.
     pub fn on_head(&self, status: u16) {
         let state = &mut *self.0.borrow_mut();
         state.has_head = !(300..400).contains(&status);
-        state.parts.extend(state.has_head.then_some((FeedPart::Head, 0)));
+        if state.has_head {
+            state.parts.push_back((FeedPart::Head, 0));
+        }
     }
 
     /// Parses a chunk of the body.
-    pub(crate) fn take(&self, bytes: &[u8]) {
+    pub(crate) fn push_chunk(&self, bytes: &[u8]) {
         let state = &mut *self.0.borrow_mut();
         if !state.has_head {
             return;
         }
+
         for &byte in bytes {
             let is_after_return = std::mem::replace(&mut state.is_after_return, byte == b'\r');
             state.event_bytes += 1;
@@ -85,26 +97,39 @@ impl Feed {
     /// Resolves to whether to read more of the body. Pending while the queue is full.
     pub fn poll_wanted(&self, cx: &Context<'_>) -> Poll<Result<bool, Failure>> {
         let state = &mut *self.0.borrow_mut();
-        state.request = Some(cx.waker().clone());
+        state.request_waker = Some(cx.waker().clone());
+
         if state.event_bytes > KEPT_BYTES_MAX {
-            let why = format!("an event has more than {KEPT_BYTES_MAX} bytes");
-            return Poll::Ready(Err(Failure::new(Outcome::Protocol, why)));
+            let message = format!("an event has more than {KEPT_BYTES_MAX} bytes");
+            return Poll::Ready(Err(Failure::new(Outcome::Protocol, message)));
         }
-        match state.waiting_bytes > WAITING_BYTES_MAX {
-            true => Poll::Pending,
-            false => Poll::Ready(Ok(!state.is_closed)),
+        if state.waiting_bytes > WAITING_BYTES_MAX {
+            return Poll::Pending;
         }
+        Poll::Ready(Ok(!state.is_closed))
     }
 }
 
 impl State {
+    fn wake_request(&mut self) {
+        if let Some(waker) = self.request_waker.take() {
+            waker.wake();
+        }
+    }
+
     fn end_line(&mut self) {
         let line = std::mem::take(&mut self.line);
         let is_first = !std::mem::replace(&mut self.has_line, true);
-        let line = line.strip_prefix("\u{feff}".as_bytes()).filter(|_| is_first).unwrap_or(&line);
+        let line = match line.strip_prefix("\u{feff}".as_bytes()) {
+            Some(rest) if is_first => rest,
+            _ => &line,
+        };
         if !line.is_empty() {
-            return self.lines.push(String::from_utf8_lossy(line).into_owned());
+            self.lines.push(String::from_utf8_lossy(line).into_owned());
+            return;
         }
+
+        // An empty line ends the event.
         let bytes = std::mem::take(&mut self.event_bytes);
         if !self.lines.is_empty() {
             self.waiting_bytes += bytes;
@@ -121,13 +146,13 @@ mod tests {
     fn events_do_not_depend_on_how_the_body_is_cut() {
         let body = "\u{feff}data: é\r\ndata: b\r\n\r\n\n: c\r\rdata: unfinished\n".as_bytes();
         let event =
-            |lines: &[&str]| FeedPart::Event(lines.iter().map(|it| it.to_string()).collect());
+            |lines: &[&str]| FeedPart::Event(lines.iter().map(|line| line.to_string()).collect());
         for size in 1..=body.len() {
             let feed = Feed::default();
             feed.on_head(302);
-            feed.take(b"moved\n\n");
+            feed.push_chunk(b"moved\n\n");
             feed.on_head(200);
-            body.chunks(size).for_each(|part| feed.take(part));
+            body.chunks(size).for_each(|part| feed.push_chunk(part));
 
             let parts: Vec<_> = std::iter::from_fn(|| feed.next()).collect();
 
@@ -139,7 +164,7 @@ mod tests {
     fn a_response_waits_for_a_slow_script() {
         let (feed, cx) = (Feed::default(), Context::from_waker(Waker::noop()));
         feed.on_head(200);
-        feed.take(&[&vec![b'x'; WAITING_BYTES_MAX][..], b"\n\n"].concat());
+        feed.push_chunk(&[&vec![b'x'; WAITING_BYTES_MAX][..], b"\n\n"].concat());
         assert!(feed.poll_wanted(&cx).is_pending());
 
         while feed.next().is_some() {}

@@ -16,49 +16,63 @@ const INLINE: [&str; 14] = [
     "a", "abbr", "b", "code", "em", "font", "i", "mark", "small", "span", "strong", "sub", "sup",
     "u",
 ];
+
 /// The text of a response, without secrets and in at most `max` bytes; `None` if it is not HTML or
 /// has no text.
 #[must_use]
 pub fn page_text(kept: &KeptResponse, secrets: &Secrets, max: usize) -> Option<String> {
-    let kind = kept.header("content-type")?.to_ascii_lowercase();
-    if !kind.starts_with("text/html") && !kind.starts_with("application/xhtml") {
+    let content_type = kept.header("content-type")?.to_ascii_lowercase();
+    if !content_type.starts_with("text/html") && !content_type.starts_with("application/xhtml") {
         return None;
     }
+
     let (body, is_whole) = readable_body(kept);
     // Drop the last byte of a truncated body, so that masking expects a partial secret there.
     let is_whole = is_whole && kept.size <= kept.body.len() as u64;
-    let read = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
+    let length_max = if is_whole { usize::MAX } else { body.len().saturating_sub(1) };
+
     // Mask twice: removing markup can break a secret up, and can also assemble one.
-    let text = visible_text(&secrets.mask_truncated(&body, read.min(MARKUP_BYTES_MAX)));
-    (!text.is_empty())
-        .then(|| secrets.mask_truncated(format!("[text of the HTML page]\n{text}").as_bytes(), max))
+    let text = visible_text(&secrets.mask_truncated(&body, length_max.min(MARKUP_BYTES_MAX)));
+    if text.is_empty() {
+        return None;
+    }
+    Some(secrets.mask_truncated(format!("[text of the HTML page]\n{text}").as_bytes(), max))
 }
 
 /// A line for the title and for each block of text.
 fn visible_text(markup: &str) -> String {
     let tree = html::parse(markup, &mut html::is_within_limits);
     let mut text = String::new();
-    // The nodes that are left, last first. `None` is the end of a block.
-    let mut left = vec![Some(0)];
-    while let Some(next) = left.pop() {
+
+    // The tree is traversed depth first from its root, node 0. `None` marks the end of a block.
+    let mut stack = vec![Some(0)];
+    while let Some(next) = stack.pop() {
         let Some(node) = next else {
             text.push('\n');
             continue;
         };
-        if let Data::Text(own) = tree.data(node) {
-            text.extend(own.chars().map(|c| if c.is_control() { ' ' } else { c }));
+        if let Data::Text(content) = tree.data(node) {
+            text.extend(content.chars().map(|c| if c.is_control() { ' ' } else { c }));
             continue;
         }
+
         if tree.is_element(node) && !INLINE.contains(&tree.name(node)) {
             text.push('\n');
-            left.push(None);
+            stack.push(None);
         }
         if !HIDDEN.contains(&tree.name(node)) {
-            let first = left.len();
-            left.extend(tree.children(node).map(Some));
-            left[first..].reverse();
+            // The children are reversed, so that they are popped in document order.
+            let first = stack.len();
+            stack.extend(tree.children(node).map(Some));
+            stack[first..].reverse();
         }
     }
+
+    collapse_whitespace(&text)
+}
+
+/// Removes empty lines, and leaves single spaces between words.
+fn collapse_whitespace(text: &str) -> String {
     let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
     lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }

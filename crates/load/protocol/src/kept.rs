@@ -39,6 +39,7 @@ pub struct KeptResponse {
     /// An event on one of a script's connections.
     pub event: Option<Event>,
     /// The budget reserved for `body`.
+    // RENAME: reservation
     pub loan: Reservation,
     /// Whether compressed bodies are verified, kept or not.
     pub verifies: bool,
@@ -89,9 +90,11 @@ impl KeptResponse {
 
     /// The status in its status line.
     pub fn status(&self) -> Option<u16> {
-        let word =
-            self.head.split(u8::is_ascii_whitespace).nth(1).filter(|_| self.has_status_line());
-        std::str::from_utf8(word?).ok()?.parse().ok()
+        if !self.has_status_line() {
+            return None;
+        }
+        let code = self.head.split(u8::is_ascii_whitespace).nth(1)?;
+        std::str::from_utf8(code).ok()?.parse().ok()
     }
 
     /// Creates an empty response whose body is charged to `budget` if it is large.
@@ -101,12 +104,16 @@ impl KeptResponse {
     }
 
     /// Creates an empty response with the same settings and budget.
+    // RENAME: empty_like
     pub fn another(&self) -> Self {
-        let loan = Reservation { budget: self.loan.budget.clone(), bytes: 0 };
-        Self { loan, ..self.another_small() }
+        Self {
+            loan: Reservation { budget: self.loan.budget.clone(), bytes: 0 },
+            ..self.another_small()
+        }
     }
 
-    /// Like [`Self::another`], for bodies that are too small to need the budget.
+    /// Like [`Self::empty_like`], for bodies that are too small to need the budget.
+    // RENAME: empty_like_unbudgeted
     pub fn another_small(&self) -> Self {
         Self { events: self.events.clone(), verifies: self.verifies, ..Self::default() }
     }
@@ -124,21 +131,35 @@ impl KeptResponse {
         self.clear();
         self.head.extend_from_slice(&other.head);
         self.body.extend_from_slice(&other.body);
-        (self.size, self.is_dropped) = (other.size, other.is_dropped);
+        self.size = other.size;
+        self.is_dropped = other.is_dropped;
     }
 
     /// Appends a chunk of the body up to `limit`. With `None`, the chunk is only counted.
     pub fn add(&mut self, limit: Option<usize>, bytes: &[u8]) {
         self.size += bytes.len() as u64;
+
+        // The streaming consumers see every chunk, even if the body is not kept.
         if let Some(events) = &self.events {
-            events.borrow_mut().take(bytes);
+            events.borrow_mut().push_chunk(bytes);
         }
-        self.feed.iter().for_each(|feed| feed.take(bytes));
-        self.verifier.iter_mut().for_each(|verifier| verifier.take(bytes));
-        let Some(limit) = limit.filter(|_| !self.is_dropped) else { return };
+        if let Some(feed) = &self.feed {
+            feed.push_chunk(bytes);
+        }
+        if let Some(verifier) = &mut self.verifier {
+            verifier.push_chunk(bytes);
+        }
+
+        let Some(limit) = limit else { return };
+        if self.is_dropped {
+            return;
+        }
+
         let bytes = &bytes[..bytes.len().min(limit.saturating_sub(self.body.len()))];
         let length = self.body.len() + bytes.len();
-        if length > self.body.capacity() && !self.loan.covers(length) {
+        if length > self.body.capacity() && !self.loan.reserve_for_body(length) {
+            // The memory that all VUs share is exhausted. Checks cannot use a partial body, so the
+            // part that has already arrived is freed too.
             self.body = Vec::new();
             self.loan.release();
             self.is_dropped = true;
@@ -148,8 +169,9 @@ impl KeptResponse {
     }
 
     /// Whether the event stream has reached its limit, so the rest of the body can be skipped.
+    // RENAME: has_reached_event_limit
     pub fn is_over(&self) -> bool {
-        self.events.as_ref().is_some_and(|events| events.borrow().is_over)
+        self.events.as_ref().is_some_and(|events| events.borrow().is_finished)
     }
 
     /// Clears the response. Small buffers keep their capacity.
@@ -158,10 +180,13 @@ impl KeptResponse {
         self.head.clear();
         self.earlier_cookies.clear();
         self.body.clear();
-        (self.size, self.is_dropped, self.verifier) = (0, false, None);
+        self.size = 0;
+        self.is_dropped = false;
+        self.verifier = None;
     }
 
     /// Frees the buffer of an error page: all VUs may get one at the same time.
+    // RENAME: free_error_page
     pub fn free_page(&mut self) {
         if self.body.capacity() > IDLE_BYTES_MAX {
             self.body = Vec::new();

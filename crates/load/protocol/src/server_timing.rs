@@ -6,7 +6,7 @@ use hyperscale_charset::cookie::is_token;
 
 /// Longer names are left out.
 const NAME_BYTES_MAX: usize = 64;
-/// What is kept of the headers of one request.
+/// Maximum total size of the headers that are kept for one request.
 pub const SERVER_TIMING_BYTES_MAX: usize = 4 << 10;
 /// One day. A larger value is a timestamp or a counter, not a duration.
 const MILLIS_MAX: f64 = 86_400_000.0;
@@ -15,24 +15,36 @@ const MILLIS_MAX: f64 = 86_400_000.0;
 pub fn server_times(header: &[u8]) -> impl Iterator<Item = (&str, Duration)> {
     // A line feed separates the values of several headers.
     let lines = header.split(|byte| *byte == b'\n');
-    lines.flat_map(|line| split_unquoted(line, b',')).filter_map(|metric| {
-        let mut fields = split_unquoted(metric, b';');
-        // A malformed metric is skipped: the header is advice, and must not fail the request.
-        let name = str::from_utf8(fields.next()?).ok();
-        let name =
-            name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()) && is_token(it.as_bytes()))?;
-        // Only the first `dur` counts.
-        let value = fields.find_map(|field| {
-            let (key, value) = str::from_utf8(field).ok()?.split_once('=')?;
-            key.trim_end().eq_ignore_ascii_case("dur").then(|| value.trim_start().trim_matches('"'))
-        })?;
-        let millis = value.parse::<f64>().ok().filter(|it| (0.0..=MILLIS_MAX).contains(it))?;
-        Some((name, Duration::from_secs_f64(millis.abs() / 1e3)))
-    })
+    lines.flat_map(|line| split_unquoted(line, b',')).filter_map(parse_metric)
 }
 
+/// Parses a metric such as `db;dur=53`. A malformed metric is skipped, because the header is only
+/// informational and must not fail the request.
+fn parse_metric(metric: &[u8]) -> Option<(&str, Duration)> {
+    let mut fields = split_unquoted(metric, b';');
+    let name = str::from_utf8(fields.next()?).ok()?;
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !is_token(name.as_bytes()) {
+        return None;
+    }
+
+    // Only the first `dur` counts.
+    let value = fields.find_map(|field| {
+        let (key, value) = str::from_utf8(field).ok()?.split_once('=')?;
+        key.trim_end().eq_ignore_ascii_case("dur").then(|| value.trim_start().trim_matches('"'))
+    })?;
+    let millis: f64 = value.parse().ok()?;
+    if !(0.0..=MILLIS_MAX).contains(&millis) {
+        return None;
+    }
+
+    // The range includes negative zero.
+    Some((name, Duration::from_secs_f64(millis.abs() / 1e3)))
+}
+
+/// Splits at each separator that is outside of a quoted string, and trims the parts.
 fn split_unquoted(text: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let is_end = move |byte: &u8| {
         if !std::mem::take(&mut is_escaped) {
             is_escaped = is_quoted && *byte == b'\\';

@@ -1,5 +1,9 @@
 //! A streaming parser for server-sent events. It measures their number, the time to the first, and
 //! the gaps between them.
+//!
+//! An event consists of lines such as `event: TYPE` and `data: TEXT`, and ends with an empty line.
+//! A step's [`EventLimit`] selects the events that count (`having`), and ends the stream early
+//! (`until` and `count`).
 
 mod json;
 
@@ -13,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::pace::Pace;
 use crate::spec::MetricSpec;
-use crate::sse::json::has;
+use crate::sse::json::has_value_at;
 pub use crate::sse::json::{as_json, pointer_of};
 
 /// The additional metrics of a step with `events`.
@@ -26,13 +30,18 @@ pub static METRICS: [MetricSpec; 3] = [
     MetricSpec::time("event_gap", "The time between two consecutive events"),
 ];
 
+// These are indexes into `METRICS`.
+const EVENTS: usize = 0;
+const FIRST_EVENT: usize = 1;
+const EVENT_GAP: usize = 2;
+
 /// The media type of an event stream.
 pub const CONTENT_TYPE: &str = "text/event-stream";
-/// Only this prefix of a line is searched for the `until` text.
+/// Lines are truncated to this length, unless a listener or `having` needs all of their data.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The longest event whose data is read.
 const DATA_BYTES_MAX: usize = 4 << 20;
-/// Bytes that a failure shows of an event.
+/// Maximum length of an event's data in an error message.
 const ERROR_BYTES_MAX: usize = 300;
 /// Maximum number of gaps recorded per response.
 const GAPS_MAX: usize = 100_000;
@@ -63,23 +72,29 @@ pub struct Events {
     is_first_line: bool,
     /// Whether the last byte was a carriage return, which a line feed may follow.
     is_after_return: bool,
-    /// Whether the current event has data, and whether it contains the `until` text.
+    /// Whether the current event has a `data` line. Other events are ignored.
     has_data: bool,
-    has_end: bool,
+    /// Whether the `until` text was found, so that the current event is the last.
+    has_until_text: bool,
     /// Whether the current event has the type `error`.
     is_error: bool,
     /// The data of the first such event.
     error: Option<String>,
-    /// Whether an event of the type `next` has arrived, and none of the type `complete` after it.
+    /// Whether a `next` event has arrived without a later `complete` event. GraphQL subscriptions
+    /// use these types for their results and their end.
     awaits_complete: bool,
+    /// The number of events that were not skipped.
     count: u64,
+    /// The arrival of the last counted event, or else the start of the request.
     last: Instant,
+    /// Seconds from the request to the first counted event.
     first: Option<f64>,
+    /// Seconds between consecutive counted events.
     gaps: Vec<f64>,
-    /// Shared with the trace of the call.
+    /// Detects a stalled stream. It is shared with the trace of the call.
     pub pace: Option<Rc<Pace>>,
-    /// Whether the limit is reached.
-    pub(crate) is_over: bool,
+    /// Whether the limit is reached, or the server has sent an error.
+    pub(crate) is_finished: bool,
 }
 
 impl Events {
@@ -95,7 +110,7 @@ impl Events {
             is_first_line: true,
             is_after_return: false,
             has_data: false,
-            has_end: false,
+            has_until_text: false,
             is_error: false,
             error: None,
             awaits_complete: false,
@@ -104,7 +119,7 @@ impl Events {
             first: None,
             gaps: Vec::new(),
             pace: None,
-            is_over: false,
+            is_finished: false,
         }
     }
 
@@ -119,23 +134,39 @@ impl Events {
 
     /// Discards the body of a redirect or a challenge, but keeps the start time of the request.
     pub fn restart(&mut self) {
-        let (listener, pace) = (self.listener.take(), self.pace.take());
-        pace.iter().for_each(|pace| pace.restart());
+        let listener = self.listener.take();
+        let pace = self.pace.take();
+        if let Some(pace) = &pace {
+            pace.restart();
+        }
         *self = Self { last: self.last, listener, pace, ..Self::new(&self.limit) };
     }
 
     /// Parses a chunk of the body.
-    pub(crate) fn take(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_chunk(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             let is_after_return = std::mem::replace(&mut self.is_after_return, byte == b'\r');
+            if self.is_finished {
+                return;
+            }
+
             match byte {
-                _ if self.is_over => return,
                 b'\n' if is_after_return => {}
                 b'\n' | b'\r' => self.end_line(),
-                _ if self.line.len() < LINE_BYTES_MAX => self.line.push(byte),
-                _ if !self.reads_data() => {}
-                _ if self.line.len() < DATA_BYTES_MAX => self.line.push(byte),
-                _ => self.is_too_long = true,
+                _ => self.push_to_line(byte),
+            }
+        }
+    }
+
+    /// Appends a byte to the current line. Truncation is an error only if all data is needed.
+    fn push_to_line(&mut self, byte: u8) {
+        if self.line.len() < LINE_BYTES_MAX {
+            self.line.push(byte);
+        } else if self.reads_data() {
+            if self.line.len() < DATA_BYTES_MAX {
+                self.line.push(byte);
+            } else {
+                self.is_too_long = true;
             }
         }
     }
@@ -143,16 +174,17 @@ impl Events {
     /// Takes the data of an event that has arrived in another way, such as over a WebSocket.
     /// Returns whether the limit is reached.
     pub fn take_event(&mut self, data: &str) -> bool {
-        self.has_end |= self.limit.until.as_ref().is_some_and(|until| data.contains(until));
+        self.has_until_text |= self.limit.until.as_ref().is_some_and(|until| data.contains(until));
         self.end_event();
-        self.is_over
+        self.is_finished
     }
 
     fn end_line(&mut self) {
-        const MARK: &[u8] = "\u{feff}".as_bytes();
-        if std::mem::take(&mut self.is_first_line) && self.line.starts_with(MARK) {
-            self.line.drain(..MARK.len());
+        const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+        if std::mem::take(&mut self.is_first_line) && self.line.starts_with(BYTE_ORDER_MARK) {
+            self.line.drain(..BYTE_ORDER_MARK.len());
         }
+
         if self.line.is_empty() {
             if std::mem::take(&mut self.has_data) {
                 self.end_event();
@@ -160,73 +192,115 @@ impl Events {
             self.is_error = false;
             return;
         }
-        if let Some(kind) = self.line.strip_prefix(b"event:") {
-            self.is_error = kind.trim_ascii() == b"error";
-            match kind.trim_ascii() {
-                b"next" => self.awaits_complete = true,
-                b"complete" => self.awaits_complete = false,
-                _ => {}
-            }
-        }
-        let data = self.line.strip_prefix(b"data");
-        if let Some(text) = data.filter(|text| matches!(text, [] | [b':', ..])) {
-            self.has_data = true;
-            if self.reads_data() {
-                self.is_too_long |= self.data.len() > DATA_BYTES_MAX;
-                self.data.extend(text.iter().skip(1).chain(b"\n").filter(|_| !self.is_too_long));
-            } else if self.data.is_empty() {
-                self.data.extend(text.iter().skip(1).take(ERROR_BYTES_MAX));
-            }
-            self.has_end |= self.limit.until.as_ref().is_some_and(|until| {
-                text.windows(until.len()).any(|part| part == until.as_bytes())
-            });
-        }
+
+        self.read_type_field();
+        self.read_data_field();
         self.line.clear();
     }
 
+    /// Processes the current line if it is an `event` field.
+    fn read_type_field(&mut self) {
+        let Some(event_type) = self.line.strip_prefix(b"event:") else { return };
+        let event_type = event_type.trim_ascii();
+
+        self.is_error = event_type == b"error";
+        match event_type {
+            b"next" => self.awaits_complete = true,
+            b"complete" => self.awaits_complete = false,
+            _ => {}
+        }
+    }
+
+    /// Processes the current line if it is a `data` field. Without a value, the colon is optional.
+    fn read_data_field(&mut self) {
+        let Some(after_name @ ([] | [b':', ..])) = self.line.strip_prefix(b"data") else { return };
+        let value = after_name.get(1..).unwrap_or_default();
+        self.has_data = true;
+
+        if self.reads_data() {
+            self.is_too_long |= self.data.len() > DATA_BYTES_MAX;
+            if !self.is_too_long {
+                self.data.extend(value.iter().chain(b"\n"));
+            }
+        } else if self.data.is_empty() {
+            // The event may turn out to be an error, whose message quotes the start of the data.
+            self.data.extend(value.iter().take(ERROR_BYTES_MAX));
+        }
+
+        if let Some(until) = &self.limit.until {
+            self.has_until_text |=
+                after_name.windows(until.len()).any(|part| part == until.as_bytes());
+        }
+    }
+
+    /// Handles a complete event, which fails the stream, goes to the listener, or is measured here.
     fn end_event(&mut self) {
         let now = clock::now();
-        // A step can wait for an error with `until`.
-        if self.is_error && !self.has_end {
+
+        // An error event is not a failure if the step waits for it with `until`.
+        if self.is_error && !self.has_until_text {
             let data = self.data.trim_ascii();
-            self.error =
-                Some(String::from_utf8_lossy(&data[..data.len().min(ERROR_BYTES_MAX)]).into());
-            self.is_over = true;
+            let excerpt = &data[..data.len().min(ERROR_BYTES_MAX)];
+            self.error = Some(String::from_utf8_lossy(excerpt).into());
+            self.is_finished = true;
             return;
         }
-        self.listener.iter().for_each(|it| it.borrow_mut().on_event(self.data.trim_ascii(), now));
-        let counts = self.listener.is_none()
-            && self.limit.having.as_ref().is_none_or(|pointer| has(&self.data, pointer));
+
+        if let Some(listener) = &self.listener {
+            // A listener computes its own metrics, so the event is not counted here.
+            listener.borrow_mut().on_event(self.data.trim_ascii(), now);
+            self.record_progress(now);
+            self.skip_event();
+        } else if self.matches_having() {
+            self.record_progress(now);
+            self.count_event(now);
+        } else {
+            self.skip_event();
+        }
         self.data.clear();
-        if let Some(pace) = self.pace.as_ref().filter(|_| counts || self.listener.is_some()) {
+    }
+
+    fn matches_having(&self) -> bool {
+        self.limit.having.as_ref().is_none_or(|pointer| has_value_at(&self.data, pointer))
+    }
+
+    fn record_progress(&self, now: Instant) {
+        if let Some(pace) = &self.pace {
             pace.on_event(now);
         }
-        if !counts {
-            (self.skipped, self.is_over) = (self.skipped + 1, self.has_end);
-            return;
-        }
-        let took = now.saturating_duration_since(std::mem::replace(&mut self.last, now));
-        let took = took.as_secs_f64();
-        self.count += 1;
+    }
+
+    /// Leaves an event out of the metrics. It can still end the stream with the `until` text.
+    fn skip_event(&mut self) {
+        self.skipped += 1;
+        self.is_finished = self.has_until_text;
+    }
+
+    fn count_event(&mut self, now: Instant) {
+        let seconds = now.saturating_duration_since(self.last).as_secs_f64();
+        self.last = now;
         match self.first {
-            None => self.first = Some(took),
-            Some(_) if self.gaps.len() < GAPS_MAX => self.gaps.push(took),
+            None => self.first = Some(seconds),
+            Some(_) if self.gaps.len() < GAPS_MAX => self.gaps.push(seconds),
             Some(_) => {}
         }
-        self.is_over = self.has_end || self.limit.count.is_some_and(|count| self.count >= count);
+
+        self.count += 1;
+        self.is_finished =
+            self.has_until_text || self.limit.count.is_some_and(|count| self.count >= count);
     }
 
     /// Samples, each with its index in [`METRICS`] or in the listener's metrics.
     pub(crate) fn values(&self) -> impl Iterator<Item = (usize, f64)> {
         // Beyond 2^53 events the count is rounded.
         #[expect(clippy::cast_precision_loss, reason = "exact for every count that can occur")]
-        let count = (self.count > 0).then_some((0, self.count as f64));
-        let first = self.first.map(|first| (1, first));
+        let count = (self.count > 0).then_some((EVENTS, self.count as f64));
+        let first = self.first.map(|first| (FIRST_EVENT, first));
         let from_listener = self.listener.iter().flat_map(|listener| listener.borrow().values());
         count
             .into_iter()
             .chain(first)
-            .chain(self.gaps.iter().map(|gap| (2, *gap)))
+            .chain(self.gaps.iter().map(|gap| (EVENT_GAP, *gap)))
             .chain(from_listener)
     }
 
@@ -235,44 +309,53 @@ impl Events {
         if let Some(listener) = &self.listener {
             return listener.borrow().silence(now);
         }
-        let metric = if self.first.is_some() { 2 } else { 1 };
-        (!self.is_over).then(|| (metric, now.saturating_duration_since(self.last)))
+        let metric = if self.first.is_some() { EVENT_GAP } else { FIRST_EVENT };
+        (!self.is_finished).then(|| (metric, now.saturating_duration_since(self.last)))
     }
 
     /// Checks a response that has ended against the limit.
     ///
     /// # Errors
-    /// If the server sent an error, an event was too long, none matched `having`, or the response ended before the limit.
+    /// If the server sent an error, an event was too long, no event matched `having`, or the
+    /// response ended before the limit.
     pub fn check(&self) -> Result<(), Failure> {
-        let EventLimit { until, count, .. } = &self.limit;
         if let Some(data) = &self.error {
-            return Err(Failure::new(
-                Outcome::Rejected,
-                format!("the server sent the event `error`: {data}"),
-            ));
+            let message = format!("the server sent the event `error`: {data}");
+            return Err(Failure::new(Outcome::Rejected, message));
         }
         if self.is_too_long {
             let message = format!("an event has more than {DATA_BYTES_MAX} bytes");
             return Err(Failure::new(Outcome::Protocol, message));
         }
-        if self.limit.having.is_some() && self.count == 0 {
-            let message = match self.limit.having.as_deref() {
-                Some(EventLimit::ANY_RESULT) => "the response has no result".to_owned(),
-                _ => format!("none of {} events has what `having` names", self.skipped),
+
+        if let Some(pointer) = &self.limit.having
+            && self.count == 0
+        {
+            let message = match pointer.as_str() {
+                EventLimit::ANY_RESULT => "the response has no result".to_owned(),
+                _ => format!("none of {} events has a value at the `having` path", self.skipped),
             };
             return Err(Failure::new(Outcome::CheckFailed, message));
         }
-        let wanted = match (until, count) {
-            _ if self.is_over => return Ok(()),
-            (None, None) if self.awaits_complete && self.limit.reads_graphql() => {
-                "the event `complete`".to_owned()
-            }
-            (None, None) => return Ok(()),
-            (Some(until), _) => format!("an event with `{until}`"),
-            (None, Some(count)) => format!("event {count}"),
-        };
-        let message = format!("the response ended after {} events, before {wanted}", self.count);
+
+        let Some(awaited) = self.awaited_event() else { return Ok(()) };
+        let message = format!("the response ended after {} events, before {awaited}", self.count);
         Err(Failure::new(Outcome::Reset, message))
+    }
+
+    /// Describes the event that the step still waits for, or returns `None` if the stream may end.
+    fn awaited_event(&self) -> Option<String> {
+        if self.is_finished {
+            None
+        } else if let Some(until) = &self.limit.until {
+            Some(format!("an event with `{until}`"))
+        } else if let Some(count) = self.limit.count {
+            Some(format!("event {count}"))
+        } else if self.awaits_complete && self.limit.reads_graphql() {
+            Some("the event `complete`".to_owned())
+        } else {
+            None
+        }
     }
 }
 

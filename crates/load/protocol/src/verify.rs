@@ -13,11 +13,13 @@ use crate::verify::decoder::{Coding, Decoder, Stop};
 
 /// Beyond [`BYTES_MAX`], decoding continues only below this compression ratio. A few bytes could
 /// otherwise keep a core busy for minutes.
-const GROWTH_MAX: u64 = 32;
-/// Memory for the windows of all unfinished bodies of a core.
+const COMPRESSION_RATIO_MAX: u64 = 32;
+/// Memory limit for the windows of all unfinished bodies of a core. A window is the recent output
+/// that a decoder keeps, because later input can refer to it.
 const WINDOWS_BYTES_MAX: usize = 256 << 20;
 
 thread_local! {
+    /// The memory that the windows of this thread's verifiers use.
     static WINDOWS_BYTES: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -26,24 +28,28 @@ thread_local! {
 pub struct Codings {
     /// In the order in which they were applied.
     known: [Option<Coding>; ENCODINGS_MAX],
+    /// Whether a coding is unknown, or there are too many codings.
     has_unsupported: bool,
 }
 
 impl Codings {
     /// Adds the value of a header line.
     pub fn add(&mut self, value: &[u8]) {
-        let words = value.split(|&byte| byte == b',').map(<[u8]>::trim_ascii);
-        for word in words.filter(|it| !it.is_empty() && !it.eq_ignore_ascii_case(b"identity")) {
-            let found = Coding::NAMES.iter().find(|it| word.eq_ignore_ascii_case(it.0.as_bytes()));
-            match (found, self.known.iter_mut().find(|place| place.is_none())) {
-                (Some((_, coding)), Some(place)) => *place = Some(*coding),
+        for name in value.split(|&byte| byte == b',').map(<[u8]>::trim_ascii) {
+            if name.is_empty() || name.eq_ignore_ascii_case(b"identity") {
+                continue;
+            }
+
+            let free_slot = self.known.iter_mut().find(|slot| slot.is_none());
+            match (Coding::from_name(name), free_slot) {
+                (Some(coding), Some(slot)) => *slot = Some(coding),
                 _ => self.has_unsupported = true,
             }
         }
     }
 }
 
-/// The state of one body.
+/// Checks that one body can be decompressed, and discards the output.
 pub struct Verifier {
     codings: Codings,
     /// From the outermost coding to the innermost; empty before the first byte, and after a stop.
@@ -52,6 +58,7 @@ pub struct Verifier {
     allowance: u64,
     /// Its share of [`WINDOWS_BYTES`].
     window_bytes: usize,
+    /// The reason why decoding has stopped early, if it has.
     stop: Option<Stop>,
 }
 
@@ -64,29 +71,42 @@ impl fmt::Debug for Verifier {
 impl Verifier {
     /// `None` if the body is not compressed, or not in a supported way.
     pub(crate) fn of(codings: Codings) -> Option<Box<Self>> {
-        (codings.known[0].is_some() && !codings.has_unsupported).then(|| {
-            let (decoders, allowance) = (Vec::new(), BYTES_MAX);
-            Box::new(Self { codings, decoders, allowance, window_bytes: 0, stop: None })
-        })
+        if codings.known[0].is_none() || codings.has_unsupported {
+            return None;
+        }
+        Some(Box::new(Self {
+            codings,
+            decoders: Vec::new(),
+            allowance: BYTES_MAX,
+            window_bytes: 0,
+            stop: None,
+        }))
     }
 
     /// Decodes a chunk of the body.
-    pub(crate) fn take(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_chunk(&mut self, bytes: &[u8]) {
         if bytes.is_empty() || self.stop.is_some() {
             return;
         }
         if self.decoders.is_empty() {
             self.decoders.extend(self.codings.known.iter().rev().flatten().map(Decoder::new));
         }
-        self.allowance = self.allowance.saturating_add(GROWTH_MAX * bytes.len() as u64);
-        self.stop = pass(&mut self.decoders, bytes, &mut self.allowance).err();
-        let held = self.decoders.iter().map(Decoder::window_bytes).sum();
-        let of_others = WINDOWS_BYTES.get() - self.window_bytes;
-        if of_others + held > WINDOWS_BYTES_MAX {
+
+        self.allowance = self.allowance.saturating_add(COMPRESSION_RATIO_MAX * bytes.len() as u64);
+        self.stop = decode_chain(&mut self.decoders, bytes, &mut self.allowance).err();
+        self.update_window_memory();
+    }
+
+    /// Charges the decoders' windows to the core, or frees them if decoding has to stop.
+    fn update_window_memory(&mut self) {
+        let own_bytes = self.decoders.iter().map(Decoder::window_bytes).sum();
+        let other_bytes = WINDOWS_BYTES.get() - self.window_bytes;
+        if other_bytes + own_bytes > WINDOWS_BYTES_MAX {
             self.stop.get_or_insert(Stop::TooCostly);
         }
-        self.window_bytes = if self.stop.is_some() { 0 } else { held };
-        WINDOWS_BYTES.set(of_others + self.window_bytes);
+
+        self.window_bytes = if self.stop.is_some() { 0 } else { own_bytes };
+        WINDOWS_BYTES.set(other_bytes + self.window_bytes);
         if self.stop.is_some() {
             self.decoders.clear();
         }
@@ -97,19 +117,30 @@ impl Verifier {
     /// # Errors
     /// If the body is corrupt or truncated.
     pub fn finish(&mut self) -> Result<(), Failure> {
-        let (mut decoders, mut result) = (&mut self.decoders[..], self.stop.map_or(Ok(()), Err));
-        while let (Some((first, rest)), Ok(())) = (decoders.split_first_mut(), result) {
-            result = first.finish(&mut |bytes| pass(rest, bytes, &mut self.allowance));
-            decoders = rest;
-        }
-        let (kind, more) = match result {
+        let (kind, detail) = match self.flush_decoders() {
             Ok(()) | Err(Stop::TooCostly) => return Ok(()),
             Err(Stop::Corrupt) => (FailureKind::Undecodable, ""),
-            Err(Stop::CutOff) => (FailureKind::Other, ": it is cut off"),
+            Err(Stop::Truncated) => (FailureKind::Other, ": it is cut off"),
         };
-        let names: Vec<_> = self.codings.known.iter().flatten().map(|it| it.name()).collect();
-        let message = format!("cannot decode the body from `{}`{more}", names.join(", "));
+
+        let names: Vec<_> =
+            self.codings.known.iter().flatten().map(|coding| coding.name()).collect();
+        let message = format!("cannot decode the body from `{}`{detail}", names.join(", "));
         Err(Failure { kind, ..Failure::new(Outcome::Protocol, message) })
+    }
+
+    /// Finishes each decoder in turn, and passes its remaining output through the later ones.
+    fn flush_decoders(&mut self) -> Result<(), Stop> {
+        if let Some(stop) = self.stop {
+            return Err(stop);
+        }
+
+        let mut decoders = &mut self.decoders[..];
+        while let Some((first, rest)) = decoders.split_first_mut() {
+            first.finish(&mut |bytes| decode_chain(rest, bytes, &mut self.allowance))?;
+            decoders = rest;
+        }
+        Ok(())
     }
 }
 
@@ -119,12 +150,12 @@ impl Drop for Verifier {
     }
 }
 
-/// Sends bytes through decoders, and charges all that they produce.
-fn pass(decoders: &mut [Decoder], bytes: &[u8], allowance: &mut u64) -> Result<(), Stop> {
+/// Sends bytes through a chain of decoders, and subtracts the output of each from `allowance`.
+fn decode_chain(decoders: &mut [Decoder], bytes: &[u8], allowance: &mut u64) -> Result<(), Stop> {
     let Some((first, rest)) = decoders.split_first_mut() else { return Ok(()) };
-    first.take(bytes, &mut |decoded| {
+    first.decode(bytes, &mut |decoded| {
         *allowance = allowance.checked_sub(decoded.len() as u64).ok_or(Stop::TooCostly)?;
-        pass(rest, decoded, allowance)
+        decode_chain(rest, decoded, allowance)
     })
 }
 

@@ -12,14 +12,19 @@ use crate::decode;
 use crate::kept::KeptResponse;
 use crate::sse::{CONTENT_TYPE as EVENT_STREAM, as_json as events_as_json};
 
-/// The values of all header lines of a name. This runs for each response of a script, so other
-/// lines are not decoded.
+/// Returns the values of all headers with this name. This runs for each response of a script, so
+/// other lines are not decoded.
 fn headers<'a>(head: &'a [u8], wanted: &str) -> impl DoubleEndedIterator<Item = Cow<'a, str>> {
-    memchr::memchr_iter(b'\n', head).filter_map(move |end_of_last| {
-        let (name, rest) = head[end_of_last + 1..].split_at_checked(wanted.len())?;
-        let rest =
-            rest.strip_prefix(b":").filter(|_| name.eq_ignore_ascii_case(wanted.as_bytes()))?;
-        Some(header_text(rest[..memchr::memchr(b'\n', rest).unwrap_or(rest.len())].trim_ascii()))
+    // Every header follows a line feed, because the first line is the status line.
+    memchr::memchr_iter(b'\n', head).filter_map(move |line_feed| {
+        let (name, rest) = head[line_feed + 1..].split_at_checked(wanted.len())?;
+        let rest = rest.strip_prefix(b":")?;
+        if !name.eq_ignore_ascii_case(wanted.as_bytes()) {
+            return None;
+        }
+
+        let line_end = memchr::memchr(b'\n', rest).unwrap_or(rest.len());
+        Some(header_text(rest[..line_end].trim_ascii()))
     })
 }
 
@@ -69,14 +74,20 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, BodyError> {
     if kept.is_dropped {
         return Err(BodyError::NoMemory { size: kept.size });
     }
+    // `size` also counts the bytes that arrived after the limit for keeping was reached.
     if kept.size > kept.body.len() as u64 {
         return too_large();
     }
-    // The response to HEAD names the encoding of a body that it does not have.
-    let encoding = content_encoding(&kept.head).filter(|_| !kept.body.is_empty());
-    let Some(encoding) = encoding else { return Ok(Cow::Borrowed(&kept.body)) };
-    let is_plain = || {
-        // Some servers put a character set here, or `none`.
+
+    let encoding = match content_encoding(&kept.head) {
+        // A response to HEAD names the encoding of a body that it does not have.
+        Some(encoding) if !kept.body.is_empty() => encoding,
+        _ => return Ok(Cow::Borrowed(&kept.body)),
+    };
+
+    // `decode` returns `None` if the header names no supported compression. Some servers put a
+    // character set or `none` there, so such a body is still accepted if it is valid UTF-8.
+    let is_uncompressed = || {
         matches!(&*encoding.to_ascii_lowercase(), "" | "identity")
             || std::str::from_utf8(&kept.body).is_ok()
     };
@@ -86,7 +97,7 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, BodyError> {
         Some(decoded) if decoded.ends_early => {
             Err(BodyError::Truncated { encoding: encoding.into() })
         }
-        None if is_plain() => Ok(Cow::Borrowed(&kept.body)),
+        None if is_uncompressed() => Ok(Cow::Borrowed(&kept.body)),
         Some(_) | None => Err(BodyError::Undecodable { encoding: encoding.into() }),
     }
 }
@@ -104,6 +115,7 @@ pub struct ResponseView<'a> {
     json: OnceCell<Result<JsonIndex, BodyError>>,
     /// For an event stream: the data of its events as a JSON array.
     events: OnceCell<Option<String>>,
+    /// The parsed documents for CSS selectors and XPath.
     trees: Trees,
 }
 
@@ -135,65 +147,78 @@ impl<'a> ResponseView<'a> {
     /// that seems to be missing may in fact be in the body.
     #[must_use]
     pub fn unreadable(&self) -> Option<(Unreadable, &str)> {
-        self.unreadable.get().map(|(cause, why)| (*cause, why.as_str()))
+        self.unreadable.get().map(|(cause, message)| (*cause, message.as_str()))
     }
 
     /// Records the error for [`Self::unreadable`], and returns it.
-    fn refuse(&self, error: BodyError) -> BodyError {
+    fn mark_unreadable(&self, error: BodyError) -> BodyError {
         self.unreadable.get_or_init(|| (error.kind(), error.to_string()));
         error
     }
 
-    fn whole(&self) -> Result<&Cow<'a, [u8]>, BodyError> {
-        let read = || whole_body(self.kept).map_err(|error| self.refuse(error));
+    fn decompressed_body(&self) -> Result<&Cow<'a, [u8]>, BodyError> {
+        let read = || whole_body(self.kept).map_err(|error| self.mark_unreadable(error));
         self.body.get_or_init(read).as_ref().map_err(Clone::clone)
     }
 
-    fn decoded(&self) -> Result<&BodyText<'a>, BodyError> {
+    fn decoded_text(&self) -> Result<&BodyText<'a>, BodyError> {
         let decode = || {
-            let text = match self.whole()? {
+            let text = match self.decompressed_body()? {
                 Cow::Borrowed(body) => self.kept.text_of(body),
                 Cow::Owned(body) => self.kept.text_of(body).map(|BodyText { text, has_errors }| {
                     BodyText { text: text.into_owned().into(), has_errors }
                 }),
             };
-            text.map_err(|error| self.refuse(error))
+            text.map_err(|error| self.mark_unreadable(error))
         };
         self.text.get_or_init(decode).as_ref().map_err(Clone::clone)
     }
 
-    /// The text that is read as JSON.
+    /// Returns the text to parse as JSON: the body, or an array with the events of an event stream.
     fn json_text(&self) -> Result<&str, BodyError> {
-        let text = &self.decoded()?.text;
+        let text = &self.decoded_text()?.text;
         let events = self.events.get_or_init(|| {
-            let is_stream =
-                || self.header("content-type").is_some_and(|it| it.starts_with(EVENT_STREAM));
-            (!text.trim_ascii_start().starts_with(['{', '[']) && is_stream())
-                .then(|| events_as_json(text))
+            let has_events = !starts_like_json(text) && self.declares_event_stream();
+            has_events.then(|| events_as_json(text))
         });
         Ok(events.as_deref().unwrap_or(text))
     }
 
-    fn index(&self) -> Result<JsonIndex, BodyError> {
-        let (text, BodyText { has_errors, .. }) = (self.json_text()?, self.decoded()?);
+    /// Parses the body as JSON. Damaged JSON is also marked as unreadable, because it may contain
+    /// the value that a check looks for.
+    fn parse_json(&self) -> Result<JsonIndex, BodyError> {
+        let text = self.json_text()?;
+        let has_invalid_bytes = self.decoded_text()?.has_errors;
         let error = match JsonIndex::of(text) {
-            Ok(_) if *has_errors => return Err(self.refuse(BodyError::InvalidBytesInJson)),
+            Ok(_) if has_invalid_bytes => {
+                return Err(self.mark_unreadable(BodyError::InvalidBytesInJson));
+            }
             Ok(index) => return Ok(index),
             Err(error) => error,
         };
+
+        // An empty body or an HTML page is not damaged JSON. It simply has no JSON values.
+        let is_damaged_json = match error.fault {
+            JsonFault::Limit => {
+                return Err(self.mark_unreadable(BodyError::JsonOverLimit(Box::new(error))));
+            }
+            JsonFault::EndsEarly => starts_like_json(text),
+            // Plain text can also start with a bracket, so the content type must agree.
+            JsonFault::Expected(_) => starts_like_json(text) && self.declares_json(),
+        };
         let invalid = BodyError::InvalidJson(Box::new(error));
-        let is_declared = self.header("content-type").is_some_and(|kind| {
-            let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-            kind.ends_with("/json") || kind.ends_with("+json")
-        });
-        let is_begun = text.trim_ascii_start().starts_with(['{', '[']);
-        Err(match error.fault {
-            JsonFault::Limit => self.refuse(BodyError::JsonOverLimit(Box::new(error))),
-            JsonFault::EndsEarly if is_begun => self.refuse(invalid),
-            JsonFault::Expected(_) if is_begun && is_declared => self.refuse(invalid),
-            // It is something else, such as an empty body or a page, and has no JSON values.
-            JsonFault::EndsEarly | JsonFault::Expected(_) => invalid,
-        })
+        Err(if is_damaged_json { self.mark_unreadable(invalid) } else { invalid })
+    }
+
+    fn declares_event_stream(&self) -> bool {
+        self.header("content-type").is_some_and(|value| value.starts_with(EVENT_STREAM))
+    }
+
+    fn declares_json(&self) -> bool {
+        let Some(content_type) = self.header("content-type") else { return false };
+        let media_type = content_type.split(';').next().unwrap_or_default();
+        let media_type = media_type.trim().to_ascii_lowercase();
+        media_type.ends_with("/json") || media_type.ends_with("+json")
     }
 }
 
@@ -219,15 +244,15 @@ impl ResponseFields for ResponseView<'_> {
     }
 
     fn body(&self) -> Result<&[u8], BodyError> {
-        self.whole().map(|body| &**body)
+        self.decompressed_body().map(|body| &**body)
     }
 
     fn text(&self) -> Result<&str, BodyError> {
-        self.decoded().map(|decoded| &*decoded.text)
+        self.decoded_text().map(|decoded| &*decoded.text)
     }
 
-    fn note_unread(&self, cause: Unreadable, why: &str) {
-        self.unreadable.get_or_init(|| (cause, why.to_owned()));
+    fn note_unread(&self, cause: Unreadable, message: &str) {
+        self.unreadable.get_or_init(|| (cause, message.to_owned()));
     }
 
     fn headers<'v>(&'v self, name: &str, each: &mut dyn FnMut(Cow<'v, str>)) {
@@ -239,7 +264,7 @@ impl ResponseFields for ResponseView<'_> {
     }
 
     fn json(&self) -> Result<Json<'_>, BodyError> {
-        let index = self.json.get_or_init(|| self.index()).as_ref().map_err(Clone::clone)?;
+        let index = self.json.get_or_init(|| self.parse_json()).as_ref().map_err(Clone::clone)?;
         Ok(index.root(self.json_text()?))
     }
 
@@ -248,12 +273,17 @@ impl ResponseFields for ResponseView<'_> {
     }
 
     fn cookie(&self, name: &str) -> Option<Cow<'_, str>> {
+        // The cookie may have been set by a redirect. The last value wins.
         let earlier = self.kept.earlier_cookies.iter().map(|line| Cow::Borrowed(line.as_str()));
         earlier.chain(headers(&self.kept.head, "set-cookie")).rev().find_map(|line| {
-            let (known, value) = line.split(';').next()?.split_once('=')?;
-            (known.trim() == name).then(|| value.trim().to_owned().into())
+            let (cookie_name, value) = line.split(';').next()?.split_once('=')?;
+            (cookie_name.trim() == name).then(|| value.trim().to_owned().into())
         })
     }
+}
+
+fn starts_like_json(text: &str) -> bool {
+    text.trim_ascii_start().starts_with(['{', '['])
 }
 
 #[cfg(test)]

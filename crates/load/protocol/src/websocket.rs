@@ -11,20 +11,31 @@ use sha1::{Digest as _, Sha1};
 
 use crate::budget::KEPT_BYTES_MAX;
 pub use crate::websocket::deflate::Deflate;
-use crate::websocket::deflate::{TAIL, decompressed};
+use crate::websocket::deflate::{TAIL, decompress_with};
 pub use crate::websocket::violation::Violation;
 use crate::websocket::violation::{INVALID_TEXT, invalid, too_large};
 
 /// The GUID that servers hash with the client's key.
-const MAGIC: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+const HANDSHAKE_GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Codes of close frames (RFC 6455, section 7.4.1).
+/// The close code for a normal closure (RFC 6455, section 7.4.1).
 pub const NORMAL: u16 = 1000;
 
+// The first byte of a frame has these flags and the opcode.
 const IS_LAST: u8 = 0x80;
 const IS_COMPRESSED: u8 = 0x40;
 const IS_RESERVED: u8 = 0x30;
+const OPCODE_MASK: u8 = 0x0f;
+/// The opcode of all frames of a fragmented message except the first.
+const CONTINUATION: u8 = 0;
+
+// The second byte has this flag, and either the payload length or one of two markers.
 const IS_MASKED: u8 = 0x80;
+const U16_LENGTH_FOLLOWS: u8 = 126;
+const U64_LENGTH_FOLLOWS: u8 = 127;
+
+/// Two fixed bytes, a 64-bit length, and a mask.
+const HEADER_BYTES_MAX: usize = 2 + 8 + 4;
 /// Maximum payload of a control frame.
 const CONTROL_BYTES_MAX: usize = 125;
 
@@ -37,7 +48,7 @@ pub fn new_key() -> String {
 /// The `sec-websocket-accept` value for a key.
 #[must_use]
 pub fn accept_of(key: &str) -> String {
-    STANDARD.encode(Sha1::digest(format!("{key}{MAGIC}")))
+    STANDARD.encode(Sha1::digest(format!("{key}{HANDSHAKE_GUID}")))
 }
 
 /// The opcode of a message.
@@ -51,8 +62,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    const fn of(number: u8) -> Option<Self> {
-        Some(match number {
+    const fn from_opcode(opcode: u8) -> Option<Self> {
+        Some(match opcode {
             1 => Self::Text,
             2 => Self::Binary,
             8 => Self::Close,
@@ -92,29 +103,35 @@ impl Message {
 
     /// `None` if it is binary.
     pub fn text(&self) -> Option<&str> {
-        str::from_utf8(&self.data).ok().filter(|_| self.kind == Kind::Text)
+        if self.kind == Kind::Text { str::from_utf8(&self.data).ok() } else { None }
     }
 }
 
 /// Appends a message as one frame, compressed if `deflate` is given.
 pub fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut Deflate>) {
-    let deflate = deflate.filter(|_| kind.is_data());
-    let compressed = deflate.map(|deflate| deflate.compressed(data));
+    // Control frames are never compressed.
+    let compressed = match deflate {
+        Some(deflate) if kind.is_data() => Some(deflate.compress_message(data)),
+        _ => None,
+    };
     let flag = if compressed.is_some() { IS_COMPRESSED } else { 0 };
     let data = compressed.as_deref().unwrap_or(data);
-    out.reserve(data.len() + 14);
+
+    out.reserve(data.len() + HEADER_BYTES_MAX);
     out.push(IS_LAST | flag | kind as u8);
     match (u8::try_from(data.len()), u16::try_from(data.len())) {
-        (Ok(length @ ..=125), _) => out.push(IS_MASKED | length),
+        (Ok(length @ ..U16_LENGTH_FOLLOWS), _) => out.push(IS_MASKED | length),
         (_, Ok(length)) => {
-            out.push(IS_MASKED | 126);
+            out.push(IS_MASKED | U16_LENGTH_FOLLOWS);
             out.extend_from_slice(&length.to_be_bytes());
         }
         _ => {
-            out.push(IS_MASKED | 127);
+            out.push(IS_MASKED | U64_LENGTH_FOLLOWS);
             out.extend_from_slice(&(data.len() as u64).to_be_bytes());
         }
     }
+
+    // A client must XOR its payload with a random mask, which precedes the payload.
     let mask = fastrand::u32(..).to_ne_bytes();
     out.extend_from_slice(&mask);
     let start = out.len();
@@ -126,12 +143,25 @@ pub fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut De
 
 /// A frame that borrows its payload.
 struct Frame<'a> {
+    /// The first byte, with the flags and the opcode.
     head: u8,
     data: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
-    /// The first frame, and what follows it; `None` if it is not whole.
+    const fn opcode(&self) -> u8 {
+        self.head & OPCODE_MASK
+    }
+
+    const fn is_last(&self) -> bool {
+        self.head & IS_LAST != 0
+    }
+
+    const fn is_compressed(&self) -> bool {
+        self.head & IS_COMPRESSED != 0
+    }
+
+    /// Returns the first frame and the bytes after it, or `None` if the frame is incomplete.
     fn parse(bytes: &'a [u8]) -> Result<Option<(Self, &'a [u8])>, Violation> {
         let &[head, length, ref rest @ ..] = bytes else { return Ok(None) };
         if head & IS_RESERVED != 0 {
@@ -140,17 +170,20 @@ impl<'a> Frame<'a> {
         if length & IS_MASKED != 0 {
             return invalid("the server masks its frames");
         }
+
         let (length, rest) = match length {
-            126 => match rest.split_first_chunk() {
+            U16_LENGTH_FOLLOWS => match rest.split_first_chunk() {
                 Some((length, rest)) => (u64::from(u16::from_be_bytes(*length)), rest),
                 None => return Ok(None),
             },
-            127 => match rest.split_first_chunk() {
+            U64_LENGTH_FOLLOWS => match rest.split_first_chunk() {
                 Some((length, rest)) => (u64::from_be_bytes(*length), rest),
                 None => return Ok(None),
             },
             length => (u64::from(length), rest),
         };
+
+        // An oversized frame is rejected by its header, before its payload is buffered.
         match usize::try_from(length) {
             Ok(length) if length <= KEPT_BYTES_MAX => {
                 Ok(rest.split_at_checked(length).map(|(data, rest)| (Self { head, data }, rest)))
@@ -166,19 +199,20 @@ struct PartialMessage {
     message: Message,
     is_compressed: bool,
     /// Bytes that have been validated as UTF-8.
-    checked: usize,
+    validated_bytes: usize,
 }
 
 impl PartialMessage {
     /// Validates a text message incrementally. Only a fragment may end within a character.
-    fn check(&mut self, is_whole: bool) -> Result<(), Violation> {
+    fn validate_text(&mut self, is_complete: bool) -> Result<(), Violation> {
         if self.message.kind != Kind::Text {
             return Ok(());
         }
-        match std::str::from_utf8(&self.message.data[self.checked..]) {
-            Ok(_) => self.checked = self.message.data.len(),
-            Err(error) if error.error_len().is_none() && !is_whole => {
-                self.checked += error.valid_up_to();
+
+        match std::str::from_utf8(&self.message.data[self.validated_bytes..]) {
+            Ok(_) => self.validated_bytes = self.message.data.len(),
+            Err(error) if error.error_len().is_none() && !is_complete => {
+                self.validated_bytes += error.valid_up_to();
             }
             Err(_) => return Err(Violation(INVALID_TEXT, "a text is not UTF-8".to_owned())),
         }
@@ -194,7 +228,8 @@ pub struct Reader {
     partial: Option<PartialMessage>,
     /// Whether the two sides have agreed to compress.
     pub may_compress: bool,
-    /// Set if the server uses context takeover.
+    /// The connection's own decompressor. It is set if the server uses context takeover, which lets
+    /// a message refer to the data of earlier messages.
     pub context: Option<Box<Decompress>>,
 }
 
@@ -206,14 +241,14 @@ impl Reader {
         Self { may_compress: true, context, ..Self::default() }
     }
 
-    /// Parses bytes, and passes each complete message to `hand_out`.
+    /// Parses bytes, and passes each complete message to `on_message`.
     pub fn take(
         &mut self,
         bytes: &[u8],
         deflate: &mut Deflate,
-        hand_out: impl FnMut(Message),
+        on_message: impl FnMut(Message),
     ) -> Result<(), Violation> {
-        self.take_with(bytes, Some(deflate), hand_out)
+        self.take_with(bytes, Some(deflate), on_message)
     }
 
     /// Like [`Self::take`]. Without `deflate`, a compressed message is a violation.
@@ -221,93 +256,125 @@ impl Reader {
         &mut self,
         bytes: &[u8],
         mut deflate: Option<&mut Deflate>,
-        mut hand_out: impl FnMut(Message),
+        mut on_message: impl FnMut(Message),
     ) -> Result<(), Violation> {
-        let mut all = std::mem::take(&mut self.rest);
-        let is_continued = !all.is_empty();
+        // Frames are parsed in place, unless the previous chunk ended within a frame.
+        let mut buffered = std::mem::take(&mut self.rest);
+        let is_continued = !buffered.is_empty();
         if is_continued {
-            all.extend_from_slice(bytes);
+            buffered.extend_from_slice(bytes);
         }
-        let bytes = if is_continued { &all[..] } else { bytes };
-        let mut left = bytes;
-        while let Some((frame, rest)) = Frame::parse(left)? {
-            left = rest;
-            if let Some(message) = self.message(&frame, deflate.as_deref_mut())? {
-                hand_out(message);
+        let input = if is_continued { &buffered[..] } else { bytes };
+
+        let mut unparsed = input;
+        while let Some((frame, rest)) = Frame::parse(unparsed)? {
+            unparsed = rest;
+            if let Some(message) = self.on_frame(&frame, deflate.as_deref_mut())? {
+                on_message(message);
             }
         }
-        self.rest = match (is_continued, bytes.len() - left.len()) {
-            // A large frame comes in many pieces.
-            (true, 0) => all,
-            _ => left.to_vec(),
-        };
+
+        // A large frame arrives in many chunks, and must not be copied for each. Otherwise, the
+        // buffer is replaced, so that an idle connection holds no memory.
+        let is_same_frame = is_continued && unparsed.len() == input.len();
+        self.rest = if is_same_frame { buffered } else { unparsed.to_vec() };
         Ok(())
     }
 
-    fn message(
+    /// Processes a frame, and returns the message that it completes, if any.
+    fn on_frame(
         &mut self,
         frame: &Frame<'_>,
         deflate: Option<&mut Deflate>,
     ) -> Result<Option<Message>, Violation> {
-        let (is_last, number) = (frame.head & IS_LAST != 0, frame.head & 0x0f);
-        let is_compressed = frame.head & IS_COMPRESSED != 0;
-        let kind = Kind::of(number);
-        if let Some(kind) = kind.filter(|kind| !kind.is_data()) {
-            if !is_last || is_compressed || frame.data.len() > CONTROL_BYTES_MAX {
+        // A control frame is a complete message, and may arrive between the fragments of another.
+        let kind = Kind::from_opcode(frame.opcode());
+        if let Some(kind) = kind
+            && !kind.is_data()
+        {
+            if !frame.is_last() || frame.is_compressed() || frame.data.len() > CONTROL_BYTES_MAX {
                 return invalid(format!("a {} frame is too long", kind.name()));
             }
             return Ok(Some(Message { kind, data: frame.data.to_vec() }));
         }
-        if is_compressed && (!self.may_compress || kind.is_none()) {
-            return invalid("a frame is compressed, which was not agreed");
-        }
-        let mut partial = match (kind, self.partial.take()) {
-            (Some(kind), None) => PartialMessage {
-                message: Message { kind, data: Vec::new() },
-                is_compressed,
-                checked: 0,
-            },
-            (None, Some(partial)) if number == 0 => partial,
-            (None, None) if number == 0 => return invalid("a message has no beginning"),
-            (Some(_), Some(_)) => return invalid("a message begins in another one"),
-            (None, _) => return invalid(format!("a frame has the unknown type {number}")),
-        };
+
+        let mut partial = self.begin_or_continue(frame, kind)?;
         let data = &mut partial.message.data;
         if data.len() + frame.data.len() > KEPT_BYTES_MAX {
             return too_large();
         }
         data.extend_from_slice(frame.data);
-        if partial.is_compressed && is_last {
+
+        // Plain text is validated as it arrives, but compressed text only when it is complete.
+        if partial.is_compressed && frame.is_last() {
             data.extend_from_slice(&TAIL);
-            *data = match (&mut self.context, deflate) {
-                (Some(context), _) => decompressed(context, data)?,
-                (None, None) => return invalid("a frame is compressed, which was not agreed"),
-                (None, Some(deflate)) => {
-                    deflate.decompress.reset(false);
-                    decompressed(&mut deflate.decompress, data)?
-                }
-            };
+            *data = self.decompress(data, deflate)?;
         }
-        if !partial.is_compressed || is_last {
-            partial.check(is_last)?;
+        if !partial.is_compressed || frame.is_last() {
+            partial.validate_text(frame.is_last())?;
         }
-        if is_last {
+
+        if frame.is_last() {
             return Ok(Some(partial.message));
         }
         self.partial = Some(partial);
         Ok(None)
     }
+
+    /// Returns the message to which a data frame belongs. `kind` is `None` for a continuation frame
+    /// or an unknown opcode.
+    fn begin_or_continue(
+        &mut self,
+        frame: &Frame<'_>,
+        kind: Option<Kind>,
+    ) -> Result<PartialMessage, Violation> {
+        // Only the first frame of a message may have the compression flag.
+        let is_compressed = frame.is_compressed();
+        if is_compressed && (!self.may_compress || kind.is_none()) {
+            return invalid("a frame is compressed, which was not agreed");
+        }
+
+        let opcode = frame.opcode();
+        match (kind, self.partial.take()) {
+            (Some(kind), None) => {
+                let message = Message { kind, data: Vec::new() };
+                Ok(PartialMessage { message, is_compressed, validated_bytes: 0 })
+            }
+            (None, Some(partial)) if opcode == CONTINUATION => Ok(partial),
+            (None, None) if opcode == CONTINUATION => invalid("a message has no beginning"),
+            (Some(_), Some(_)) => invalid("a message begins in another one"),
+            (None, _) => invalid(format!("a frame has the unknown type {opcode}")),
+        }
+    }
+
+    /// Decompresses a message with the connection's own decompressor, or else with the shared one.
+    fn decompress(
+        &mut self,
+        data: &[u8],
+        shared: Option<&mut Deflate>,
+    ) -> Result<Vec<u8>, Violation> {
+        match (&mut self.context, shared) {
+            (Some(context), _) => decompress_with(context, data),
+            (None, Some(shared)) => shared.decompress_message(data),
+            (None, None) => invalid("a frame is compressed, which was not agreed"),
+        }
+    }
 }
 
-/// The code and the reason of a close frame; without a code it has none.
+/// Returns the code and the reason of a close frame, or `None` if its payload is empty.
+// RENAME: parse_close
 pub fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
     let Some((code, reason)) = data.split_first_chunk() else {
         return if data.is_empty() { Ok(None) } else { invalid("a close frame has half a code") };
     };
+
+    // Codes from 3000 belong to libraries and applications. The gaps are reserved, or are only for
+    // local use.
     let code = u16::from_be_bytes(*code);
     if !matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
         return invalid(format!("a close frame has the invalid code {code}"));
     }
+
     match std::str::from_utf8(reason) {
         Ok(reason) => Ok(Some((code, reason))),
         Err(_) => Err(Violation(INVALID_TEXT, "the reason for closing is not UTF-8".to_owned())),

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Whether data is JSON with a value at a pointer that is neither empty nor `null`.
-pub(super) fn has(data: &[u8], pointer: &str) -> bool {
+pub(super) fn has_value_at(data: &[u8], pointer: &str) -> bool {
     serde_json::from_slice::<Value>(data).is_ok_and(|json| match json.pointer(pointer) {
         None | Some(Value::Null) => false,
         Some(Value::String(text)) => !text.is_empty(),
@@ -30,7 +30,9 @@ pub fn pointer_of(path: &str) -> Option<String> {
 #[must_use]
 pub fn as_json(stream: &str) -> String {
     let stream = stream.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-    let (mut events, mut data) = (Vec::new(), Vec::new());
+
+    let mut events = Vec::new();
+    let mut data = Vec::new();
     for line in stream.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
         match line.split_once(':').unwrap_or((line, "")) {
             ("data", text) => data.push(text.strip_prefix(' ').unwrap_or(text)),
@@ -42,5 +44,6 @@ pub fn as_json(stream: &str) -> String {
             _ => {}
         }
     }
+
     format!("[{}]", events.join(","))
 }

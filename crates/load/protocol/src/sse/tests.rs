@@ -2,7 +2,7 @@ use super::*;
 
 fn read(limit: &EventLimit, pieces: &[&[u8]]) -> Events {
     let mut events = Events::new(limit);
-    pieces.iter().for_each(|piece| events.take(piece));
+    pieces.iter().for_each(|piece| events.push_chunk(piece));
     events
 }
 
@@ -15,9 +15,9 @@ fn events_are_the_same_however_they_are_cut_and_end_their_lines() {
         for cut in 0..text.len() {
             let (first, second) = text.as_bytes().split_at(cut);
             let all = read(&EventLimit::default(), &[first, second]);
-            assert_eq!((all.count, all.is_over, all.gaps.len()), (4, false, 3), "{cut}");
+            assert_eq!((all.count, all.is_finished, all.gaps.len()), (4, false, 3), "{cut}");
             let some = read(&until, &[first, second]);
-            assert_eq!((some.count, some.is_over), (3, true), "{cut}");
+            assert_eq!((some.count, some.is_finished), (3, true), "{cut}");
             assert!(some.check().is_ok());
         }
     }

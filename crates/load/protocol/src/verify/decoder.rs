@@ -10,7 +10,7 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use crate::decode::ZSTD_WINDOW_MAX;
 
-const PIECE_BYTES: usize = 8 << 10;
+const OUTPUT_BYTES: usize = 8 << 10;
 /// RFC 7932, section 9.1.
 const BROTLI_WINDOW_MAX: usize = 16 << 20;
 /// RFC 8878, section 3.1.1.
@@ -26,13 +26,19 @@ pub(super) enum Coding {
 }
 
 impl Coding {
-    pub(super) const NAMES: [(&str, Self); 5] = [
+    const NAMES: [(&str, Self); 5] = [
         ("gzip", Self::Gzip),
         ("x-gzip", Self::Gzip),
         ("deflate", Self::Deflate),
         ("br", Self::Brotli),
         ("zstd", Self::Zstd),
     ];
+
+    pub(super) fn from_name(name: &[u8]) -> Option<Self> {
+        let entry =
+            Self::NAMES.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
+        entry.map(|(_, coding)| *coding)
+    }
 
     pub(super) fn name(self) -> &'static str {
         Self::NAMES.iter().find(|(_, coding)| *coding == self).map_or("", |(name, _)| name)
@@ -43,7 +49,7 @@ impl Coding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     Corrupt,
-    CutOff,
+    Truncated,
     /// The rest would take too much time or memory, which is not the server's fault.
     TooCostly,
 }
@@ -68,7 +74,7 @@ impl Decoder {
         }
     }
 
-    pub(super) fn take(&mut self, mut bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
+    pub(super) fn decode(&mut self, mut bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
         match self {
             Self::Gzip(gzip) => {
                 while !bytes.is_empty() {
@@ -79,24 +85,25 @@ impl Decoder {
                 }
                 Ok(())
             }
-            Self::Deflate(deflate) => deflate.take(bytes, sink),
-            Self::Brotli(brotli) => brotli.take(bytes, sink),
-            Self::Zstd(zstd) => zstd.take(bytes, sink),
+            Self::Deflate(deflate) => deflate.decode(bytes, sink),
+            Self::Brotli(brotli) => brotli.decode(bytes, sink),
+            Self::Zstd(zstd) => zstd.decode(bytes, sink),
         }
     }
 
+    /// Passes any remaining output to `sink`, and checks that the stream is complete.
     pub(super) fn finish(&mut self, sink: Sink<'_>) -> Result<(), Stop> {
-        let is_whole = match self {
+        let is_complete = match self {
             Self::Gzip(gzip) => match gzip.try_finish() {
                 Ok(()) => return sink(gzip.get_ref()),
                 Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => false,
                 Err(_) => return Err(Stop::Corrupt),
             },
-            Self::Deflate(deflate) => deflate.is_whole,
-            Self::Brotli(brotli) => brotli.is_whole,
-            Self::Zstd(zstd) => zstd.is_whole(),
+            Self::Deflate(deflate) => deflate.is_complete,
+            Self::Brotli(brotli) => brotli.is_complete,
+            Self::Zstd(zstd) => zstd.is_complete(),
         };
-        if is_whole { Ok(()) } else { Err(Stop::CutOff) }
+        if is_complete { Ok(()) } else { Err(Stop::Truncated) }
     }
 
     /// Upper bound of the memory that grows with the body.
@@ -116,26 +123,32 @@ impl Decoder {
 #[derive(Default)]
 pub(super) struct Deflate {
     state: Option<Decompress>,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl Deflate {
-    fn take(&mut self, mut bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
+    fn decode(&mut self, mut bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
         let Some(first) = bytes.first() else { return Ok(()) };
-        // Some servers send raw deflate, which never begins like zlib (RFC 1950, section 2.2).
+
+        // Some servers send raw deflate instead of zlib. The first byte of zlib has the method 8 in
+        // its low half, and a window size of at most 7 in its high half (RFC 1950, section 2.2).
         let state = self.state.get_or_insert_with(|| Decompress::new(first & 0x8f == 8));
-        let mut piece = [0; PIECE_BYTES];
-        while !self.is_whole {
-            let before = (state.total_in(), state.total_out());
-            let status = state.decompress(bytes, &mut piece, FlushDecompress::None);
-            self.is_whole = status.map_err(|_corrupt| Stop::Corrupt)? == Status::StreamEnd;
-            let [read, made] = [state.total_in() - before.0, state.total_out() - before.1]
-                .map(|count| usize::try_from(count).unwrap_or(0));
-            if read + made == 0 {
+
+        let mut output = [0; OUTPUT_BYTES];
+        while !self.is_complete {
+            let read_before = state.total_in();
+            let written_before = state.total_out();
+            let status = state.decompress(bytes, &mut output, FlushDecompress::None);
+            self.is_complete = status.map_err(|_corrupt| Stop::Corrupt)? == Status::StreamEnd;
+
+            let read = usize::try_from(state.total_in() - read_before).unwrap_or(0);
+            let written = usize::try_from(state.total_out() - written_before).unwrap_or(0);
+            // Without progress, the decoder needs the next chunk.
+            if read + written == 0 {
                 break;
             }
             bytes = &bytes[read..];
-            sink(&piece[..made])?;
+            sink(&output[..written])?;
         }
         Ok(())
     }
@@ -143,8 +156,9 @@ impl Deflate {
 
 pub(super) struct Brotli {
     state: BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>,
+    /// The number of bytes decoded so far.
     decoded: usize,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl Brotli {
@@ -153,28 +167,35 @@ impl Brotli {
         Self {
             state: BrotliState::new_strict(alloc(), alloc(), alloc()),
             decoded: 0,
-            is_whole: false,
+            is_complete: false,
         }
     }
 
-    fn take(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
-        let (mut piece, mut left, mut read) = ([0; PIECE_BYTES], bytes.len(), 0);
-        while !self.is_whole {
-            let (mut room, mut made) = (PIECE_BYTES, 0);
+    fn decode(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
+        let mut output = [0; OUTPUT_BYTES];
+        let mut unread = bytes.len();
+        let mut read = 0;
+
+        while !self.is_complete {
+            let mut room = OUTPUT_BYTES;
+            let mut written = 0;
             let result = BrotliDecompressStream(
-                &mut left,
+                &mut unread,
                 &mut read,
                 bytes,
                 &mut room,
-                &mut made,
-                &mut piece,
+                &mut written,
+                &mut output,
                 &mut self.decoded,
                 &mut self.state,
             );
-            sink(&piece[..made])?;
+            sink(&output[..written])?;
+
+            // If the buffer is full, the decoder may have more output even though it asks for
+            // input.
             match result {
-                BrotliResult::ResultSuccess => self.is_whole = true,
-                BrotliResult::NeedsMoreInput if made < PIECE_BYTES => break,
+                BrotliResult::ResultSuccess => self.is_complete = true,
+                BrotliResult::NeedsMoreInput if written < OUTPUT_BYTES => break,
                 BrotliResult::NeedsMoreInput | BrotliResult::NeedsMoreOutput => {}
                 BrotliResult::ResultFailure => return Err(Stop::Corrupt),
             }
@@ -191,61 +212,86 @@ pub(super) struct Zstd {
     /// The beginning of a header or a block.
     pending: Vec<u8>,
     /// Bytes that are left of a skippable frame.
-    skipped: usize,
+    bytes_to_skip: usize,
 }
 
 impl Zstd {
-    fn is_whole(&self) -> bool {
-        self.frame.is_finished() && self.pending.is_empty() && self.skipped == 0
+    fn is_complete(&self) -> bool {
+        self.frame.is_finished() && self.pending.is_empty() && self.bytes_to_skip == 0
     }
 
-    fn take(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
+    fn decode(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
         let mut pending = std::mem::take(&mut self.pending);
         pending.extend_from_slice(bytes);
+
         let mut rest = &pending[..];
-        while let read @ 1.. = self.next(rest, sink)? {
+        while let read @ 1.. = self.decode_next(rest, sink)? {
             rest = &rest[read..];
         }
+
         pending.drain(..pending.len() - rest.len());
         self.pending = pending;
         Ok(())
     }
 
     /// Reads a header or a block, and returns its length; 0 if it is incomplete.
-    fn next(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<usize, Stop> {
-        if self.skipped > 0 {
-            let read = self.skipped.min(bytes.len());
-            self.skipped -= read;
+    fn decode_next(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<usize, Stop> {
+        if self.bytes_to_skip > 0 {
+            let read = self.bytes_to_skip.min(bytes.len());
+            self.bytes_to_skip -= read;
             return Ok(read);
         }
         if self.frame.is_finished() {
             return self.begin_frame(bytes);
         }
-        let &[a, b, c, ..] = bytes else { return Ok(0) };
-        let header = usize::from(a) | usize::from(b) << 8 | usize::from(c) << 16;
-        let (is_last, is_repeated_byte) = (header & 1 == 1, header >> 1 & 3 == 1);
-        let content = if is_repeated_byte { 1 } else { header >> 3 };
-        let length = 3 + content + if is_last && self.has_checksum { 4 } else { 0 };
+
+        let Some(length) = self.block_length(bytes) else { return Ok(0) };
         let Some(block) = bytes.get(..length) else { return Ok(0) };
         let decoded = self.frame.decode_blocks(block, BlockDecodingStrategy::UptoBlocks(1));
         decoded.map_err(|_corrupt| Stop::Corrupt)?;
-        let mut piece = [0; PIECE_BYTES];
-        while let made @ 1.. = self.frame.read(&mut piece).map_err(|_corrupt| Stop::Corrupt)? {
-            sink(&piece[..made])?;
+
+        let mut output = [0; OUTPUT_BYTES];
+        while let written @ 1.. = self.frame.read(&mut output).map_err(|_corrupt| Stop::Corrupt)? {
+            sink(&output[..written])?;
         }
         Ok(length)
     }
 
+    /// Returns the length of the next block, including its header and any checksum after it.
+    fn block_length(&self, bytes: &[u8]) -> Option<usize> {
+        const HEADER_BYTES: usize = 3;
+        const CHECKSUM_BYTES: usize = 4;
+        /// A block of this type stores one byte, and its size is the number of repetitions.
+        const RUN_LENGTH_BLOCK: usize = 1;
+
+        let &[low, middle, high, ..] = bytes else { return None };
+        let header = usize::from(low) | usize::from(middle) << 8 | usize::from(high) << 16;
+        let is_last = header & 1 == 1;
+        let block_type = header >> 1 & 0b11;
+        let size = header >> 3;
+
+        let content_bytes = if block_type == RUN_LENGTH_BLOCK { 1 } else { size };
+        let checksum_bytes = if is_last && self.has_checksum { CHECKSUM_BYTES } else { 0 };
+        Some(HEADER_BYTES + content_bytes + checksum_bytes)
+    }
+
+    /// Reads a frame header, and returns its length, or 0 if it is incomplete.
     fn begin_frame(&mut self, bytes: &[u8]) -> Result<usize, Stop> {
+        // A skippable frame has a magic number and a length, of four bytes each.
         if let &[0x50..=0x5f, 0x2a, 0x4d, 0x18, a, b, c, d, ..] = bytes {
-            self.skipped = usize::try_from(u32::from_le_bytes([a, b, c, d])).unwrap_or(usize::MAX);
+            self.bytes_to_skip =
+                usize::try_from(u32::from_le_bytes([a, b, c, d])).unwrap_or(usize::MAX);
             return Ok(8);
         }
-        let (mut frame, mut rest) = (FrameDecoder::new(), bytes);
+
+        let mut rest = bytes;
+        let mut frame = FrameDecoder::new();
         frame.set_max_window_size(ZSTD_WINDOW_MAX);
         match frame.init(&mut rest) {
             Ok(()) => {
-                (self.frame, self.has_checksum) = (frame, bytes[4] & 4 != 0);
+                self.frame = frame;
+                // The flag is in the descriptor, which follows the four bytes of the magic number.
+                self.has_checksum = bytes[4] & 0b100 != 0;
                 Ok(bytes.len() - rest.len())
             }
             Err(_) if bytes.len() < ZSTD_HEADER_BYTES_MAX => Ok(0),

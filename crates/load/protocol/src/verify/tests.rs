@@ -12,7 +12,7 @@ fn verifier(encoding: &str) -> Option<Box<Verifier>> {
 
 fn verified(encoding: &str, body: &[u8], piece_bytes: usize) -> Result<(), String> {
     let mut verifier = verifier(encoding).unwrap();
-    body.chunks(piece_bytes).for_each(|piece| verifier.take(piece));
+    body.chunks(piece_bytes).for_each(|piece| verifier.push_chunk(piece));
     verifier.finish().map_err(|failure| failure.message)
 }
 
@@ -73,7 +73,7 @@ fn a_decompression_bomb_is_abandoned_and_its_memory_freed() {
     for (encoding, body) in bombs() {
         let mut verifier = verifier(encoding).unwrap();
 
-        body.chunks(50).for_each(|piece| verifier.take(piece));
+        body.chunks(50).for_each(|piece| verifier.push_chunk(piece));
 
         assert_eq!(verifier.stop, Some(Stop::TooCostly), "{encoding}");
         assert_eq!((verifier.finish().is_ok(), WINDOWS_BYTES.get()), (true, 0));
@@ -85,7 +85,7 @@ fn unfinished_bodies_share_the_memory_for_windows() {
     let body = encode("br", &[0; 1 << 20]).unwrap();
     let begun = || {
         let mut verifier = verifier("br").unwrap();
-        verifier.take(&body[..body.len() - 9]);
+        verifier.push_chunk(&body[..body.len() - 9]);
         verifier
     };
     WINDOWS_BYTES.set(WINDOWS_BYTES_MAX - (3 << 19));

@@ -11,8 +11,8 @@ pub(super) const TOO_LARGE: u16 = 1009;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Violation(pub u16, pub String);
 
-pub(super) fn invalid<T>(why: impl Into<String>) -> Result<T, Violation> {
-    Err(Violation(INVALID_FRAME, why.into()))
+pub(super) fn invalid<T>(message: impl Into<String>) -> Result<T, Violation> {
+    Err(Violation(INVALID_FRAME, message.into()))
 }
 
 pub(super) fn too_large<T>() -> Result<T, Violation> {
