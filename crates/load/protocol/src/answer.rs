@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use crate::kept::{Keep, KeptResponse};
 use crate::notes::Notes;
 use crate::script::{Event, EventKind};
-use crate::trace::Trace;
+use crate::trace::{AtCut, Trace};
 
-/// Bytes that a timeout shows of a message.
+/// Maximum length of a skipped message in the error message of a timeout.
 const SKIPPED_BYTES: usize = 200;
 
 /// The results of a call. The caller owns them, so they survive if the call is cancelled.
@@ -66,11 +66,15 @@ impl<'a> Answer<'a> {
         self.kept.events.is_some() || !self.values.is_empty()
     }
 
-    /// Drops the samples that do not hold for a call whose VU was cut. Only protocols that track
-    /// their effect keep them true at all times.
+    /// Discards the samples of an interrupted call, unless they are valid without its end.
+    // RENAME: on_interrupt
     pub fn cut(&mut self, now: Instant) {
-        let at_cut = self.trace.rare().at_cut.take();
-        if !at_cut.map_or(self.trace.effect.get().is_some(), |counts| counts.0(now)) {
+        let keeps_samples = match self.trace.rare().at_cut.take() {
+            Some(AtCut(keeps_samples)) => keeps_samples(now),
+            // Protocols that track their side effects keep their samples valid at every `await`.
+            None => self.trace.effect.get().is_some(),
+        };
+        if !keeps_samples {
             self.values.clear();
         }
     }
@@ -84,6 +88,7 @@ impl<'a> Answer<'a> {
     }
 
     /// Whether the response is read: by checks and captures, or with `--debug`.
+    // RENAME: needs_body
     pub fn looks(&self) -> bool {
         matches!(self.keep, Keep::All(limit) if limit > 0)
     }
@@ -95,6 +100,7 @@ impl<'a> Answer<'a> {
             Keep::All(limit) | Keep::Failed(limit) => limit,
             Keep::Nothing => return,
         };
+
         self.kept.clear();
         // An empty line takes the place of the status line.
         self.kept.head.push(b'\n');
@@ -105,8 +111,8 @@ impl<'a> Answer<'a> {
     /// Notes a message that is not the awaited one, so that a timeout can show it.
     pub fn skip(&mut self, message: &[u8]) {
         let text = String::from_utf8_lossy(&message[..message.len().min(SKIPPED_BYTES)]);
-        let more = if message.len() > SKIPPED_BYTES { "…" } else { "" };
-        self.reason = format!("the last message was `{text}{more}`");
+        let ellipsis = if message.len() > SKIPPED_BYTES { "…" } else { "" };
+        self.reason = format!("the last message was `{text}{ellipsis}`");
     }
 
     /// Stores an event of a script's connection as the response.

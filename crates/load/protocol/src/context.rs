@@ -1,7 +1,6 @@
 //! The files, settings, and permissions with which steps are prepared.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 use hyperscale_expr::EvalError;
@@ -32,16 +31,9 @@ pub enum PluginRule {
 }
 
 /// The text is not a valid [`PluginRule`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("expected the SHA-256 of a program (`sha256sum FILE`), or `all`")]
 pub struct ParsePluginRuleError;
-
-impl fmt::Display for ParsePluginRuleError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("expected the SHA-256 of a program (`sha256sum FILE`), or `all`")
-    }
-}
-
-impl std::error::Error for ParsePluginRuleError {}
 
 impl FromStr for PluginRule {
     type Err = ParsePluginRuleError;
@@ -65,11 +57,12 @@ pub fn check_plugin(files: &[BlobHash], rules: &[PluginRule]) -> Result<(), Eval
     if files.iter().all(is_allowed) {
         return Ok(());
     }
+
     let files: Vec<String> = files.iter().map(BlobHash::to_string).collect();
     let rules = files.join(" --allow-plugin ");
-    let why =
+    let message =
         format!("workers run only plug-ins that their operator allows: --allow-plugin {rules}");
-    Err(EvalError(why))
+    Err(EvalError(message))
 }
 
 #[cfg(test)]

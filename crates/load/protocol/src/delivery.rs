@@ -76,8 +76,8 @@ impl Deliveries {
 
     /// Starts the measurement of a message's delivery.
     pub fn note_sent(&self, kind: StampKind, id: MessageId, sent: SentMessage) {
-        let news = TrackedMessage { sent: Some(sent), ..TrackedMessage::default() };
-        self.update(kind, |tracker| tracker.add_message(id, news));
+        let update = TrackedMessage { sent: Some(sent), ..TrackedMessage::default() };
+        self.update(kind, |tracker| tracker.add_message(id, update));
     }
 
     /// Registers a connection that can receive messages. `metrics` are those of its protocol.
@@ -113,7 +113,7 @@ impl Deliveries {
 }
 
 impl Tracker {
-    fn add_message(&mut self, MessageId(id): MessageId, news: TrackedMessage) {
+    fn add_message(&mut self, MessageId(id): MessageId, update: TrackedMessage) {
         let is_full = self.lowest_ids.len() == DeliveryLog::MESSAGES_MAX;
         if is_full && self.lowest_ids.last().is_some_and(|highest| id > *highest) {
             return;
@@ -122,7 +122,7 @@ impl Tracker {
         if self.lowest_ids.insert(id) && is_full {
             self.lowest_ids.pop_last();
         }
-        self.log.add_message(id, news);
+        self.log.add_message(id, update);
     }
 
     fn change_listeners(&mut self, change: i64) {
@@ -149,8 +149,8 @@ impl DeliveryListener {
 
     /// Reports that this connection has sent a message, and so does not wait for it.
     pub fn note_own_message(&self, id: MessageId) {
-        let news = TrackedMessage { sender_listens: true, ..TrackedMessage::default() };
-        self.deliveries.update(self.kind, |tracker| tracker.add_message(id, news));
+        let update = TrackedMessage { sender_listens: true, ..TrackedMessage::default() };
+        self.deliveries.update(self.kind, |tracker| tracker.add_message(id, update));
     }
 }
 

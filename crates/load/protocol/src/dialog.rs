@@ -107,6 +107,24 @@ pub struct Session<C: Client> {
     open: Vec<(C::Server, C)>,
 }
 
+impl<C: Client> Session<C> {
+    /// Removes the connection that a call can reuse. A cancelled call then drops the connection, so
+    /// that the next call cannot read a stale response.
+    fn take_connection(&mut self, call: &Call<C>) -> Option<(C::Server, C)> {
+        let index = self.open.iter().position(|(server, _)| *server == call.server)?;
+        // A step without a task measures the login, so it always needs a new connection.
+        if call.task.is_some() { Some(self.open.remove(index)) } else { None }
+    }
+
+    /// Stores a connection for later steps. At the limit, the least recently used one is dropped.
+    fn keep_connection(&mut self, server: C::Server, client: C) {
+        if self.open.len() == OPEN_MAX {
+            self.open.remove(0);
+        }
+        self.open.push((server, client));
+    }
+}
+
 impl<C: Client> Protocol for Dialog<C> {
     const SPEC: Spec = C::SPEC;
     type Core = Shared;
@@ -141,10 +159,8 @@ impl<C: Client> Protocol for Dialog<C> {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        // Removed during the call: if it is cancelled, the next call must not read its response.
-        let found = session.open.iter().position(|(server, _)| *server == call.server);
-        let found = found.filter(|_| call.task.is_some()).map(|found| session.open.remove(found));
-        let (server, mut client) = match found {
+        let reusable = session.take_connection(call);
+        let (server, mut client) = match reusable {
             Some((server, client)) if client.is_open().await => (server, client),
             _ => {
                 let start = clock::now();
@@ -155,29 +171,31 @@ impl<C: Client> Protocol for Dialog<C> {
                 (call.server.clone(), client)
             }
         };
+
+        // A step that only logs in has the greeting as its response.
         let Some(task) = &call.task else {
             client.quit().await?;
             return Ok(Outcome::Ok);
         };
+
+        // For other steps, checks must see the response to the task, not the greeting.
         answer.keep_message("", b"");
         let (status, outcome) = match client.execute(task, answer).await {
             Ok(status) => (status, Outcome::Ok),
             Err(TaskError::Failed(failure)) => return Err(failure),
-            Err(TaskError::Refused(status, why)) => {
-                answer.keep_message("", why.as_bytes());
-                answer.reason = why;
+            Err(TaskError::Refused(status, reason)) => {
+                answer.keep_message("", reason.as_bytes());
+                answer.reason = reason;
                 (status, Outcome::Rejected)
             }
         };
         answer.trace.status.set(Some(status));
-        if !call.keeps_open {
+
+        if call.keeps_open {
+            session.keep_connection(server, client);
+        } else {
             quit_quietly(client).await;
-            return Ok(outcome);
         }
-        if session.open.len() == OPEN_MAX {
-            session.open.remove(0);
-        }
-        session.open.push((server, client));
         Ok(outcome)
     }
 
@@ -200,8 +218,8 @@ async fn quit_quietly(client: impl Client) {
 /// # Errors
 /// If the value contains a line break or NUL.
 pub fn one_line(name: &str, value: String) -> Result<String, PrepareError> {
-    match value.contains(['\r', '\n', '\0']) {
-        true => Err(KeyError::LineBreak { key: name.to_owned() }.into()),
-        false => Ok(value),
+    if value.contains(['\r', '\n', '\0']) {
+        return Err(KeyError::LineBreak { key: name.to_owned() }.into());
     }
+    Ok(value)
 }

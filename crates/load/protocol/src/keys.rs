@@ -26,6 +26,7 @@ impl<'a> Keys<'a> {
     }
 
     /// A flag that defaults to false.
+    // RENAME: flag_or_false
     pub fn is_set(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|value| *value == Value::Bool(true))
     }
@@ -54,6 +55,7 @@ impl<'a> Keys<'a> {
     }
 
     /// A flag that defaults to true.
+    // RENAME: flag_or_true
     pub fn is_on(&self, name: &str) -> bool {
         self.0.get(name).is_none_or(|value| *value != Value::Bool(false))
     }
@@ -84,6 +86,7 @@ impl<'a> Keys<'a> {
         name: &str,
         files: &Files,
     ) -> Result<Vec<(String, BlobHash, bytes::Bytes)>, PrepareError> {
+        // Each entry is an array of a path and a hash.
         let entries = self.0.get(name).and_then(Value::as_array).into_iter().flatten();
         let files = entries.map(|entry| {
             let text = |at: usize| entry.get(at).and_then(Value::as_str);
@@ -97,10 +100,11 @@ impl<'a> Keys<'a> {
     }
 
     /// The certificates that a script gives a client in the key `tls`.
+    // RENAME: tls_override
     pub fn own_tls(&self) -> Option<Rc<TlsOverride>> {
         let tls = Keys(self.0.get("tls").filter(|tls| tls.is_object())?);
         let [ca, cert, key] =
-            ["ca", "cert", "key"].map(|name| tls.text(name).filter(|it| !it.is_empty()));
+            ["ca", "cert", "key"].map(|name| tls.text(name).filter(|pem| !pem.is_empty()));
         Some(Rc::new(TlsOverride { ca, identity: cert.zip(key) }))
     }
 
@@ -114,8 +118,8 @@ impl<'a> Keys<'a> {
 }
 
 /// The `host:port` of a URL.
-pub fn address_of(url: &Url, port: u16) -> String {
-    format!("{}:{}", url.host_str().unwrap_or_default(), url.port().unwrap_or(port))
+pub fn address_of(url: &Url, default_port: u16) -> String {
+    format!("{}:{}", url.host_str().unwrap_or_default(), url.port().unwrap_or(default_port))
 }
 
 /// Parses `host:port` or `[address]:port`.

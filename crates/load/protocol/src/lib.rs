@@ -1,7 +1,22 @@
-//! The trait that every protocol implements, and shared parts: keys, traces, and responses.
+//! The interface between the load engine and the protocols, and the code that protocols share.
 //!
-//! A protocol is an implementation of [`Protocol`]. The engine looks it up by name in a
-//! [`Registry`]. The list of all protocols is in `hyperscale-protocols`, which no protocol imports.
+//! A *step* is an entry in a test, such as an SQL query. A *call* is one execution of a step by a
+//! virtual user (VU), and has several *attempts* if it is retried. A *core* is one thread of the
+//! engine. VUs never leave their core, so most types here are not `Send`.
+//!
+//! A step passes through the crate in this order:
+//!
+//! - The engine finds the step's [`Protocol`] by name in the [`Registry`].
+//! - The protocol reads the step's [`Keys`], and prepares an [`AnyCall`].
+//! - The call runs on the VU's [`OpenSessions`], and writes its results to an [`Answer`]: timings
+//!   to the [`Trace`], and the response to the [`KeptResponse`].
+//! - Checks and captures read the response through a [`ResponseView`], which decodes it on demand.
+//!
+//! The public modules are building blocks for protocols. For example, [`wire`] has a buffered
+//! connection, and [`contract`] has the rules for retries and transactions.
+//!
+//! This crate does not depend on the engine or on any implementation of [`Protocol`]. The list of
+//! all protocols is in `hyperscale-protocols`, which no protocol imports.
 
 mod answer;
 mod budget;

@@ -15,6 +15,7 @@ const PAGE_BYTES_MAX: usize = 4 << 10;
 /// The transcript of a request in flight.
 #[derive(Debug, Default)]
 pub struct Notes {
+    /// The request that is waiting for its response.
     sent: Option<Vec<u8>>,
     /// The first request as it was sent, once it has its response.
     pub first: Option<Vec<u8>>,
@@ -34,22 +35,19 @@ impl Notes {
     }
 
     fn on_response(&mut self, secrets: &Secrets, kept: &KeptResponse) {
+        const HEAD_END: &[u8] = b"\r\n\r\n";
         let Some(sent) = self.sent.take() else { return };
-        let (response, _) = readable_body(kept);
-        let head_end = sent.windows(4).position(|bytes| bytes == b"\r\n\r\n");
-        let (head, body) = sent.split_at(head_end.map_or(sent.len(), |end| end + 4));
-        let text = |head: &[u8], body: &[u8]| {
-            let text = [&without_credentials(head), body].concat();
-            let mut shown = secrets.mask_truncated(&text, TEXT_BYTES_MAX);
-            if text.len() > TEXT_BYTES_MAX {
-                shown.push_str(&format!("… ({} bytes in total)", text.len()));
-            }
-            shown
-        };
-        let head = with_response_version(head, &kept.head);
-        self.page =
-            page_text(kept, secrets, PAGE_BYTES_MAX).map(|page| text(&kept.head, &[]) + &page);
-        self.exchanges.push((text(&head, body), text(&kept.head, &response)));
+
+        let head_end = sent.windows(HEAD_END.len()).position(|bytes| bytes == HEAD_END);
+        let (head, body) = sent.split_at(head_end.map_or(sent.len(), |end| end + HEAD_END.len()));
+        let request = masked_message(secrets, &with_response_version(head, &kept.head), body);
+
+        let (response_body, _) = readable_body(kept);
+        let response = masked_message(secrets, &kept.head, &response_body);
+
+        self.page = page_text(kept, secrets, PAGE_BYTES_MAX)
+            .map(|page| masked_message(secrets, &kept.head, &[]) + &page);
+        self.exchanges.push((request, response));
         self.first.get_or_insert(sent);
     }
 
@@ -58,6 +56,16 @@ impl Notes {
         self.on_response(secrets, kept);
         std::mem::take(self)
     }
+}
+
+/// Formats a request or a response for a transcript: truncated, and without secrets.
+fn masked_message(secrets: &Secrets, head: &[u8], body: &[u8]) -> String {
+    let message = [&without_credentials(head), body].concat();
+    let mut shown = secrets.mask_truncated(&message, TEXT_BYTES_MAX);
+    if message.len() > TEXT_BYTES_MAX {
+        shown.push_str(&format!("… ({} bytes in total)", message.len()));
+    }
+    shown
 }
 
 /// Rewrites a request head to show the HTTP version of its response.
@@ -79,6 +87,7 @@ pub fn with_response_version(request: &[u8], response: &[u8]) -> Vec<u8> {
 /// names stay, because it helps to know that a token or a cookie was present.
 pub fn without_credentials(head: &[u8]) -> Vec<u8> {
     const HIDDEN: [&[u8]; 4] = [b"authorization", b"proxy-authorization", b"cookie", b"set-cookie"];
+
     let mut shown = Vec::with_capacity(head.len());
     for line in head.split_inclusive(|&byte| byte == b'\n') {
         let name = line.split(|&byte| byte == b':').next().unwrap_or_default();
@@ -86,7 +95,7 @@ pub fn without_credentials(head: &[u8]) -> Vec<u8> {
             let value = line.get(name.len() + 1..).unwrap_or_default().trim_ascii();
             shown.extend_from_slice(name);
             shown.extend_from_slice(b": ");
-            shown.extend_from_slice(&without_value(name.trim_ascii(), value));
+            shown.extend_from_slice(&masked_header_value(name.trim_ascii(), value));
             shown.extend_from_slice(b"\r\n");
         } else {
             shown.extend_from_slice(line);
@@ -96,17 +105,19 @@ pub fn without_credentials(head: &[u8]) -> Vec<u8> {
 }
 
 /// Masks an authorization as `Bearer ***`, and cookies as `name=***`.
-fn without_value(header: &[u8], value: &[u8]) -> Vec<u8> {
+fn masked_header_value(header: &[u8], value: &[u8]) -> Vec<u8> {
     if header.to_ascii_lowercase().ends_with(b"authorization") {
+        // A value of only one word is the credential, not a scheme.
         let scheme =
             value.split(|&byte| byte == b' ').next().filter(|word| word.len() < value.len());
         return [scheme.unwrap_or_default(), b" ***"].concat().trim_ascii_start().to_vec();
     }
+
     let is_response = header.eq_ignore_ascii_case(b"set-cookie");
     let pairs = value.split(|&byte| byte == b';').enumerate();
-    let shown = pairs.map(|(place, pair)| match pair.iter().position(|&byte| byte == b'=') {
+    let shown = pairs.map(|(index, pair)| match pair.iter().position(|&byte| byte == b'=') {
         // Cookie attributes are not secret.
-        _ if is_response && place > 0 => pair.to_vec(),
+        _ if is_response && index > 0 => pair.to_vec(),
         Some(equals) => [&pair[..=equals], b"***"].concat(),
         None => b"***".to_vec(),
     });
@@ -116,17 +127,25 @@ fn without_value(header: &[u8], value: &[u8]) -> Vec<u8> {
 /// Masks credentials in the JSON of a step's keys, including those in URLs.
 pub fn without_passwords(keys: &str) -> String {
     let Ok(Value::Object(mut values)) = serde_json::from_str(keys) else { return keys.to_owned() };
-    let mut has_any =
-        values.get_mut("aws").map(|credentials| *credentials = "***".into()).is_some();
-    for (name, value) in &mut values {
-        let Some(hidden) = value.as_str().and_then(|text| hidden(name, text)) else { continue };
-        (*value, has_any) = (hidden.into(), true);
+
+    let mut is_changed = false;
+    if let Some(credentials) = values.get_mut("aws") {
+        *credentials = "***".into();
+        is_changed = true;
     }
-    if has_any { Value::Object(values).to_string() } else { keys.to_owned() }
+    for (name, value) in &mut values {
+        if let Some(masked) = value.as_str().and_then(|text| hidden(name, text)) {
+            *value = masked.into();
+            is_changed = true;
+        }
+    }
+
+    if is_changed { Value::Object(values).to_string() } else { keys.to_owned() }
 }
 
 /// The masked value of a step's key; `None` if it contains no credential.
 #[must_use]
+// RENAME: masked_key_value
 pub fn hidden(key: &str, value: &str) -> Option<String> {
     match key {
         "password" | "api_key" | "token" | "psk" | "authorization" => Some("***".to_owned()),

@@ -7,22 +7,19 @@
 //! - `Call`: a prepared step of the test.
 //!
 //! A call may be dropped at any moment, because its VU was stopped or it timed out. Work between
-//! calls runs in a task that the session owns ([`Pump`]), so messages are timestamped when they
+//! calls runs in a [`BackgroundTask`] that the session owns, so messages are timestamped when they
 //! arrive, not when a step reads them.
 //!
-//! The [contract](crate::contract) says what a session is after a failure.
+//! The [contract](crate::contract) defines the state of a session after a failure.
 
-use hyperscale_net::SCRATCH_BYTES;
-use hyperscale_net::TlsOverride;
-use hyperscale_plan::NetSettings;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use hyperscale_model::{BlobHash, Outcome};
-use hyperscale_net::{Dialer, Failure, VuNetwork};
-use hyperscale_plan::Secrets;
+use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES, TlsOverride, VuNetwork};
+use hyperscale_plan::{NetSettings, Secrets};
 use serde_json::Value;
 use url::Url;
 
@@ -44,15 +41,16 @@ pub struct Shared {
     pub scratch: Rc<RefCell<Box<[u8]>>>,
     /// A number that identifies the job, and is the same on all its workers.
     pub run: u64,
-    /// Takes what becomes known of calls after their end.
+    /// Collects results that become known after their call has returned.
     pub late: LateResults,
 }
 
 impl Shared {
-    /// For a client that works outside of any test, such as that of an output.
+    /// Creates the resources for a client that runs outside of any test, such as an output.
     #[must_use]
     pub fn standalone(owner: &str, tls: Option<&TlsOverride>) -> Self {
-        let (settings, secrets) = (NetSettings::default(), Secrets::default());
+        let settings = NetSettings::default();
+        let secrets = Secrets::default();
         let dialer = Rc::new(Dialer::new(owner.to_owned(), &settings, &secrets, &Rc::default()));
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into()));
         Self { dialer: dialer.with_tls(tls), scratch, run: 0, late: LateResults::default() }
@@ -78,8 +76,8 @@ pub struct VuContext<'a> {
 pub trait Protocol: 'static {
     /// Its keys and metrics.
     const SPEC: Spec;
-    /// The index of [`CALLS_UNKNOWN`](crate::contract::CALLS_UNKNOWN) in its metrics. With it, the
-    /// calls must keep [`Trace::effect`](crate::Trace::effect) true.
+    /// The index of [`CALLS_UNKNOWN`](crate::contract::CALLS_UNKNOWN) in the protocol's metrics. If
+    /// it is set, calls must keep [`Trace::effect`](crate::Trace::effect) up to date.
     const UNKNOWN: Option<usize> = None;
     /// State that the VUs of a core share.
     type Core;
@@ -120,7 +118,8 @@ pub trait Protocol: 'static {
         answer: &mut Answer<'_>,
     ) -> impl Future<Output = Result<Outcome, Failure>>;
 
-    /// The state that a call works on, if that can hold a transaction, and the call's marks.
+    /// Returns the transactional state that a call uses, and how the call affects a transaction.
+    /// Returns `None` if the call cannot be part of a transaction.
     fn transaction<'a>(
         _session: &'a mut Self::Session,
         _call: &Self::Call,
@@ -128,7 +127,7 @@ pub trait Protocol: 'static {
         None
     }
 
-    /// Visits all such states of a session.
+    /// Visits every state of a session that can have a transaction.
     fn transactions(_session: &mut Self::Session, _visit: &mut dyn FnMut(&mut dyn Transactional)) {}
 
     /// The keys of a minimal step that shows whether a server responds. The URL has one of the
@@ -137,7 +136,7 @@ pub trait Protocol: 'static {
         None
     }
 
-    /// The way in which a script's step is counted.
+    /// Decides how the report counts a step that a script makes.
     #[must_use]
     fn counts(keys: &Value) -> Counts {
         Counts::titled(&Self::SPEC, keys)
@@ -148,7 +147,7 @@ pub trait Protocol: 'static {
 
     /// Runs after each iteration of the VU. The flag is false if the iteration failed or was
     /// cancelled before its last step.
-    fn end_iteration(_session: &mut Self::Session, _is_whole: bool) {}
+    fn end_iteration(_session: &mut Self::Session, _is_complete: bool) {}
 
     /// Closes a session gracefully, if there is time.
     fn close(_session: &mut Self::Session) -> impl Future<Output = ()> {
@@ -158,6 +157,7 @@ pub trait Protocol: 'static {
 
 /// A background task that runs between the calls of a session. It is aborted on drop.
 #[derive(Debug)]
+// RENAME: BackgroundTask
 pub struct Pump(tokio::task::JoinHandle<()>);
 
 impl Pump {

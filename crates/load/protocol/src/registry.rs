@@ -28,7 +28,7 @@ pub struct Registered {
     /// Its keys and metrics.
     pub spec: &'static Spec,
     /// The Cargo feature that this build lacks to run its steps.
-    lacks: Option<&'static str>,
+    missing_feature: Option<&'static str>,
     prepare: Prepare,
     ping: fn(&Url) -> Option<Value>,
     counts: fn(&Value) -> Counts,
@@ -73,8 +73,14 @@ impl Registry {
     /// If the URL is incomplete or invalid.
     #[must_use]
     pub fn ping(self, url: &Url) -> Option<Result<Rc<dyn AnyCall>, PrepareError>> {
-        let mut candidates = self.0.iter().filter(|it| it.spec.schemes.contains(&url.scheme()));
-        candidates.find_map(|it| Some(it.prepare(&(it.ping)(url)?, &Files::new())))
+        for protocol in self.0 {
+            if protocol.spec.schemes.contains(&url.scheme())
+                && let Some(keys) = (protocol.ping)(url)
+            {
+                return Some(protocol.prepare(&keys, &Files::new()));
+            }
+        }
+        None
     }
 }
 
@@ -84,7 +90,7 @@ impl Registered {
     pub const fn of<P: Protocol>() -> Self {
         Self {
             spec: &P::SPEC,
-            lacks: None,
+            missing_feature: None,
             prepare: |keys, files| Ok(Rc::new(TypedCall::<P>(P::prepare(keys, files)?))),
             ping: P::ping,
             counts: P::counts,
@@ -97,7 +103,7 @@ impl Registered {
     pub const fn lacking(spec: &'static Spec, feature: &'static str) -> Self {
         Self {
             spec,
-            lacks: Some(feature),
+            missing_feature: Some(feature),
             prepare: |_, _| Err(PrepareError::MissingFeature("")), // `Self::prepare` refuses first.
             ping: |_| Some(Value::Null),
             counts: |_| Counts::Message,
@@ -113,8 +119,9 @@ impl Registered {
 
     /// The reason why this build cannot run its steps, if it cannot.
     #[must_use]
+    // RENAME: unavailable_reason
     pub fn lack(&self) -> Option<String> {
-        self.lacks.map(built_without)
+        self.missing_feature.map(built_without)
     }
 
     /// Parses the keys of a step as [`Self::prepare`] takes them.
@@ -127,6 +134,8 @@ impl Registered {
         if verbatim.is_empty() {
             return serde_json::from_str(text);
         }
+
+        // Verbatim keys keep their JSON text as a string, because parsing would round numbers.
         let texts: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
         let values = texts.into_iter().map(|(name, value)| {
             let value = match value.get() {
@@ -143,7 +152,7 @@ impl Registered {
     /// # Errors
     /// If a value is invalid, or this build lacks the protocol's feature.
     pub fn prepare(&self, keys: &Value, files: &Files) -> Result<Rc<dyn AnyCall>, PrepareError> {
-        match self.lacks {
+        match self.missing_feature {
             Some(feature) => Err(PrepareError::MissingFeature(feature)),
             None => (self.prepare)(keys, files),
         }

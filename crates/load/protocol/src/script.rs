@@ -30,6 +30,7 @@ pub enum EventKind {
 
 /// The way in which a script's step is counted in the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: CountedAs
 pub enum Counts {
     /// As a request of this name.
     Request(String),
@@ -57,6 +58,7 @@ pub fn connection_of(keys: &Value) -> Option<u64> {
 }
 
 /// The connections that a step listens to.
+// RENAME: listened_connections
 pub fn listened(keys: &Value) -> Option<Vec<u64>> {
     Some(keys.get("listen")?.as_array()?.iter().filter_map(Value::as_u64).collect())
 }

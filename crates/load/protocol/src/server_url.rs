@@ -34,11 +34,8 @@ impl ServerUrl {
     /// If the URL is invalid, has no host, or has an unknown scheme or a fragment. No message
     /// repeats the URL, which may contain a password.
     pub fn read(keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, PrepareError> {
-        Self::parse(
-            keys.0.get("url").and_then(|url| url.as_str()).unwrap_or_default(),
-            keys,
-            schemes,
-        )
+        let url = keys.0.get("url").and_then(|url| url.as_str()).unwrap_or_default();
+        Self::parse(url, keys, schemes)
     }
 
     /// Like [`Self::read`], with this text for the key `url`.
@@ -54,25 +51,35 @@ impl ServerUrl {
                 ServerUrlError::Syntax { cause, schemes: scheme_names() }
             }
         })?;
-        let known = schemes.iter().find(|(name, ..)| *name == url.scheme());
-        let &(scheme, port, is_tls) =
-            known.ok_or_else(|| ServerUrlError::UnknownScheme { schemes: scheme_names() })?;
-        let host = url.host_str().filter(|host| !host.is_empty());
-        let host = host
-            .ok_or_else(|| ServerUrlError::MissingHost { schemes: scheme_names() })?
-            .trim_matches(['[', ']']);
+
+        let Some(&(scheme, default_port, is_tls)) =
+            schemes.iter().find(|(name, ..)| *name == url.scheme())
+        else {
+            return Err(ServerUrlError::UnknownScheme { schemes: scheme_names() }.into());
+        };
+        let Some(host) = url.host_str().filter(|host| !host.is_empty()) else {
+            return Err(ServerUrlError::MissingHost { schemes: scheme_names() }.into());
+        };
+        // A fragment means nothing to a server. It usually comes from an unescaped `#` in a password.
         if url.fragment().is_some() {
             return Err(ServerUrlError::Fragment.into());
         }
-        let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let user = || Some(url.username()).filter(|user| !user.is_empty()).map(decoded);
+
+        // The brackets around an IPv6 address belong to the URL, not to the address.
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let port = url.port().unwrap_or(default_port);
+        let user_in_url = Some(url.username()).filter(|user| !user.is_empty());
         Ok(Self {
             scheme,
-            origin: Origin { is_tls, host: host.to_owned(), port: url.port().unwrap_or(port) },
-            user: keys.text("user").or_else(user),
-            password: keys.text("password").or_else(|| url.password().map(decoded)),
-            path: decoded(url.path().strip_prefix('/').unwrap_or_default()),
+            origin: Origin { is_tls, host, port },
+            user: keys.text("user").or_else(|| user_in_url.map(percent_decode)),
+            password: keys.text("password").or_else(|| url.password().map(percent_decode)),
+            path: percent_decode(url.path().strip_prefix('/').unwrap_or_default()),
             query: url.query_pairs().into_owned().collect(),
         })
     }
+}
+
+fn percent_decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

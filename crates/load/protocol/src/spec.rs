@@ -1,6 +1,6 @@
 //! Tables that describe the keys of the test language and their types. Validation, the JSON Schema,
 //! and the reference are derived from them.
-#![expect(missing_docs, reason = "most names say what they are")]
+#![expect(missing_docs, reason = "most names need no explanation")]
 
 use hyperscale_metrics::{MetricKind, Unit};
 
@@ -17,10 +17,11 @@ pub enum Kind {
     /// An expression.
     Expr,
     Bool,
-    /// A whole number.
+    /// An integer.
     Count,
     Duration,
     Rate,
+    /// A percentage or a fraction.
     Share,
     /// An RFC 3339 instant.
     Instant,
@@ -40,7 +41,7 @@ pub enum Kind {
 pub struct Key {
     pub name: &'static str,
     pub kind: Kind,
-    /// Empty if there is none.
+    /// The default value as the reference shows it, or empty if there is none.
     pub default: &'static str,
     /// Describes the key in full sentences, for the reference and for tooltips. The last period is
     /// optional. Links are relative to `docs/reference/test-file`.
@@ -138,7 +139,8 @@ impl Spec {
         index
     }
 
-    /// The defaults of all but `key`, `section` and `example`.
+    /// Default values for all fields except `key`, `section` and `example`, which must be set.
+    // RENAME: DEFAULT
     pub const USUAL: Self = Self {
         key: key("", Kind::Json, "", ""),
         title: None,
@@ -204,6 +206,7 @@ impl MetricSpec {
         self
     }
 
+    // RENAME: depending_on_delivery
     pub const fn of_deliveries(mut self) -> Self {
         self.depends_on_delivery = true;
         self

@@ -36,15 +36,15 @@ pub struct Trace {
     pub resent: Cell<u32>,
     /// Whether a redirect was followed.
     pub redirected: Cell<bool>,
-    /// What the current try has done, if its protocol knows that.
+    /// The side effects of the current attempt, or `None` if the protocol does not track them.
     pub effect: Cell<Option<Effect>>,
-    /// What keeps the call from being repeated, should the current try end now.
+    /// The lost state that would prevent a retry if the current attempt ended now.
     pub binding: Cell<Binding>,
-    /// Whether the try can take effect only with a later commit.
+    /// Whether the current attempt takes effect only if a later call commits it.
     pub is_tentative: Cell<bool>,
-    /// Whether the current try repeats the session's last call.
+    /// Whether the current attempt repeats the session's last call.
     pub is_retry: Cell<bool>,
-    /// Whether the current try only sends, so that its duration says nothing about the target.
+    /// Whether the current attempt only sends, so its duration says nothing about the target.
     pub is_one_way: Cell<bool>,
     step: u16,
     rare: OnceCell<Box<Rare>>,
@@ -54,30 +54,37 @@ pub struct Trace {
 #[derive(Debug, Default)]
 pub struct Rare {
     /// After a redirect: arrival of the first byte of the last response.
-    later_byte: Cell<Option<Instant>>,
-    awaits_later_byte: Cell<bool>,
+    follow_up_first_byte: Cell<Option<Instant>>,
+    /// Whether a follow-up request has started, and no byte of its response has arrived.
+    awaits_follow_up: Cell<bool>,
     /// The `server-timing` headers of its responses, a line each.
     pub server_timing: RefCell<Vec<u8>>,
+    /// The distributed trace that the call has started.
     pub id: Cell<Option<TraceId>>,
+    /// The browser's screenshot of a failure, as a base64 JPEG.
     pub screenshot: RefCell<Option<String>>,
+    /// Samples that are recorded only when the iteration ends.
     pub provisional: RefCell<Vec<Provisional>>,
-    /// The server's code for the error of the current try, such as an SQLSTATE.
+    /// The server's code for the error of the current attempt, such as an SQLSTATE.
     pub error_code: RefCell<String>,
-    /// The outcome of an earlier try that may have taken effect.
+    /// The outcome of an earlier attempt that may have taken effect.
+    // RENAME: uncertain_outcome
     pub doubt: Cell<Option<Outcome>>,
     /// The outcomes and statuses of the failed attempts that the protocol resent by itself.
     resent_after: RefCell<Vec<(Outcome, Option<u16>)>>,
+    // RENAME: interrupt_policy
     pub at_cut: RefCell<Option<AtCut>>,
     pace: OnceCell<Rc<Pace>>,
     pub(crate) watch: RefCell<Option<Watch>>,
 }
 
-/// Decides whether the samples of a call count if its VU is cut at this instant.
+/// Returns whether the samples of a call are kept if the call is interrupted at the given instant.
+// RENAME: InterruptPolicy
 pub struct AtCut(pub Box<dyn FnOnce(Instant) -> bool>);
 
 impl std::fmt::Debug for AtCut {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("AtCut")
+        f.write_str("InterruptPolicy")
     }
 }
 
@@ -111,12 +118,12 @@ impl Trace {
         StepIndex(self.step)
     }
 
-    /// Whether the server has named this code for the error of the current try.
+    /// Whether the server has named this code for the error of the current attempt.
     pub fn has_error_code(&self, code: &str) -> bool {
         self.rare.get().is_some_and(|rare| *rare.error_code.borrow() == code)
     }
 
-    /// Whether the server has named a code for the error of the current try.
+    /// Whether the server has named a code for the error of the current attempt.
     pub(crate) fn has_any_error_code(&self) -> bool {
         self.rare.get().is_some_and(|rare| !rare.error_code.borrow().is_empty())
     }
@@ -178,8 +185,10 @@ impl Trace {
     pub fn received(&self, bytes: usize) {
         if self.first_byte.get().is_none() {
             self.first_byte.set(Some(clock::now()));
-        } else if let Some(rare) = self.rare.get().filter(|rare| rare.awaits_later_byte.take()) {
-            rare.later_byte.set(Some(clock::now()));
+        } else if let Some(rare) = self.rare.get()
+            && rare.awaits_follow_up.take()
+        {
+            rare.follow_up_first_byte.set(Some(clock::now()));
         }
         self.bytes_in.set(self.bytes_in.get() + bytes as u64);
     }
@@ -191,7 +200,9 @@ impl Trace {
         self.redirected.set(false);
         self.is_one_way.set(false);
         self.take_screenshot();
-        self.known_pace().iter().for_each(|pace| pace.restart());
+        if let Some(pace) = self.known_pace() {
+            pace.restart();
+        }
         self.effect.set(None);
         self.binding.set(Binding::Free);
         if let Some(rare) = self.rare.get() {
@@ -204,53 +215,60 @@ impl Trace {
     pub fn set_first_byte(&self, at: Option<Instant>) {
         self.first_byte.set(at);
         if let Some(rare) = self.rare.get() {
-            rare.later_byte.set(None);
-            rare.awaits_later_byte.set(false);
+            rare.follow_up_first_byte.set(None);
+            rare.awaits_follow_up.set(false);
         }
     }
 
     /// Starts a follow-up request in the same exchange. The time until its response counts as
     /// waiting.
     pub fn follow_up(&self) {
-        self.rare().later_byte.set(None);
-        self.rare().awaits_later_byte.set(true);
+        self.rare().follow_up_first_byte.set(None);
+        self.rare().awaits_follow_up.set(true);
     }
 
     /// Arrival of the first byte of the last response, ignoring redirects and challenges.
     #[inline]
+    // RENAME: final_response_at
     pub fn answered(&self) -> Option<Instant> {
         match self.rare.get() {
             None => self.first_byte.get(),
-            Some(rare) if rare.awaits_later_byte.get() => None,
-            Some(rare) => rare.later_byte.get().or(self.first_byte.get()),
+            Some(rare) if rare.awaits_follow_up.get() => None,
+            Some(rare) => rare.follow_up_first_byte.get().or(self.first_byte.get()),
         }
     }
 
-    /// The phases of a request that was scheduled for `from`, and whose last try lasted from
-    /// `start` to `end`.
+    /// Splits the duration of a request into phases. The request was due at `scheduled`, and its
+    /// last attempt lasted from `start` to `end`.
     #[must_use]
-    pub fn phases(&self, from: Instant, start: Instant, end: Instant) -> Phases<Duration> {
-        let answered = self.answered();
-        let mut left = end.saturating_duration_since(start);
+    pub fn phases(&self, scheduled: Instant, start: Instant, end: Instant) -> Phases<Duration> {
+        let response_at = self.answered();
+
+        // Each phase is capped by the time that remains, and waiting gets the rest. The phases
+        // after the delay therefore add up to exactly the duration of the attempt.
+        let mut remaining = end.saturating_duration_since(start);
         let mut take = |time: Duration| {
-            let taken = time.min(left);
-            left -= taken;
+            let taken = time.min(remaining);
+            remaining -= taken;
             taken
         };
-        let receive = take(answered.map_or(Duration::ZERO, |at| end.saturating_duration_since(at)));
+        let receive =
+            take(response_at.map_or(Duration::ZERO, |at| end.saturating_duration_since(at)));
         let tls = take(self.tls.get().unwrap_or_default());
+
         let is_unconnected =
-            answered.is_none() && self.status.get().is_none() && self.bytes_out.get() == 0;
-        let connect = self.connect.get().unwrap_or(if is_unconnected {
-            Duration::MAX
-        } else {
-            Duration::ZERO
+            response_at.is_none() && self.status.get().is_none() && self.bytes_out.get() == 0;
+        let connect = take(match self.connect.get() {
+            Some(measured) => measured,
+            // The attempt spent all of its time trying to connect.
+            None if is_unconnected => Duration::MAX,
+            // The attempt reused a connection.
+            None => Duration::ZERO,
         });
-        let connect = take(connect);
 
         // Most requests start on time, and comparing instants is much cheaper than subtracting.
-        let delay = if start > from { start - from } else { Duration::ZERO };
-        Phases { delay, connect, tls, wait: left, receive }
+        let delay = if start > scheduled { start - scheduled } else { Duration::ZERO };
+        Phases { delay, connect, tls, wait: remaining, receive }
     }
 
     /// Counts a request that the protocol sends again by itself.

@@ -18,7 +18,7 @@ enum State {
     On {
         report: Box<dyn FnOnce(Failure)>,
         /// Whether the stream had already ended at the end of the previous iteration.
-        was_seen: bool,
+        had_ended: bool,
     },
     Reported,
 }
@@ -37,7 +37,7 @@ impl Watch {
     /// Sets the function that counts the end. It runs at most once, possibly while the stream is
     /// dropped.
     pub fn report_to(&self, report: impl FnOnce(Failure) + 'static) {
-        self.0.replace(State::On { report: Box::new(report), was_seen: false });
+        self.0.replace(State::On { report: Box::new(report), had_ended: false });
     }
 
     /// Whether the end has been counted through this watch.
@@ -53,12 +53,12 @@ impl Watch {
     /// Disables the report, and returns the abnormal end for the step to fail with, unless it has
     /// already been counted.
     pub fn hand_to_step(&self, end: impl FnOnce() -> Option<Failure>) -> Option<Failure> {
-        self.take(end).map(|(_, failure)| failure)
+        self.take_report(end).map(|(_, failure)| failure)
     }
 
     /// Call when no step will use the stream again. `end` returns the failure of an abnormal end.
     pub fn finish(&self, end: impl FnOnce() -> Option<Failure>) {
-        if let Some((report, failure)) = self.take(end) {
+        if let Some((report, failure)) = self.take_report(end) {
             self.0.replace(State::Reported);
             report(failure);
         }
@@ -67,15 +67,18 @@ impl Watch {
     /// Reports an end that went unnoticed for a whole iteration: the VU may run for hours.
     pub fn end_iteration(&self, end: impl FnOnce() -> Option<Failure>) {
         let mut state = self.0.borrow_mut();
-        let State::On { was_seen, .. } = &mut *state else { return };
+        let State::On { had_ended, .. } = &mut *state else { return };
+
+        // An end that is new in this iteration is left for a step of the next one to notice.
         let end = end();
-        if std::mem::replace(was_seen, end.is_some()) && end.is_some() {
+        if std::mem::replace(had_ended, end.is_some()) && end.is_some() {
             drop(state);
             self.finish(|| end);
         }
     }
 
-    fn take(
+    /// Turns an active watch off. Returns its callback and the failure if the stream has failed.
+    fn take_report(
         &self,
         end: impl FnOnce() -> Option<Failure>,
     ) -> Option<(impl FnOnce(Failure), Failure)> {

@@ -11,6 +11,8 @@ use crate::trace::Trace;
 
 /// Maximum line length in a text protocol.
 const LINE_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of unexpected input that an error message quotes.
+const QUOTED_BYTES_MAX: usize = 40;
 
 /// A buffered connection. Remove it from its session during a call: if that is cancelled, the next
 /// call must not read its response.
@@ -72,6 +74,7 @@ impl Wire {
         if !self.input.is_empty() {
             return Err(broken("unexpected data before the TLS handshake"));
         }
+
         let upgraded = self.shared.dialer.upgrade(self.stream, host, None, verify);
         let (stream, took) = Box::pin(upgraded).await?;
         self.stream = stream;
@@ -108,6 +111,7 @@ impl Wire {
         if read == 0 {
             return Err(closed());
         }
+
         trace.received(read);
         self.input.extend_from_slice(&self.shared.scratch.borrow()[..read]);
         Ok(())
@@ -145,13 +149,14 @@ pub fn closed() -> Failure {
 }
 
 /// The failure for a protocol violation by the server.
-pub fn broken(why: impl std::fmt::Display) -> Failure {
-    Failure::new(Outcome::Protocol, why.to_string())
+// RENAME: protocol_violation
+pub fn broken(message: impl std::fmt::Display) -> Failure {
+    Failure::new(Outcome::Protocol, message.to_string())
 }
 
 /// The failure for a request that the server rejected with this message.
-pub fn refused(why: impl std::fmt::Display) -> Failure {
-    Failure::new(Outcome::Rejected, why.to_string())
+pub fn refused(message: impl std::fmt::Display) -> Failure {
+    Failure::new(Outcome::Rejected, message.to_string())
 }
 
 /// The failure for a message that exceeds [`KEPT_BYTES_MAX`].
@@ -160,7 +165,8 @@ pub fn too_large() -> Failure {
 }
 
 /// The failure for a server whose first bytes do not belong to `protocol`.
+// RENAME: wrong_protocol
 pub fn foreign(protocol: &str, bytes: &[u8]) -> Failure {
-    let shown = bytes[..bytes.len().min(40)].escape_ascii();
+    let shown = bytes[..bytes.len().min(QUOTED_BYTES_MAX)].escape_ascii();
     broken(format!("the server does not speak {protocol}: it sent `{shown}`"))
 }
