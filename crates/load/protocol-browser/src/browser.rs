@@ -1,5 +1,8 @@
-//! Browsers: Chromium, which a driver in Node.js controls with Playwright. The VUs of a core share
-//! one. Each iteration has its own contexts in it, and its own proxy, through which they connect.
+//! The browser protocol. The VUs of a core share one Chromium, which a Node.js process (the driver)
+//! controls with Playwright.
+//!
+//! Each iteration of a VU is a [`Visit`]. A visit has its own browser contexts, and its own local
+//! proxy ([`Gateway`]) through which they connect.
 
 mod actions;
 pub(crate) mod cpu;
@@ -21,11 +24,14 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::browser::gateway::Gateway;
-use crate::browser::setup::Driver;
+use crate::browser::setup::{Driver, SetupError};
 
 pub(crate) struct Browser;
 
-/// The first two are counted here, and the others by the driver.
+const DATA_SENT: usize = Browser::SPEC.metric_index("browser_data_sent");
+const DATA_RECEIVED: usize = Browser::SPEC.metric_index("browser_data_received");
+
+/// The proxy counts the bytes. The driver reports all other metrics by name.
 static METRICS: [MetricSpec; 9] = [
     MetricSpec::new(
         "browser_data_sent",
@@ -77,18 +83,30 @@ static METRICS: [MetricSpec; 9] = [
 /// A step, or a call of `k6/browser`.
 pub(crate) enum Call {
     Step(actions::Step),
-    /// Returns the number of the VU's visit.
+    /// Starts the VU's visit if necessary, and responds with its number.
     Begin,
-    /// An operation in the visit with this number.
-    Operation(u64, Value),
+    /// A script's operation on an object, such as a page, that belongs to the given visit.
+    Operation {
+        visit: u64,
+        operation: Value,
+    },
 }
 
 /// The browser and the visits of a core.
 pub(crate) struct Core {
     dialer: Rc<Dialer>,
-    driver: Program<cpu::Watch, String>,
+    driver: Program<cpu::TrackedDriver, Rc<SetupError>>,
+    /// The current visits by number. Their sessions own them.
     visits: RefCell<HashMap<u64, Weak<Visit>>>,
-    last_visit: Cell<u64>,
+    next_visit: Cell<u64>,
+}
+
+impl Core {
+    fn find_visit(&self, number: u64) -> Result<Rc<Visit>, Failure> {
+        let visit = self.visits.borrow().get(&number).and_then(Weak::upgrade);
+        let message = "browser objects can only be used in the iteration that created them";
+        visit.ok_or_else(|| Failure::new(Outcome::Rejected, message))
+    }
 }
 
 pub(crate) struct Session {
@@ -117,26 +135,55 @@ impl Drop for Visit {
 struct Report<'a> {
     /// Whether all actions succeeded, so that only the status of the last page can be an error.
     is_whole: bool,
+    /// A base64 JPEG of the page after a failure.
     screenshot: Option<String>,
+    /// The JSON that checks and scripts read as the response.
     #[serde(borrow)]
     body: Option<&'a RawValue>,
+    /// Samples, each with the name of its metric.
     values: Vec<(&'a str, f64)>,
+    /// Samples that can change until the iteration ends, as key, metric name, and value. A later
+    /// sample replaces one with the same key.
     provisional: Vec<(u64, &'a str, f64)>,
 }
 
+impl Report<'_> {
+    fn record_samples(&self, answer: &mut Answer<'_>) {
+        for &(name, value) in &self.values {
+            if let Some(metric) = find_metric(name) {
+                answer.values.push((metric, value));
+            }
+        }
+
+        let mut provisional = answer.trace.rare().provisional.borrow_mut();
+        for &(key, name, value) in &self.provisional {
+            if let Some(metric) = find_metric(name) {
+                provisional.push((key, metric, value));
+            }
+        }
+    }
+}
+
+fn find_metric(name: &str) -> Option<usize> {
+    METRICS.iter().position(|metric| metric.name == name)
+}
+
 impl Session {
+    /// Returns the visit of the current iteration, and starts it and the driver if necessary.
     async fn visit(&mut self) -> Result<Rc<Visit>, Failure> {
         if let Some(visit) = &self.visit {
             return Ok(Rc::clone(visit));
         }
+
         let core = Rc::clone(&self.core);
-        let failed = |why| Failure::new(Outcome::Connect, why);
+        let failed = |error: Rc<SetupError>| Failure::new(Outcome::Connect, error.to_string());
         let driver = core.driver.process(setup::start).await.map_err(failed)?;
         let gateway = Gateway::open(&core.dialer).map_err(|error| {
-            let why = format!("cannot open a port for the browser: {error}");
-            Failure::unconnected(Unsent::of_opening(&error), why)
+            let message = format!("cannot open a port for the browser: {error}");
+            Failure::unconnected(Unsent::of_opening(&error), message)
         })?;
-        let number = core.last_visit.replace(core.last_visit.get() + 1);
+
+        let number = core.next_visit.replace(core.next_visit.get() + 1);
         let visit = Rc::new(Visit { core, number, driver, gateway });
         self.core.visits.borrow_mut().insert(number, Rc::downgrade(&visit));
         Ok(Rc::clone(self.visit.insert(visit)))
@@ -144,48 +191,67 @@ impl Session {
 }
 
 impl Visit {
-    async fn request(&self, name: &str, what: &Value) -> Result<Reply, Failure> {
-        let (port, insecure) = (self.gateway.port, self.core.dialer.is_insecure());
+    /// Sends a request to the driver. `kind` is the key of the payload: `step` or `operation`.
+    async fn request(&self, kind: &str, payload: &Value) -> Result<Reply, Failure> {
         let line = |id| {
-            let call = json!({ "id": id, "user": self.number, "port": port, "insecure": insecure, name: what });
+            let call = json!({
+                "id": id,
+                "user": self.number,
+                "port": self.gateway.port,
+                "insecure": self.core.dialer.is_insecure(),
+                kind: payload,
+            });
             format!("{call}\n")
         };
         self.driver.request(line, |id| Some(format!("{{\"cancel\":{id}}}\n"))).await
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
-    fn conclude(&self, reply: Reply, answer: &mut Answer<'_>) -> Result<Outcome, Failure> {
+    /// Copies the driver's response into `answer`, and returns the result of the call.
+    fn process_reply(&self, reply: Reply, answer: &mut Answer<'_>) -> Result<Outcome, Failure> {
         let Reply { head, line, .. } = reply;
         let report: Report<'_> = serde_json::from_slice(&line).map_err(|error| {
-            Failure::new(Outcome::Protocol, format!("invalid response of the browser: {error}"))
+            Failure::new(Outcome::Protocol, format!("invalid response from the browser: {error}"))
         })?;
-        let traffic @ [sent, received] = self.gateway.take_traffic();
+
         answer.trace.status.set(head.status);
-        answer.trace.sent(sent);
-        answer.trace.received(received);
-        let traffic = traffic.into_iter().enumerate().filter(|(_, bytes)| *bytes > 0);
-        answer.values.extend(traffic.map(|(metric, bytes)| (metric, bytes as f64)));
-        let metric = |name| METRICS.iter().position(|metric| metric.name == name);
-        answer
-            .values
-            .extend(report.values.iter().filter_map(|&(name, value)| Some((metric(name)?, value))));
-        let provisional = report
-            .provisional
-            .iter()
-            .filter_map(|&(number, name, value)| Some((number, metric(name)?, value)));
-        answer.trace.rare().provisional.borrow_mut().extend(provisional);
+        self.record_traffic(answer);
+        report.record_samples(answer);
         answer.keep_message("", report.body.map_or("", RawValue::get).as_bytes());
+
+        // The driver sets these fields only after an error.
         let (Some(outcome), Some(error)) = (head.outcome, head.error) else {
             return Ok(Outcome::Ok);
         };
-        let image = report.screenshot.filter(|it| it.len() <= Exchange::SCREENSHOT_BYTES_MAX);
-        answer.trace.rare().screenshot.replace(image);
+        let screenshot =
+            report.screenshot.filter(|image| image.len() <= Exchange::SCREENSHOT_BYTES_MAX);
+        answer.trace.rare().screenshot.replace(screenshot);
+
+        // A final page with an error status is still a response, which a check may accept.
         if report.is_whole {
             answer.reason = error;
             return Ok(outcome);
         }
-        // Chromium only knows that its proxy did not connect.
-        Err(match self.gateway.take_failure() {
+        Err(self.explain_failure(outcome, error))
+    }
+
+    /// Records the bytes that have passed through the proxy since the previous call.
+    #[expect(clippy::cast_precision_loss, reason = "samples are floating-point numbers")]
+    fn record_traffic(&self, answer: &mut Answer<'_>) {
+        let traffic = self.gateway.take_traffic();
+        answer.trace.sent(traffic.sent);
+        answer.trace.received(traffic.received);
+
+        for (metric, bytes) in [(DATA_SENT, traffic.sent), (DATA_RECEIVED, traffic.received)] {
+            if bytes > 0 {
+                answer.values.push((metric, bytes as f64));
+            }
+        }
+    }
+
+    /// Adds the proxy's last connection failure to an error. Chromium knows only that its proxy did
+    /// not connect, but not why.
+    fn explain_failure(&self, outcome: Outcome, error: String) -> Failure {
+        match self.gateway.take_failure() {
             Some(cause) if outcome == Outcome::Connect => {
                 Failure { message: format!("{} ({error})", cause.message), ..cause }
             }
@@ -194,7 +260,7 @@ impl Visit {
                 format!("{error}; a connection had failed: {}", cause.message),
             ),
             None => Failure::new(outcome, error),
-        })
+        }
     }
 }
 
@@ -218,13 +284,20 @@ impl Protocol for Browser {
     type Call = Call;
 
     fn core(shared: &Shared) -> Core {
-        let (driver, visits, last_visit) = Default::default();
-        Core { dialer: Rc::clone(&shared.dialer), driver, visits, last_visit }
+        Core {
+            dialer: Rc::clone(&shared.dialer),
+            driver: Program::default(),
+            visits: RefCell::default(),
+            next_visit: Cell::new(0),
+        }
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
+        // The keys `owner`, `operation` and `begin` come from `k6/browser`, not from test files.
         match (keys["owner"].as_u64(), keys.get("operation")) {
-            (Some(owner), Some(operation)) => Ok(Call::Operation(owner, operation.clone())),
+            (Some(visit), Some(operation)) => {
+                Ok(Call::Operation { visit, operation: operation.clone() })
+            }
             _ if Keys(keys).is_set("begin") => Ok(Call::Begin),
             _ => Ok(Call::Step(actions::Step::read(keys)?)),
         }
@@ -255,29 +328,29 @@ impl Protocol for Browser {
         let called_at = clock::now();
         let visit = match call {
             Call::Step(_) | Call::Begin => session.visit().await?,
-            Call::Operation(owner, _) => {
-                let visit = session.core.visits.borrow().get(owner).and_then(Weak::upgrade);
-                let why = "the browser's objects end with the iteration that made them";
-                visit.ok_or_else(|| Failure::new(Outcome::Rejected, why))?
-            }
+            Call::Operation { visit, .. } => session.core.find_visit(*visit)?,
         };
+        // `own_time` is excluded from the latency. Starting the browser is not the target's time.
         answer.own_time = clock::now() - called_at;
+
         let reply = match call {
             Call::Step(step) => visit.request("step", &step.for_driver(answer.looks())).await?,
-            Call::Operation(_, operation) => visit.request("operation", operation).await?,
+            Call::Operation { operation, .. } => visit.request("operation", operation).await?,
             Call::Begin => {
                 answer.keep_message("", visit.number.to_string().as_bytes());
                 return Ok(Outcome::Ok);
             }
         };
-        // New contexts, screenshots, and the wait for vitals are not the target's time.
-        if let Some(took) = reply.head.took() {
-            answer.own_time = (clock::now() - called_at).saturating_sub(took);
+
+        // If the driver has timed the actions, everything else is excluded too: creating contexts,
+        // taking screenshots, and waiting for Web Vitals.
+        if let Some(latency) = reply.head.took() {
+            answer.own_time = (clock::now() - called_at).saturating_sub(latency);
         }
-        visit.conclude(reply, answer)
+        visit.process_reply(reply, answer)
     }
 
-    fn end_iteration(session: &mut Session, _is_whole: bool) {
+    fn end_iteration(session: &mut Session, _is_complete: bool) {
         session.visit = None;
     }
 }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use hyperscale_protocol::Keys;
 use hyperscale_protocol::spec::Kind::{List, Map, Template};
 use hyperscale_protocol::spec::{Kind, Section, key, sub};
+use hyperscale_protocol::{Keys, PrepareError};
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 /// Half the default step timeout, because a step that times out gets no screenshot.
-const WAIT: Duration = Duration::from_secs(5);
+const DEFAULT_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) static SECTION: Section = Section {
     name: "browser",
@@ -87,60 +88,121 @@ pub(super) static ACTION: Section = Section {
     ],
 };
 
+/// A prepared `browser` step.
 pub(crate) struct Step {
-    /// The name of each, its selector or URL, and its text.
-    actions: Vec<[String; 3]>,
+    actions: Vec<Action>,
+    /// The time limit for each action.
     wait: Duration,
 }
 
 impl Step {
-    pub(super) fn read(values: &Value) -> Result<Self, String> {
+    pub(super) fn read(values: &Value) -> Result<Self, PrepareError> {
         let keys = Keys(values);
-        let open = keys.text("open");
-        let is_web = |url: &str| ["http://", "https://"].iter().any(|it| url.starts_with(it));
-        if let Some(url) = open.as_ref().filter(|url| !is_web(url)) {
-            return Err(format!(
-                "cannot open `{url}`: begin it with http:// or https://, or with `/` in a test with a `target`"
-            ));
-        }
-        let mut actions = Vec::from_iter(open.map(|url| ["open".to_owned(), url, String::new()]));
-        let listed = match &values["do"] {
-            Value::Null => &[],
-            Value::Array(listed) => listed.as_slice(),
-            one => std::slice::from_ref(one),
-        };
-        for item in listed {
-            let invalid = "each action is a mapping, such as `click: button`";
-            for (name, value) in item.as_object().ok_or(invalid)? {
-                let known = ACTION.keys.iter().find(|key| key.name == name).ok_or_else(|| {
-                    let names: Vec<&str> = ACTION.names().collect();
-                    format!("there is no action `{name}`: use {}", names.join(", "))
-                })?;
-                match (known.kind, value) {
-                    (Map(_), Value::Object(_)) => actions.extend(
-                        Keys(item).pairs(name).map(|(of, text)| [name.clone(), of.clone(), text]),
-                    ),
-                    (Map(_), _) => return Err(format!("`{name}` needs `{{ SELECTOR: TEXT }}`")),
-                    (_, Value::String(of)) if !of.is_empty() => {
-                        actions.push([name.clone(), of.clone(), String::new()]);
-                    }
-                    _ => return Err(format!("`{name}` needs text")),
-                }
+        let mut actions = Vec::new();
+        if let Some(url) = keys.text("open") {
+            if !url.starts_with("http://") && !url.starts_with("https://") {
+                return Err(ActionError::UnsupportedUrl(url).into());
             }
+            actions.push(Action { name: "open", target: url, text: String::new() });
+        }
+
+        let entries = match &values["do"] {
+            Value::Null => &[],
+            Value::Array(entries) => entries.as_slice(),
+            single => std::slice::from_ref(single),
+        };
+        for entry in entries {
+            read_actions(entry, &mut actions)?;
         }
         if actions.is_empty() {
-            return Err("use `open` or `do`".to_owned());
+            return Err(ActionError::NoActions.into());
         }
-        match keys.duration("wait")?.unwrap_or(WAIT) {
-            wait if wait < Duration::from_millis(1) => Err("`wait` is at least 1ms".to_owned()),
-            wait => Ok(Self { actions, wait }),
+
+        let wait = keys.duration("wait")?.unwrap_or(DEFAULT_WAIT);
+        if wait < Duration::from_millis(1) {
+            return Err(PrepareError::must_be("wait", "at least 1ms"));
         }
+        Ok(Self { actions, wait })
     }
 
-    /// The driver extracts the page's content only if `reads` is set.
-    pub(super) fn for_driver(&self, reads: bool) -> Value {
-        json!({ "actions": self.actions, "wait": self.wait.as_secs_f64() * 1e3, "reads": reads })
+    /// Builds the request for the driver, which extracts the page's text only with `needs_body`.
+    pub(super) fn for_driver(&self, needs_body: bool) -> Value {
+        let wait_millis = self.wait.as_secs_f64() * 1e3;
+        json!({ "actions": self.actions, "wait": wait_millis, "reads": needs_body })
     }
+}
+
+/// One interaction with a page.
+struct Action {
+    /// A key of [`ACTION`].
+    name: &'static str,
+    /// A selector, or the URL to open.
+    target: String,
+    /// The argument, such as the text to enter. It is empty for actions that take none.
+    text: String,
+}
+
+/// The driver expects an action as an array.
+impl Serialize for Action {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        [self.name, &self.target, &self.text].serialize(serializer)
+    }
+}
+
+/// Appends the actions of one entry in `do`. A key such as `fill` gives one action per selector.
+fn read_actions(entry: &Value, actions: &mut Vec<Action>) -> Result<(), ActionError> {
+    for (name, value) in entry.as_object().ok_or(ActionError::NotAMapping)? {
+        let Some(key) = ACTION.keys.iter().find(|key| key.name == name) else {
+            return Err(ActionError::UnknownAction(name.clone()));
+        };
+
+        match (key.kind, value) {
+            (Map(_), Value::Object(_)) => {
+                for (selector, text) in Keys(entry).pairs(name) {
+                    actions.push(Action { name: key.name, target: selector.clone(), text });
+                }
+            }
+            (Map(_), _) => return Err(ActionError::NeedsMapping(key.name)),
+            (_, Value::String(target)) if !target.is_empty() => {
+                actions.push(Action {
+                    name: key.name,
+                    target: target.clone(),
+                    text: String::new(),
+                });
+            }
+            _ => return Err(ActionError::NeedsString(key.name)),
+        }
+    }
+    Ok(())
+}
+
+/// A mistake in the keys `open` and `do`.
+#[derive(Debug, thiserror::Error)]
+enum ActionError {
+    #[error(
+        "cannot open `{0}`: begin it with http:// or https://, or with `/` in a test with a `target`"
+    )]
+    UnsupportedUrl(String),
+    #[error("use `open` or `do`")]
+    NoActions,
+    #[error("each action is a mapping, such as `click: button`")]
+    NotAMapping,
+    #[error("there is no action `{0}`: use {names}", names = action_names())]
+    UnknownAction(String),
+    #[error("`{0}` needs `{{ SELECTOR: TEXT }}`")]
+    NeedsMapping(&'static str),
+    #[error("`{0}` needs a non-empty string")]
+    NeedsString(&'static str),
+}
+
+impl From<ActionError> for PrepareError {
+    fn from(error: ActionError) -> Self {
+        Self::protocol(error)
+    }
+}
+
+fn action_names() -> String {
+    ACTION.names().collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -154,13 +216,13 @@ mod tests {
             (json!({ "open": "file:///etc/hostname" }), "cannot open"),
             (json!({ "do": [{ "klick": "a" }] }), "no action `klick`"),
             (json!({ "do": [{ "fill": "a" }] }), "SELECTOR: TEXT"),
-            (json!({ "do": [{ "click": "" }] }), "needs text"),
+            (json!({ "do": [{ "click": "" }] }), "needs a non-empty string"),
             (json!({ "do": ["a"] }), "is a mapping"),
             (json!({ "open": "http://a", "wait": "0s" }), "at least 1ms"),
         ];
         for (keys, words) in rows {
-            let why = Step::read(&keys).err().unwrap();
-            assert!(why.contains(words), "{why}");
+            let message = Step::read(&keys).err().unwrap().to_string();
+            assert!(message.contains(words), "{message}");
         }
     }
 }

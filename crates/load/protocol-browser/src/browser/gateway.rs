@@ -4,33 +4,50 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::select;
 use hyperscale_net::{Dialer, Failure, Origin, Unsent, clock};
 use hyperscale_protocol::Pump;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+// These codes are defined in RFC 1928.
 const VERSION: u8 = 5;
+const NO_AUTHENTICATION: u8 = 0;
 const CONNECT: u8 = 1;
+const IPV4: u8 = 1;
+const DOMAIN_NAME: u8 = 3;
+const IPV6: u8 = 4;
+const SUCCEEDED: u8 = 0;
+const GENERAL_FAILURE: u8 = 1;
+
 /// Connections of one iteration. Further ones wait.
 const CONNECTIONS_MAX: usize = 512;
 /// Pause after a failed `accept`, as when file descriptors run out.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The proxy of one iteration. Its connections end with it.
 pub(super) struct Gateway {
     pub(super) port: u16,
-    tally: Rc<Tally>,
+    statistics: Rc<Statistics>,
     _server: Pump,
 }
 
+/// The number of bytes that a browser has sent and received.
+pub(super) struct Traffic {
+    pub(super) sent: usize,
+    pub(super) received: usize,
+}
+
+/// The results of all connections of a proxy.
 #[derive(Default)]
-struct Tally {
-    /// Bytes sent and received.
-    traffic: [Cell<usize>; 2],
+struct Statistics {
+    bytes_sent: Cell<usize>,
+    bytes_received: Cell<usize>,
     /// The last failure to open a connection.
     failure: RefCell<Option<Failure>>,
 }
@@ -39,74 +56,100 @@ impl Gateway {
     pub(super) fn open(dialer: &Rc<Dialer>) -> io::Result<Self> {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
-        let (port, tally) = (listener.local_addr()?.port(), Rc::default());
-        let server = serve(TcpListener::from_std(listener)?, Rc::clone(dialer), Rc::clone(&tally));
-        Ok(Self { port, tally, _server: Pump::new(server) })
+        let port = listener.local_addr()?.port();
+
+        let statistics = Rc::default();
+        let server =
+            serve(TcpListener::from_std(listener)?, Rc::clone(dialer), Rc::clone(&statistics));
+        Ok(Self { port, statistics, _server: Pump::new(server) })
     }
 
     /// Bytes sent and received since the last call.
-    pub(super) fn take_traffic(&self) -> [usize; 2] {
-        self.tally.traffic.each_ref().map(Cell::take)
+    pub(super) fn take_traffic(&self) -> Traffic {
+        Traffic {
+            sent: self.statistics.bytes_sent.take(),
+            received: self.statistics.bytes_received.take(),
+        }
     }
 
     pub(super) fn take_failure(&self) -> Option<Failure> {
-        self.tally.failure.take()
+        self.statistics.failure.take()
     }
 }
 
-async fn serve(listener: TcpListener, dialer: Rc<Dialer>, tally: Rc<Tally>) {
+async fn serve(listener: TcpListener, dialer: Rc<Dialer>, statistics: Rc<Statistics>) {
     let mut open = JoinSet::new();
     loop {
+        // Finished connections must not count toward the limit.
         while open.try_join_next().is_some() {}
         if open.len() >= CONNECTIONS_MAX {
             open.join_next().await;
         }
+
         match listener.accept().await {
             // An error ends both sides, and the browser reports it.
             Ok((browser, _)) => {
-                open.spawn_local(relay(browser, Rc::clone(&dialer), Rc::clone(&tally)));
+                open.spawn_local(relay(browser, Rc::clone(&dialer), Rc::clone(&statistics)));
             }
             Err(error) => {
-                let why = format!("cannot accept a connection of the browser: {error}");
-                tally.failure.replace(Some(Failure::unconnected(Unsent::of_opening(&error), why)));
-                clock::sleep_until(clock::now() + ACCEPT_AGAIN).await;
+                let message = format!("cannot accept a connection from the browser: {error}");
+                statistics
+                    .failure
+                    .replace(Some(Failure::unconnected(Unsent::of_opening(&error), message)));
+                clock::sleep_until(clock::now() + ACCEPT_RETRY_DELAY).await;
             }
         }
     }
 }
 
-async fn relay(mut browser: TcpStream, dialer: Rc<Dialer>, tally: Rc<Tally>) -> io::Result<()> {
+/// Connects to the server that the browser asks for, and copies bytes in both directions.
+async fn relay(
+    mut browser: TcpStream,
+    dialer: Rc<Dialer>,
+    statistics: Rc<Statistics>,
+) -> io::Result<()> {
     browser.set_nodelay(true)?;
-    let origin = greet(&mut browser).await?;
-    let reply = |code| [VERSION, code, 0, 1, 0, 0, 0, 0, 0, 0];
+    let origin = handshake(&mut browser).await?;
+
     let server = match dialer.dial(&origin, &[]).await {
         Ok((server, _)) => server,
         Err(failure) => {
-            tally.failure.replace(Some(failure));
-            return browser.write_all(&reply(1)).await;
+            statistics.failure.replace(Some(failure));
+            return browser.write_all(&reply(GENERAL_FAILURE)).await;
         }
     };
-    browser.write_all(&reply(0)).await?;
+    browser.write_all(&reply(SUCCEEDED)).await?;
+
     let (from_browser, to_browser) = browser.split();
     let (from_server, to_server) = tokio::io::split(server);
-    let [sent, received] = &tally.traffic;
-    let (up, down) = (copy(from_browser, to_server, sent), copy(from_server, to_browser, received));
+    let upload = copy(from_browser, to_server, &statistics.bytes_sent);
+    let download = copy(from_server, to_browser, &statistics.bytes_received);
+
     // Browsers do not half-close, so the end of either direction ends both.
-    futures_util::future::select(std::pin::pin!(up), std::pin::pin!(down)).await.factor_first().0
+    select(pin!(upload), pin!(download)).await.factor_first().0
+}
+
+/// Builds the reply to a request to connect. The bound address is left as `0.0.0.0:0`.
+const fn reply(code: u8) -> [u8; 10] {
+    [VERSION, code, 0, IPV4, 0, 0, 0, 0, 0, 0]
 }
 
 /// Performs the SOCKS5 handshake, and returns the destination (RFC 1928).
-async fn greet(browser: &mut TcpStream) -> io::Result<Origin> {
+async fn handshake(browser: &mut TcpStream) -> io::Result<Origin> {
     let invalid = || io::Error::other("not a SOCKS5 request to connect");
     let [VERSION] = read(browser).await? else { return Err(invalid()) };
-    let _methods = counted(browser).await?;
-    browser.write_all(&[VERSION, 0]).await?;
+    let _methods = read_length_prefixed(browser).await?;
+    browser.write_all(&[VERSION, NO_AUTHENTICATION]).await?;
+
     let host = match read(browser).await? {
-        [VERSION, CONNECT, _, 1] => Ipv4Addr::from(read::<4>(browser).await?).to_string(),
-        [VERSION, CONNECT, _, 3] => String::from_utf8_lossy(&counted(browser).await?).into_owned(),
-        [VERSION, CONNECT, _, 4] => Ipv6Addr::from(read::<16>(browser).await?).to_string(),
+        [VERSION, CONNECT, _, IPV4] => Ipv4Addr::from(read::<4>(browser).await?).to_string(),
+        [VERSION, CONNECT, _, DOMAIN_NAME] => {
+            String::from_utf8_lossy(&read_length_prefixed(browser).await?).into_owned()
+        }
+        [VERSION, CONNECT, _, IPV6] => Ipv6Addr::from(read::<16>(browser).await?).to_string(),
         _ => return Err(invalid()),
     };
+
     // The host may be written into a request to another proxy.
     if !host.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(invalid());
@@ -121,7 +164,7 @@ async fn read<const N: usize>(from: &mut TcpStream) -> io::Result<[u8; N]> {
 }
 
 /// Reads bytes with a one-byte length prefix.
-async fn counted(from: &mut TcpStream) -> io::Result<Vec<u8>> {
+async fn read_length_prefixed(from: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; from.read_u8().await?.into()];
     from.read_exact(&mut bytes).await?;
     Ok(bytes)

@@ -1,19 +1,21 @@
-//! Installs what the driver needs, and starts it.
+//! Installs and starts the driver, which is the Node.js program that controls Chromium.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
+use std::rc::Rc;
 
-use hyperscale_protocol::process::{Process, spawn};
+use hyperscale_protocol::process::{HandshakeError, Process, spawn};
 use serde::{Deserialize, Serialize};
 
-use crate::browser::cpu;
-use crate::browser::cpu::Watch;
+use crate::browser::cpu::TrackedDriver;
 
-/// Neither has dependencies.
+/// The npm packages of the driver. Neither has dependencies, so these versions pin everything.
 const PACKAGES: [&str; 2] = ["playwright-core@1.66.1", "web-vitals@6.2.3"];
-const FILE: &str = "setup.json";
-const COMMAND: &str = "run `hyperscale browser setup` on each machine that sends this load";
-const DRIVER: [(&str, &[u8]); 9] = [
+const SETUP_FILE: &str = "setup.json";
+const SETUP_HINT: &str = "run `hyperscale browser setup` on each machine that sends this load";
+/// The source files of the driver, with the entry point first.
+const DRIVER_FILES: [(&str, &[u8]); 9] = [
     ("main.cjs", include_bytes!("driver/main.cjs")),
     ("events.cjs", include_bytes!("driver/events.cjs")),
     ("requests.cjs", include_bytes!("driver/requests.cjs")),
@@ -24,6 +26,9 @@ const DRIVER: [(&str, &[u8]); 9] = [
     ("step.cjs", include_bytes!("driver/step.cjs")),
     ("visit.cjs", include_bytes!("driver/visit.cjs")),
 ];
+
+/// A running driver, whose CPU usage is measured.
+pub(crate) type Driver = Process<TrackedDriver>;
 
 /// The browser configuration of this machine. Its file is also the operator's consent to run
 /// browsers.
@@ -37,17 +42,8 @@ pub struct Setup {
     pub sandbox: bool,
     /// The version of the browser when it was set up.
     pub version: String,
+    /// The installed packages. If they differ from [`PACKAGES`], the setup is outdated.
     packages: Vec<String>,
-}
-
-fn directory() -> Result<PathBuf, String> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
-    let data =
-        || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
-    let directory = variable("HYPERSCALE_BROWSER_DIR")
-        .or_else(|| Some(data()?.join("hyperscale/browser")))
-        .ok_or("there is no home directory for browsers; set HYPERSCALE_BROWSER_DIR")?;
-    std::path::absolute(&directory).map_err(|error| format!("{}: {error}", directory.display()))
 }
 
 impl Setup {
@@ -57,74 +53,66 @@ impl Setup {
         Self::read().is_ok()
     }
 
-    fn read() -> Result<Self, String> {
-        let directory = directory()?;
-        let path = directory.join(FILE);
-        let read =
+    fn read() -> Result<Self, SetupError> {
+        let directory = setup_directory()?;
+        let path = directory.join(SETUP_FILE);
+        let saved =
             std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Self>(&bytes)?));
-        match read {
+        match saved {
             Ok(setup) if setup.packages == PACKAGES => Ok(Self { directory, ..setup }),
-            Ok(_) => {
-                Err(format!("browsers were set up for another version of Hyperscale: {COMMAND}"))
-            }
-            Err(error) => {
-                Err(format!("browsers are not set up: {COMMAND} ({}: {error})", path.display()))
-            }
+            Ok(_) => Err(SetupError::Outdated),
+            Err(cause) => Err(SetupError::NotSetUp { path, cause }),
         }
     }
 
-    fn json(&self) -> Result<String, String> {
-        serde_json::to_string(self).map_err(|error| error.to_string())
-    }
-
-    fn node(&self, program: &Path) -> Command {
+    fn node_command(&self, program: &Path) -> Command {
         let mut command = Command::new("node");
         command.arg(program).env("PLAYWRIGHT_BROWSERS_PATH", self.directory.join("browsers"));
         command
     }
 
+    fn download_chromium(&self) -> Result<(), SetupError> {
+        let mut playwright =
+            self.node_command(&self.directory.join("node_modules/playwright-core/cli.js"));
+        playwright.args(["install", "--only-shell", "chromium"]);
+        run_installer(&mut playwright).map_err(|cause| SetupError::Download(Box::new(cause)))
+    }
+
     /// Starts the browser, and returns its version.
-    async fn probe(&self) -> Result<String, String> {
+    async fn probe_version(&self) -> Result<String, SetupError> {
         #[derive(Deserialize)]
         struct Greeting {
             version: String,
         }
-        let read = |line: &[u8], _| serde_json::from_slice(line).map_err(|error| error.to_string());
-        let driver: Process<Greeting> = self.launch(read).await?;
+
+        let driver: Process<Greeting> =
+            self.launch(|line, _| Ok(serde_json::from_slice(line)?)).await?;
         Ok(driver.greeting.version)
     }
 
+    /// Starts the driver. `on_greeting` gets its first line of output and its process ID.
     async fn launch<A>(
         &self,
-        read: impl FnOnce(&[u8], u32) -> Result<A, String>,
-    ) -> Result<Process<A>, String> {
-        let json = self.json()?;
-        let spawned = spawn(DRIVER.into_iter(), |main| {
-            let mut command = self.node(main);
+        on_greeting: impl FnOnce(&[u8], u32) -> Result<A, SetupError>,
+    ) -> Result<Process<A>, SetupError> {
+        let json = serde_json::to_string(self)?;
+        let spawned = spawn(DRIVER_FILES.into_iter(), |main| {
+            let mut command = self.node_command(main);
             command.arg(json);
             command
         });
-        let spawned = spawned.map_err(|error| format!("browsers need Node.js: {error}"))?;
-        Process::handshake("browser", spawned, read).await.map_err(|error| error.to_string())
+        let spawned = spawned.map_err(SetupError::SpawnDriver)?;
+
+        Process::handshake("browser", spawned, on_greeting)
+            .await
+            .map_err(|cause| SetupError::Handshake(Box::new(cause)))
     }
 }
 
-/// Starts a driver with its browser.
-pub(super) async fn start() -> Result<Driver, String> {
-    let watch = |_: &[u8], id| Watch::new(id).map_err(|error| error.to_string());
-    Setup::read()?.launch(watch).await
-}
-
-/// Runs an installer, whose output the user sees.
-fn run(command: &mut Command) -> Result<(), String> {
-    let name = command.get_program().display().to_string();
-    match command.stdin(Stdio::null()).stdout(std::io::stderr()).status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("{name} failed ({status})")),
-        Err(error) => {
-            Err(format!("cannot run {name}: {error}; install Node.js 20 or later with npm"))
-        }
-    }
+/// Starts a driver with its browser. All VUs that wait for the driver share the error.
+pub(super) async fn start() -> Result<Driver, Rc<SetupError>> {
+    let track_cpu = |_: &[u8], id| TrackedDriver::new(id).map_err(SetupError::CpuThread);
+    Ok(Setup::read()?.launch(track_cpu).await?)
 }
 
 /// Installs Playwright, and its Chromium if there is no `executable`, and verifies that the browser
@@ -132,38 +120,103 @@ fn run(command: &mut Command) -> Result<(), String> {
 ///
 /// # Errors
 /// If the directory is not writable, an installation fails, or the browser does not start.
-pub async fn set_up(executable: Option<PathBuf>) -> Result<Setup, String> {
-    let directory = directory()?;
-    let unwritable = |error| format!("cannot write to {}: {error}", directory.display());
+pub async fn set_up(executable: Option<PathBuf>) -> Result<Setup, SetupError> {
+    let directory = setup_directory()?;
+    let unwritable = |cause| SetupError::Unwritable { directory: directory.clone(), cause };
     std::fs::create_dir_all(&directory).map_err(unwritable)?;
-    let mut npm = Command::new("npm");
-    npm.args(["install", "--save-exact", "--ignore-scripts", "--no-audit", "--no-fund"]);
-    run(npm.args(["--prefer-offline", "--prefix"]).arg(&directory).args(PACKAGES))?;
+    install_packages(&directory)?;
+
     let mut setup = Setup {
         directory: directory.clone(),
         executable,
+        // Chromium refuses to run as root with its sandbox.
         sandbox: !rustix::process::getuid().is_root(),
         version: String::new(),
         packages: PACKAGES.map(str::to_owned).to_vec(),
     };
     if setup.executable.is_none() {
-        let installer = directory.join("node_modules/playwright-core/cli.js");
-        run(setup.node(&installer).args(["install", "--only-shell", "chromium"])).map_err(
-            |why| format!("cannot download Chromium: {why}; install it with your package manager"),
-        )?;
+        setup.download_chromium()?;
     }
-    setup.version = match setup.probe().await {
+
+    // Not every system supports the sandbox, so a failed start is repeated without it.
+    setup.version = match setup.probe_version().await {
         Err(_) if setup.sandbox => {
             setup.sandbox = false;
-            setup.probe().await?
+            setup.probe_version().await?
         }
-        probed => probed?,
+        result => result?,
     };
-    std::fs::write(directory.join(FILE), setup.json()?).map_err(unwritable)?;
+
+    // The file enables browsers on this machine, so it is written only after a successful start.
+    let json = serde_json::to_string(&setup)?;
+    std::fs::write(directory.join(SETUP_FILE), json).map_err(unwritable)?;
     Ok(setup)
 }
 
-pub(crate) type Driver = Process<cpu::Watch>;
+fn setup_directory() -> Result<PathBuf, SetupError> {
+    let directory = if let Some(directory) = path_from_env("HYPERSCALE_BROWSER_DIR") {
+        directory
+    } else if let Some(data_home) = path_from_env("XDG_DATA_HOME") {
+        data_home.join("hyperscale/browser")
+    } else {
+        path_from_env("HOME").ok_or(SetupError::NoHome)?.join(".local/share/hyperscale/browser")
+    };
+    std::path::absolute(&directory)
+        .map_err(|cause| SetupError::InvalidDirectory { directory, cause })
+}
+
+fn path_from_env(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn install_packages(directory: &Path) -> Result<(), SetupError> {
+    let mut npm = Command::new("npm");
+    npm.args(["install", "--save-exact", "--ignore-scripts", "--no-audit", "--no-fund"]);
+    npm.args(["--prefer-offline", "--prefix"]).arg(directory).args(PACKAGES);
+    run_installer(&mut npm)
+}
+
+/// Runs an installer, and shows its output on stderr.
+fn run_installer(command: &mut Command) -> Result<(), SetupError> {
+    let program = command.get_program().display().to_string();
+    match command.stdin(Stdio::null()).stdout(io::stderr()).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(SetupError::InstallerFailed { program, status }),
+        Err(cause) => Err(SetupError::SpawnInstaller { program, cause }),
+    }
+}
+
+/// The browser cannot be installed or started. Each message includes its cause.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum SetupError {
+    #[error("there is no home directory for browsers; set HYPERSCALE_BROWSER_DIR")]
+    NoHome,
+    #[error("{directory}: {cause}")]
+    InvalidDirectory { directory: PathBuf, cause: io::Error },
+    #[error("cannot write to {directory}: {cause}")]
+    Unwritable { directory: PathBuf, cause: io::Error },
+    #[error("browsers are not set up: {SETUP_HINT} ({path}: {cause})")]
+    NotSetUp { path: PathBuf, cause: io::Error },
+    #[error("browsers were set up for another version of Hyperscale: {SETUP_HINT}")]
+    Outdated,
+    #[error("cannot run {program}: {cause}; install Node.js 20 or later with npm")]
+    SpawnInstaller { program: String, cause: io::Error },
+    #[error("{program} failed ({status})")]
+    InstallerFailed { program: String, status: ExitStatus },
+    #[error("cannot download Chromium: {0}; install it with your package manager")]
+    Download(Box<Self>),
+    #[error("browsers need Node.js: {0}")]
+    SpawnDriver(io::Error),
+    #[error("{0}")]
+    Handshake(Box<HandshakeError<Self>>),
+    /// The thread that measures the CPU usage of browsers cannot be started.
+    #[error(transparent)]
+    CpuThread(io::Error),
+    /// The setup cannot be serialized, or the driver's greeting is invalid.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
 
 #[cfg(test)]
 mod tests {
