@@ -228,8 +228,7 @@ impl Events {
         }
 
         if let Some(until) = &self.limit.until {
-            self.has_until_text |=
-                after_name.windows(until.len()).any(|part| part == until.as_bytes());
+            self.has_until_text |= memchr::memmem::find(after_name, until.as_bytes()).is_some();
         }
     }
 

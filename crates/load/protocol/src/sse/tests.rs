@@ -59,3 +59,12 @@ fn a_response_that_ends_early_names_the_missing_event() {
     assert_eq!(failure.message, "the response ended after 2 events, before event 3");
     assert!(read(&EventLimit::default(), &[]).check().is_ok());
 }
+
+#[test]
+fn an_empty_until_text_matches_the_first_event() {
+    let limit = EventLimit { until: Some(String::new()), ..EventLimit::default() };
+
+    let events = read(&limit, &[b"data: 1\n\ndata: 2\n\n"]);
+
+    assert_eq!((events.count, events.is_finished), (1, true));
+}
