@@ -1,30 +1,43 @@
 //! WebSocket framing for clients (RFC 6455, section 5) and compression (RFC 7692), without I/O.
 #![expect(missing_docs, clippy::missing_errors_doc, reason = "the names are those of the RFCs")]
 
+mod deflate;
+mod violation;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+use flate2::Decompress;
 use sha1::{Digest as _, Sha1};
 
 use crate::budget::KEPT_BYTES_MAX;
+pub use crate::websocket::deflate::Deflate;
+use crate::websocket::deflate::{TAIL, decompress_with};
+pub use crate::websocket::violation::Violation;
+use crate::websocket::violation::{INVALID_TEXT, invalid, too_large};
 
 /// The GUID that servers hash with the client's key.
-const MAGIC: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+const HANDSHAKE_GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Codes of close frames (RFC 6455, section 7.4.1).
+/// The close code for a normal closure (RFC 6455, section 7.4.1).
 pub const NORMAL: u16 = 1000;
-const INVALID_FRAME: u16 = 1002;
-const INVALID_TEXT: u16 = 1007;
-const TOO_LARGE: u16 = 1009;
 
+// The first byte of a frame has these flags and the opcode.
 const IS_LAST: u8 = 0x80;
 const IS_COMPRESSED: u8 = 0x40;
 const IS_RESERVED: u8 = 0x30;
+const OPCODE_MASK: u8 = 0x0f;
+/// The opcode of all frames of a fragmented message except the first.
+const CONTINUATION: u8 = 0;
+
+// The second byte has this flag, and either the payload length or one of two markers.
 const IS_MASKED: u8 = 0x80;
+const U16_LENGTH_FOLLOWS: u8 = 126;
+const U64_LENGTH_FOLLOWS: u8 = 127;
+
+/// Two fixed bytes, a 64-bit length, and a mask.
+const HEADER_BYTES_MAX: usize = 2 + 8 + 4;
 /// Maximum payload of a control frame.
 const CONTROL_BYTES_MAX: usize = 125;
-/// The end of each compressed message, which is omitted on the wire.
-const TAIL: [u8; 4] = [0, 0, 0xff, 0xff];
 
 /// A new value for `sec-websocket-key`.
 #[must_use]
@@ -35,7 +48,7 @@ pub fn new_key() -> String {
 /// The `sec-websocket-accept` value for a key.
 #[must_use]
 pub fn accept_of(key: &str) -> String {
-    STANDARD.encode(Sha1::digest(format!("{key}{MAGIC}")))
+    STANDARD.encode(Sha1::digest(format!("{key}{HANDSHAKE_GUID}")))
 }
 
 /// The opcode of a message.
@@ -49,8 +62,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    const fn of(number: u8) -> Option<Self> {
-        Some(match number {
+    const fn from_opcode(opcode: u8) -> Option<Self> {
+        Some(match opcode {
             1 => Self::Text,
             2 => Self::Binary,
             8 => Self::Close,
@@ -90,96 +103,35 @@ impl Message {
 
     /// `None` if it is binary.
     pub fn text(&self) -> Option<&str> {
-        str::from_utf8(&self.data).ok().filter(|_| self.kind == Kind::Text)
+        if self.kind == Kind::Text { str::from_utf8(&self.data).ok() } else { None }
     }
-}
-
-/// A protocol violation by the server: the code to close with, and a description.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Violation(pub u16, pub String);
-
-fn invalid<T>(why: impl Into<String>) -> Result<T, Violation> {
-    Err(Violation(INVALID_FRAME, why.into()))
-}
-
-/// Compresses without context takeover, so that all connections of a core can share it.
-#[derive(Debug)]
-pub struct Deflate {
-    compress: Compress,
-    decompress: Decompress,
-}
-
-impl Default for Deflate {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Deflate {
-    pub fn new() -> Self {
-        let compress = Compress::new(Compression::default(), false);
-        Self { compress, decompress: Decompress::new(false) }
-    }
-
-    fn compressed(&mut self, data: &[u8]) -> Vec<u8> {
-        self.compress.reset();
-        let mut out = Vec::with_capacity(data.len() / 2 + 64);
-        loop {
-            let read = usize::try_from(self.compress.total_in()).unwrap_or(data.len());
-            // It fails only if it is used after its end, which a flush is not.
-            let status = self.compress.compress_vec(&data[read..], &mut out, FlushCompress::Sync);
-            if status.is_err() || out.len() < out.capacity() {
-                out.truncate(out.len().saturating_sub(TAIL.len()));
-                return out;
-            }
-            out.reserve(out.len());
-        }
-    }
-}
-
-/// Decompresses a message to which [`TAIL`] has been appended.
-fn decompressed(decompress: &mut Decompress, data: &[u8]) -> Result<Vec<u8>, Violation> {
-    let mut out = Vec::with_capacity((4 * data.len()).min(KEPT_BYTES_MAX));
-    let start = decompress.total_in();
-    loop {
-        let (read, made) = (decompress.total_in() - start, out.len());
-        let rest = &data[usize::try_from(read).unwrap_or(data.len())..];
-        let status = decompress.decompress_vec(rest, &mut out, FlushDecompress::Sync);
-        match status {
-            Err(error) => return invalid(format!("invalid compression: {error}")),
-            Ok(_) if out.len() > KEPT_BYTES_MAX => return too_large(),
-            Ok(Status::StreamEnd) => return Ok(out),
-            Ok(_) if out.len() == out.capacity() => out.reserve(out.len().max(1_024)),
-            // The decoder may stop early; it is done when it makes no progress.
-            Ok(_) if out.len() == made && decompress.total_in() - start == read => return Ok(out),
-            Ok(_) => {}
-        }
-    }
-}
-
-fn too_large<T>() -> Result<T, Violation> {
-    Err(Violation(TOO_LARGE, format!("a message has more than {} MiB", KEPT_BYTES_MAX >> 20)))
 }
 
 /// Appends a message as one frame, compressed if `deflate` is given.
 pub fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut Deflate>) {
-    let deflate = deflate.filter(|_| kind.is_data());
-    let compressed = deflate.map(|deflate| deflate.compressed(data));
+    // Control frames are never compressed.
+    let compressed = match deflate {
+        Some(deflate) if kind.is_data() => Some(deflate.compress_message(data)),
+        _ => None,
+    };
     let flag = if compressed.is_some() { IS_COMPRESSED } else { 0 };
     let data = compressed.as_deref().unwrap_or(data);
-    out.reserve(data.len() + 14);
+
+    out.reserve(data.len() + HEADER_BYTES_MAX);
     out.push(IS_LAST | flag | kind as u8);
     match (u8::try_from(data.len()), u16::try_from(data.len())) {
-        (Ok(length @ ..=125), _) => out.push(IS_MASKED | length),
+        (Ok(length @ ..U16_LENGTH_FOLLOWS), _) => out.push(IS_MASKED | length),
         (_, Ok(length)) => {
-            out.push(IS_MASKED | 126);
+            out.push(IS_MASKED | U16_LENGTH_FOLLOWS);
             out.extend_from_slice(&length.to_be_bytes());
         }
         _ => {
-            out.push(IS_MASKED | 127);
+            out.push(IS_MASKED | U64_LENGTH_FOLLOWS);
             out.extend_from_slice(&(data.len() as u64).to_be_bytes());
         }
     }
+
+    // A client must XOR its payload with a random mask, which precedes the payload.
     let mask = fastrand::u32(..).to_ne_bytes();
     out.extend_from_slice(&mask);
     let start = out.len();
@@ -191,12 +143,25 @@ pub fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut De
 
 /// A frame that borrows its payload.
 struct Frame<'a> {
+    /// The first byte, with the flags and the opcode.
     head: u8,
     data: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
-    /// The first frame, and what follows it; `None` if it is not whole.
+    const fn opcode(&self) -> u8 {
+        self.head & OPCODE_MASK
+    }
+
+    const fn is_last(&self) -> bool {
+        self.head & IS_LAST != 0
+    }
+
+    const fn is_compressed(&self) -> bool {
+        self.head & IS_COMPRESSED != 0
+    }
+
+    /// Returns the first frame and the bytes after it, or `None` if the frame is incomplete.
     fn parse(bytes: &'a [u8]) -> Result<Option<(Self, &'a [u8])>, Violation> {
         let &[head, length, ref rest @ ..] = bytes else { return Ok(None) };
         if head & IS_RESERVED != 0 {
@@ -205,17 +170,20 @@ impl<'a> Frame<'a> {
         if length & IS_MASKED != 0 {
             return invalid("the server masks its frames");
         }
+
         let (length, rest) = match length {
-            126 => match rest.split_first_chunk() {
+            U16_LENGTH_FOLLOWS => match rest.split_first_chunk() {
                 Some((length, rest)) => (u64::from(u16::from_be_bytes(*length)), rest),
                 None => return Ok(None),
             },
-            127 => match rest.split_first_chunk() {
+            U64_LENGTH_FOLLOWS => match rest.split_first_chunk() {
                 Some((length, rest)) => (u64::from_be_bytes(*length), rest),
                 None => return Ok(None),
             },
             length => (u64::from(length), rest),
         };
+
+        // An oversized frame is rejected by its header, before its payload is buffered.
         match usize::try_from(length) {
             Ok(length) if length <= KEPT_BYTES_MAX => {
                 Ok(rest.split_at_checked(length).map(|(data, rest)| (Self { head, data }, rest)))
@@ -231,19 +199,20 @@ struct PartialMessage {
     message: Message,
     is_compressed: bool,
     /// Bytes that have been validated as UTF-8.
-    checked: usize,
+    validated_bytes: usize,
 }
 
 impl PartialMessage {
     /// Validates a text message incrementally. Only a fragment may end within a character.
-    fn check(&mut self, is_whole: bool) -> Result<(), Violation> {
+    fn validate_text(&mut self, is_complete: bool) -> Result<(), Violation> {
         if self.message.kind != Kind::Text {
             return Ok(());
         }
-        match std::str::from_utf8(&self.message.data[self.checked..]) {
-            Ok(_) => self.checked = self.message.data.len(),
-            Err(error) if error.error_len().is_none() && !is_whole => {
-                self.checked += error.valid_up_to();
+
+        match std::str::from_utf8(&self.message.data[self.validated_bytes..]) {
+            Ok(_) => self.validated_bytes = self.message.data.len(),
+            Err(error) if error.error_len().is_none() && !is_complete => {
+                self.validated_bytes += error.valid_up_to();
             }
             Err(_) => return Err(Violation(INVALID_TEXT, "a text is not UTF-8".to_owned())),
         }
@@ -259,7 +228,8 @@ pub struct Reader {
     partial: Option<PartialMessage>,
     /// Whether the two sides have agreed to compress.
     pub may_compress: bool,
-    /// Set if the server uses context takeover.
+    /// The connection's own decompressor. It is set if the server uses context takeover, which lets
+    /// a message refer to the data of earlier messages.
     pub context: Option<Box<Decompress>>,
 }
 
@@ -271,14 +241,14 @@ impl Reader {
         Self { may_compress: true, context, ..Self::default() }
     }
 
-    /// Parses bytes, and passes each complete message to `hand_out`.
+    /// Parses bytes, and passes each complete message to `on_message`.
     pub fn take(
         &mut self,
         bytes: &[u8],
         deflate: &mut Deflate,
-        hand_out: impl FnMut(Message),
+        on_message: impl FnMut(Message),
     ) -> Result<(), Violation> {
-        self.take_with(bytes, Some(deflate), hand_out)
+        self.take_with(bytes, Some(deflate), on_message)
     }
 
     /// Like [`Self::take`]. Without `deflate`, a compressed message is a violation.
@@ -286,93 +256,125 @@ impl Reader {
         &mut self,
         bytes: &[u8],
         mut deflate: Option<&mut Deflate>,
-        mut hand_out: impl FnMut(Message),
+        mut on_message: impl FnMut(Message),
     ) -> Result<(), Violation> {
-        let mut all = std::mem::take(&mut self.rest);
-        let is_continued = !all.is_empty();
+        // Frames are parsed in place, unless the previous chunk ended within a frame.
+        let mut buffered = std::mem::take(&mut self.rest);
+        let is_continued = !buffered.is_empty();
         if is_continued {
-            all.extend_from_slice(bytes);
+            buffered.extend_from_slice(bytes);
         }
-        let bytes = if is_continued { &all[..] } else { bytes };
-        let mut left = bytes;
-        while let Some((frame, rest)) = Frame::parse(left)? {
-            left = rest;
-            if let Some(message) = self.message(&frame, deflate.as_deref_mut())? {
-                hand_out(message);
+        let input = if is_continued { &buffered[..] } else { bytes };
+
+        let mut unparsed = input;
+        while let Some((frame, rest)) = Frame::parse(unparsed)? {
+            unparsed = rest;
+            if let Some(message) = self.on_frame(&frame, deflate.as_deref_mut())? {
+                on_message(message);
             }
         }
-        self.rest = match (is_continued, bytes.len() - left.len()) {
-            // A large frame comes in many pieces.
-            (true, 0) => all,
-            _ => left.to_vec(),
-        };
+
+        // A large frame arrives in many chunks, and must not be copied for each. Otherwise, the
+        // buffer is replaced, so that an idle connection holds no memory.
+        let is_same_frame = is_continued && unparsed.len() == input.len();
+        self.rest = if is_same_frame { buffered } else { unparsed.to_vec() };
         Ok(())
     }
 
-    fn message(
+    /// Processes a frame, and returns the message that it completes, if any.
+    fn on_frame(
         &mut self,
         frame: &Frame<'_>,
         deflate: Option<&mut Deflate>,
     ) -> Result<Option<Message>, Violation> {
-        let (is_last, number) = (frame.head & IS_LAST != 0, frame.head & 0x0f);
-        let is_compressed = frame.head & IS_COMPRESSED != 0;
-        let kind = Kind::of(number);
-        if let Some(kind) = kind.filter(|kind| !kind.is_data()) {
-            if !is_last || is_compressed || frame.data.len() > CONTROL_BYTES_MAX {
+        // A control frame is a complete message, and may arrive between the fragments of another.
+        let kind = Kind::from_opcode(frame.opcode());
+        if let Some(kind) = kind
+            && !kind.is_data()
+        {
+            if !frame.is_last() || frame.is_compressed() || frame.data.len() > CONTROL_BYTES_MAX {
                 return invalid(format!("a {} frame is too long", kind.name()));
             }
             return Ok(Some(Message { kind, data: frame.data.to_vec() }));
         }
-        if is_compressed && (!self.may_compress || kind.is_none()) {
-            return invalid("a frame is compressed, which was not agreed");
-        }
-        let mut partial = match (kind, self.partial.take()) {
-            (Some(kind), None) => PartialMessage {
-                message: Message { kind, data: Vec::new() },
-                is_compressed,
-                checked: 0,
-            },
-            (None, Some(partial)) if number == 0 => partial,
-            (None, None) if number == 0 => return invalid("a message has no beginning"),
-            (Some(_), Some(_)) => return invalid("a message begins in another one"),
-            (None, _) => return invalid(format!("a frame has the unknown type {number}")),
-        };
+
+        let mut partial = self.begin_or_continue(frame, kind)?;
         let data = &mut partial.message.data;
         if data.len() + frame.data.len() > KEPT_BYTES_MAX {
             return too_large();
         }
         data.extend_from_slice(frame.data);
-        if partial.is_compressed && is_last {
+
+        // Plain text is validated as it arrives, but compressed text only when it is complete.
+        if partial.is_compressed && frame.is_last() {
             data.extend_from_slice(&TAIL);
-            *data = match (&mut self.context, deflate) {
-                (Some(context), _) => decompressed(context, data)?,
-                (None, None) => return invalid("a frame is compressed, which was not agreed"),
-                (None, Some(deflate)) => {
-                    deflate.decompress.reset(false);
-                    decompressed(&mut deflate.decompress, data)?
-                }
-            };
+            *data = self.decompress(data, deflate)?;
         }
-        if !partial.is_compressed || is_last {
-            partial.check(is_last)?;
+        if !partial.is_compressed || frame.is_last() {
+            partial.validate_text(frame.is_last())?;
         }
-        if is_last {
+
+        if frame.is_last() {
             return Ok(Some(partial.message));
         }
         self.partial = Some(partial);
         Ok(None)
     }
+
+    /// Returns the message to which a data frame belongs. `kind` is `None` for a continuation frame
+    /// or an unknown opcode.
+    fn begin_or_continue(
+        &mut self,
+        frame: &Frame<'_>,
+        kind: Option<Kind>,
+    ) -> Result<PartialMessage, Violation> {
+        // Only the first frame of a message may have the compression flag.
+        let is_compressed = frame.is_compressed();
+        if is_compressed && (!self.may_compress || kind.is_none()) {
+            return invalid("a frame is compressed, which was not agreed");
+        }
+
+        let opcode = frame.opcode();
+        match (kind, self.partial.take()) {
+            (Some(kind), None) => {
+                let message = Message { kind, data: Vec::new() };
+                Ok(PartialMessage { message, is_compressed, validated_bytes: 0 })
+            }
+            (None, Some(partial)) if opcode == CONTINUATION => Ok(partial),
+            (None, None) if opcode == CONTINUATION => invalid("a message has no beginning"),
+            (Some(_), Some(_)) => invalid("a message begins in another one"),
+            (None, _) => invalid(format!("a frame has the unknown type {opcode}")),
+        }
+    }
+
+    /// Decompresses a message with the connection's own decompressor, or else with the shared one.
+    fn decompress(
+        &mut self,
+        data: &[u8],
+        shared: Option<&mut Deflate>,
+    ) -> Result<Vec<u8>, Violation> {
+        match (&mut self.context, shared) {
+            (Some(context), _) => decompress_with(context, data),
+            (None, Some(shared)) => shared.decompress_message(data),
+            (None, None) => invalid("a frame is compressed, which was not agreed"),
+        }
+    }
 }
 
-/// The code and the reason of a close frame; without a code it has none.
+/// Returns the code and the reason of a close frame, or `None` if its payload is empty.
+// RENAME: parse_close
 pub fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
     let Some((code, reason)) = data.split_first_chunk() else {
         return if data.is_empty() { Ok(None) } else { invalid("a close frame has half a code") };
     };
+
+    // Codes from 3000 belong to libraries and applications. The gaps are reserved, or are only for
+    // local use.
     let code = u16::from_be_bytes(*code);
     if !matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
         return invalid(format!("a close frame has the invalid code {code}"));
     }
+
     match std::str::from_utf8(reason) {
         Ok(reason) => Ok(Some((code, reason))),
         Err(_) => Err(Violation(INVALID_TEXT, "the reason for closing is not UTF-8".to_owned())),
@@ -380,117 +382,4 @@ pub fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn read(reader: &mut Reader, pieces: &[&[u8]]) -> Result<Vec<Message>, Violation> {
-        let (mut messages, mut deflate) = (Vec::new(), Deflate::new());
-        for piece in pieces {
-            reader.take(piece, &mut deflate, |message| messages.push(message))?;
-        }
-        Ok(messages)
-    }
-
-    /// Converts client frames to server frames.
-    fn unmasked(bytes: &[u8]) -> Vec<u8> {
-        let (mut out, mut rest) = (Vec::new(), bytes);
-        while let &[head, length, ..] = rest {
-            let (size, length) = match length & 0x7f {
-                126 => (2, usize::from(u16::from_be_bytes([rest[2], rest[3]]))),
-                127 => (
-                    8,
-                    usize::try_from(u64::from_be_bytes(rest[2..10].try_into().unwrap())).unwrap(),
-                ),
-                length => (0, usize::from(length)),
-            };
-            let mask = &rest[2 + size..6 + size];
-            let data = &rest[6 + size..][..length];
-            out.extend([head, rest[1] & 0x7f]);
-            out.extend_from_slice(&rest[2..2 + size]);
-            out.extend(data.iter().zip(mask.iter().cycle()).map(|(byte, mask)| byte ^ mask));
-            rest = &rest[6 + size + length..];
-        }
-        out
-    }
-
-    fn message() -> impl Strategy<Value = Message> {
-        let long = (".{1,9}", 0_usize..20_000).prop_map(|(part, count)| part.repeat(count));
-        let text = prop_oneof![".{0,40}", long];
-        prop_oneof![
-            text.prop_map(|text| Message { kind: Kind::Text, data: text.into_bytes() }),
-            proptest::collection::vec(any::<u8>(), 0..300)
-                .prop_map(|data| Message { kind: Kind::Binary, data }),
-            proptest::collection::vec(any::<u8>(), 0..125)
-                .prop_map(|data| Message { kind: Kind::Ping, data }),
-        ]
-    }
-
-    proptest! {
-        #[test]
-        fn what_is_written_is_read_however_it_is_cut(
-            messages in proptest::collection::vec(message(), 1..5),
-            is_compressed: bool,
-            cut in 1_usize..2_000,
-        ) {
-            let (mut sent, mut deflate) = (Vec::new(), Deflate::new());
-            for Message { kind, data } in &messages {
-                write(&mut sent, *kind, data, is_compressed.then_some(&mut deflate));
-            }
-            let sent = unmasked(&sent);
-            let pieces: Vec<&[u8]> = sent.chunks(cut).collect();
-            let mut reader = Reader { may_compress: is_compressed, ..Reader::default() };
-
-            prop_assert_eq!(read(&mut reader, &pieces), Ok(messages));
-            prop_assert_eq!(reader.rest.capacity(), 0, "an idle connection needs no memory");
-        }
-
-        #[test]
-        fn no_bytes_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), context: bool) {
-            let mut reader = Reader { may_compress: true, ..Reader::default() };
-            reader.context = context.then(|| Box::new(Decompress::new(false)));
-            if let Ok(messages) = read(&mut reader, &[&bytes]) {
-                prop_assert!(messages.iter().all(|message| message.kind != Kind::Text
-                    || std::str::from_utf8(&message.data).is_ok()));
-            }
-            // The same as the data of a compressed message.
-            let mut sent = vec![IS_LAST | IS_COMPRESSED | 2, 126];
-            sent.extend(u16::try_from(bytes.len()).unwrap().to_be_bytes());
-            sent.extend(&bytes);
-            drop((read(&mut reader, &[&sent]), closing(&bytes).is_ok()));
-        }
-    }
-
-    #[test]
-    fn protocol_violations_are_reported() {
-        let cases: [(&[u8], u16, &str); 10] = [
-            (&[0x91, 0], INVALID_FRAME, "reserved"),
-            (&[0x81, 0x81, 0, 0, 0, 0, 0], INVALID_FRAME, "masks"),
-            (&[0x83, 0], INVALID_FRAME, "unknown type 3"),
-            (&[0x80, 0], INVALID_FRAME, "no beginning"),
-            (&[0x01, 0, 0x81, 0], INVALID_FRAME, "in another one"),
-            (&[0xc1, 0], INVALID_FRAME, "not agreed"),
-            (&[0x09, 0], INVALID_FRAME, "ping frame"),
-            (&[0x81, 1, 0xff], INVALID_TEXT, "UTF-8"),
-            (&[0x01, 2, 0xc3, 0x28], INVALID_TEXT, "UTF-8"),
-            (&[0x82, 127, 0, 0, 0, 1, 0, 0, 0, 0], TOO_LARGE, "16 MiB"),
-        ];
-        for (bytes, code, why) in cases {
-            let broken = read(&mut Reader::default(), &[bytes]).unwrap_err();
-            assert!(broken.0 == code && broken.1.contains(why), "{bytes:?}: {broken:?}");
-        }
-        assert_eq!(closing(&[3, 232, b'b']), Ok(Some((1000, "b"))));
-        assert!([&[3, 237][..], &[3], &[3, 232, 0xff]].iter().all(|data| closing(data).is_err()));
-    }
-
-    #[test]
-    fn a_small_message_that_becomes_large_is_refused() {
-        let mut sent = Vec::new();
-        write(&mut sent, Kind::Binary, &vec![0; 17 << 20], Some(&mut Deflate::new()));
-        assert!(sent.len() < 100_000);
-        let mut reader = Reader { may_compress: true, ..Reader::default() };
-
-        assert_eq!(read(&mut reader, &[&unmasked(&sent)]).unwrap_err().0, TOO_LARGE);
-    }
-}
+mod tests;
