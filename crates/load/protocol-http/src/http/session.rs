@@ -13,7 +13,7 @@ use crate::http::connection::Connection;
 use crate::http::digest::Realms;
 use crate::http::head::check_event_stream;
 use crate::http::jar::Jar;
-use crate::http::lanes::{Lanes, OpenResult};
+use crate::http::multiplexed::{Lanes, OpenResult};
 use crate::http::pool::{Permit, Pools};
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;

@@ -1,0 +1,99 @@
+use std::collections::BTreeMap;
+
+use hyperscale_plan::expr::Template;
+use proptest::prelude::*;
+
+use super::*;
+
+const CONTEXT: Context<'static> = Context {
+    protocols: hyperscale_protocol::Registry(&[]),
+    blobs: &BTreeMap::new(),
+    compression: false,
+    plugins: &[],
+};
+const HEADERS: [(&str, &str); 2] = [("x-one", "1"), ("x-two", "2")];
+
+/// A request whose every template renders to the same text.
+fn step(text: &str, auth: Auth) -> HttpCall {
+    HttpCall {
+        method: "GET".to_owned(),
+        url: Template::literal(&format!("http://h.example/{text}?{text}")),
+        base: None,
+        headers: HEADERS.map(|(name, _)| (name.to_owned(), Template::literal(text))).to_vec(),
+        query: vec![(text.to_owned(), Template::literal(text))],
+        body: Body::Empty,
+        auth: Some(auth),
+        ..HttpCall::default()
+    }
+}
+
+fn made(step: &HttpCall) -> Result<PreparedRequest, EvalError> {
+    let mut empty = EmptyScope { random: SplitMix::new(0), used_random: false };
+    PreparedRequest::render(step, CONTEXT, &mut empty)
+}
+
+#[test]
+fn headers_with_secrets_stay_with_their_origin() {
+    let request = made(&step("plain", Auth::Bearer(Template::literal("x")))).unwrap();
+    let has_kept = |location: &str, secret: &str| {
+        let secrets = Secrets([("A".to_owned(), secret.to_owned())].into());
+        let next = request.redirected(302, location, &secrets).unwrap();
+        next.headers.iter().any(|(name, _)| name == "x-one")
+    };
+
+    assert!(has_kept("/y", "plain"));
+    assert!(has_kept("http://other.example/", "something else"));
+    assert!(!has_kept("http://other.example/", "plain"));
+}
+
+#[test]
+fn a_large_constant_body_is_never_copied() {
+    let text = Template::literal(&"x".repeat(JOINED_BYTES_MAX + 1));
+    let mut call = step("a", Auth::Bearer(Template::literal("x")));
+    call.body = Body::Text(text);
+    call.headers.push(("Content-Type".to_owned(), Template::literal("a/b")));
+    let call = call.with_shared_body(CONTEXT);
+
+    let (first, second) = (made(&call).unwrap(), made(&call).unwrap());
+
+    let redirected = second.redirected(307, "/b", &Secrets::default()).unwrap();
+    let in_http2 = first.http2_with(None, Some(b"a=1"), None);
+    let place = first.tail().parts[0].as_ptr();
+    assert_eq!(
+        [redirected.tail().parts[0].as_ptr(), in_http2.body.parts()[0].as_ptr()],
+        [place; 2]
+    );
+    assert!(first.to_bytes(Some(b"a=1"), None).len() < 1_000);
+}
+
+#[test]
+fn a_token_with_a_line_break_makes_no_request() {
+    let token = Auth::Bearer(Template::literal("a\r\nx-admin: yes"));
+
+    let error = made(&step("plain", token)).unwrap_err();
+
+    assert!(error.0.contains("`authorization` contains a line break"), "{error}");
+}
+
+proptest! {
+    #[test]
+    fn no_plan_can_inject_lines_into_a_request(
+        text in "[a-z\r\n\t\0 :/@#?%\u{7f}\u{80}-\u{fff}]{0,12}", is_basic in any::<bool>(),
+    ) {
+        let template = Template::literal(&text);
+        let auth = if is_basic {
+            Auth::Basic { user: template.clone(), password: template }
+        } else {
+            Auth::Bearer(template)
+        };
+        if let Ok(prepared) = made(&step(&text, auth)) {
+            let head = String::from_utf8(prepared.bytes).unwrap();
+            let lines: Vec<&str> = head.split("\r\n").collect();
+            // The request line, host, user-agent, accept, two headers, authorization, the end.
+            prop_assert_eq!(lines.len(), 9, "{:?}", head);
+            prop_assert!(lines[0].split(' ').count() == 3, "{:?}", lines[0]);
+            let is_clean = |line: &&str| !line.chars().any(|c| c.is_control() && c != '\t' && c.is_ascii());
+            prop_assert!(lines.iter().all(is_clean), "{:?}", head);
+        }
+    }
+}
