@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
 use h3::client::SendRequest;
@@ -12,7 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{ConnectTimings, Dialer, Failure, FailureKind, Origin, clock};
 use hyperscale_protocol::{Answer, Pump};
 
-use crate::http::settings::HttpSettings;
+use crate::http::settings::{HttpSettings, is_within};
 use crate::http2::head::{HEAD_BYTES_MAX, Head};
 use crate::http2::{Reply, Request};
 
@@ -24,10 +24,11 @@ pub(crate) struct Connection {
     requests: SendRequest<OpenStreams, Bytes>,
     opened: Instant,
     last_used: Cell<Instant>,
-    sent: Cell<u64>,
+    request_count: Cell<u64>,
     in_flight: Cell<usize>,
     /// Whether the server has sent GOAWAY.
     is_closing: Cell<bool>,
+    /// The background task that handles the server's control stream. It is aborted on drop.
     _driver: Pump,
 }
 
@@ -54,44 +55,46 @@ impl Drop for InFlight<'_> {
 }
 
 impl Connection {
+    /// Opens a QUIC connection, and starts HTTP/3 on it.
     pub(crate) async fn open(
         dialer: &Dialer,
         origin: &Origin,
     ) -> Result<(Self, ConnectTimings), Failure> {
-        let (quic, opened) = dialer.quic(origin).await?;
-        let lost = |error: h3::error::ConnectionError| {
+        let (quic, timings) = dialer.quic(origin).await?;
+
+        let protocol_failure = |error: h3::error::ConnectionError| {
             Failure::new(Outcome::Protocol, format!("invalid HTTP/3: {error}"))
         };
-        let carried = h3_quinn::Connection::new(quic.clone());
+        let transport = h3_quinn::Connection::new(quic.clone());
         let mut builder = h3::client::builder();
         builder.max_field_section_size(HEAD_BYTES_MAX as u64);
-        let (mut driver, requests) = builder.build(carried).await.map_err(lost)?;
+        let (mut driver, requests) = builder.build(transport).await.map_err(protocol_failure)?;
+
         let driver = Pump::new(async move {
             // Each request gets the error from its own stream.
             let _end = poll_fn(|cx| driver.poll_close(cx)).await;
         });
+
         let now = clock::now();
         let connection = Self {
             quic,
             requests,
             opened: now,
             last_used: Cell::new(now),
-            sent: Cell::new(0),
+            request_count: Cell::new(0),
             in_flight: Cell::new(0),
             is_closing: Cell::new(false),
             _driver: driver,
         };
-        Ok((connection, opened))
+        Ok((connection, timings))
     }
 
-    /// Whether it accepts new requests, also under the limits of the plan.
+    /// Whether the connection is open, and within the test's limits on requests, age, and idle
+    /// time.
     pub(crate) fn is_usable(&self, settings: &HttpSettings) -> bool {
-        let is_within = |since: Instant, max: Option<Duration>| {
-            max.is_none_or(|max| clock::now().saturating_duration_since(since) < max)
-        };
         self.quic.close_reason().is_none()
             && !self.is_closing.get()
-            && settings.max_requests.is_none_or(|max| self.sent.get() < max)
+            && settings.max_requests.is_none_or(|max| self.request_count.get() < max)
             && is_within(self.opened, settings.max_age)
             && (self.in_flight.get() > 0 || is_within(self.last_used.get(), settings.idle))
     }
@@ -101,24 +104,27 @@ impl Connection {
         (self.in_flight.get(), REQUESTS_MAX)
     }
 
-    /// Sends a request and waits for the end of its response.
+    /// Sends a request and waits for the end of its response. Timings and byte counts are recorded
+    /// in `answer`, as is the response if the step keeps it.
     pub(crate) async fn exchange(
         &self,
         request: &Request,
         answer: &mut Answer<'_>,
     ) -> Result<Reply, Failure> {
         let _in_flight = InFlight::new(&self.in_flight);
-        self.sent.set(self.sent.get() + 1);
+        self.request_count.set(self.request_count.get() + 1);
         answer.kept.clear();
-        let invalid = |why: String| Failure::new(Outcome::Protocol, why);
-        let head = head_of(request).map_err(invalid)?;
-        let mut stream = self.requests.clone().send_request(head).await.map_err(|error| {
-            let is_closing = matches!(error, StreamError::RemoteClosing { .. });
-            self.is_closing.update(|was_closing| was_closing || is_closing);
-            let kind = if is_closing { FailureKind::Declined } else { FailureKind::Other };
-            // The request was not sent, or the connection was idle for too long.
-            Failure { kind, is_stale: self.sent.get() > 1, ..lost(error) }
+
+        let head = request_head(request).map_err(|error| {
+            Failure::new(Outcome::Protocol, format!("HTTP/3 cannot carry this request: {error}"))
         })?;
+        let mut stream = self
+            .requests
+            .clone()
+            .send_request(head)
+            .await
+            .map_err(|error| self.on_send_error(error))?;
+
         let upload = async {
             for part in request.body.parts().iter().filter(|part| !part.is_empty()) {
                 stream.send_data(part.clone()).await?;
@@ -128,34 +134,24 @@ impl Connection {
         match upload.await {
             // A server that stops the upload may still have responded (section 4.1).
             Ok(()) | Err(StreamError::RemoteTerminate { .. }) => {}
-            Err(error) => return Err(lost(error)),
+            Err(error) => return Err(stream_failure(error)),
         }
         // Headers are counted uncompressed.
         let fields = request.fields.iter().map(|(name, value)| name.len() + value.len());
         answer.trace.sent(fields.sum::<usize>() + request.body.len());
+
+        // Interim (1xx) responses are skipped.
         let response = loop {
-            let response = stream.recv_response().await.map_err(lost)?;
+            let response = stream.recv_response().await.map_err(stream_failure)?;
             if !response.status().is_informational() {
                 break response;
             }
         };
         let status = response.status();
-        let mut head = Head::new(answer.keep);
-        head.take(b":status", status.as_str().as_bytes());
-        for (name, value) in response.headers() {
-            head.take(name.as_str().as_bytes(), value.as_bytes());
-        }
-        answer.trace.received(head.bytes);
+        let head = record_head(&response, answer);
+
         let limit = answer.keep.limit(status.as_u16());
-        if limit.is_some() {
-            answer
-                .kept
-                .head
-                .extend_from_slice(format!("HTTP/3 {}\r\n", status.as_str()).as_bytes());
-            answer.kept.head.extend_from_slice(&head.text);
-        }
-        answer.kept.begin_body(head.response.status, head.response.codings);
-        while let Some(mut data) = stream.recv_data().await.map_err(lost)? {
+        while let Some(mut data) = stream.recv_data().await.map_err(stream_failure)? {
             answer.trace.received(data.remaining());
             while data.has_remaining() {
                 let piece = data.chunk();
@@ -163,17 +159,50 @@ impl Connection {
                 let length = piece.len();
                 data.advance(length);
             }
+            // The step has all the server-sent events that it wants.
             if answer.kept.is_over() {
                 break;
             }
         }
+
         self.last_used.set(clock::now());
         answer.trace.status.set(Some(status.as_u16()));
         Ok(Reply { response: head.response, grpc: None, has_body: answer.kept.size > 0 })
     }
+
+    /// Converts the error of a request that could not start, and notes if the server is closing.
+    fn on_send_error(&self, error: StreamError) -> Failure {
+        let is_closing = matches!(error, StreamError::RemoteClosing { .. });
+        self.is_closing.update(|was_closing| was_closing || is_closing);
+
+        // A declined request is resent. So is one on a reused connection, which may have been idle
+        // for too long.
+        let kind = if is_closing { FailureKind::Declined } else { FailureKind::Other };
+        Failure { kind, is_stale: self.request_count.get() > 1, ..stream_failure(error) }
+    }
 }
 
-fn lost(error: StreamError) -> Failure {
+/// Reads the headers of the final response, and stores them in `answer` if the step keeps them.
+#[inline]
+fn record_head(response: &http::Response<()>, answer: &mut Answer<'_>) -> Head {
+    let status = response.status();
+    let mut head = Head::new(answer.keep);
+    head.add_field(b":status", status.as_str().as_bytes());
+    for (name, value) in response.headers() {
+        head.add_field(name.as_str().as_bytes(), value.as_bytes());
+    }
+    answer.trace.received(head.bytes);
+
+    if answer.keep.limit(status.as_u16()).is_some() {
+        let status_line = format!("HTTP/3 {}\r\n", status.as_str());
+        answer.kept.head.extend_from_slice(status_line.as_bytes());
+        answer.kept.head.extend_from_slice(&head.text);
+    }
+    answer.kept.begin_body(head.response.status, head.response.codings);
+    head
+}
+
+fn stream_failure(error: StreamError) -> Failure {
     // The server has not processed a request that it rejects (section 4.1.1).
     let kind = match error {
         StreamError::RemoteTerminate { code, .. } if code == Code::H3_REQUEST_REJECTED => {
@@ -184,8 +213,8 @@ fn lost(error: StreamError) -> Failure {
     Failure { kind, ..Failure::new(Outcome::Reset, error.to_string()) }
 }
 
-fn head_of(request: &Request) -> Result<http::Request<()>, String> {
-    let invalid = |error: http::Error| format!("HTTP/3 cannot carry this request: {error}");
+/// Converts the fields of a request to the type that `h3` sends.
+fn request_head(request: &Request) -> Result<http::Request<()>, http::Error> {
     let field = |name: &[u8]| {
         let mut fields = request.fields.iter();
         fields.find_map(|(known, value)| (known == name).then_some(&value[..])).unwrap_or_default()
@@ -194,13 +223,13 @@ fn head_of(request: &Request) -> Result<http::Request<()>, String> {
         .scheme(field(b":scheme"))
         .authority(field(b":authority"))
         .path_and_query(field(b":path"))
-        .build()
-        .map_err(invalid)?;
+        .build()?;
+
     let mut head = http::Request::builder().method(field(b":method")).uri(uri);
     for (name, value) in &request.fields {
         if !name.starts_with(b":") {
             head = head.header(&name[..], &value[..]);
         }
     }
-    head.body(()).map_err(invalid)
+    head.body(())
 }

@@ -4,15 +4,35 @@
 use std::collections::BTreeMap;
 use std::task::Waker;
 
+/// The wakers of the waiting requests, by ticket. The lowest ticket is served first.
 #[derive(Debug, Default)]
-pub(super) struct Queue(pub(super) BTreeMap<u64, Waker>);
+pub(super) struct Queue(BTreeMap<u64, Waker>);
 
 impl Queue {
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The first one wakes the next when it leaves.
+    pub(super) fn first_ticket(&self) -> Option<u64> {
+        self.0.keys().next().copied()
+    }
+
+    /// Returns the ticket for a request that joins the end of the queue.
+    pub(super) fn next_ticket(&self) -> u64 {
+        self.0.keys().next_back().map_or(0, |last| last + 1)
+    }
+
+    /// Adds a request, or replaces its waker.
+    pub(super) fn register(&mut self, ticket: u64, waker: &Waker) {
+        self.0.insert(ticket, waker.clone());
+    }
+
+    pub(super) fn leave(&mut self, ticket: u64) {
+        self.0.remove(&ticket);
+        self.wake_first();
+    }
+
+    /// Wakes the first request, which wakes the next one when it leaves the queue.
     pub(super) fn wake_first(&self) {
         self.0.values().take(1).for_each(Waker::wake_by_ref);
     }

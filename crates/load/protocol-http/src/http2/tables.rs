@@ -1,4 +1,5 @@
 //! The tables of header compression (RFC 7541, appendices A and B).
+/// The code and its length in bits for each byte value, and last for the end-of-string symbol.
 pub(super) const HUFFMAN: [(u32, u8); 257] = [
     (0x1ff8, 13),
     (0x7fffd8, 23),
@@ -258,6 +259,7 @@ pub(super) const HUFFMAN: [(u32, u8); 257] = [
     (0x3ffffee, 26),
     (0x3fffffff, 30),
 ];
+/// The names and values of the static table, starting at index 1.
 pub(super) const STATIC: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),

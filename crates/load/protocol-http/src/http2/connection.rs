@@ -1,0 +1,211 @@
+//! An HTTP/2 connection as requests see it, and the background task that does its I/O.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, Peer, Stream as Transport, clock};
+use hyperscale_protocol::{Answer, Keep, Pump};
+use tokio::io::{AsyncRead as _, ReadBuf};
+
+use crate::http::settings::{HttpSettings, is_within};
+use crate::http2::end_reason::EndReason;
+use crate::http2::exchange::{Exchange, QueueSlot};
+use crate::http2::frames::ID_MAX;
+use crate::http2::message::{Reply, Request};
+use crate::http2::state::{StartedStream, State, StreamLimit};
+
+/// A connection that VUs of a core share.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(super) state: Rc<RefCell<State>>,
+    peer: Rc<Peer>,
+    opened: Instant,
+    last_used: Cell<Instant>,
+    /// Aborts the I/O task when the connection is dropped.
+    _io_task: Pump,
+}
+
+impl Connection {
+    /// Starts HTTP/2 on a transport that was just opened. `scratch` is the core's read buffer.
+    pub(crate) fn new(
+        transport: Transport,
+        scratch: &Rc<RefCell<Box<[u8]>>>,
+        limit: &StreamLimit,
+    ) -> Self {
+        let state = Rc::new(RefCell::new(State::new(limit.clone())));
+        let peer = Rc::new(transport.peer());
+
+        let task_state = Rc::clone(&state);
+        let scratch = Rc::clone(scratch);
+        let io_task = Pump::new(async move {
+            let mut transport = transport;
+            let reason = poll_fn(|cx| drive_io(&task_state, cx, &mut transport, &scratch)).await;
+            task_state.borrow_mut().shut_down(0, &reason);
+        });
+
+        let now = clock::now();
+        Self { state, peer, opened: now, last_used: Cell::new(now), _io_task: io_task }
+    }
+
+    /// Whether the connection is open, and within the test's limits on requests, age, and idle
+    /// time.
+    pub(crate) fn is_usable(&self, settings: &HttpSettings) -> bool {
+        let state = self.state.borrow();
+        // Each request takes the next odd stream ID.
+        let requests = u64::from(state.next_id / 2);
+        state.end_reason.is_none()
+            && state.next_id < ID_MAX
+            && settings.max_requests.is_none_or(|max| requests < max)
+            && is_within(self.opened, settings.max_age)
+            && (!state.streams.is_empty() || is_within(self.last_used.get(), settings.idle))
+    }
+
+    /// Whether the connection accepts new requests.
+    pub(crate) fn is_open(&self) -> bool {
+        let state = self.state.borrow();
+        state.end_reason.is_none() && state.next_id < ID_MAX
+    }
+
+    /// Waits until the server has shown that it supports HTTP/2; false if the connection ends
+    /// first.
+    pub(crate) async fn wait_for_settings(&self) -> bool {
+        poll_fn(|cx| {
+            let state = &mut *self.state.borrow_mut();
+            match &mut state.settings_waiters {
+                None => Poll::Ready(true),
+                Some(_) if state.end_reason.is_some() => Poll::Ready(false),
+                Some(waiting) => {
+                    if !waiting.iter().any(|known| known.will_wake(cx.waker())) {
+                        waiting.push(cx.waker().clone());
+                    }
+                    Poll::Pending
+                }
+            }
+        })
+        .await
+    }
+
+    /// Requests in flight or queued, and the server's limit of concurrent streams.
+    pub(crate) fn load(&self) -> (usize, usize) {
+        let state = self.state.borrow();
+        (state.streams.len() + state.waiting.len(), state.max_streams)
+    }
+
+    /// Sends a request and waits for the end of its response.
+    pub(crate) async fn exchange(
+        &self,
+        request: &Request,
+        answer: &mut Answer<'_>,
+    ) -> Result<Reply, Failure> {
+        let id = self.start_stream(request, answer).await?;
+        let exchange = Exchange { state: &*self.state, id };
+        let reply = poll_fn(|cx| exchange.poll(cx, answer)).await;
+        self.last_used.set(answer.trace.first_byte.get().unwrap_or(self.opened));
+        reply
+    }
+
+    /// Waits until the server allows another stream, sends the request, and returns the stream ID.
+    pub(super) async fn start_stream(
+        &self,
+        request: &Request,
+        answer: &mut Answer<'_>,
+    ) -> Result<u32, Failure> {
+        let mut slot = QueueSlot::new(&self.state);
+        poll_fn(move |cx| slot.poll(cx)).await;
+        let mut state = self.state.borrow_mut();
+        if let Some(reason) = &state.end_reason {
+            return Err(reason.failure_before_sending());
+        }
+
+        // The I/O task cannot borrow the VU's response buffer, so the stream gets its own.
+        let kept = match answer.keep {
+            // An example of a failure is too small to be charged to the memory budget.
+            Keep::Nothing | Keep::Failed(_) => answer.kept.another_small(),
+            Keep::All(_) => answer.kept.another(),
+        };
+        let StartedStream { id, header_bytes } = state.send(request, answer.keep, kept);
+
+        // A streaming call records when its data arrives, to detect a stall. For server-sent
+        // events, their parser does that instead, because it knows where each event ends.
+        if let Some(pace) = answer.trace.known_pace()
+            && answer.kept.events.is_none()
+        {
+            state.set_pace(id, pace);
+        }
+
+        answer.trace.peer.replace(Some(Rc::clone(&self.peer)));
+        answer.trace.sent(header_bytes + request.body.len());
+        Ok(id)
+    }
+}
+
+/// Writes pending frames and handles received ones, until the transport has nothing more to read.
+/// Ready when the connection has ended.
+fn drive_io(
+    state: &RefCell<State>,
+    cx: &mut Context<'_>,
+    transport: &mut Transport,
+    scratch: &RefCell<Box<[u8]>>,
+) -> Poll<EndReason> {
+    let mut state = state.borrow_mut();
+    loop {
+        // Each read can cause new output, such as acknowledgements.
+        write_frames(&mut state, cx, transport);
+
+        let mut scratch = scratch.borrow_mut();
+        let mut buffer = ReadBuf::new(&mut scratch);
+        match Pin::new(&mut *transport).poll_read(cx, &mut buffer) {
+            Poll::Pending => {
+                // Requests wake this task when they add frames.
+                state.io_task = Some(cx.waker().clone());
+                return Poll::Pending;
+            }
+            Poll::Ready(Err(error)) => return Poll::Ready(end_reason_of(&error)),
+            Poll::Ready(Ok(())) if buffer.filled().is_empty() => {
+                return Poll::Ready(EndReason::Closed(
+                    "the server closed the connection".to_owned(),
+                ));
+            }
+            Poll::Ready(Ok(())) => {
+                if let Err(reason) = state.receive(buffer.filled()) {
+                    return Poll::Ready(reason);
+                }
+            }
+        }
+    }
+}
+
+/// Writes as much of the pending output as the transport accepts.
+fn write_frames(state: &mut State, cx: &mut Context<'_>, transport: &mut Transport) {
+    if !state.has_write_error {
+        // This is needed even without new frames: TLS may still hold the end of earlier ones.
+        let mut unwritten = &state.out[state.written..];
+        let sent = transport.poll_send(cx, &mut unwritten);
+        state.written = state.out.len() - unwritten.len();
+
+        if let Poll::Ready(Err(error)) = sent {
+            // Keep reading: the remaining input shows which requests the server has processed.
+            state.has_write_error = true;
+            state.end_reason.get_or_insert_with(|| EndReason::Closed(error.to_string()));
+        }
+    }
+
+    if state.written == state.out.len() {
+        state.out.clear();
+        state.written = 0;
+        state.ack_bytes = 0;
+    }
+}
+
+fn end_reason_of(read_error: &io::Error) -> EndReason {
+    match Failure::of_io(read_error) {
+        Failure { outcome: Outcome::Tls, message, .. } => EndReason::TlsRefused(message),
+        Failure { message, .. } => EndReason::Closed(message),
+    }
+}

@@ -1,0 +1,79 @@
+//! The ways in which a stream or a connection fails, and whether its requests can be resent.
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, FailureKind};
+
+use crate::http2::hpack::Malformed;
+
+// Error codes (RFC 9113, section 7).
+pub(super) const NO_ERROR: u32 = 0;
+/// The server has not processed the request.
+const REFUSED_STREAM: u32 = 7;
+pub(super) const CANCEL: u32 = 8;
+
+/// The reason message a stream or a connection ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum EndReason {
+    /// The server violated the protocol.
+    ProtocolError(&'static str),
+    /// The transport was closed or has failed.
+    Closed(String),
+    /// The server refused the TLS handshake after the client had finished it.
+    TlsRefused(String),
+    /// The server reset the stream with this error code.
+    Reset(u32),
+    /// The server processes no stream above `last_stream`.
+    GoAway { last_stream: u32, code: u32 },
+}
+
+impl From<Malformed> for EndReason {
+    fn from(_: Malformed) -> Self {
+        Self::ProtocolError("malformed header compression")
+    }
+}
+
+impl EndReason {
+    /// Returns the failure of a request that was sent. Its kind decides whether the request is
+    /// resent: at once for `Unprocessed`, and with a backoff for `Declined`. Otherwise, `is_stale`
+    /// allows a single resend.
+    pub(super) fn failure(&self) -> Failure {
+        match self {
+            Self::ProtocolError(message) => {
+                Failure::new(Outcome::Protocol, format!("invalid HTTP/2: {message}"))
+            }
+            Self::Closed(message) => Failure::new(Outcome::Reset, message),
+            Self::TlsRefused(message) => Failure::new(Outcome::Tls, message),
+            &Self::Reset(code) => {
+                let kind = match code {
+                    REFUSED_STREAM => FailureKind::Declined,
+                    code => FailureKind::StreamReset(code),
+                };
+                let message = format!("the server reset the stream (error code {code})");
+                Failure { kind, ..Failure::new(Outcome::Reset, message) }
+            }
+            &Self::GoAway { last_stream, code } => {
+                let kind = match (last_stream, code) {
+                    // The server accepted earlier streams, so it only retires this connection.
+                    (1.., _) => FailureKind::Unprocessed,
+                    (0, NO_ERROR) => FailureKind::Declined,
+                    // The server has served nothing and reports an error, which a new connection
+                    // would get too.
+                    (0, _) => FailureKind::Other,
+                };
+                let message = format!("the server closed the connection (error code {code})");
+                Failure { kind, is_stale: true, ..Failure::new(Outcome::Reset, message) }
+            }
+        }
+    }
+
+    /// Returns the failure of a request that was still queued when the connection ended. The server
+    /// has not seen the request, so even a lost connection allows a resend.
+    pub(super) fn failure_before_sending(&self) -> Failure {
+        match self {
+            Self::GoAway { .. } | Self::TlsRefused(_) => self.failure(),
+            Self::ProtocolError(_) | Self::Closed(_) | Self::Reset(_) => {
+                Failure { kind: FailureKind::Declined, ..self.failure() }
+            }
+        }
+    }
+}
