@@ -1,11 +1,20 @@
 //! HTTP semantics for all versions, and HTTP/1.1 connections. See `http2.rs` and `http3.rs` for the
 //! other transports.
+//!
+//! A step is described by a `call`, which is rendered to a `request`. The VU's `session` adds its
+//! cookies and credentials, and sends the request over an HTTP/1.1 `connection` or a `multiplexed`
+//! one. It then follows any `redirect`. The `client` holds what the VUs of a core share.
 
+mod address;
+mod body;
 pub(crate) mod cache;
 pub(crate) mod call;
+mod client;
 pub(crate) mod connection;
 pub(crate) mod cookie;
 mod digest;
+mod form;
+mod framing;
 pub(crate) mod head;
 pub(crate) mod jar;
 mod multipart;
@@ -23,3 +32,4 @@ pub(crate) mod session;
 pub(crate) mod settings;
 pub(crate) mod traceparent;
 pub(crate) mod upload;
+mod vu_headers;

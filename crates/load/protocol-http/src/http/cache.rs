@@ -29,12 +29,13 @@ struct Entry {
 
 /// What the cache has for a request.
 #[derive(Debug)]
+// RENAME: CacheLookup
 pub enum Cached {
     /// A fresh response, so the request is not sent.
     Fresh,
-    /// Validators; this request sends them.
+    /// A response that must be revalidated with this conditional request.
     Stale(Box<Ready>),
-    /// Nothing.
+    /// No response is cached.
     Unknown,
 }
 
@@ -42,8 +43,13 @@ pub enum Cached {
 #[derive(Debug, Default)]
 pub struct Cache(BTreeMap<String, Entry>);
 
-/// The explicit or heuristic freshness lifetime of a response, in seconds.
-fn lifetime(control: &str, header: impl Fn(&str) -> Option<String>, now: i64) -> Option<i64> {
+/// Returns the explicit or heuristic freshness lifetime of a response, in seconds. `control` is its
+/// `cache-control` header in lowercase, and `now` is in seconds since the Unix epoch.
+fn freshness_lifetime(
+    control: &str,
+    header: impl Fn(&str) -> Option<String>,
+    now: i64,
+) -> Option<i64> {
     let directives = || control.split(',').map(str::trim);
     if directives().any(|directive| directive == "no-cache") {
         return Some(0);
@@ -51,10 +57,12 @@ fn lifetime(control: &str, header: impl Fn(&str) -> Option<String>, now: i64) ->
     if let Some(seconds) = directives().find_map(|directive| directive.strip_prefix("max-age=")) {
         return Some(seconds.trim_matches('"').parse().unwrap_or(0));
     }
+
     let time = |name| parse_http_date(header(name)?.as_bytes());
     let sent = time("date").unwrap_or(now);
     match header("expires") {
         Some(_) => Some(time("expires").map_or(0, |end| end - sent)),
+        // The usual heuristic is a tenth of the time since the last change (section 4.2.2).
         None => time("last-modified").map(|changed| (sent - changed) / 10),
     }
 }
@@ -65,7 +73,10 @@ impl Cache {
         match self.0.get(call.url.as_literal()?) {
             Some(entry) if now < entry.fresh_until => return None,
             Some(entry) => call.headers.extend(
-                entry.conditions.iter().map(|(name, it)| (name.clone(), Template::literal(it))),
+                entry
+                    .conditions
+                    .iter()
+                    .map(|(name, value)| (name.clone(), Template::literal(value))),
             ),
             None => {}
         }
@@ -76,7 +87,11 @@ impl Cache {
     #[must_use]
     pub fn find(&self, request: &Ready, caching: Caching) -> Cached {
         let Ready::Http(request) = request else { return Cached::Unknown };
-        match self.0.get(request.url()).filter(|_| request.method() == "GET") {
+        if request.method() != "GET" {
+            return Cached::Unknown;
+        }
+
+        match self.0.get(request.url()) {
             Some(entry) if caching == Caching::WhileFresh && clock::now() < entry.fresh_until => {
                 Cached::Fresh
             }
@@ -88,54 +103,61 @@ impl Cache {
     }
 
     /// Records the response to a GET request.
+    // RENAME: record_response
     pub fn note(&mut self, request: &Ready, kept: &KeptResponse) {
         if let (Ready::Http(request), Some(status)) = (request, kept.status())
             && request.method() == "GET"
         {
-            self.note_at(
-                (request.url(), request.like),
-                status,
-                kept,
-                (clock::now(), (clock::wall_millis() / 1_000).cast_signed()),
-            );
+            let now = clock::now();
+            let unix_seconds = (clock::wall_millis() / 1_000).cast_signed();
+            self.store(request.url(), request.rules, status, kept, now, unix_seconds);
         }
     }
 
-    /// `wall` is in seconds since the Unix epoch.
-    fn note_at(
+    /// Replaces the entry for `url` with one for a response, or removes the entry if the response
+    /// cannot be cached. Status 304 renews the old entry. `now` and `unix_seconds` are the same
+    /// moment, on the monotonic clock and on the wall clock.
+    fn store(
         &mut self,
-        (url, like): (&str, Like),
+        url: &str,
+        rules: Like,
         status: u16,
         kept: &KeptResponse,
-        (now, wall): (Instant, i64),
+        now: Instant,
+        unix_seconds: i64,
     ) {
         let view = ResponseView::new(kept, status, Duration::ZERO, Duration::ZERO);
         let header = |name: &str| view.header(name).map(std::borrow::Cow::into_owned);
         let control = header("cache-control").unwrap_or_default().to_ascii_lowercase();
-        let known = self.0.remove(url).filter(|_| status == 304);
-        let is_refused = control.split(',').any(|directive| directive.trim() == "no-store");
+
+        let previous = self.0.remove(url);
+        let revalidated = if status == 304 { previous } else { None };
+        let is_no_store = control.split(',').any(|directive| directive.trim() == "no-store");
         // The headers after a redirect are those of another URL.
-        let is_kept = (status == 200 || known.is_some()) && kept.url == url;
-        if is_refused || !is_kept || self.0.len() >= ENTRIES_MAX {
+        let is_cacheable = (status == 200 || revalidated.is_some()) && kept.url == url;
+        if is_no_store || !is_cacheable || self.0.len() >= ENTRIES_MAX {
             return;
         }
-        let is_stated = !control.is_empty() || header("expires").is_some();
-        let lifetime = match &known {
-            Some(known) if !is_stated => known.lifetime,
+
+        let has_cache_headers = !control.is_empty() || header("expires").is_some();
+        let lifetime = match &revalidated {
+            Some(revalidated) if !has_cache_headers => revalidated.lifetime,
             // JMeter keeps a response that has a validator, but neither a lifetime nor a date.
-            _ if like == Like::Jmeter && (is_stated || header("etag").is_some()) => {
-                lifetime(&control, header, wall).unwrap_or(FRESH_MAX)
+            _ if rules == Like::Jmeter && (has_cache_headers || header("etag").is_some()) => {
+                freshness_lifetime(&control, header, unix_seconds).unwrap_or(FRESH_MAX)
             }
-            _ => lifetime(&control, header, wall).unwrap_or(0),
+            _ => freshness_lifetime(&control, header, unix_seconds).unwrap_or(0),
         };
         let age: i64 = header("age").and_then(|age| age.parse().ok()).unwrap_or(0);
-        let left = lifetime.saturating_sub(age).clamp(0, FRESH_MAX).unsigned_abs();
+        let fresh_seconds = lifetime.saturating_sub(age).clamp(0, FRESH_MAX).unsigned_abs();
+
         let validators = [("etag", "if-none-match"), ("last-modified", "if-modified-since")];
         let conditions = validators
             .into_iter()
             .filter_map(|(name, condition)| Some((condition.to_owned(), header(name)?)));
-        let conditions = known.map_or_else(|| conditions.collect(), |known| known.conditions);
-        let fresh_until = now + Duration::from_secs(left);
+        let conditions =
+            revalidated.map_or_else(|| conditions.collect(), |revalidated| revalidated.conditions);
+        let fresh_until = now + Duration::from_secs(fresh_seconds);
         self.0.insert(url.to_owned(), Entry { lifetime, fresh_until, conditions });
     }
 }
@@ -152,7 +174,7 @@ mod tests {
         let head = format!("HTTP/1.1 200 OK\ndate: Thu, 01 Jan 2026 00:00:00 GMT\n{head}\n").into();
         let kept = KeptResponse { head, url: URL.to_owned(), ..KeptResponse::default() };
         let (mut cache, now) = (Cache::default(), clock::now());
-        cache.note_at((URL, Like::Browser), 200, &kept, (now, 0));
+        cache.store(URL, Like::Browser, 200, &kept, now, 0);
         let call = HttpCall { url: Template::literal(URL), ..HttpCall::default() };
         let call = cache.request(call, now + Duration::from_secs(seconds))?;
         Some(call.headers.into_iter().map(|(name, _)| name).collect())

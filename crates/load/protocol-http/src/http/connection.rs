@@ -2,21 +2,25 @@
 //!
 //! Bytes are read into a buffer that all connections of a core share; only a head that arrives in
 //! pieces needs memory of its own. Bodies are counted and dropped unless the step keeps them.
+//!
+//! The steps of an exchange are synchronous and inlined, because a nested future would make every
+//! VU's task larger.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
-use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
-use hyperscale_protocol::{Answer, Keep, KeptResponse};
+use hyperscale_protocol::{Answer, Keep};
 
+use crate::http::framing::{Framing, consume, is_done};
 use crate::http::head::{Head, parse_head};
-use crate::http::response::{Chunk, Framing, Response};
-use crate::http::settings::HttpSettings;
+use crate::http::response::Response;
+use crate::http::settings::{HttpSettings, is_within};
 use crate::http::upload;
 use crate::http::upload::{Tail, Upload};
 
@@ -58,7 +62,7 @@ impl Connection {
         self.is_reusable
     }
 
-    /// Whether the server has closed it.
+    /// Whether the server has closed the connection.
     pub(crate) fn is_closed(&self) -> bool {
         self.stream.is_closed()
     }
@@ -79,12 +83,10 @@ impl Connection {
         self.stream
     }
 
-    /// Whether it may carry another request now, by the limits of the plan.
+    /// Whether the connection is reusable, and within the test's limits on requests, age, and idle
+    /// time.
     #[must_use]
     pub fn is_usable(&self, settings: &HttpSettings) -> bool {
-        let is_within = |since: Instant, max: Option<Duration>| {
-            max.is_none_or(|max| clock::now().saturating_duration_since(since) < max)
-        };
         self.is_reusable
             && settings.max_requests.is_none_or(|max| self.requests < max)
             && is_within(self.opened, settings.max_age)
@@ -93,239 +95,243 @@ impl Connection {
 
     /// Sends a request and reads its response to the end.
     ///
+    /// `request` is the serialized head with any small body, and `deferred_body` follows it.
+    /// `scratch` is the core's read buffer. Timings and byte counts are recorded in `answer`, as is
+    /// the response if the step keeps it.
+    ///
     /// # Errors
     ///
     /// With the outcome `reset` or `protocol`.
     pub async fn exchange(
         &mut self,
-        mut request: &[u8],
-        tail: Tail<'_>,
+        request: &[u8],
+        deferred_body: Tail<'_>,
         is_head: bool,
         scratch: &RefCell<Box<[u8]>>,
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
-        let Answer { trace, keep, kept, .. } = answer;
-        let is_first = self.requests == 0;
+        // If a reused connection fails before any response, the server has probably closed it while
+        // it was idle. Such a failure is marked as stale, so that the caller can resend the
+        // request.
+        let mut is_stale = self.requests > 0;
         self.requests += 1;
         // After an error or a cancellation, a response may still arrive.
         self.is_reusable = false;
-        let lost = |error: &io::Error, has_response: bool| Failure {
-            is_stale: !is_first && !has_response,
-            ..Failure::of_io(error)
-        };
-        let length = request.len();
-        let sent = poll_fn(|cx| Poll::Ready(self.stream.poll_send(cx, &mut request))).await;
-        // The kernel nearly always accepts everything. Any rest is sent while the response is read.
-        let mut upload = match sent {
-            Poll::Ready(Ok(())) if tail.parts.is_empty() => None,
-            Poll::Ready(Err(error)) if request.len() == length => return Err(lost(&error, false)),
-            Poll::Ready(_) | Poll::Pending => Some(Box::new(Upload::new(request, tail))),
-        };
-        trace.peer.replace(Some(Rc::clone(&self.peer)));
-        trace.sent(length - request.len());
-        if matches!(keep, Keep::All(_)) {
-            trace.sent_at.set(Some(clock::now()));
-        }
-        kept.clear();
-        let mut has_response = false;
-        // Only a response whose head comes in pieces needs this.
-        let mut pieces: Vec<u8> = Vec::new();
-        let (response, is_keep_alive, mut framing, mut rest_len, limit) = loop {
-            let read =
-                poll_fn(|cx| upload::poll_read(&mut upload, &mut self.stream, cx, scratch, trace));
-            let read = read.await.map_err(|error| lost(&error, has_response))?;
-            if read == 0 {
-                return Err(Failure {
-                    is_stale: !is_first && !has_response,
-                    ..Failure::new(Outcome::Reset, "the connection was closed before the response")
-                });
+
+        let mut upload =
+            poll_fn(|cx| Poll::Ready(self.start_request(cx, request, deferred_body, answer)))
+                .await
+                .map_err(|error| Failure { is_stale, ..Failure::of_io(&error) })?;
+        answer.kept.clear();
+
+        // Read until the head of the final response is complete.
+        let mut partial_head = Vec::new();
+        let StartedResponse { response, is_keep_alive, mut framing, mut excess_bytes, limit } = loop {
+            let length = poll_fn(|cx| {
+                upload::poll_read(&mut upload, &mut self.stream, cx, scratch, answer.trace)
+            })
+            .await
+            .map_err(|error| Failure { is_stale, ..Failure::of_io(&error) })?;
+            if length == 0 {
+                let message = "the connection was closed before the response";
+                return Err(Failure { is_stale, ..Failure::new(Outcome::Reset, message) });
             }
-            trace.received(read);
-            has_response = true;
-            let buffer = scratch.borrow();
-            let bytes = if pieces.is_empty() {
-                &buffer[..read]
-            } else {
-                pieces.extend_from_slice(&buffer[..read]);
-                &pieces
-            };
-            // Interim responses come first; the real one may follow in the same bytes.
-            let mut begin = 0;
-            let whole = loop {
-                // The example of the failure shows what has arrived instead.
-                let keep_invalid = |_: &Failure| kept.add(keep.limit(400), &bytes[begin..]);
-                match parse_head(&bytes[begin..], is_head).inspect_err(keep_invalid)? {
-                    Some(head) if head.is_interim() => {
-                        if let (Some(upload), 100) = (&mut upload, head.response.status) {
-                            upload.release(trace);
-                        }
-                        begin += head.len;
-                    }
-                    other => break other,
-                }
-            };
-            if let Some(Head { response, mut framing, is_keep_alive, len, unfolded }) = whole {
-                trace.status.set(Some(response.status));
-                let limit = keep.limit(response.status);
-                let (head, rest) = bytes[begin..].split_at(len);
-                if limit.is_some() {
-                    kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(head));
-                }
-                kept.feed.iter().for_each(|feed| feed.on_head(response.status));
-                kept.begin_body(response.status, response.codings);
-                let left = consume(&mut framing, rest, kept, limit)?;
-                break (response, is_keep_alive, framing, left, limit);
-            }
-            if pieces.is_empty() {
-                pieces.extend_from_slice(&buffer[begin..read]);
-            } else {
-                pieces.drain(..begin);
-            }
-            if pieces.len() > HEAD_BYTES_MAX {
-                let message = format!("the response headers have more than {HEAD_BYTES_MAX} bytes");
-                return Err(Failure::new(Outcome::Protocol, message));
+            answer.trace.received(length);
+            is_stale = false;
+
+            let bytes = &scratch.borrow()[..length];
+            if let Some(started) =
+                read_head(bytes, &mut partial_head, is_head, &mut upload, answer)?
+            {
+                break started;
             }
         };
         if let Some(upload) = &mut upload {
             upload.on_response(response.status);
         }
-        while !is_done(framing) && !kept.is_over() && response.status != 101 {
-            let read = poll_fn(|cx| {
-                if let Some(feed) = &kept.feed
-                    && !std::task::ready!(feed.poll_wanted(cx))?
-                {
-                    return Poll::Ready(Ok(None));
+
+        // Read the rest of the body. An event stream is over once the step has all the events that
+        // it wants. After status 101, the bytes belong to another protocol.
+        while !is_done(framing) && !answer.kept.is_over() && response.status != 101 {
+            match poll_fn(|cx| self.poll_body(cx, &mut upload, scratch, answer)).await? {
+                None => break,
+                Some(0) if framing == Framing::UntilClose => break,
+                Some(0) => {
+                    let message = "the connection was closed before the end of the response";
+                    return Err(Failure::new(Outcome::Reset, message));
                 }
-                upload::poll_read(&mut upload, &mut self.stream, cx, scratch, trace).map(|read| {
-                    match read {
-                        // Many servers close TLS without `close_notify`.
-                        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(Some(0)),
-                        read => read.map(Some).map_err(|error| lost(&error, true)),
-                    }
-                })
-            });
-            let Some(read) = read.await? else { break };
-            if read == 0 {
-                if framing == Framing::UntilClose {
-                    break;
+                Some(length) => {
+                    answer.trace.received(length);
+                    excess_bytes =
+                        consume(&mut framing, &scratch.borrow()[..length], answer.kept, limit)?;
                 }
-                let message = "the connection was closed before the end of the response";
-                return Err(Failure::new(Outcome::Reset, message));
             }
-            trace.received(read);
-            rest_len = consume(&mut framing, &scratch.borrow()[..read], kept, limit)?;
         }
-        if rest_len > 0 && !kept.is_over() {
-            let message = "unexpected data after the response";
-            return Err(Failure::new(Outcome::Protocol, message));
+        if excess_bytes > 0 && !answer.kept.is_over() {
+            return Err(Failure::new(Outcome::Protocol, "unexpected data after the response"));
         }
-        self.is_reusable = is_keep_alive
+
+        // Another request can follow only if both the response and this request are complete.
+        let stays_open = is_keep_alive
             && is_done(framing)
-            && (kept.events.is_none() || !closes_after_streams(&kept.head))
+            && (answer.kept.events.is_none() || !closes_after_streams(&answer.kept.head));
+        self.is_reusable = stays_open
             && match upload {
                 None => true,
                 Some(mut upload) => {
-                    poll_fn(|cx| upload.poll_send(&mut self.stream, cx, trace)).await
+                    poll_fn(|cx| upload.poll_send(&mut self.stream, cx, answer.trace)).await
                 }
             };
-        self.last_used = trace.first_byte.get().unwrap_or(self.last_used);
+        self.last_used = answer.trace.first_byte.get().unwrap_or(self.last_used);
         Ok(response)
     }
+
+    /// Writes as much of `request` as the kernel accepts at once, which is nearly always all of it.
+    /// Returns what remains to be sent while the response is read.
+    #[inline]
+    fn start_request<'a>(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: &'a [u8],
+        deferred_body: Tail<'a>,
+        answer: &Answer<'_>,
+    ) -> io::Result<Option<Box<Upload<'a>>>> {
+        let mut unsent = request;
+        let upload = match self.stream.poll_send(cx, &mut unsent) {
+            Poll::Ready(Ok(())) if deferred_body.parts.is_empty() => None,
+            Poll::Ready(Err(error)) if unsent.len() == request.len() => return Err(error),
+            // Even after an error, the server may have responded to the part that it received.
+            Poll::Ready(_) | Poll::Pending => Some(Box::new(Upload::new(unsent, deferred_body))),
+        };
+
+        let trace = answer.trace;
+        trace.peer.replace(Some(Rc::clone(&self.peer)));
+        trace.sent(request.len() - unsent.len());
+        // Steps that do not inspect their responses save this reading of the clock.
+        if matches!(answer.keep, Keep::All(_)) {
+            trace.sent_at.set(Some(clock::now()));
+        }
+        Ok(upload)
+    }
+
+    /// Reads more of the body into `scratch`. Returns the number of bytes, which is 0 if the server
+    /// has closed the connection, or `None` if a script that receives the events wants no more.
+    #[inline]
+    fn poll_body(
+        &mut self,
+        cx: &mut Context<'_>,
+        upload: &mut Option<Box<Upload<'_>>>,
+        scratch: &RefCell<Box<[u8]>>,
+        answer: &Answer<'_>,
+    ) -> Poll<Result<Option<usize>, Failure>> {
+        if let Some(feed) = &answer.kept.feed
+            && !ready!(feed.poll_wanted(cx))?
+        {
+            return Poll::Ready(Ok(None));
+        }
+
+        let read = ready!(upload::poll_read(upload, &mut self.stream, cx, scratch, answer.trace));
+        Poll::Ready(match read {
+            Ok(length) => Ok(Some(length)),
+            // Many servers close TLS without `close_notify`.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(Some(0)),
+            Err(error) => Err(Failure { is_stale: false, ..Failure::of_io(&error) }),
+        })
+    }
+}
+
+/// A response whose head has arrived, with the progress of its body.
+struct StartedResponse {
+    response: Response,
+    is_keep_alive: bool,
+    framing: Framing,
+    /// Bytes that followed the end of the body.
+    excess_bytes: usize,
+    /// The number of body bytes to store; `None` if the step does not keep this response.
+    limit: Option<usize>,
+}
+
+/// Looks for the head of the final response in newly received bytes, and consumes any body bytes
+/// after it. If the head is incomplete, returns `None` and saves its start in `partial_head`.
+#[inline]
+fn read_head(
+    received: &[u8],
+    partial_head: &mut Vec<u8>,
+    is_head: bool,
+    upload: &mut Option<Box<Upload<'_>>>,
+    answer: &mut Answer<'_>,
+) -> Result<Option<StartedResponse>, Failure> {
+    let bytes = if partial_head.is_empty() {
+        received
+    } else {
+        partial_head.extend_from_slice(received);
+        partial_head.as_slice()
+    };
+
+    // Interim (1xx) responses are skipped. The final one may follow in the same bytes.
+    let mut start = 0;
+    loop {
+        let unparsed = &bytes[start..];
+        match parse_head(unparsed, is_head) {
+            Ok(Some(head)) if head.is_interim() => {
+                if let Some(upload) = upload
+                    && head.response.status == 100
+                {
+                    upload.release(answer.trace);
+                }
+                start += head.len;
+            }
+            Ok(Some(head)) => return start_response(head, unparsed, answer).map(Some),
+            Ok(None) => break,
+            Err(failure) => {
+                // The bytes are stored like an error page, so that the report can show them.
+                answer.kept.add(answer.keep.limit(400), unparsed);
+                return Err(failure);
+            }
+        }
+    }
+
+    if partial_head.is_empty() {
+        partial_head.extend_from_slice(&received[start..]);
+    } else {
+        partial_head.drain(..start);
+    }
+    if partial_head.len() > HEAD_BYTES_MAX {
+        let message = format!("the response headers have more than {HEAD_BYTES_MAX} bytes");
+        return Err(Failure::new(Outcome::Protocol, message));
+    }
+    Ok(None)
+}
+
+/// Records the head with which `bytes` start, and consumes the rest of them as its body.
+#[inline]
+fn start_response(
+    head: Head,
+    bytes: &[u8],
+    answer: &mut Answer<'_>,
+) -> Result<StartedResponse, Failure> {
+    let Head { response, mut framing, is_keep_alive, len, unfolded } = head;
+    let (raw_head, body) = bytes.split_at(len);
+    answer.trace.status.set(Some(response.status));
+
+    let kept = &mut *answer.kept;
+    let limit = answer.keep.limit(response.status);
+    if limit.is_some() {
+        kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(raw_head));
+    }
+    if let Some(feed) = &kept.feed {
+        feed.on_head(response.status);
+    }
+
+    kept.begin_body(response.status, response.codings);
+    let excess_bytes = consume(&mut framing, body, kept, limit)?;
+    Ok(StartedResponse { response, is_keep_alive, framing, excess_bytes, limit })
 }
 
 /// llama.cpp announces keep-alive, but closes the connection after a stream, often while the next
 /// request is in transit.
 fn closes_after_streams(head: &[u8]) -> bool {
     crate::http::head::values(head, "server").any(|name| name == b"llama.cpp")
-}
-
-const fn is_done(framing: Framing) -> bool {
-    matches!(framing, Framing::Length(0) | Framing::Chunked(Chunk::Done))
-}
-
-/// Consumes body bytes, and returns the number of excess bytes after the body.
-fn consume(
-    framing: &mut Framing,
-    bytes: &[u8],
-    kept: &mut KeptResponse,
-    limit: Option<usize>,
-) -> Result<usize, Failure> {
-    match framing {
-        Framing::UntilClose => {
-            kept.add(limit, bytes);
-            Ok(0)
-        }
-        Framing::Length(left) => {
-            let taken = usize::try_from(*left).unwrap_or(bytes.len()).min(bytes.len());
-            *left -= taken as u64;
-            kept.add(limit, &bytes[..taken]);
-            Ok(bytes.len() - taken)
-        }
-        Framing::Chunked(chunk) => consume_chunks(chunk, bytes, kept, limit),
-    }
-}
-
-fn consume_chunks(
-    chunk: &mut Chunk,
-    mut bytes: &[u8],
-    kept: &mut KeptResponse,
-    limit: Option<usize>,
-) -> Result<usize, Failure> {
-    let malformed = || Failure::new(Outcome::Protocol, "invalid chunked body");
-    while let Some((&byte, rest)) = bytes.split_first() {
-        match chunk {
-            Chunk::Size { value, digits, is_extension } => {
-                bytes = rest;
-                match (byte, char::from(byte).to_digit(16)) {
-                    (b'\n', _) if *digits > 0 => {
-                        *chunk = match *value {
-                            0 => Chunk::Trailer { line: 0 },
-                            left => Chunk::Data { left },
-                        };
-                    }
-                    (b'\r', _) => {}
-                    (_, Some(digit)) if !*is_extension => {
-                        *digits += 1;
-                        if *digits > 15 {
-                            return Err(malformed());
-                        }
-                        *value = *value << 4 | u64::from(digit);
-                    }
-                    (b';' | b' ' | b'\t', _) if *digits > 0 => *is_extension = true,
-                    _ if *is_extension => {}
-                    _ => return Err(malformed()),
-                }
-            }
-            Chunk::Data { left } => {
-                let taken = usize::try_from(*left).unwrap_or(bytes.len()).min(bytes.len());
-                *left -= taken as u64;
-                kept.add(limit, &bytes[..taken]);
-                bytes = &bytes[taken..];
-                if *left == 0 {
-                    *chunk = Chunk::DataEnd;
-                }
-            }
-            Chunk::DataEnd => {
-                bytes = rest;
-                match byte {
-                    b'\r' => {}
-                    b'\n' => *chunk = Chunk::Size { value: 0, digits: 0, is_extension: false },
-                    _ => return Err(malformed()),
-                }
-            }
-            Chunk::Trailer { line } => {
-                bytes = rest;
-                match byte {
-                    b'\n' if *line == 0 => *chunk = Chunk::Done,
-                    b'\n' => *line = 0,
-                    b'\r' => {}
-                    _ => *line += 1,
-                }
-            }
-            Chunk::Done => return Ok(bytes.len()),
-        }
-    }
-    Ok(0)
 }
 
 #[cfg(test)]

@@ -26,55 +26,49 @@ pub(super) struct Cookie {
     pub(super) path: Box<[u8]>,
     /// Seconds since the Unix epoch; `None` for a cookie that lasts as long as its jar.
     pub(super) expires: Option<i64>,
+    /// Whether the cookie had no `Domain` attribute, so that subdomains do not receive it.
     is_host_only: bool,
     pub(super) is_secure: bool,
     rules: Rules,
 }
 
 impl Cookie {
-    /// `None` if a client must ignore the header. `now` is in seconds since the Unix epoch.
+    /// Parses a `set-cookie` header from `site`. Returns `None` if a client must ignore it. `now`
+    /// is in seconds since the Unix epoch.
     pub(super) fn parse(header: &[u8], site: Site<'_>, now: i64) -> Option<Self> {
         // A line break would end the `cookie` header of the next request.
         if header.iter().any(|&byte| byte.is_ascii_control() && byte != b'\t') {
             return None;
         }
+
         let mut parts = header.split(|&byte| byte == b';').map(name_and_value);
-        let (name @ [_, ..], Some(value)) = parts.next()? else { return None };
+        let (name, Some(value)) = parts.next()? else { return None };
+        if name.is_empty() {
+            return None;
+        }
         let value = if site.uses_go_cookies {
+            // k6 uses Go's parser, which is stricter than a browser's.
             hyperscale_charset::cookie::read(name, value)?
         } else {
             value
         };
-        let (mut expires, mut max_age, mut domain, mut path) = (None, None, None, None);
-        let mut is_secure = false;
-        for (attribute, value) in parts {
-            let value = value.unwrap_or_default();
-            match &attribute.to_ascii_lowercase()[..] {
-                b"expires" => expires = parse_http_date(value).or(expires),
-                b"max-age" => max_age = seconds(value).or(max_age),
-                b"domain" if !value.is_empty() => {
-                    domain = Some(value.strip_prefix(b".").unwrap_or(value));
-                }
-                b"path" => path = Some(value).filter(|path| path.starts_with(b"/")),
-                b"secure" => is_secure = true,
-                _ => {}
-            }
+
+        let mut attributes = Attributes::default();
+        for (name, value) in parts {
+            attributes.set(name, value.unwrap_or_default());
         }
+        let Attributes { expires, max_age, domain, path, is_secure } = attributes;
+
         let domain = domain.filter(|domain| !domain.is_empty()).map(String::from_utf8_lossy);
-        // There is no list of public suffixes here, but a top-level domain is always one.
-        let is_allowed = |domain: &str| {
-            site.host.eq_ignore_ascii_case(domain)
-                || (domain.contains('.') && is_below(site.host, domain))
-        };
-        if domain.as_deref().is_some_and(|domain| !is_allowed(domain)) {
+        if domain.as_deref().is_some_and(|domain| !site.may_set_domain(domain)) {
             return None;
         }
-        let folder = site.path.rsplit_once('/').map_or("", |(folder, _)| folder);
+
         Some(Self {
             name: name.into(),
             value: value.into(),
             domain: domain.as_deref().unwrap_or(site.host).to_ascii_lowercase().into(),
-            path: path.unwrap_or(if folder.is_empty() { b"/" } else { folder.as_bytes() }).into(),
+            path: path.unwrap_or(site.default_path().as_bytes()).into(),
             expires: max_age.map(|age| now.saturating_add(age)).or(expires),
             is_host_only: domain.is_none(),
             is_secure,
@@ -83,7 +77,7 @@ impl Cookie {
     }
 
     /// The same cookie with the name and the value that a script gives it.
-    pub(super) fn of_script(self, name: &str, value: &str) -> Self {
+    pub(super) fn with_script_value(self, name: &str, value: &str) -> Self {
         Self {
             name: name.replace(|char: char| char.is_ascii_control(), "-").as_bytes().into(),
             value: value.as_bytes().into(),
@@ -110,20 +104,48 @@ impl Cookie {
         }
     }
 
-    /// Whether a request carries it, unless it has expired.
+    /// Whether a request to `site` carries the cookie. The caller checks the expiry.
     pub(super) fn is_for(&self, site: Site<'_>) -> bool {
-        let is_host = site.host.eq_ignore_ascii_case(&self.domain)
-            || (!self.is_host_only && is_below(site.host, &self.domain));
-        let is_path = site.path.as_bytes().strip_prefix(&*self.path).is_some_and(|rest| {
+        let host_matches = site.host.eq_ignore_ascii_case(&self.domain)
+            || (!self.is_host_only && is_subdomain(site.host, &self.domain));
+        let path_matches = site.path.as_bytes().strip_prefix(&*self.path).is_some_and(|rest| {
             rest.is_empty() || rest.starts_with(b"/") || self.path.ends_with(b"/")
         });
-        let is_safe = || site.is_tls || (self.rules != Rules::K6 && site.is_loopback());
-        is_host && is_path && (!self.is_secure || is_safe())
+        let is_trusted = || site.is_tls || (self.rules != Rules::K6 && site.is_loopback());
+        host_matches && path_matches && (!self.is_secure || is_trusted())
     }
 
-    /// Its memory, in bytes.
-    pub(super) fn weight(&self) -> usize {
+    /// The memory that the cookie uses, in bytes.
+    pub(super) fn memory_size(&self) -> usize {
         size_of::<Self>() + self.name.len() + self.value.len() + self.domain.len() + self.path.len()
+    }
+}
+
+/// The attributes that this client acts on.
+#[derive(Default)]
+struct Attributes<'a> {
+    expires: Option<i64>,
+    /// The lifetime in seconds. It takes precedence over `expires`.
+    max_age: Option<i64>,
+    domain: Option<&'a [u8]>,
+    path: Option<&'a [u8]>,
+    is_secure: bool,
+}
+
+impl<'a> Attributes<'a> {
+    /// Applies an attribute. An invalid value leaves an earlier one in place, except that an
+    /// invalid path selects the default path (section 5.2.4).
+    fn set(&mut self, name: &[u8], value: &'a [u8]) {
+        match &name.to_ascii_lowercase()[..] {
+            b"expires" => self.expires = parse_http_date(value).or(self.expires),
+            b"max-age" => self.max_age = parse_max_age(value).or(self.max_age),
+            b"domain" if !value.is_empty() => {
+                self.domain = Some(value.strip_prefix(b".").unwrap_or(value));
+            }
+            b"path" => self.path = value.starts_with(b"/").then_some(value),
+            b"secure" => self.is_secure = true,
+            _ => {}
+        }
     }
 }
 
@@ -132,7 +154,7 @@ fn name_and_value(part: &[u8]) -> (&[u8], Option<&[u8]>) {
     (halves.next().unwrap_or_default(), halves.next())
 }
 
-fn is_below(host: &str, domain: &str) -> bool {
+fn is_subdomain(host: &str, domain: &str) -> bool {
     let start = host.len().saturating_sub(domain.len());
     let (before, end) = host.as_bytes().split_at(start);
     before.ends_with(b".")
@@ -140,8 +162,8 @@ fn is_below(host: &str, domain: &str) -> bool {
         && host.parse::<IpAddr>().is_err()
 }
 
-/// The value of `max-age`.
-fn seconds(text: &[u8]) -> Option<i64> {
+/// Parses a number of seconds, which saturates if it is too large.
+fn parse_max_age(text: &[u8]) -> Option<i64> {
     let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |digits| (-1, digits));
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
@@ -176,6 +198,21 @@ impl<'a> Site<'a> {
         };
         let is_tls = matches!(url.scheme(), "https" | "wss");
         Self { host: host.unwrap_or_default(), path: url.path(), is_tls, uses_go_cookies: false }
+    }
+
+    /// Whether the site may set a cookie for `domain`: its own host, or a parent of that host.
+    fn may_set_domain(self, domain: &str) -> bool {
+        // There is no list of public suffixes here, but a top-level domain is always one.
+        self.host.eq_ignore_ascii_case(domain)
+            || (domain.contains('.') && is_subdomain(self.host, domain))
+    }
+
+    /// The path of a cookie that names none: the directory of the request's path (section 5.1.4).
+    fn default_path(self) -> &'a str {
+        match self.path.rsplit_once('/') {
+            Some(("", _)) | None => "/",
+            Some((directory, _)) => directory,
+        }
     }
 
     /// Browsers and curl also send `Secure` cookies to the local machine without TLS.

@@ -30,28 +30,44 @@ pub(crate) struct Realms(Vec<Challenge>);
 
 impl Realms {
     /// The challenge that most likely applies to a request: that of the most similar path.
-    pub(crate) fn guess(&mut self, origin: &Origin, path: &str) -> Option<&mut Challenge> {
-        let likeness = |known: &String| {
+    pub(crate) fn likely_challenge(
+        &mut self,
+        origin: &Origin,
+        path: &str,
+    ) -> Option<&mut Challenge> {
+        let similarity = |known: &String| {
             let common = known.bytes().zip(path.bytes()).take_while(|(a, b)| a == b).count();
             (common, known == path)
         };
-        let of_origin = self.0.iter_mut().filter(|challenge| *challenge.origin == *origin);
-        of_origin.max_by_key(|challenge| challenge.paths.iter().map(likeness).max())
+        let candidates = self.0.iter_mut().filter(|challenge| *challenge.origin == *origin);
+        candidates.max_by_key(|challenge| challenge.paths.iter().map(similarity).max())
     }
 
-    /// Remembers the challenge of a 401; false if it cannot be answered, or the password is wrong.
-    pub(crate) fn take(&mut self, headers: &[String], origin: &Rc<Origin>, path: &str) -> bool {
+    /// Remembers the challenge in the `www-authenticate` headers of a 401. Returns false if
+    /// repeating the request is pointless, because no challenge is supported or the password is
+    /// wrong.
+    pub(crate) fn accept_challenge(
+        &mut self,
+        headers: &[String],
+        origin: &Rc<Origin>,
+        path: &str,
+    ) -> bool {
         let Some(mut new) = Challenge::find(headers, origin) else { return false };
-        // A restarted server does not recognize its old nonce, so it does not set `stale`.
-        let is_wrong = self.guess(origin, path).is_some_and(|answered| {
+
+        // A second challenge for the same realm means a wrong password, unless the nonce has
+        // expired. A restarted server does not recognize its old nonce, so it does not set `stale`.
+        let is_password_wrong = self.likely_challenge(origin, path).is_some_and(|answered| {
             let is_expired = new.is_stale || (answered.has_worked && answered.nonce != new.nonce);
             answered.realm == new.realm && !is_expired
         });
+
+        // The old challenge is dropped in any case, and the new one inherits its paths.
         let same = self.0.iter().position(|old| old.origin == *origin && old.realm == new.realm);
         new.paths = same.map(|same| self.0.remove(same).paths).unwrap_or_default();
-        if is_wrong {
+        if is_password_wrong {
             return false;
         }
+
         new.paths.retain(|known| known != path);
         new.paths.insert(0, path.to_owned());
         new.paths.truncate(PATHS_MAX);
@@ -81,61 +97,70 @@ pub(crate) struct Challenge {
     /// The algorithm as the server wrote it, if it did; names that end with `-sess` hash the nonce
     /// into the password.
     algorithm_name: Option<String>,
-    /// Servers older than RFC 2617 send none.
+    /// Whether the challenge has the parameter `qop`. Servers older than RFC 2617 omit it.
     has_qop: bool,
     uses: u32,
 }
 
 impl Challenge {
-    /// The first challenge that can be answered, of all `www-authenticate` headers of a response.
+    /// Returns the first supported challenge in the `www-authenticate` headers of a response.
     fn find(headers: &[String], origin: &Rc<Origin>) -> Option<Self> {
-        let schemes = headers.iter().flat_map(|header| schemes(header));
-        schemes.into_iter().find_map(|(scheme, params)| {
-            if !scheme.eq_ignore_ascii_case("digest") {
-                return None;
-            }
-            let param = |wanted: &str| {
-                let mut params = params.iter();
-                let found = params.find(|(name, _)| name.eq_ignore_ascii_case(wanted));
-                found.map(|(_, value)| value.clone())
-            };
-            let algorithm_name = param("algorithm");
-            let upper = algorithm_name.as_deref().unwrap_or("MD5").to_ascii_uppercase();
-            let algorithm = match upper.trim_end_matches("-SESS") {
-                "MD5" => Algorithm::Md5,
-                "SHA-256" => Algorithm::Sha256,
-                _ => return None,
-            };
-            let qop = param("qop");
-            let takes_auth = |qop: &String| qop.split(',').any(|qop| qop.trim() == "auth");
-            if qop.as_ref().is_some_and(|qop| !takes_auth(qop)) {
-                return None;
-            }
-            Some(Self {
-                origin: Rc::clone(origin),
-                paths: Vec::new(),
-                has_worked: false,
-                is_stale: param("stale").is_some_and(|stale| stale.eq_ignore_ascii_case("true")),
-                realm: param("realm")?,
-                nonce: param("nonce")?,
-                opaque: param("opaque"),
-                algorithm,
-                algorithm_name,
-                has_qop: qop.is_some(),
-                uses: 0,
-            })
+        headers
+            .iter()
+            .flat_map(|header| parse_schemes(header))
+            .filter(|scheme| scheme.name.eq_ignore_ascii_case("digest"))
+            .find_map(|scheme| Self::from_scheme(&scheme, origin))
+    }
+
+    /// Returns `None` if the challenge is incomplete, or needs something that this client lacks.
+    fn from_scheme(scheme: &Scheme, origin: &Rc<Origin>) -> Option<Self> {
+        let algorithm_name = scheme.param("algorithm");
+        let uppercase = algorithm_name.as_deref().unwrap_or("MD5").to_ascii_uppercase();
+        let algorithm = match uppercase.trim_end_matches("-SESS") {
+            "MD5" => Algorithm::Md5,
+            "SHA-256" => Algorithm::Sha256,
+            _ => return None,
+        };
+
+        // The "quality of protection" `auth-int`, which also hashes the body, is not supported.
+        let qop = scheme.param("qop");
+        if let Some(offered) = &qop
+            && !offered.split(',').any(|option| option.trim() == "auth")
+        {
+            return None;
+        }
+
+        Some(Self {
+            origin: Rc::clone(origin),
+            paths: Vec::new(),
+            has_worked: false,
+            is_stale: scheme.param("stale").is_some_and(|stale| stale.eq_ignore_ascii_case("true")),
+            realm: scheme.param("realm")?,
+            nonce: scheme.param("nonce")?,
+            opaque: scheme.param("opaque"),
+            algorithm,
+            algorithm_name,
+            has_qop: qop.is_some(),
+            uses: 0,
         })
     }
 
     /// The `authorization` header of the next request.
-    pub(crate) fn answer(&mut self, credentials: &Credentials, method: &str, uri: &str) -> String {
+    pub(crate) fn authorization(
+        &mut self,
+        credentials: &Credentials,
+        method: &str,
+        uri: &str,
+    ) -> String {
         self.uses += 1;
-        // It only has to differ from request to request.
+        // The client nonce only has to differ from request to request.
         let client_nonce = self.hash(&format!("{}:{}", self.nonce, self.uses));
-        self.answer_with(credentials, method, uri, &client_nonce)
+        self.authorization_with(credentials, method, uri, &client_nonce)
     }
 
-    fn answer_with(
+    /// Computes the digest (section 3.4), and formats the header. Optional parameters are sent only
+    /// if the challenge had them.
+    fn authorization_with(
         &self,
         Credentials { user, password }: &Credentials,
         method: &str,
@@ -143,9 +168,11 @@ impl Challenge {
         client_nonce: &str,
     ) -> String {
         let Self { realm, nonce, .. } = self;
+
+        // The RFC calls `secret` H(A1), and `request` H(A2).
         let mut secret = self.hash(&format!("{user}:{realm}:{password}"));
-        let name = self.algorithm_name.as_deref().unwrap_or_default();
-        if name.to_ascii_uppercase().ends_with("-SESS") {
+        let algorithm = self.algorithm_name.as_deref().unwrap_or_default();
+        if algorithm.to_ascii_uppercase().ends_with("-SESS") {
             secret = self.hash(&format!("{secret}:{nonce}:{client_nonce}"));
         }
         let request = self.hash(&format!("{method}:{uri}"));
@@ -155,6 +182,7 @@ impl Challenge {
         } else {
             self.hash(&format!("{secret}:{nonce}:{request}"))
         };
+
         let mut header = format!(
             "Digest username={}, realm={}, nonce={}, uri={}, response=\"{response}\"",
             quoted(user),
@@ -162,8 +190,8 @@ impl Challenge {
             quoted(nonce),
             quoted(uri)
         );
-        if !name.is_empty() {
-            header.push_str(&format!(", algorithm={name}"));
+        if !algorithm.is_empty() {
+            header.push_str(&format!(", algorithm={algorithm}"));
         }
         if let Some(opaque) = &self.opaque {
             header.push_str(&format!(", opaque={}", quoted(opaque)));
@@ -186,31 +214,44 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-type Params = Vec<(String, String)>;
+/// An authentication scheme that a server offers, with its parameters.
+struct Scheme {
+    name: String,
+    params: Vec<(String, String)>,
+}
+
+impl Scheme {
+    fn param(&self, wanted: &str) -> Option<String> {
+        let found = self.params.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+        found.map(|(_, value)| value.clone())
+    }
+}
 
 /// The challenges of one header (RFC 9110, section 11.6.1): `Basic realm="a", Digest realm="b", …`.
-fn schemes(header: &str) -> Vec<(String, Params)> {
-    let mut schemes: Vec<(String, Params)> = Vec::new();
-    for item in items(header) {
+fn parse_schemes(header: &str) -> Vec<Scheme> {
+    let mut schemes: Vec<Scheme> = Vec::new();
+    for item in split_list(header) {
+        // Commas separate both schemes and parameters. A leading word without `=` starts a scheme.
         let param = match item.split_once(' ') {
             Some((scheme, param)) if !scheme.contains('=') => {
-                schemes.push((scheme.to_owned(), Vec::new()));
+                schemes.push(Scheme { name: scheme.to_owned(), params: Vec::new() });
                 param
             }
             _ => item,
         };
-        if let (Some((name, value)), Some((_, params))) =
-            (param.split_once('='), schemes.last_mut())
+        if let Some((name, value)) = param.split_once('=')
+            && let Some(scheme) = schemes.last_mut()
         {
-            params.push((name.trim().to_owned(), unquoted(value.trim())));
+            scheme.params.push((name.trim().to_owned(), unquoted(value.trim())));
         }
     }
     schemes
 }
 
 /// Splits at commas outside quotes.
-fn items(header: &str) -> Vec<&str> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+fn split_list(header: &str) -> Vec<&str> {
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let is_end = |c: char| {
         let is_end = c == ',' && !is_quoted;
         is_quoted ^= c == '"' && !is_escaped;
@@ -262,7 +303,7 @@ mod tests {
             challenge.uses = 1;
 
             let answer =
-                challenge.answer_with(&credentials, "GET", "/dir/index.html", client_nonce);
+                challenge.authorization_with(&credentials, "GET", "/dir/index.html", client_nonce);
 
             assert!(answer.contains(&format!("response=\"{response}\"")), "{answer}");
             assert!(answer.contains(&format!("algorithm={algorithm}, opaque=\"FQhe/")), "{answer}");

@@ -6,11 +6,13 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::{decode, sse};
 
-use crate::http::response::{Chunk, Framing, Response};
+use crate::http::framing::{Chunk, Framing};
+use crate::http::response::Response;
 
 /// Maximum number of headers in a response.
 const HEADERS_MAX: usize = 256;
 
+/// The status line and the headers of a response.
 pub(super) struct Head {
     pub(super) response: Response,
     pub(super) framing: Framing,
@@ -28,20 +30,22 @@ impl Head {
     }
 }
 
-/// `None` if the head is not complete yet.
+/// Parses the head at the start of `bytes`; `None` if it is not complete yet. `is_head` says
+/// whether the request had the method `HEAD`.
 pub(super) fn parse_head(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> {
     // Uninitialized: most responses have few headers, and this runs for each.
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
     let parser = httparse::ParserConfig::default();
     match parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers) {
-        Ok(httparse::Status::Complete(len)) => read(&response, len, is_head).map(Some),
+        Ok(httparse::Status::Complete(len)) => interpret(&response, len, is_head).map(Some),
         Ok(httparse::Status::Partial) => Ok(None),
         Err(_) => parse_obsolete(bytes, is_head),
     }
 }
 
-/// Reads folded lines (section 5.2), and spaces that clients tolerate.
+/// Parses a head that the strict parser has rejected, allowing folded lines (section 5.2) and extra
+/// spaces, as other clients do.
 #[cold]
 fn parse_obsolete(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> {
     let mut headers = vec![httparse::EMPTY_HEADER; HEADERS_MAX];
@@ -53,12 +57,16 @@ fn parse_obsolete(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> 
         .parse_response(&mut response, bytes)
         .map_err(|error| invalid(format!("invalid HTTP/1.1 response: {error}")))?;
     let httparse::Status::Complete(len) = parsed else { return Ok(None) };
-    let in_one_line = |header: &httparse::Header<'_>| {
+
+    // Later lookups expect one line per header, so the head is rebuilt in that form.
+    let unfold = |header: &httparse::Header<'_>| {
         let lines = header.value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
         lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join(&b' ')
     };
-    let values: Vec<Vec<u8>> = response.headers.iter().map(in_one_line).collect();
-    let (version, status) = (response.version.unwrap_or(1), response.code.unwrap_or(0));
+    let values: Vec<Vec<u8>> = response.headers.iter().map(unfold).collect();
+
+    let version = response.version.unwrap_or(1);
+    let status = response.code.unwrap_or(0);
     let reason = response.reason.unwrap_or_default();
     let mut unfolded = format!("HTTP/1.{version} {status} {reason}\r\n").into_bytes();
     for (header, value) in response.headers.iter_mut().zip(&values) {
@@ -66,34 +74,33 @@ fn parse_obsolete(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> 
         unfolded.extend([header.name.as_bytes(), b": ", value, b"\r\n"].concat());
     }
     unfolded.extend(b"\r\n");
-    Ok(Some(Head { unfolded: Some(unfolded), ..read(&response, len, is_head)? }))
+    Ok(Some(Head { unfolded: Some(unfolded), ..interpret(&response, len, is_head)? }))
 }
 
-fn read(parsed: &httparse::Response<'_, '_>, len: usize, is_head: bool) -> Result<Head, Failure> {
+/// Determines from the headers where the body ends, and whether the connection stays open.
+fn interpret(
+    parsed: &httparse::Response<'_, '_>,
+    len: usize,
+    is_head: bool,
+) -> Result<Head, Failure> {
     let status = parsed.code.unwrap_or(0);
     let mut response = Response { status, ..Response::default() };
-    let (mut is_keep_alive, mut is_close) = (parsed.version == Some(1), false);
-    let (mut length, mut is_chunked) = (None, None);
+    // HTTP/1.1 keeps connections open by default, and HTTP/1.0 only if a header says so.
+    let mut is_keep_alive = parsed.version == Some(1);
+    let mut is_close = false;
+    let mut length = None;
+    let mut coding = TransferCoding::Identity;
+
     for httparse::Header { name, value } in parsed.headers.iter() {
         if name.eq_ignore_ascii_case("content-length") {
-            if let (None, Some(plain)) = (length, short_number(value)) {
-                length = Some(plain);
-                continue;
-            }
-            // A proxy may merge equal headers into a list (RFC 9110, section 8.6).
-            for word in words(value) {
-                match str::from_utf8(word).unwrap_or_default().parse::<u64>() {
-                    Ok(value) if length.is_none_or(|known| known == value) => length = Some(value),
-                    Ok(_) | Err(_) => {
-                        let text = value.escape_ascii();
-                        return Err(invalid(format!("invalid content length `{text}`")));
-                    }
-                }
-            }
+            length = match (length, short_number(value)) {
+                (None, Some(number)) => Some(number),
+                _ => merge_lengths(length, value)?,
+            };
         } else if name.eq_ignore_ascii_case("transfer-encoding") {
-            let last = words(value).last().filter(|word| !word.eq_ignore_ascii_case(b"identity"));
-            is_chunked = last.map(|word| word.eq_ignore_ascii_case(b"chunked"));
+            coding = TransferCoding::last_of(value);
         } else if name.eq_ignore_ascii_case("connection") {
+            // The usual value needs no parsing.
             if *value == b"keep-alive" {
                 is_keep_alive = true;
                 continue;
@@ -101,23 +108,64 @@ fn read(parsed: &httparse::Response<'_, '_>, len: usize, is_head: bool) -> Resul
             is_keep_alive |= has_word(value, b"keep-alive");
             is_close |= has_word(value, b"close");
         } else {
-            response.take(name.as_bytes(), value);
+            response.add_header(name.as_bytes(), value);
         }
     }
-    let framing = match is_chunked {
-        _ if status == 101 => Framing::UntilClose,
-        _ if is_head || status < 200 || matches!(status, 204 | 304) => Framing::Length(0),
-        Some(true) => Framing::Chunked(Chunk::Size { value: 0, digits: 0, is_extension: false }),
-        Some(false) => Framing::UntilClose,
-        None => length.map_or(Framing::UntilClose, Framing::Length),
+
+    let framing = if status == 101 {
+        // All further bytes belong to the protocol that the server has switched to.
+        Framing::UntilClose
+    } else if is_head || status < 200 || matches!(status, 204 | 304) {
+        // These responses have no body, whatever their headers say (section 6.3).
+        Framing::Length(0)
+    } else {
+        match coding {
+            TransferCoding::Chunked => Framing::Chunked(Chunk::START),
+            TransferCoding::Other => Framing::UntilClose,
+            TransferCoding::Identity => length.map_or(Framing::UntilClose, Framing::Length),
+        }
     };
     Ok(Head { response, framing, is_keep_alive: is_keep_alive && !is_close, len, unfolded: None })
 }
 
-/// Up to 18 digits and nothing else.
+/// The last coding in `transfer-encoding`. Any but `Identity` overrides `content-length`.
+enum TransferCoding {
+    Identity,
+    Chunked,
+    Other,
+}
+
+impl TransferCoding {
+    fn last_of(header: &[u8]) -> Self {
+        match words(header).last() {
+            Some(word) if word.eq_ignore_ascii_case(b"chunked") => Self::Chunked,
+            Some(word) if !word.eq_ignore_ascii_case(b"identity") => Self::Other,
+            Some(_) | None => Self::Identity,
+        }
+    }
+}
+
+/// Parses a `content-length` header that is repeated or unusual. A proxy may merge several headers
+/// into a list (RFC 9110, section 8.6), but all values must agree.
+fn merge_lengths(mut length: Option<u64>, header: &[u8]) -> Result<Option<u64>, Failure> {
+    for word in words(header) {
+        match str::from_utf8(word).unwrap_or_default().parse::<u64>() {
+            Ok(number) if length.is_none_or(|known| known == number) => length = Some(number),
+            Ok(_) | Err(_) => {
+                return Err(invalid(format!("invalid content length `{}`", header.escape_ascii())));
+            }
+        }
+    }
+    Ok(length)
+}
+
+/// Parses up to 18 digits, which need no check for overflow. Returns `None` for any other text.
 fn short_number(text: &[u8]) -> Option<u64> {
-    let add = |sum: u64, byte: &u8| Some(sum * 10 + u64::from(char::from(*byte).to_digit(10)?));
-    (1..=18).contains(&text.len()).then(|| text.iter().try_fold(0, add))?
+    if !(1..=18).contains(&text.len()) {
+        return None;
+    }
+    text.iter()
+        .try_fold(0, |number, &byte| Some(number * 10 + u64::from(char::from(byte).to_digit(10)?)))
 }
 
 fn invalid(message: String) -> Failure {
@@ -129,6 +177,7 @@ fn words(value: &[u8]) -> impl Iterator<Item = &[u8]> {
     value.split(|&byte| byte == b',').map(<[u8]>::trim_ascii)
 }
 
+/// Whether a comma-separated header value contains a word, ignoring case.
 pub(crate) fn has_word(value: &[u8], wanted: &[u8]) -> bool {
     words(value).any(|word| word.eq_ignore_ascii_case(wanted))
 }
@@ -144,13 +193,16 @@ pub(crate) fn values<'a>(head: &'a [u8], name: &'a str) -> impl Iterator<Item = 
 
 /// Fails a successful response that is not a stream of events, such as a sign-in page.
 pub(crate) fn check_event_stream(status: u16, head: &[u8]) -> Result<(), Failure> {
-    let given = values(head, "content-type").next().unwrap_or_default();
-    let kind = given.split(|&byte| byte == b';').next().unwrap_or_default().trim_ascii();
+    let content_type = values(head, "content-type").next().unwrap_or_default();
+    let media_type =
+        content_type.split(|&byte| byte == b';').next().unwrap_or_default().trim_ascii();
+
     // With 204, a server says that there are no more events.
     if status == 204 || status >= 300 {
         return Ok(());
     }
-    if kind.eq_ignore_ascii_case(sse::CONTENT_TYPE.as_bytes()) {
+
+    if media_type.eq_ignore_ascii_case(sse::CONTENT_TYPE.as_bytes()) {
         let is_compressed = |encoding: &[u8]| {
             decode::ACCEPTED.split(", ").any(|known| has_word(encoding, known.as_bytes()))
         };
@@ -160,8 +212,12 @@ pub(crate) fn check_event_stream(status: u16, head: &[u8]) -> Result<(), Failure
         }
         return Ok(());
     }
-    let found =
-        if kind.is_empty() { "none".to_owned() } else { format!("`{}`", kind.escape_ascii()) };
+
+    let found = if media_type.is_empty() {
+        "none".to_owned()
+    } else {
+        format!("`{}`", media_type.escape_ascii())
+    };
     let message = format!("expected the content type `{}`, found {found}", sse::CONTENT_TYPE);
     Err(Failure::new(Outcome::Protocol, message))
 }

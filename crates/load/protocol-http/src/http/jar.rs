@@ -30,10 +30,10 @@ impl Jar {
         self.0.borrow().is_empty()
     }
 
-    /// The `cookie` header of a request, without the cookies of some names.
+    /// The `cookie` header of a request, except for the cookies named in `without`.
     pub(crate) fn header(&self, site: Site<'_>, without: &[String]) -> Option<Vec<u8>> {
         let mut header = Vec::new();
-        self.each(site, |cookie| {
+        self.for_each_sent(site, |cookie| {
             if without.iter().all(|left_out| left_out.as_bytes() != &*cookie.name) {
                 if !header.is_empty() {
                     header.extend_from_slice(b"; ");
@@ -44,7 +44,7 @@ impl Jar {
         Some(header).filter(|header| !header.is_empty())
     }
 
-    /// The `cookie` header of a request to this URL, without the cookies of some names.
+    /// The `cookie` header of a request to this URL, except for the cookies named in `without`.
     #[must_use]
     pub fn sent_to(&self, url: &str, without: &[String]) -> Option<String> {
         if self.is_empty() {
@@ -64,7 +64,7 @@ impl Jar {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             let add =
                 |cookie: &Cookie| pairs.push((text(&cookie.name), text(cookie.plain_value())));
-            self.each(Site::new(&url, &[]), add);
+            self.for_each_sent(Site::new(&url, &[]), add);
         }
         pairs
     }
@@ -77,7 +77,7 @@ impl Jar {
             && self.0.borrow().iter().any(|cookie| cookie.is_secure)
             && let Ok(url) = Url::parse(url)
         {
-            self.each(Site::new(&url, &[]), |cookie| is_sent |= cookie.is_secure);
+            self.for_each_sent(Site::new(&url, &[]), |cookie| is_sent |= cookie.is_secure);
         }
         is_sent
     }
@@ -85,21 +85,27 @@ impl Jar {
     /// Whether it has a cookie whose name or value k6 would not keep.
     #[must_use]
     pub fn has_cookie_that_k6_drops(&self) -> bool {
-        let is_dropped =
-            |it: &Cookie| hyperscale_charset::cookie::read(&it.name, &it.value).is_none();
+        let is_dropped = |cookie: &Cookie| {
+            hyperscale_charset::cookie::read(&cookie.name, &cookie.value).is_none()
+        };
         self.0.borrow().iter().any(is_dropped)
     }
 
-    /// The value of the cookie of a name that has the longest path, on any site.
+    /// Returns the value of a cookie from any site. If several have the name, the longest path
+    /// wins.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<String> {
-        let (cookies, now) = (self.0.borrow(), now());
-        let is_it =
-            |it: &&Cookie| *it.name == *name.as_bytes() && it.expires.is_none_or(|end| end > now);
-        cookies.iter().find(is_it).map(|it| String::from_utf8_lossy(it.plain_value()).into_owned())
+        let cookies = self.0.borrow();
+        let now = now();
+        let cookie = cookies.iter().find(|cookie| {
+            *cookie.name == *name.as_bytes() && cookie.expires.is_none_or(|expires| expires > now)
+        })?;
+        Some(String::from_utf8_lossy(cookie.plain_value()).into_owned())
     }
 
-    fn each(&self, site: Site<'_>, visit: impl FnMut(&Cookie)) {
+    /// Visits the cookies that a request to `site` carries. The clock is read only if one of them
+    /// can expire.
+    fn for_each_sent(&self, site: Site<'_>, visit: impl FnMut(&Cookie)) {
         let now = LazyCell::new(now);
         let is_sent = |cookie: &&Cookie| {
             cookie.is_for(site) && cookie.expires.is_none_or(|expires| expires > *now)
@@ -120,10 +126,14 @@ impl Jar {
         uses_go_cookies: bool,
     ) -> Result<(), url::ParseError> {
         let url = Url::parse(url)?;
-        let (site, now) = (Site { uses_go_cookies, ..Site::new(&url, &[]) }, now());
+        let site = Site { uses_go_cookies, ..Site::new(&url, &[]) };
+        let now = now();
+
+        // A script's name and value may contain any text, so only the attributes are parsed.
         let fits = name.len() + value.len() + attributes.len() <= COOKIE_BYTES_MAX;
         let new = Cookie::parse(format!("name={attributes}").as_bytes(), site, now);
-        self.add(new.filter(|_| fits).map(|new| new.of_script(name, value)), now);
+        let new = if fits { new.map(|new| new.with_script_value(name, value)) } else { None };
+        self.add(new, now);
         Ok(())
     }
 
@@ -131,12 +141,16 @@ impl Jar {
     /// evicts cookies.
     pub(crate) fn receive(&self, site: Site<'_>, header: &[u8]) {
         let now = now();
-        let new = (header.len() <= COOKIE_BYTES_MAX).then(|| Cookie::parse(header, site, now));
-        self.add(new.flatten(), now);
+        let new =
+            if header.len() <= COOKIE_BYTES_MAX { Cookie::parse(header, site, now) } else { None };
+        self.add(new, now);
     }
 
+    /// Stores a cookie, or replaces the one with its name, domain, and path. `None` is a rejected
+    /// cookie, which is only logged.
     fn add(&self, new: Option<Cookie>, now: i64) {
         let Some(new) = new else { return tracing::debug!("cookie rejected") };
+
         let mut cookies = self.0.borrow_mut();
         let is_same = |old: &&mut Cookie| {
             old.name == new.name && old.domain == new.domain && old.path == new.path
@@ -148,11 +162,15 @@ impl Jar {
             cookies.reserve_exact(1); // Most VUs have one or two.
             cookies.insert(place, new);
         }
+
+        // A server deletes a cookie by replacing it with an expired one.
         cookies.retain(|cookie| cookie.expires.is_none_or(|expires| expires > now));
-        if cookies.iter().map(Cookie::weight).sum::<usize>() > BYTES_MAX {
+
+        // A full jar keeps the cookies that are sent first, up to half of its limit.
+        if cookies.iter().map(Cookie::memory_size).sum::<usize>() > BYTES_MAX {
             let mut bytes = 0;
             cookies.retain(|cookie| {
-                bytes += cookie.weight();
+                bytes += cookie.memory_size();
                 bytes <= BYTES_MAX / 2
             });
         }

@@ -15,22 +15,30 @@ use crate::http2;
 use crate::http3;
 
 const HTTP2: AlpnProtocols = &[b"h2"];
-const BOTH: AlpnProtocols = &[b"h2", b"http/1.1"];
+const HTTP2_OR_HTTP1: AlpnProtocols = &[b"h2", b"http/1.1"];
 
-type Scratch = Rc<RefCell<Box<[u8]>>>;
+/// The resources of a core that a new connection needs.
+#[derive(Clone, Copy)]
+pub(super) struct Connector<'a> {
+    pub(super) settings: &'a HttpSettings,
+    pub(super) dialer: &'a Dialer,
+    /// The read buffer that all connections share.
+    pub(super) scratch: &'a Rc<RefCell<Box<[u8]>>>,
+}
 
+/// A pool for each origin.
 #[derive(Debug, Default)]
-pub(crate) struct Lanes(RefCell<Vec<(Rc<Origin>, Rc<Lane>)>>);
+pub(crate) struct MultiplexedPools(RefCell<Vec<(Rc<Origin>, Rc<MultiplexedPool>)>>);
 
 /// The connections to an origin.
 #[derive(Debug, Default)]
-pub(super) struct Lane {
+pub(super) struct MultiplexedPool {
     /// Whether the server supports only HTTP/1.1.
     pub(super) is_http1_only: Cell<bool>,
     connections: RefCell<Vec<Rc<Multiplexed>>>,
-    /// Connections are opened one at a time, so waiting requests can use the new one.
+    /// Connections are timings one at a time, so waiting requests can use the new one.
     opening: Mutex<()>,
-    limit: http2::StreamLimit,
+    stream_limit: http2::StreamLimit,
 }
 
 /// A connection that carries several requests at once.
@@ -74,14 +82,18 @@ impl Multiplexed {
     }
 
     #[cfg(feature = "http3")]
-    async fn http3(dialer: &Dialer, origin: &Origin, answer: &Answer<'_>) -> Result<Self, Failure> {
-        let (connection, opened) = http3::Connection::open(dialer, origin).await?;
-        answer.trace.opened(opened);
+    async fn open_http3(
+        dialer: &Dialer,
+        origin: &Origin,
+        answer: &Answer<'_>,
+    ) -> Result<Self, Failure> {
+        let (connection, timings) = http3::Connection::open(dialer, origin).await?;
+        answer.trace.opened(timings);
         Ok(Self::Http3(connection))
     }
 
     #[cfg(not(feature = "http3"))]
-    async fn http3(_: &Dialer, _: &Origin, _: &Answer<'_>) -> Result<Self, Failure> {
+    async fn open_http3(_: &Dialer, _: &Origin, _: &Answer<'_>) -> Result<Self, Failure> {
         let message = "this worker was built without HTTP/3 (`--features http3`)";
         Err(Failure::new(Outcome::Protocol, message))
     }
@@ -96,29 +108,34 @@ pub(super) enum OpenResult {
     KnownHttp1Only,
 }
 
-impl Lanes {
-    pub(super) fn of(&self, origin: &Rc<Origin>) -> Rc<Lane> {
-        let mut lanes = self.0.borrow_mut();
+impl MultiplexedPools {
+    pub(super) fn for_origin(&self, origin: &Rc<Origin>) -> Rc<MultiplexedPool> {
+        let mut pools = self.0.borrow_mut();
         let same = |known: &Rc<Origin>| Rc::ptr_eq(known, origin) || known == origin;
-        match lanes.iter().find(|(known, _)| same(known)) {
-            Some((_, lane)) => Rc::clone(lane),
+        match pools.iter().find(|(known, _)| same(known)) {
+            Some((_, pool)) => Rc::clone(pool),
             None => {
-                let lane = Rc::<Lane>::default();
-                lanes.push((Rc::clone(origin), Rc::clone(&lane)));
-                lane
+                let pool = Rc::<MultiplexedPool>::default();
+                pools.push((Rc::clone(origin), Rc::clone(&pool)));
+                pool
             }
         }
     }
 }
 
-impl Lane {
-    /// The connection with the fewest requests; `None` if another one should be opened.
-    pub(super) fn best(&self, settings: &HttpSettings, size: usize) -> Option<Rc<Multiplexed>> {
+impl MultiplexedPool {
+    /// Returns the connection with the fewest requests. Returns `None` if another one should be
+    /// opened: there is none, or that connection is at the server's limit and the pool may grow.
+    pub(super) fn least_loaded(
+        &self,
+        settings: &HttpSettings,
+        max_connections: usize,
+    ) -> Option<Rc<Multiplexed>> {
         let mut connections = self.connections.borrow_mut();
         connections.retain(|connection| connection.is_usable(settings));
-        let best = connections.iter().min_by_key(|connection| connection.load().0)?;
-        let (requests, max) = best.load();
-        (requests < max || connections.len() >= size).then(|| Rc::clone(best))
+        let least_loaded = connections.iter().min_by_key(|connection| connection.load().0)?;
+        let (requests, max) = least_loaded.load();
+        (requests < max || connections.len() >= max_connections).then(|| Rc::clone(least_loaded))
     }
 
     /// Lets a connection close after its requests.
@@ -126,44 +143,54 @@ impl Lane {
         self.connections.borrow_mut().retain(|known| !Rc::ptr_eq(known, connection));
     }
 
+    /// Opens a connection with the test's version of HTTP, and records its timings in `answer`.
+    /// With the version `auto`, the server may choose HTTP/1.1, which the pool then remembers.
     pub(super) async fn open(
         &self,
-        (settings, dialer, scratch): (&HttpSettings, &Dialer, &Scratch),
+        Connector { settings, dialer, scratch }: Connector<'_>,
         origin: &Rc<Origin>,
         answer: &Answer<'_>,
-        size: usize,
+        max_connections: usize,
         network: &VuNetwork,
     ) -> Result<OpenResult, Failure> {
-        let _turn = self.opening.lock().await;
-        if let Some(connection) = self.best(settings, size) {
+        // Another request may have opened a connection while this one waited for the lock.
+        let _opening = self.opening.lock().await;
+        if let Some(connection) = self.least_loaded(settings, max_connections) {
             return Ok(OpenResult::Multiplexed(connection));
         }
         if self.is_http1_only.get() {
             return Ok(OpenResult::KnownHttp1Only);
         }
+
         if settings.version == HttpVersion::V3 {
             if !origin.is_tls {
                 return Err(Failure::new(Outcome::Protocol, "HTTP/3 needs `https://`"));
             }
-            let connection = Rc::new(Multiplexed::http3(dialer, origin, answer).await?);
-            self.connections.borrow_mut().push(Rc::clone(&connection));
-            return Ok(OpenResult::Multiplexed(connection));
+            return Ok(self.add(Multiplexed::open_http3(dialer, origin, answer).await?));
         }
-        let is_forced = settings.version == HttpVersion::V2;
-        let offer = if is_forced { HTTP2 } else { BOTH };
-        let (stream, opened) = dialer.dial_for(origin, Traffic::Web, offer, Some(network)).await?;
-        answer.trace.opened(opened);
+
+        let requires_http2 = settings.version == HttpVersion::V2;
+        let offer = if requires_http2 { HTTP2 } else { HTTP2_OR_HTTP1 };
+        let (stream, timings) = dialer.dial_for(origin, Traffic::Web, offer, Some(network)).await?;
+        answer.trace.opened(timings);
+
+        // Without TLS there is no negotiation. Such origins get here only if the test requires
+        // HTTP/2.
         if !origin.is_tls || stream.alpn() == Some(HTTP2[0]) {
-            let connection = http2::Connection::new(stream, scratch, &self.limit);
-            let connection = Rc::new(Multiplexed::Http2(connection));
-            self.connections.borrow_mut().push(Rc::clone(&connection));
-            return Ok(OpenResult::Multiplexed(connection));
+            let connection = http2::Connection::new(stream, scratch, &self.stream_limit);
+            return Ok(self.add(Multiplexed::Http2(connection)));
         }
-        if is_forced {
+        if requires_http2 {
             let message = "the server does not offer HTTP/2";
             return Err(Failure::new(Outcome::Protocol, message));
         }
         self.is_http1_only.set(true);
         Ok(OpenResult::Http1Only(Box::new(Connection::new(stream, origin))))
+    }
+
+    fn add(&self, connection: Multiplexed) -> OpenResult {
+        let connection = Rc::new(connection);
+        self.connections.borrow_mut().push(Rc::clone(&connection));
+        OpenResult::Multiplexed(connection)
     }
 }

@@ -39,26 +39,30 @@ impl OAuth2 {
         scope: &mut dyn Scope,
     ) -> Result<Ready, EvalError> {
         match refresh {
-            Some(token) => Ready::of_http(&self.refresh(token), context, scope),
-            None => Ready::of_http(&self.grant, context, scope),
+            Some(token) => Ready::render_http(&self.refresh_call(token), context, scope),
+            None => Ready::render_http(&self.grant, context, scope),
         }
     }
 
-    fn refresh(&self, token: &str) -> HttpCall {
-        let own = [("grant_type", "refresh_token"), ("refresh_token", token)];
-        let mut fields =
-            own.map(|(name, value)| (name.to_owned(), Template::literal(value))).to_vec();
-        if let Body::Form(of_grant) = &self.grant.body {
+    /// Builds the request that redeems a refresh token. It keeps the grant's other fields, such as
+    /// the client ID and the scope.
+    fn refresh_call(&self, token: &str) -> HttpCall {
+        let refresh_fields = [("grant_type", "refresh_token"), ("refresh_token", token)];
+        let mut fields = refresh_fields
+            .map(|(name, value)| (name.to_owned(), Template::literal(value)))
+            .to_vec();
+        if let Body::Form(grant_fields) = &self.grant.body {
             let replaced = ["grant_type", "refresh_token", "username", "password"];
-            fields
-                .extend(of_grant.iter().filter(|(name, _)| !replaced.contains(&&**name)).cloned());
+            fields.extend(
+                grant_fields.iter().filter(|(name, _)| !replaced.contains(&&**name)).cloned(),
+            );
         }
         HttpCall { body: Body::Form(fields), ..self.grant.clone() }
     }
 }
 
-fn field<'a>(of: &'a Value, name: &str) -> Option<&'a Value> {
-    let Value::Map(fields) = of else { return None };
+fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+    let Value::Map(fields) = object else { return None };
     fields.get(name).filter(|value| **value != Value::Null)
 }
 
@@ -68,41 +72,53 @@ fn seconds(value: &Value) -> Option<f64> {
 }
 
 impl Token {
-    /// Parses the response to a request that started at `asked`; `wall` is that time since the Unix
-    /// epoch. Without `expires_in`, the lifetime comes from the claims of a JWT.
+    /// Parses the response to a request that started at `requested_at`. `unix_time` is the same
+    /// moment, measured from the Unix epoch.
     ///
     /// # Errors
     /// If the response has no usable token.
     pub fn read(
         kept: &KeptResponse,
         requested_at: Instant,
-        wall: Duration,
+        unix_time: Duration,
     ) -> Result<Self, TokenError> {
         let body = whole_body(kept)?;
         let response = parse_json(&kept.text_of(&body)?.text);
         let response = response.map_err(|error| TokenError::NotJson(Box::new(error)))?;
-        let text = |name| field(&response, name).map(Value::to_string).filter(|it| !it.is_empty());
+
+        let text =
+            |name| field(&response, name).map(Value::to_string).filter(|text| !text.is_empty());
         let token = text("access_token").ok_or(TokenError::MissingToken)?;
         if token.contains(|c: char| c.is_ascii_control()) {
             return Err(TokenError::LineBreak);
         }
-        let of_claims = || {
-            let claims = jwt_claims(&token).ok()?;
-            let issued = field(&claims, "iat").and_then(seconds).unwrap_or(wall.as_secs_f64());
-            Some(seconds(field(&claims, "exp")?)? - issued)
-        };
-        let lifetime = field(&response, "expires_in").and_then(seconds).or_else(of_claims);
-        // Some servers write 0 for a token that never expires.
-        let lifetime =
-            lifetime.filter(|it| *it > 0.0).and_then(|it| Duration::try_from_secs_f64(it).ok());
+
+        let lifetime = token_lifetime(&response, &token, unix_time);
         Ok(Self {
             authorization: format!("Bearer {token}").into(),
             refresh: text("refresh_token"),
             expires_at: lifetime.and_then(|lifetime| requested_at.checked_add(lifetime)),
-            renew_at: lifetime
-                .and_then(|it| requested_at.checked_add(it - (it / 5).min(MARGIN_MAX))),
+            renew_at: lifetime.and_then(|lifetime| {
+                let margin = (lifetime / 5).min(MARGIN_MAX);
+                requested_at.checked_add(lifetime - margin)
+            }),
         })
     }
+}
+
+/// Returns the lifetime in `expires_in`, or else the one in the token's claims, if it is a JWT.
+fn token_lifetime(response: &Value, token: &str, unix_time: Duration) -> Option<Duration> {
+    let lifetime = match field(response, "expires_in").and_then(seconds) {
+        Some(lifetime) => lifetime,
+        None => {
+            let claims = jwt_claims(token).ok()?;
+            let issued = field(&claims, "iat").and_then(seconds).unwrap_or(unix_time.as_secs_f64());
+            seconds(field(&claims, "exp")?)? - issued
+        }
+    };
+
+    // Some servers write 0 for a token that never expires.
+    if lifetime > 0.0 { Duration::try_from_secs_f64(lifetime).ok() } else { None }
 }
 
 /// The response of a token endpoint has no usable token.

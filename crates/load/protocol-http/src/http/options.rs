@@ -26,6 +26,7 @@ pub struct RequestOptions {
 /// A client with its own rules for redirects and for values in requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+// RENAME: ClientRules
 pub enum Like {
     /// The Fetch standard.
     #[default]
@@ -57,28 +58,28 @@ impl RequestOptions {
     }
 }
 
-/// Text in a character set; without one, in UTF-8.
+/// Encodes text in a character set, or in UTF-8 without one.
 pub(super) fn encoded(text: &str, encoding: Option<Encoding>) -> Cow<'_, [u8]> {
-    encoding.map_or(Cow::Borrowed(text.as_bytes()), |it| it.encode(text).into())
+    encoding.map_or(Cow::Borrowed(text.as_bytes()), |encoding| encoding.encode(text).into())
 }
 
 impl Like {
-    /// The text that JMeter makes of a value in JSON; `None` for `null`.
+    /// Converts a JSON value to a string as JMeter does; `None` for `null`.
     #[must_use]
     pub fn text_in_jmeter(value: &Value) -> Option<Value> {
-        match value.clone().plain() {
-            Value::Null => None,
-            Value::Float(number) if number.fract() == 0.0 => Some(format!("{number:.1}")),
-            Value::Float(number) => Some(number.to_string()),
-            Value::List(_) | Value::Map(_) => Some(value.json_text().replace('/', "\\/")),
-            _ => Some(value.to_string()),
-        }
-        .map(|text| Value::text(&text))
+        let text = match value.clone().plain() {
+            Value::Null => return None,
+            Value::Float(number) if number.fract() == 0.0 => format!("{number:.1}"),
+            Value::Float(number) => number.to_string(),
+            Value::List(_) | Value::Map(_) => value.json_text().replace('/', "\\/"),
+            _ => value.to_string(),
+        };
+        Some(Value::text(&text))
     }
 }
 
-/// A scope whose variables are the text that JavaScript makes of them.
-pub(super) struct AsInJavaScript<'a>(pub(super) &'a mut dyn Scope);
+/// A scope that converts captured values to strings as JavaScript does, to imitate Postman.
+pub(super) struct JavaScriptScope<'a>(pub(super) &'a mut dyn Scope);
 
 fn text_in_javascript(value: &Value) -> String {
     match value {
@@ -89,7 +90,7 @@ fn text_in_javascript(value: &Value) -> String {
     }
 }
 
-impl Scope for AsInJavaScript<'_> {
+impl Scope for JavaScriptScope<'_> {
     fn variable(&self, var: &Var) -> Result<Value, EvalError> {
         Ok(match (var, self.0.variable(var)?) {
             (Var::Local(_), Value::Null) => Value::text("null"),

@@ -15,6 +15,7 @@ use crate::http::settings::Connections;
 #[derive(Debug)]
 pub(crate) struct Pools {
     size: Option<usize>,
+    /// By host, port, and whether TLS is used.
     pools: RefCell<BTreeMap<(String, u16, bool), Rc<Pool>>>,
 }
 
@@ -59,12 +60,12 @@ impl Pools {
 
 impl Permit {
     /// An idle connection, if there is one.
-    pub(crate) fn take(&self) -> Option<Connection> {
+    pub(crate) fn take_idle(&self) -> Option<Connection> {
         self.pool.idle.borrow_mut().pop()
     }
 
     /// Returns a connection to the pool, if it is reusable.
-    pub(crate) fn give(&self, connection: Connection) {
+    pub(crate) fn put_back(&self, connection: Connection) {
         if connection.is_reusable() {
             self.pool.idle.borrow_mut().push(connection);
         }

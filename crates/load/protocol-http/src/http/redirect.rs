@@ -15,7 +15,7 @@ pub struct Redirect {
     becomes_get: bool,
     drops_body: bool,
     /// Whether `content-*` headers are dropped.
-    drops_content: bool,
+    drops_content_headers: bool,
     leaves_origin: bool,
 }
 
@@ -52,14 +52,21 @@ impl Redirect {
         if !matches!(url.scheme(), "http" | "https") {
             return Err(RequestError::UnsupportedScheme(url.scheme().into()));
         }
+
+        // These are the rules of browsers (the Fetch standard).
         let becomes_get = match status {
             301 | 302 => method == "POST",
             303 => method != "HEAD",
             _ => false,
         };
         let leaves_origin = url.origin() != from.origin();
-        let (drops_body, drops_content) = (becomes_get, becomes_get);
-        Ok(Self { url, becomes_get, drops_body, drops_content, leaves_origin })
+        Ok(Self {
+            url,
+            becomes_get,
+            drops_body: becomes_get,
+            drops_content_headers: becomes_get,
+            leaves_origin,
+        })
     }
 
     /// Applies the rules of Go's client, which k6 uses: after 301, 302, and 303, any method but
@@ -69,20 +76,21 @@ impl Redirect {
         Self {
             becomes_get: drops_body && method != "HEAD",
             drops_body,
-            drops_content: false,
+            drops_content_headers: false,
             ..self
         }
     }
 
     /// Applies the rules of another tool.
-    pub(super) fn by_rules_of(self, like: Like, method: &str, status: u16) -> Self {
-        let drops_body = match like {
+    pub(super) fn by_rules_of(self, rules: Like, method: &str, status: u16) -> Self {
+        let drops_body = match rules {
             Like::Browser => return self,
             Like::Jmeter => true,
             Like::Postman | Like::Curl => matches!(status, 301..=303),
         };
-        let becomes_get = drops_body && method != "HEAD" && like != Like::Curl;
-        Self { becomes_get, drops_body, drops_content: drops_body, ..self }
+        // With `--request`, curl keeps the method even though it drops the body.
+        let becomes_get = drops_body && method != "HEAD" && rules != Like::Curl;
+        Self { becomes_get, drops_body, drops_content_headers: drops_body, ..self }
     }
 
     /// The method of the next request.
@@ -100,10 +108,13 @@ impl Redirect {
     /// Whether a header is sent again: credentials and `host` are for one origin only.
     #[must_use]
     pub fn keeps_header(&self, name: &str) -> bool {
-        const OF_ORIGIN: [&str; 4] = ["authorization", "cookie", "host", "proxy-authorization"];
-        let is_of_body = name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("content-"));
-        let is_of_origin = OF_ORIGIN.iter().any(|of| name.eq_ignore_ascii_case(of));
-        !(self.drops_content && is_of_body || self.leaves_origin && is_of_origin)
+        const ORIGIN_HEADERS: [&str; 4] =
+            ["authorization", "cookie", "host", "proxy-authorization"];
+        let describes_body =
+            name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("content-"));
+        let belongs_to_origin =
+            ORIGIN_HEADERS.iter().any(|header| name.eq_ignore_ascii_case(header));
+        !(self.drops_content_headers && describes_body || self.leaves_origin && belongs_to_origin)
     }
 
     /// Like [`Self::keeps_header`], but another origin also gets no header that contains a secret.

@@ -20,15 +20,16 @@ pub(crate) fn rendered(template: &Template, scope: &mut dyn Scope) -> Result<Str
     Ok(text)
 }
 
-/// Passes on the value of a parameter or field, or each one of `${each(list)}`.
+/// Calls `on_value` with the rendered value of a parameter or field. For `${each(list)}`, calls it
+/// once per item.
 pub(crate) fn each_rendered(
     template: &Template,
     scope: &mut dyn Scope,
-    mut take: impl FnMut(&str),
+    mut on_value: impl FnMut(&str),
 ) -> Result<(), EvalError> {
     match template.as_each().map(|list| list.eval(scope)).transpose()? {
-        None => take(&rendered(template, scope)?),
-        Some(Value::List(items)) => items.iter().for_each(|item| take(&item.to_string())),
+        None => on_value(&rendered(template, scope)?),
+        Some(Value::List(items)) => items.iter().for_each(|item| on_value(&item.to_string())),
         Some(other) => {
             return Err(EvalError(format!("`each` needs a list, found {}", other.kind())));
         }
@@ -36,12 +37,17 @@ pub(crate) fn each_rendered(
     Ok(())
 }
 
+pub(crate) struct ChosenFile {
+    pub(crate) path: String,
+    pub(crate) hash: BlobHash,
+}
+
 impl FileChoice {
-    /// The path and the hash of the chosen file.
-    pub(crate) fn choose(&self, scope: &mut dyn Scope) -> Result<(String, BlobHash), EvalError> {
+    /// Renders the path, and finds it among the files that were uploaded with the test.
+    pub(crate) fn choose(&self, scope: &mut dyn Scope) -> Result<ChosenFile, EvalError> {
         let path = rendered(&self.path, scope)?;
         match self.files.get(&path) {
-            Some(hash) => Ok((path, *hash)),
+            Some(hash) => Ok(ChosenFile { path, hash: *hash }),
             None => Err(EvalError(format!("the file `{path}` was not sent with the test"))),
         }
     }

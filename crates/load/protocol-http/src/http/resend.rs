@@ -6,13 +6,15 @@ use std::time::Duration;
 use hyperscale_net::{Failure, FailureKind};
 use hyperscale_protocol::Trace;
 
-/// The longest pause is `2^DOUBLINGS_MAX` ms.
+/// The longest pause is `2^DOUBLINGS_MAX - 1` ms.
 const DOUBLINGS_MAX: u8 = 8;
 
 /// The retry state of one request.
 #[derive(Debug, Default)]
 pub(crate) struct Resend {
+    /// The number of times that the server has declined the request, up to [`DOUBLINGS_MAX`].
     declined: u8,
+    /// Whether the request was resent after the server closed its connection. That is tried once.
     was_stale: bool,
 }
 
@@ -28,7 +30,8 @@ impl Resend {
                 self.declined = (before + 1).min(DOUBLINGS_MAX);
                 Duration::from_millis((1 << before) - 1)
             }
-            _ if failure.is_stale && !std::mem::replace(&mut self.was_stale, true) => {
+            _ if failure.is_stale && !self.was_stale => {
+                self.was_stale = true;
                 Duration::ZERO
             }
             _ => return None,

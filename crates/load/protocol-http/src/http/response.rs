@@ -1,4 +1,4 @@
-//! The head of a response, and the framing of its body.
+//! The parts of a response head that the client needs, for all versions of HTTP.
 
 use hyperscale_protocol::SERVER_TIMING_BYTES_MAX;
 use hyperscale_protocol::verify::Codings;
@@ -10,6 +10,7 @@ use crate::http::redirect::Redirect;
 pub struct Response {
     /// The status.
     pub status: u16,
+    /// The compression formats in `content-encoding`.
     pub(crate) codings: Codings,
     /// Boxed: most responses have none, and each passes through several futures.
     pub(crate) rare: Option<Box<RareHeaders>>,
@@ -20,7 +21,7 @@ pub(crate) struct RareHeaders {
     location: Option<String>,
     cookies: Vec<Vec<u8>>,
     challenges: Vec<String>,
-    timing: Vec<u8>,
+    server_timing: Vec<u8>,
 }
 
 impl Response {
@@ -41,12 +42,12 @@ impl Response {
     }
 
     /// Its `server-timing` headers, a line each.
-    pub(crate) fn timing(&self) -> &[u8] {
-        self.rare.as_ref().map_or(&[], |rare| &rare.timing)
+    pub(crate) fn server_timing(&self) -> &[u8] {
+        self.rare.as_ref().map_or(&[], |rare| &rare.server_timing)
     }
 
     /// Records a header of any HTTP version; false if the client does not act on it.
-    pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn add_header(&mut self, name: &[u8], value: &[u8]) -> bool {
         if name.eq_ignore_ascii_case(b"location") {
             let location = &mut self.rare.get_or_insert_default().location;
             *location = location.take().or_else(|| Redirect::location(value));
@@ -58,7 +59,7 @@ impl Response {
         } else if name.eq_ignore_ascii_case(b"content-encoding") {
             self.codings.add(value);
         } else if name.eq_ignore_ascii_case(b"server-timing") {
-            let timing = &mut self.rare.get_or_insert_default().timing;
+            let timing = &mut self.rare.get_or_insert_default().server_timing;
             if timing.len() + value.len() < SERVER_TIMING_BYTES_MAX {
                 timing.reserve(value.len() + 1);
                 timing.extend_from_slice(value);
@@ -69,31 +70,4 @@ impl Response {
         }
         true
     }
-}
-
-/// The way in which the end of a body is determined (RFC 9112, section 6.3).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Framing {
-    Length(u64),
-    Chunked(Chunk),
-    UntilClose,
-}
-
-/// The state of the chunked decoder.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Chunk {
-    Size {
-        value: u64,
-        digits: u32,
-        is_extension: bool,
-    },
-    Data {
-        left: u64,
-    },
-    DataEnd,
-    /// In the trailer; `line` is the length of the line so far.
-    Trailer {
-        line: u32,
-    },
-    Done,
 }

@@ -1,131 +1,42 @@
 //! Sends HTTP requests with the state of a VU: connections, cookies, and digest challenges.
+//!
+//! Each function reports to an [`Answer`]. Its `trace` takes timings and byte counts, its `keep`
+//! says which responses the step wants to store, and its `kept` stores them. Its `notes` are the
+//! transcript of a debug run.
+//!
+//! These futures are part of every VU's task, so rare paths are boxed to keep the tasks small.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Dialer, Failure, Origin, ProxyServer, Traffic, VuNetwork};
-use hyperscale_plan::Secrets;
+use hyperscale_net::{Failure, ProxyServer, Traffic, VuNetwork};
 use hyperscale_protocol::sse::Events;
-use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace, VuContext};
+use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace};
 
+pub(crate) use crate::http::client::Http;
 use crate::http::connection::Connection;
 use crate::http::digest::Realms;
 use crate::http::head::check_event_stream;
 use crate::http::jar::Jar;
-use crate::http::multiplexed::{Lanes, OpenResult};
-use crate::http::pool::{Permit, Pools};
+use crate::http::multiplexed::{MultiplexedPools, OpenResult};
+use crate::http::pool::Permit;
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;
 use crate::http::response::Response;
-use crate::http::settings::{Connections, Cookies, HttpSettings, HttpVersion};
-use crate::http::traceparent;
-use crate::http::traceparent::Tracer;
-
-/// The HTTP state that the VUs of a core share.
-#[derive(Debug)]
-pub(crate) struct Http {
-    pub(crate) settings: HttpSettings,
-    secrets: Secrets,
-    pub(super) dialer: Rc<Dialer>,
-    pools: Pools,
-    pub(super) scratch: Rc<RefCell<Box<[u8]>>>,
-    /// Connections of HTTP/2, if the VUs share them.
-    lanes: Lanes,
-    /// Numbers constant requests for the caches of connections.
-    requests: Cell<usize>,
-    tracer: Option<Tracer>,
-}
-
-impl Http {
-    #[must_use]
-    pub(crate) fn new(
-        settings: &HttpSettings,
-        secrets: &Secrets,
-        dialer: &Rc<Dialer>,
-        scratch: &Rc<RefCell<Box<[u8]>>>,
-    ) -> Self {
-        Self {
-            settings: settings.clone(),
-            secrets: secrets.clone(),
-            dialer: Rc::clone(dialer),
-            pools: Pools::new(settings.connections),
-            scratch: Rc::clone(scratch),
-            lanes: Lanes::default(),
-            requests: Cell::new(0),
-            tracer: settings.traces.map(Tracer::new),
-        }
-    }
-
-    /// A client with the same settings and no connections.
-    pub(crate) fn another(&self) -> Self {
-        Self::new(&self.settings, &self.secrets, &self.dialer, &self.scratch)
-    }
-
-    /// The client of a VU's core.
-    pub(crate) fn of<'a>(vu: VuContext<'a>) -> Result<&'a Self, Failure> {
-        let http = vu.http_client.downcast_ref();
-        http.ok_or_else(|| Failure::new(Outcome::Protocol, "there is no HTTP client"))
-    }
-
-    /// The header that puts a request into the trace of its exchange, unless it has its own.
-    fn traceparent(&self, prepared: &PreparedRequest, trace: &Trace) -> Option<Box<str>> {
-        let tracer = self.tracer.as_ref()?;
-        if let Some(own) = prepared.header(traceparent::NAME) {
-            trace.rare().id.set(traceparent::parse(own));
-            return None;
-        }
-        let id = trace.id().unwrap_or_else(|| tracer.begin());
-        trace.rare().id.set(Some(id));
-        Some(tracer.header(id).into())
-    }
-
-    /// Whether HTTP/2 or HTTP/3 may be used with an origin.
-    const fn may_multiplex(&self, origin: &Origin) -> bool {
-        match self.settings.version {
-            HttpVersion::V1 => false,
-            HttpVersion::Auto => origin.is_tls,
-            HttpVersion::V2 | HttpVersion::V3 => true,
-        }
-    }
-}
-
-/// Headers that a VU adds to a request.
-struct OwnHeaders {
-    cookies: Option<Vec<u8>>,
-    authorization: Option<String>,
-    traceparent: Option<Box<str>>,
-}
-
-impl OwnHeaders {
-    const fn is_empty(&self) -> bool {
-        self.cookies.is_none() && self.authorization.is_none() && self.traceparent.is_none()
-    }
-
-    /// The HTTP/1.1 request with these headers.
-    fn to_bytes(&self, prepared: &PreparedRequest) -> Vec<u8> {
-        let mut bytes = prepared.to_bytes(self.cookies.as_deref(), self.authorization.as_deref());
-        let head_end = || bytes.windows(4).position(|it| it == b"\r\n\r\n");
-        if let Some((value, end)) = self.traceparent.as_ref().and_then(|it| Some((it, head_end()?)))
-        {
-            bytes.splice(
-                end..end,
-                ["\r\n", traceparent::NAME, ": ", value].into_iter().flat_map(str::bytes),
-            );
-        }
-        bytes
-    }
-}
+use crate::http::settings::{Connections, Cookies, HttpSettings};
+use crate::http::vu_headers::VuHeaders;
 
 /// The HTTP state of a VU.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
+    /// The VU's HTTP/1.1 connections. With a pool, this holds only the borrowed one.
     connections: Vec<Connection>,
     pub(crate) cookies: Jar,
     /// Cookies with which each iteration starts, if it has a jar of its own.
-    pub(crate) first_cookies: Option<Jar>,
-    /// Its own connections of HTTP/2, which its branches share.
-    pub(crate) lanes: Rc<Lanes>,
+    pub(crate) initial_cookies: Option<Jar>,
+    /// The VU's HTTP/2 and HTTP/3 connections, which its parallel branches share.
+    pub(crate) multiplexed: Rc<MultiplexedPools>,
     /// Challenges of servers that want digest authentication.
     realms: Option<Box<Realms>>,
     /// The `authorization` header of its next request with OAuth.
@@ -154,14 +65,17 @@ impl Session {
         self.send_as_set(http, prepared, answer)
     }
 
-    /// Like [`Self::send`], but with the event parser that the caller has already set.
+    /// Like [`Self::send`], but leaves `answer.kept.events` as the caller has set it. If that has a
+    /// parser, a successful response must be a stream of server-sent events.
+    // RENAME: send_with_parser
     pub(crate) async fn send_as_set(
         &mut self,
         http: &Http,
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
-        // The head says whether the body is a stream of events.
+        // The content type of an event stream is checked below, so the head must be stored even
+        // if none of the body is.
         answer.keep = match answer.keep {
             Keep::Nothing if answer.kept.events.is_some() => Keep::All(0),
             Keep::Failed(limit) if answer.kept.events.is_some() => Keep::All(limit),
@@ -170,14 +84,18 @@ impl Session {
         if let Some(events) = &answer.kept.events {
             events.borrow_mut().pace = Some(Rc::clone(answer.trace.pace()));
         }
+
+        // A compressed body is checked for damage while it arrives, even if it is not stored. This
+        // does not apply to scripts, or to event streams, which must not be compressed.
         answer.kept.verifies =
             http.settings.compression && !prepared.is_from_script && answer.kept.events.is_none();
+
         let mut response = exchange(http, self, prepared, answer).await?;
         let is_followed = prepared.redirects > 0 && is_redirect(&response, prepared);
         if is_followed || is_challenge(&response, prepared) {
-            // Boxed: a rare path must not make every VU's task larger.
             response = Box::pin(follow_up(http, self, prepared.clone(), response, answer)).await?;
         }
+
         if let Some(mut verifier) = answer.kept.verifier.take() {
             verifier.finish()?;
         }
@@ -196,38 +114,42 @@ impl Session {
     }
 
     /// The cookies, and the digest or token, that this VU adds to a request.
-    fn own_headers(&mut self, prepared: &PreparedRequest) -> OwnHeaders {
-        let cookies = match self.cookies.is_empty() || prepared.ignores_cookies {
-            true => None,
-            false => self.cookies.header(prepared.site(), &prepared.replaced_cookies),
+    fn vu_headers(&mut self, prepared: &PreparedRequest) -> VuHeaders {
+        let cookies = if self.cookies.is_empty() || prepared.ignores_cookies {
+            None
+        } else {
+            self.cookies.header(prepared.site(), &prepared.replaced_cookies)
         };
+
         let authorization = prepared.digest.as_ref().and_then(|credentials| {
-            let challenge = self.realms.as_mut()?.guess(&prepared.origin, prepared.url.path())?;
-            Some(challenge.answer(credentials, prepared.method(), prepared.target()))
+            let challenge =
+                self.realms.as_mut()?.likely_challenge(&prepared.origin, prepared.url.path())?;
+            Some(challenge.authorization(credentials, prepared.method(), prepared.target()))
         });
         let token = || self.token.as_deref().filter(|_| prepared.wants_token).map(str::to_owned);
-        OwnHeaders { cookies, authorization: authorization.or_else(token), traceparent: None }
+        VuHeaders { cookies, authorization: authorization.or_else(token), traceparent: None }
     }
 
     /// Stores the cookies of a response, and records whether a digest was accepted.
     fn on_response(&mut self, http: &Http, prepared: &PreparedRequest, response: &Response) {
         if http.settings.cookies != Cookies::Off && !prepared.ignores_cookies {
-            response
-                .cookies()
-                .iter()
-                .for_each(|cookie| self.cookies.receive(prepared.site(), cookie));
+            for cookie in response.cookies() {
+                self.cookies.receive(prepared.site(), cookie);
+            }
         }
-        if let Some(realms) = self.realms.as_mut().filter(|_| prepared.digest.is_some())
-            && let Some(challenge) = realms.guess(&prepared.origin, prepared.url.path())
+
+        if prepared.digest.is_some()
+            && let Some(realms) = &mut self.realms
+            && let Some(challenge) = realms.likely_challenge(&prepared.origin, prepared.url.path())
         {
             challenge.has_worked |= response.status != 401;
         }
     }
 
-    /// Remembers the challenge of a 401; false if it cannot be answered, or the answer was wrong.
-    fn takes_challenge(&mut self, response: &Response, prepared: &PreparedRequest) -> bool {
+    /// Remembers the digest challenge of a 401, and returns whether to repeat the request with it.
+    fn accept_challenge(&mut self, response: &Response, prepared: &PreparedRequest) -> bool {
         let realms = self.realms.get_or_insert_default();
-        realms.take(response.challenges(), &prepared.origin, prepared.url.path())
+        realms.accept_challenge(response.challenges(), &prepared.origin, prepared.url.path())
     }
 }
 
@@ -242,6 +164,8 @@ pub(crate) const fn outcome_of(status: u16) -> Outcome {
     }
 }
 
+/// Follows redirects and responds to digest challenges, starting from a first `response`, and
+/// returns the final response.
 async fn follow_up(
     http: &Http,
     session: &mut Session,
@@ -249,13 +173,17 @@ async fn follow_up(
     mut response: Response,
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
-    let redirects = prepared.redirects;
-    let mut has_answered = false;
-    let mut cookies = Vec::new();
+    // `prepared.redirects` counts down. A step that allows no redirects gets them as its response.
+    let max_redirects = prepared.redirects;
+    // Each URL gets one attempt at a challenge, so a wrong password cannot cause a loop.
+    let mut has_tried_challenge = false;
+    // The step can inspect the cookies of the intermediate responses too.
+    let mut earlier_cookies = Vec::new();
+
     loop {
-        if redirects > 0 && is_redirect(&response, &prepared) {
+        if max_redirects > 0 && is_redirect(&response, &prepared) {
             if prepared.redirects == 0 {
-                let message = format!("too many redirects: stopped after {redirects}");
+                let message = format!("too many redirects: stopped after {max_redirects}");
                 return Err(Failure::new(Outcome::HttpOther, message));
             }
             let location = response.location().unwrap_or_default();
@@ -263,27 +191,30 @@ async fn follow_up(
                 prepared.redirected(response.status, location, &http.secrets).map_err(|error| {
                     Failure::new(Outcome::Protocol, format!("invalid redirect: {error}"))
                 })?;
-            has_answered = false;
+            has_tried_challenge = false;
             answer.trace.redirected.set(true);
         } else if is_challenge(&response, &prepared)
-            && !has_answered
-            && session.takes_challenge(&response, &prepared)
+            && !has_tried_challenge
+            && session.accept_challenge(&response, &prepared)
         {
-            has_answered = true;
+            has_tried_challenge = true;
         } else {
-            answer.kept.earlier_cookies = cookies;
+            answer.kept.earlier_cookies = earlier_cookies;
             return Ok(response);
         }
-        cookies
+
+        earlier_cookies
             .extend(response.cookies().iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
-        answer.kept.events.iter().for_each(|events| events.borrow_mut().restart());
+        if let Some(events) = &answer.kept.events {
+            events.borrow_mut().restart();
+        }
         answer.trace.follow_up();
         response = exchange(http, session, &prepared, answer).await?;
     }
 }
 
 fn is_redirect(response: &Response, prepared: &PreparedRequest) -> bool {
-    response.location().is_some() && prepared.like.follows(prepared.method(), response.status)
+    response.location().is_some() && prepared.rules.follows(prepared.method(), response.status)
 }
 
 const fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
@@ -298,69 +229,89 @@ async fn exchange(
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
     let settings = &http.settings;
-    let mut own = session.own_headers(prepared);
-    own.traceparent = http.traceparent(prepared, answer.trace);
-    let mut made = (!own.is_empty()).then(|| own.to_bytes(prepared));
+    let mut vu_headers = session.vu_headers(prepared);
+    vu_headers.traceparent = http.traceparent(prepared, answer.trace);
+
+    // The prepared bytes are sent as they are, unless the VU or a proxy needs changes. The
+    // transcript shows the HTTP/1.1 form for any version, without the changes for the proxy.
+    let mut rewritten = (!vu_headers.is_empty()).then(|| vu_headers.to_http1(prepared));
     if let Some(notes) = &mut answer.notes {
-        let mut whole = made.as_ref().unwrap_or(&prepared.bytes).clone();
-        prepared.tail().parts.iter().for_each(|part| whole.extend_from_slice(part));
+        let mut whole = rewritten.as_ref().unwrap_or(&prepared.bytes).clone();
+        prepared.deferred_body().parts.iter().for_each(|part| whole.extend_from_slice(part));
         notes.on_request(&http.secrets, &whole, answer.kept);
     }
     if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
-        made = Some(forwarded(made.as_deref().unwrap_or(&prepared.bytes), prepared, proxy));
+        let direct = rewritten.as_deref().unwrap_or(&prepared.bytes);
+        rewritten = Some(rewrite_for_proxy(direct, prepared, proxy));
     }
-    let bytes = made.as_deref().unwrap_or(&prepared.bytes);
-    // Only HTTP/1.1 feeds events to scripts.
+    let bytes = rewritten.as_deref().unwrap_or(&prepared.bytes);
+
+    // A feed passes server-sent events to a script as they arrive. Only HTTP/1.1 supports that.
     let response = if http.may_multiplex(&prepared.origin)
         && answer.kept.feed.is_none()
-        && let Some(response) = multiplexed(http, session, prepared, answer, &own).await?
+        && let Some(response) =
+            exchange_multiplexed(http, session, prepared, answer, &vu_headers).await?
     {
         response
     } else {
         match settings.connections {
-            Connections::PerVu => exchange_kept(http, session, prepared, bytes, answer).await?,
+            Connections::PerVu => exchange_http1(http, session, prepared, bytes, answer).await?,
             Connections::Pool { .. } => {
+                // The session borrows one connection from the pool for this request. A connection
+                // that it still has is left over from a cancelled request.
                 let permit = http.pools.permit(&prepared.origin).await;
                 session.connections.clear();
-                session.connections.extend(permit.as_ref().and_then(Permit::take));
-                let result = exchange_kept(http, session, prepared, bytes, answer).await;
+                session.connections.extend(permit.as_ref().and_then(Permit::take_idle));
+                let result = exchange_http1(http, session, prepared, bytes, answer).await;
                 if let Some(permit) = permit {
-                    session.connections.drain(..).for_each(|connection| permit.give(connection));
+                    for connection in session.connections.drain(..) {
+                        permit.put_back(connection);
+                    }
                 }
                 result?
             }
         }
     };
+
     session.on_response(http, prepared, &response);
-    if !response.timing().is_empty() {
-        let mut known = answer.trace.rare().server_timing.borrow_mut();
-        if known.len() < SERVER_TIMING_BYTES_MAX {
-            known.extend_from_slice(response.timing());
-        }
-    }
+    record_server_timing(&response, answer.trace);
     if let Keep::All(_) = answer.keep {
         prepared.url().clone_into(&mut answer.kept.url);
     }
     Ok(response)
 }
 
-/// Rewrites a request for a proxy: absolute form (RFC 9112, section 3.2.2) and proxy credentials.
-fn forwarded(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServer) -> Vec<u8> {
-    let (method, rest) = bytes.split_at(prepared.method().len() + 1);
-    let (line, rest) =
-        rest.split_at(rest.iter().position(|&byte| byte == b'\n').map_or(0, |at| at + 1));
-    let credentials = match prepared.has_header("proxy-authorization") {
-        true => String::new(),
-        false => proxy.authorization_line(),
-    };
-    [method, b"http://", prepared.authority().as_bytes(), line, credentials.as_bytes(), rest]
-        .concat()
+/// Adds the `server-timing` headers of a response to those of the redirects before it.
+#[inline]
+fn record_server_timing(response: &Response, trace: &Trace) {
+    if response.server_timing().is_empty() {
+        return;
+    }
+    let mut recorded = trace.rare().server_timing.borrow_mut();
+    if recorded.len() < SERVER_TIMING_BYTES_MAX {
+        recorded.extend_from_slice(response.server_timing());
+    }
 }
 
-/// Sends one request over a kept or new HTTP/1.1 connection. If the server has closed an idle
+/// Rewrites a request for a proxy: absolute form (RFC 9112, section 3.2.2) and proxy credentials.
+fn rewrite_for_proxy(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServer) -> Vec<u8> {
+    let (method, rest) = bytes.split_at(prepared.method().len() + 1);
+    let line_end = rest.iter().position(|&byte| byte == b'\n').map_or(0, |offset| offset + 1);
+    let (target_and_version, rest) = rest.split_at(line_end);
+
+    let authority = prepared.authority().as_bytes();
+    let credentials = if prepared.has_header("proxy-authorization") {
+        String::new()
+    } else {
+        proxy.authorization_line()
+    };
+    [method, b"http://", authority, target_and_version, credentials.as_bytes(), rest].concat()
+}
+
+/// Sends one request over an open or new HTTP/1.1 connection. If the server has closed an idle
 /// connection, the target has not failed: a safe request is resent once on a new one. Other
 /// requests never are, because the server may have processed them before it closed.
-async fn exchange_kept(
+async fn exchange_http1(
     http: &Http,
     session: &mut Session,
     prepared: &PreparedRequest,
@@ -369,109 +320,124 @@ async fn exchange_kept(
 ) -> Result<Response, Failure> {
     let settings = &http.settings;
     let connections = &mut session.connections;
-    let mut is_retried = false;
+    let mut was_resent = false;
     loop {
-        let same = |connection: &Connection| {
-            Rc::ptr_eq(&connection.origin, &prepared.origin) || connection.origin == prepared.origin
-        };
-        // Unsolicited bytes are not a response (RFC 9112, section 9.2). Only a request that cannot
-        // be resent is worth a system call to detect them.
-        let is_closed = |connection: &Connection| match prepared.is_safe() {
-            true => connection.is_known_closed(),
-            false => connection.is_closed(),
-        };
-        let found = match connections.iter().position(same) {
-            Some(found)
-                if connections[found].is_usable(settings) && !is_closed(&connections[found]) =>
-            {
-                Some(found)
-            }
-            Some(found) => {
-                connections.swap_remove(found);
-                None
-            }
-            None => None,
-        };
-        let found = match found {
-            Some(found) => found,
+        let index = match find_usable(connections, prepared, settings) {
+            Some(index) => index,
             None => {
-                // Boxed: connecting is rare, and must not make every VU's task larger.
                 let network = Some(&session.network);
-                let (stream, opened) =
+                let (stream, timings) =
                     Box::pin(http.dialer.dial_for(&prepared.origin, Traffic::Http1, &[], network))
                         .await?;
-                answer.trace.opened(opened);
+                answer.trace.opened(timings);
                 connections.reserve_exact(1); // Most VUs never have a second one.
                 connections.push(Connection::new(stream, &prepared.origin));
                 connections.len() - 1
             }
         };
-        let connection = &mut connections[found];
+
+        let connection = &mut connections[index];
         let is_head = prepared.is_head();
-        let result =
-            connection.exchange(bytes, prepared.tail(), is_head, &http.scratch, answer).await;
+        let result = connection
+            .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
+            .await;
         let is_stale = match &result {
             Ok(response) => connection.has_timed_out(response.status),
             Err(failure) => failure.is_stale,
         };
-        if prepared.closes {
-            connections.swap_remove(found);
+        if prepared.closes_connection {
+            connections.swap_remove(index);
         }
-        if !is_stale || !prepared.is_safe() || is_retried {
+
+        if !is_stale || !prepared.is_safe() || was_resent {
             return result;
         }
-        is_retried = true;
-        // Only the last request of a redirect chain is resent.
-        let was_redirected = answer.trace.redirected.get();
-        answer.trace.restart();
-        answer.trace.redirected.set(was_redirected);
-        match result {
-            Ok(Response { status, .. }) => {
-                answer.trace.count_resend_after(outcome_of(status), Some(status))
-            }
-            Err(failure) => answer.trace.count_resend_after(failure.outcome, None),
-        }
+        was_resent = true;
+        record_resend(result, answer.trace);
     }
 }
 
-/// Sends one request over HTTP/2 or HTTP/3; `None` if the server supports only HTTP/1.1.
-async fn multiplexed(
+/// Returns the index of the connection to the request's origin. If that connection cannot be used
+/// any more, removes it and returns `None`.
+#[inline]
+fn find_usable(
+    connections: &mut Vec<Connection>,
+    prepared: &PreparedRequest,
+    settings: &HttpSettings,
+) -> Option<usize> {
+    let index = connections.iter().position(|connection| {
+        Rc::ptr_eq(&connection.origin, &prepared.origin) || connection.origin == prepared.origin
+    })?;
+
+    let connection = &connections[index];
+    if connection.is_usable(settings) {
+        // Unsolicited bytes are not a response (RFC 9112, section 9.2), and count as a close. Only
+        // a request that cannot be resent is worth a system call to detect either.
+        let is_closed =
+            if prepared.is_safe() { connection.is_known_closed() } else { connection.is_closed() };
+        if !is_closed {
+            return Some(index);
+        }
+    }
+
+    connections.swap_remove(index);
+    None
+}
+
+/// Counts a failed attempt, and clears its response from the trace.
+fn record_resend(attempt: Result<Response, Failure>, trace: &Trace) {
+    // Only the last request of a redirect chain is resent, so the redirect still counts.
+    let was_redirected = trace.redirected.get();
+    trace.restart();
+    trace.redirected.set(was_redirected);
+
+    match attempt {
+        Ok(Response { status, .. }) => trace.count_resend_after(outcome_of(status), Some(status)),
+        Err(failure) => trace.count_resend_after(failure.outcome, None),
+    }
+}
+
+/// Sends one request over HTTP/2 or HTTP/3, and resends it for as long as the server reports that
+/// it has not processed it. Returns `None` without sending if the server supports only HTTP/1.1.
+async fn exchange_multiplexed(
     http: &Http,
     session: &mut Session,
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
-    own: &OwnHeaders,
+    vu_headers: &VuHeaders,
 ) -> Result<Option<Response>, Failure> {
-    let request = if own.is_empty() {
-        prepared.to_http2(&http.requests)
+    let request = if vu_headers.is_empty() {
+        prepared.to_http2(&http.next_request_index)
     } else {
-        let (cookies, authorization) = (own.cookies.as_deref(), own.authorization.as_deref());
-        let mut request = prepared.http2_with(None, cookies, authorization);
-        let field = |value: &str| (traceparent::NAME.into(), value.into());
-        request.fields.extend(own.traceparent.as_deref().map(field));
-        Rc::new(request)
+        Rc::new(vu_headers.to_http2(prepared))
     };
+
     let mut resend = Resend::default();
     loop {
-        let (lanes, size) = match http.settings.connections {
-            Connections::PerVu => (&*session.lanes, 1),
-            Connections::Pool { size } => (&http.lanes, usize::try_from(size).unwrap_or(1)),
+        let (pools, max_connections) = match http.settings.connections {
+            Connections::PerVu => (&*session.multiplexed, 1),
+            Connections::Pool { size } => (&http.multiplexed, usize::try_from(size).unwrap_or(1)),
         };
-        let lane = lanes.of(&prepared.origin);
-        let connection = match lane.best(&http.settings, size) {
+        let pool = pools.for_origin(&prepared.origin);
+
+        let connection = match pool.least_loaded(&http.settings, max_connections) {
             Some(connection) => connection,
-            None if lane.is_http1_only.get() => return Ok(None),
-            // Boxed: connecting is rare, and must not make every VU's task larger.
+            None if pool.is_http1_only.get() => return Ok(None),
             None => {
-                let with = (&http.settings, &*http.dialer, &http.scratch);
-                match Box::pin(lane.open(with, &prepared.origin, answer, size, &session.network))
-                    .await?
-                {
+                let opening = Box::pin(pool.open(
+                    http.connector(),
+                    &prepared.origin,
+                    answer,
+                    max_connections,
+                    &session.network,
+                ));
+                match opening.await? {
                     OpenResult::Multiplexed(connection) => connection,
                     OpenResult::KnownHttp1Only => return Ok(None),
                     OpenResult::Http1Only(connection) => {
+                        // The caller falls back to HTTP/1.1, and will find this connection.
                         match http.pools.permit(&prepared.origin).await {
-                            Some(permit) => permit.give(*connection),
+                            Some(permit) => permit.put_back(*connection),
                             None => session.connections.push(*connection),
                         }
                         return Ok(None);
@@ -479,9 +445,12 @@ async fn multiplexed(
                 }
             }
         };
-        if prepared.closes {
-            lane.retire(&connection);
+        if prepared.closes_connection {
+            // These versions have no `connection: close`, so the client retires the connection
+            // itself.
+            pool.retire(&connection);
         }
+
         let pause = match connection.exchange(&request, answer).await {
             Ok(reply) => return Ok(Some(reply.response)),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

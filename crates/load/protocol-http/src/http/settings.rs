@@ -1,7 +1,8 @@
 //! The HTTP settings of a test.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use hyperscale_net::clock;
 use hyperscale_plan::ProtocolSettings;
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +32,7 @@ pub struct HttpSettings {
     pub cookies: Cookies,
     /// Request compressed responses and decompress them.
     pub compression: bool,
-    /// Set if each request starts a trace: the sampled share, in parts per million.
+    /// Set if each request starts a trace: the sampled fraction, in parts per million.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traces: Option<u32>,
 }
@@ -72,6 +73,12 @@ impl HttpSettings {
     pub fn write(&self, all: &mut ProtocolSettings) {
         all.insert(NAME.to_owned(), serde_json::json!(self));
     }
+}
+
+/// Whether less than `limit` has passed since an instant. Without a limit, the clock is not read.
+#[inline]
+pub(crate) fn is_within(since: Instant, limit: Option<Duration>) -> bool {
+    limit.is_none_or(|limit| clock::now().saturating_duration_since(since) < limit)
 }
 
 /// The HTTP settings in a plan are invalid.

@@ -37,7 +37,7 @@ impl Tracer {
     }
 }
 
-/// The trace of a header that the test has set itself.
+/// Parses a header that the test has set itself, of the form `version-trace-span-flags`.
 pub(super) fn parse(header: &str) -> Option<TraceId> {
     let mut fields = header.split('-').skip(1);
     let id = u128::from_str_radix(fields.next().filter(|id| id.len() == 32)?, 16).ok()?;
@@ -45,15 +45,16 @@ pub(super) fn parse(header: &str) -> Option<TraceId> {
     Some(TraceId { id: id.to_be_bytes(), is_sampled: flags & 1 == 1 })
 }
 
-/// Converts a share from 0 to 1 to the unit of [`crate::HttpSettings::traces`].
+/// Converts a fraction from 0 to 1 to the unit of [`crate::HttpSettings::traces`].
 #[must_use]
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
     reason = "it is at most a million"
 )]
-pub fn sampled(share: f64) -> u32 {
-    (share * f64::from(ALL_SAMPLED)).round() as u32
+// RENAME: sampling_ppm
+pub fn sampled(fraction: f64) -> u32 {
+    (fraction * f64::from(ALL_SAMPLED)).round() as u32
 }
 
 /// The template of links to traces is not a web address.
@@ -68,5 +69,5 @@ pub struct InvalidTraceLink;
 /// If it is not a web address.
 pub fn check_trace_link(link: &str) -> Result<(), InvalidTraceLink> {
     let is_web = link.starts_with("http://") || link.starts_with("https://");
-    is_web.then_some(()).ok_or(InvalidTraceLink)
+    if is_web { Ok(()) } else { Err(InvalidTraceLink) }
 }

@@ -15,25 +15,28 @@ use tokio::time::Sleep;
 /// Maximum wait for `100 Continue`, as in curl.
 const CONTINUE_WAIT: Duration = Duration::from_secs(1);
 
-/// A request body that is written separately from the head.
+/// A request body that is written separately from the head, because it is large or must wait for
+/// `100 Continue`. It is empty for all other requests.
 #[derive(Debug, Clone, Copy, Default)]
+// RENAME: DeferredBody
 pub struct Tail<'a> {
     pub(crate) parts: &'a [Bytes],
     /// Whether it waits for `100 Continue`.
-    pub(crate) waits: bool,
+    pub(crate) waits_for_continue: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Upload<'a> {
-    /// What is still to be sent, in order: the rest of the first bytes, and the tail.
+    /// The unsent bytes: the rest of the first write, which has the head, and then the parts of the
+    /// deferred body. Each slice shrinks as it is sent.
     parts: Vec<&'a [u8]>,
     state: State,
 }
 
 #[derive(Debug)]
 enum State {
-    /// The tail waits for `100 Continue` or a timeout (RFC 9110, section 10.1.1).
-    Holding(Pin<Box<Sleep>>),
+    /// The body waits for `100 Continue` or a timeout (RFC 9110, section 10.1.1).
+    AwaitingContinue(Pin<Box<Sleep>>),
     Sending,
     Sent,
     /// The server has refused the body or closed the connection.
@@ -41,20 +44,21 @@ enum State {
 }
 
 impl<'a> Upload<'a> {
-    pub(super) fn new(unsent: &'a [u8], tail: Tail<'a>) -> Self {
-        let state = match tail.waits {
-            false => State::Sending,
-            true => State::Holding(Box::pin(tokio::time::sleep(CONTINUE_WAIT))),
+    pub(super) fn new(unsent: &'a [u8], body: Tail<'a>) -> Self {
+        let state = if body.waits_for_continue {
+            State::AwaitingContinue(Box::pin(tokio::time::sleep(CONTINUE_WAIT)))
+        } else {
+            State::Sending
         };
         Self {
-            parts: [unsent].into_iter().chain(tail.parts.iter().map(|part| &part[..])).collect(),
+            parts: [unsent].into_iter().chain(body.parts.iter().map(|part| &part[..])).collect(),
             state,
         }
     }
 
-    /// Sends what was held back.
+    /// Stops waiting for `100 Continue`, so that the body is sent.
     pub(super) fn release(&mut self, trace: &Trace) {
-        if matches!(self.state, State::Holding(_)) {
+        if matches!(self.state, State::AwaitingContinue(_)) {
             self.state = State::Sending;
             trace.set_first_byte(None); // The response is still to come.
         }
@@ -64,7 +68,7 @@ impl<'a> Upload<'a> {
     pub(super) fn on_response(&mut self, status: u16) {
         match self.state {
             State::Sending if status < 300 => {}
-            State::Holding(_) | State::Sending => self.state = State::Stopped,
+            State::AwaitingContinue(_) | State::Sending => self.state = State::Stopped,
             State::Sent | State::Stopped => {}
         }
     }
@@ -76,18 +80,20 @@ impl<'a> Upload<'a> {
         cx: &mut Context<'_>,
         trace: &Trace,
     ) -> Poll<bool> {
-        if let State::Holding(wait) = &mut self.state
+        if let State::AwaitingContinue(wait) = &mut self.state
             && wait.as_mut().poll(cx).is_ready()
         {
             self.release(trace);
         }
-        let count = match self.state {
-            State::Holding(_) => 1,
+
+        let sendable_parts = match self.state {
+            // Only the head may be sent.
+            State::AwaitingContinue(_) => 1,
             State::Sending => self.parts.len(),
             State::Sent => return Poll::Ready(true),
             State::Stopped => return Poll::Ready(false),
         };
-        for part in &mut self.parts[..count] {
+        for part in &mut self.parts[..sendable_parts] {
             let length = part.len();
             let sent = stream.poll_send(cx, part);
             trace.sent(length - part.len());
@@ -97,7 +103,8 @@ impl<'a> Upload<'a> {
                 return Poll::Ready(false);
             }
         }
-        if matches!(self.state, State::Holding(_)) {
+
+        if matches!(self.state, State::AwaitingContinue(_)) {
             return Poll::Pending;
         }
         self.state = State::Sent;

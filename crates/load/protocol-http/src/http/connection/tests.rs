@@ -1,6 +1,8 @@
+use hyperscale_protocol::KeptResponse;
 use proptest::prelude::*;
 
 use super::*;
+use crate::http::framing::Chunk;
 
 fn chunked() -> Framing {
     Framing::Chunked(Chunk::Size { value: 0, digits: 0, is_extension: false })

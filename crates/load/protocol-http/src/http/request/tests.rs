@@ -1,9 +1,13 @@
 use std::collections::BTreeMap;
 
+use hyperscale_expr::EvalError;
 use hyperscale_plan::expr::Template;
+use hyperscale_protocol::Context;
 use proptest::prelude::*;
 
+use super::from_step::EmptyScope;
 use super::*;
+use crate::http::call::{Auth, Body, HttpCall};
 
 const CONTEXT: Context<'static> = Context {
     protocols: hyperscale_protocol::Registry(&[]),
@@ -28,7 +32,7 @@ fn step(text: &str, auth: Auth) -> HttpCall {
 }
 
 fn made(step: &HttpCall) -> Result<PreparedRequest, EvalError> {
-    let mut empty = EmptyScope { random: SplitMix::new(0), used_random: false };
+    let mut empty = EmptyScope::new();
     PreparedRequest::render(step, CONTEXT, &mut empty)
 }
 
@@ -58,9 +62,9 @@ fn a_large_constant_body_is_never_copied() {
 
     let redirected = second.redirected(307, "/b", &Secrets::default()).unwrap();
     let in_http2 = first.http2_with(None, Some(b"a=1"), None);
-    let place = first.tail().parts[0].as_ptr();
+    let place = first.deferred_body().parts[0].as_ptr();
     assert_eq!(
-        [redirected.tail().parts[0].as_ptr(), in_http2.body.parts()[0].as_ptr()],
+        [redirected.deferred_body().parts[0].as_ptr(), in_http2.body.parts()[0].as_ptr()],
         [place; 2]
     );
     assert!(first.to_bytes(Some(b"a=1"), None).len() < 1_000);

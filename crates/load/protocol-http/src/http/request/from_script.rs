@@ -1,0 +1,168 @@
+//! Builds requests whose parts are already known, as in k6 scripts and locustfiles.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use url::Url;
+
+use crate::http::address::Address;
+use crate::http::call::{is_connection_header, is_header_name, is_method};
+use crate::http::digest::Credentials;
+use crate::http::head::{has_word, values};
+use crate::http::options::Like;
+use crate::http::request::{JOINED_BYTES_MAX, PreparedRequest, contains_header};
+use crate::http::traceparent;
+use crate::request_error::RequestError;
+
+/// A request without templates, such as those of scripts.
+#[derive(Debug)]
+pub struct PlainRequest<'a> {
+    /// The method.
+    pub method: &'a str,
+    /// Headers, as they are sent.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: Vec<u8>,
+    /// Whether the credentials in the URL are used for digest instead of basic authentication.
+    pub is_digest: bool,
+    /// Names of cookies that the headers have instead of those of the jar.
+    pub replaced_cookies: Vec<String>,
+    /// The cookies of its response follow k6's rules.
+    pub uses_go_cookies: bool,
+}
+
+impl PreparedRequest {
+    /// Builds a request without templates, which follows no redirects.
+    ///
+    /// # Errors
+    /// If the method, a header, or the URL is invalid.
+    pub(crate) fn plain(
+        address: &Address,
+        request: PlainRequest<'_>,
+    ) -> Result<Self, RequestError> {
+        let PlainRequest {
+            method,
+            mut headers,
+            body,
+            is_digest,
+            replaced_cookies,
+            uses_go_cookies,
+        } = request;
+        let Address { mut url, origin } = address.clone();
+        check_method_and_headers(method, &headers)?;
+
+        // The client frames the body itself, so `content-length` and `transfer-encoding` are
+        // dropped.
+        let is_connection = |name: &str| name.eq_ignore_ascii_case("connection");
+        headers.retain(|(name, _)| is_connection(name) || !is_connection_header(name));
+        let closes_connection = headers
+            .iter()
+            .any(|(name, value)| is_connection(name) && has_word(value.as_bytes(), b"close"));
+
+        // Credentials in the URL are used for authentication, but never replace an explicit header.
+        let mut digest = None;
+        if !url.username().is_empty() || url.password().is_some() {
+            let credentials = take_credentials(&mut url)?;
+            if is_digest {
+                digest = Some(Rc::new(credentials));
+            } else if !contains_header(&headers, "authorization") {
+                let pair =
+                    STANDARD.encode(format!("{}:{}", credentials.user, credentials.password));
+                headers.push(("Authorization".to_owned(), format!("Basic {pair}")));
+            }
+        }
+
+        let mut prepared = Self {
+            origin,
+            url,
+            method: method.to_owned(),
+            headers,
+            body: body.into(),
+            bytes: Vec::new(),
+            redirects: 0,
+            events: None,
+            replaced_cookies: replaced_cookies.into(),
+            closes_connection,
+            is_repeatable: false,
+            is_verbatim: false,
+            is_from_script: true,
+            uses_go_cookies,
+            is_constant: false,
+            http2: OnceCell::new(),
+            digest,
+            wants_token: false,
+            rules: Like::Browser,
+            ignores_cookies: false,
+        };
+        prepared.bytes = prepared.to_bytes(None, None);
+        Ok(prepared)
+    }
+
+    /// Wraps an HTTP/1.1 request that another client has serialized. That client also handles
+    /// cookies, redirects, and authentication, so they are all turned off here.
+    pub(crate) fn verbatim(address: Address, head: &[u8], body: &[u8]) -> Self {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let method = text(head.split(|&byte| byte == b' ').next().unwrap_or_default());
+        // The head is sent as it is. Tracing only needs to know if it already has a trace ID.
+        let headers = values(head, traceparent::NAME)
+            .map(|value| (traceparent::NAME.to_owned(), text(value)))
+            .collect();
+        // A large body is written separately from the head.
+        let joined_body = if body.len() > JOINED_BYTES_MAX { &[] } else { body };
+
+        Self {
+            origin: address.origin,
+            url: address.url,
+            method,
+            headers,
+            body: body.to_vec().into(),
+            bytes: [head, joined_body].concat(),
+            redirects: 0,
+            events: None,
+            replaced_cookies: Box::default(),
+            closes_connection: values(head, "connection").any(|value| has_word(value, b"close")),
+            is_repeatable: false,
+            is_verbatim: true,
+            is_from_script: true,
+            uses_go_cookies: false,
+            is_constant: false,
+            http2: OnceCell::new(),
+            digest: None,
+            wants_token: false,
+            rules: Like::Browser,
+            ignores_cookies: true,
+        }
+    }
+}
+
+/// Rejects text that could inject a header or a request.
+fn check_method_and_headers(
+    method: &str,
+    headers: &[(String, String)],
+) -> Result<(), RequestError> {
+    if !is_method(method) {
+        return Err(RequestError::InvalidMethod(method.into()));
+    }
+    for (name, value) in headers {
+        if !is_header_name(name)
+            || value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t')
+        {
+            return Err(RequestError::InvalidHeader { name: name.as_str().into() });
+        }
+    }
+    Ok(())
+}
+
+/// Removes the user and the password from a URL, and returns them decoded.
+fn take_credentials(url: &mut Url) -> Result<Credentials, RequestError> {
+    let decoded =
+        |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let user = decoded(url.username());
+    let password = decoded(url.password().unwrap_or_default());
+
+    let removed = url.set_username("").and_then(|()| url.set_password(None));
+    removed.map_err(|()| RequestError::UnremovableCredentials { url: url.as_str().into() })?;
+    Ok(Credentials { user, password })
+}
