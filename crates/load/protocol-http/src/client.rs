@@ -34,7 +34,7 @@ impl Protocols {
         settings: &ProtocolSettings,
         secrets: &Secrets,
     ) -> Result<Self, HttpSettingsError> {
-        Ok(Self::with(shared, &HttpSettings::read(settings)?, secrets))
+        Ok(Self::with_settings(shared, &HttpSettings::read(settings)?, secrets))
     }
 
     /// Creates the state for single requests of a client, to which no worker rules apply.
@@ -42,25 +42,30 @@ impl Protocols {
     pub fn of_client(net: &NetSettings, http: &HttpSettings, secrets: &Secrets) -> Self {
         let dialer = Rc::new(Dialer::new("client".to_owned(), net, secrets, &Rc::default()));
         let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()));
-        Self::with(Shared { dialer, scratch, run: 0, late: LateResults::default() }, http, secrets)
+        Self::with_settings(
+            Shared { dialer, scratch, run: 0, late: LateResults::default() },
+            http,
+            secrets,
+        )
     }
 
-    /// The same protocols with the dialer of [`Dialer::trusting`].
+    /// Creates the same protocols with other trusted CAs. See [`Dialer::trusting`].
     #[must_use]
     pub fn trusting(&self, authorities: Option<String>) -> Self {
         let dialer = Rc::new(self.dialer().trusting(authorities));
-        Self::with(
+        Self::with_settings(
             Shared { dialer, ..self.others.shared.clone() },
             &self.http.settings,
             &self.secrets,
         )
     }
 
+    /// Creates protocols that use the same dialer, but ignore the test's HTTP settings.
     pub(crate) fn with_default_settings(&self) -> Self {
-        Self::with(self.others.shared.clone(), &HttpSettings::default(), &self.secrets)
+        Self::with_settings(self.others.shared.clone(), &HttpSettings::default(), &self.secrets)
     }
 
-    fn with(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {
+    fn with_settings(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {
         let http = Http::new(http, secrets, &shared.dialer, &shared.scratch);
         Self { http, secrets: secrets.clone(), others: Cores::new(shared) }
     }
@@ -87,13 +92,13 @@ impl Protocols {
         call.call(&self.others, others, vu, answer)
     }
 
-    /// Opens the connections of all protocols.
+    /// The dialer, which opens the connections of all protocols.
     #[must_use]
     pub fn dialer(&self) -> &Dialer {
         &self.others.shared.dialer
     }
 
-    /// What has become known of calls after their end.
+    /// Results that became known only after their calls had ended.
     #[must_use]
     pub const fn late(&self) -> &LateResults {
         &self.others.shared.late
@@ -136,13 +141,14 @@ impl Sessions {
     }
 
     /// Saves the current cookies as the initial cookies of per-iteration jars.
+    // RENAME: save_initial_cookies
     pub fn keep_cookies(&mut self) {
-        self.http.first_cookies.get_or_insert_default().reset_to(Some(&self.http.cookies));
+        self.http.initial_cookies.get_or_insert_default().reset_to(Some(&self.http.cookies));
     }
 
-    /// Resets the jar to the cookies that [`Self::keep_cookies`] saved.
+    /// Resets the jar to the cookies that [`Self::save_initial_cookies`] saved.
     pub fn renew_cookies(&mut self) {
-        self.http.cookies.reset_to(self.http.first_cookies.as_ref());
+        self.http.cookies.reset_to(self.http.initial_cookies.as_ref());
     }
 
     /// Empties the jar.
@@ -155,7 +161,7 @@ impl Sessions {
         &mut self.http.cookies
     }
 
-    /// The value of one of its cookies.
+    /// The value of one of the VU's cookies.
     #[must_use]
     pub fn cookie(&self, name: &str) -> Option<String> {
         self.http.cookies.value(name)
@@ -166,7 +172,7 @@ impl Sessions {
         &mut self.http.token
     }
 
-    /// The bandwidth limit of the connections that it opens.
+    /// The bandwidth limit of the connections that the VU opens.
     pub const fn link(&mut self) -> &mut Option<SlowLink> {
         &mut self.http.network.link
     }
@@ -177,8 +183,9 @@ impl Sessions {
     }
 
     /// Shares this VU's cookies and multiplexed connections with a parallel branch.
+    // RENAME: share_with
     pub fn lend_to(&self, branch: &mut Self) {
-        branch.http.lanes = Rc::clone(&self.http.lanes);
+        branch.http.multiplexed = Rc::clone(&self.http.multiplexed);
         branch.http.cookies = self.http.cookies.clone();
     }
 }

@@ -3,7 +3,7 @@
 use hyperscale_expr::{EvalError, Scope};
 use hyperscale_net::{aws, clock};
 use hyperscale_plan::expr::Template;
-use hyperscale_protocol::Keys;
+use hyperscale_protocol::{Keys, PrepareError};
 use url::Url;
 
 use crate::http::render::rendered;
@@ -20,10 +20,11 @@ pub(crate) enum Credentials {
 }
 
 impl Credentials {
-    pub(crate) fn read(keys: &Keys<'_>) -> Result<Self, String> {
+    /// Reads the key `authorization`, `aws`, or `oauth2`, into which `auth` is compiled.
+    pub(crate) fn from_keys(keys: &Keys<'_>) -> Result<Self, CredentialsError> {
         Ok(match (keys.text("authorization"), keys.0.get("aws")) {
             (Some(value), _) if value.contains(char::is_control) => {
-                return Err("the credentials contain a line break".to_owned());
+                return Err(CredentialsError::LineBreak);
             }
             (Some(value), _) => Self::Header(value),
             (None, Some(aws)) => Self::Aws(signer(|name| Keys(aws).text(name)).into()),
@@ -32,13 +33,16 @@ impl Credentials {
         })
     }
 
-    /// Adds them to a request. `token` is that of the VU.
-    pub(crate) fn add_to(
+    /// Adds the credentials to a request's headers. `token` is the VU's OAuth header. Signing for
+    /// AWS also normalizes the URL.
+    pub(crate) fn authorize(
         &self,
-        (method, url, body): (&str, &mut Url, &[u8]),
+        method: &str,
+        url: &mut Url,
+        body: &[u8],
         headers: &mut Vec<(String, String)>,
         token: Option<&str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CredentialsError> {
         let value = match self {
             Self::None => None,
             Self::Header(value) => Some(value.as_str()),
@@ -48,11 +52,40 @@ impl Credentials {
                 let content = || aws::content_hash([body]);
                 return signer
                     .sign((method, url), headers, content, clock::wall_millis())
-                    .map_err(|error| error.to_string());
+                    .map_err(CredentialsError::Aws);
             }
         };
+
         headers.extend(value.map(|value| ("authorization".to_owned(), value.to_owned())));
         Ok(())
+    }
+
+    pub(crate) fn read(keys: &Keys<'_>) -> Result<Self, String> {
+        Self::from_keys(keys).map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn add_to(
+        &self,
+        (method, url, body): (&str, &mut Url, &[u8]),
+        headers: &mut Vec<(String, String)>,
+        token: Option<&str>,
+    ) -> Result<(), String> {
+        self.authorize(method, url, body, headers, token).map_err(|error| error.to_string())
+    }
+}
+
+/// Credentials cannot be sent in a header.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CredentialsError {
+    #[error("the credentials contain a line break")]
+    LineBreak,
+    #[error(transparent)]
+    Aws(aws::InvalidCredentials),
+}
+
+impl From<CredentialsError> for PrepareError {
+    fn from(error: CredentialsError) -> Self {
+        Self::protocol(error)
     }
 }
 
@@ -71,5 +104,7 @@ pub(crate) fn rendered_signer(
 ) -> Result<aws::Signer, EvalError> {
     let values = keys.iter().map(|(name, value)| Ok((name, rendered(value, scope)?)));
     let values: Vec<_> = values.collect::<Result<_, EvalError>>()?;
-    Ok(signer(|name| Some(values.iter().find(|(known, _)| *known == name)?.1.clone())))
+    Ok(signer(|name| {
+        values.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone())
+    }))
 }

@@ -1,8 +1,21 @@
 //! HTTP/1.1, HTTP/2, and HTTP/3, and the protocols on top of them: WebSocket, Socket.IO, GraphQL
 //! subscriptions, gRPC, MCP, and language models.
 //!
-//! Plain HTTP is the hot path, so it does not go through the `Protocol` trait. [`Ready`] is a call
-//! of any protocol: it sends HTTP directly, and everything else through the registry.
+//! A call passes through these types:
+//!
+//! 1. [`HttpCall`] describes an HTTP step. The compiler of test files stores it in the plan, and
+//!    [`check`] validates it there.
+//! 2. [`PlannedCall`] is a call of any protocol, prepared as far as possible before the load
+//!    starts. A request without placeholders is serialized only once. Scripts skip this stage, and
+//!    prepare their calls while they run, from a [`PlainRequest`] or as a [`ScriptCall`].
+//! 3. [`PreparedCall`] has all its values. [`PreparedCall::call`] sends it, with the state of the
+//!    core ([`Protocols`]) and of the virtual user ([`Sessions`]).
+//!
+//! Plain HTTP is the hot path, so it does not go through the `Protocol` trait. It is sent directly,
+//! and everything else through the registry of protocols. All state belongs to one core's thread.
+//!
+//! This crate does not schedule load, evaluate checks, or aggregate metrics. It records the result
+//! of each call in an `Answer`, and leaves the rest to its caller.
 
 mod client;
 mod credentials;
@@ -26,22 +39,22 @@ mod websocket;
 
 use hyperscale_protocol::Registered;
 
-/// The entry for the registry.
+/// The registry entry for WebSocket.
 pub static WEBSOCKET: Registered = Registered::of::<websocket::WebSocket>();
 
-/// The entry for the registry.
+/// The registry entry for gRPC.
 pub static GRPC: Registered = Registered::of::<grpc::Grpc>();
 
-/// The entry for the registry.
+/// The registry entry for language models.
 pub static LLM: Registered = Registered::of::<llm::Llm>();
 
-/// The entry for the registry.
+/// The registry entry for Socket.IO.
 pub static SOCKETIO: Registered = Registered::of::<socketio::SocketIo>();
 
-/// The entry for the registry.
+/// The registry entry for GraphQL subscriptions.
 pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 
-/// The entry for the registry.
+/// The registry entry for the Model Context Protocol.
 pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};

@@ -32,7 +32,10 @@ impl Payload {
     pub(crate) fn copy(&self, Range { mut start, mut end }: Range<usize>, out: &mut Vec<u8>) {
         for part in self.parts() {
             out.extend_from_slice(&part[start.min(part.len())..end.min(part.len())]);
-            (start, end) = (start.saturating_sub(part.len()), end.saturating_sub(part.len()));
+
+            // Make the range relative to the next part.
+            start = start.saturating_sub(part.len());
+            end = end.saturating_sub(part.len());
         }
     }
 }

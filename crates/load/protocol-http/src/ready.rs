@@ -10,14 +10,16 @@ use hyperscale_protocol::{Answer, AnyCall, Context, KeptResponse, without_passwo
 
 use crate::client::{Protocols, Sessions};
 use crate::http::call::HttpCall;
+use crate::http::head::values;
 use crate::http::redirect::Redirect;
 use crate::http::request::{Address, PlainRequest, PreparedRequest};
 use crate::http::session::outcome_of;
 use crate::request_error::RequestError;
 
-/// A prepared step.
+/// A call whose placeholders are all filled in.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a box would cost an allocation for each request")]
+// RENAME: PreparedCall
 pub enum Ready {
     /// A serialized HTTP request.
     Http(PreparedRequest),
@@ -26,7 +28,7 @@ pub enum Ready {
 }
 
 impl Ready {
-    pub(crate) fn of_http(
+    pub(crate) fn render_http(
         call: &HttpCall,
         context: Context<'_>,
         scope: &mut dyn Scope,
@@ -49,8 +51,10 @@ impl Ready {
         Self::Http(PreparedRequest::verbatim(address, head, body))
     }
 
-    /// Whether it is an HTTP request with this method and exactly these own headers.
+    /// Whether this is an HTTP request with this method and exactly these headers, apart from
+    /// generated ones.
     #[must_use]
+    // RENAME: has_method_and_headers
     pub fn has_head(&self, method: &str, headers: &[(String, String)]) -> bool {
         matches!(self, Self::Http(request) if request.has_head(method, headers))
     }
@@ -65,15 +69,15 @@ impl Ready {
         response: &KeptResponse,
     ) -> Option<Result<Self, RequestError>> {
         let Self::Http(request) = self else { return None };
-        let location = Redirect::is_status(status).then(|| {
-            crate::http::head::values(&response.head, "location").find_map(Redirect::location)
-        })??;
-        Some(
-            request
-                // No secrets, as in k6: all variables of a script are secrets.
-                .redirected(status, &location, &Secrets::default())
-                .map(|next| Self::Http(next.with_referer(request))),
-        )
+        if !Redirect::is_status(status) {
+            return None;
+        }
+        let location = values(&response.head, "location").find_map(Redirect::location)?;
+
+        // All variables of a script count as secrets. As in k6, headers that contain them still
+        // follow the redirect, so no secrets are passed here.
+        let next = request.redirected(status, &location, &Secrets::default());
+        Some(next.map(|next| Self::Http(next.with_referer(request))))
     }
 
     /// Replaces the `cookie` header, unless a redirect to another origin has removed it.
@@ -92,7 +96,8 @@ impl Ready {
         }
     }
 
-    /// Executes the call.
+    /// Executes the call, and returns the outcome before any checks. Timings and byte counts are
+    /// recorded in `answer`, as is the response if the step keeps it.
     ///
     /// # Errors
     /// If no complete response arrives.
@@ -105,8 +110,10 @@ impl Ready {
         match self {
             Self::Http(request) => {
                 let response = sessions.http.send(&protocols.http, request, answer).await?;
-                // One with a location would have been followed.
-                if request.redirects > 0 && request.like.follows(request.method(), response.status)
+
+                // `send` follows redirects, so it returns one only if that has no location. This
+                // is a failure, unless the step has turned redirects off.
+                if request.redirects > 0 && request.rules.follows(request.method(), response.status)
                 {
                     answer.reason =
                         format!("status {} without a `location` header", response.status);
@@ -114,8 +121,8 @@ impl Ready {
                 }
                 Ok(outcome_of(response.status))
             }
-            // Boxed: other protocols must not make every VU's task larger.
             Self::Other(call, keys) => {
+                // A debug run records a transcript. For HTTP, the session adds each request to it.
                 if let Some(notes) = &mut answer.notes {
                     notes.on_request(
                         &protocols.secrets,
@@ -123,6 +130,8 @@ impl Ready {
                         answer.kept,
                     );
                 }
+
+                // This future is boxed, so other protocols do not make every VU's task larger.
                 protocols.call(&**call, sessions, answer).await
             }
         }

@@ -4,12 +4,12 @@ use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{Context, Counts, Files, PrepareError, check_plugin};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::ready::Ready;
 
 /// Keys that examples and transcripts show of a request. The others may have credentials.
-pub(crate) const SHOWN: &[&str] = &["connect", "url", "to", "call", "message", "close", "query"];
+const SHOWN_KEYS: &[&str] = &["connect", "url", "to", "call", "message", "close", "query"];
 
 /// A prepared step of a script.
 #[derive(Debug)]
@@ -39,55 +39,76 @@ pub enum ScriptCallError {
 }
 
 impl ScriptCall {
-    /// Prepares a step. `named` has the file names and hashes for each key that refers to files.
+    /// Prepares a step from `keys`, the JSON object of its options. `file_keys` lists the options
+    /// that refer to files, each with the names and hashes of those files.
     ///
     /// # Errors
     /// If the protocol is unknown, a file is missing or not allowed, or a key is invalid.
     pub fn new(
         protocol: &str,
         mut keys: Value,
-        named: &[(&str, Vec<(&str, BlobHash)>)],
+        file_keys: &[(&str, Vec<(&str, BlobHash)>)],
         context: Context<'_>,
     ) -> Result<Self, ScriptCallError> {
-        let known = context
+        let registered = context
             .protocols
             .find(protocol)
             .ok_or_else(|| ScriptCallError::UnknownProtocol(protocol.into()))?;
-        let mut files = Files::new();
+
         let fields = keys.as_object_mut().ok_or(ScriptCallError::NotAnObject)?;
-        for (key, named) in named.iter().filter(|(_, named)| !named.is_empty()) {
-            for (name, hash) in named {
-                let bytes = context.blobs.get(hash);
-                files.insert(
-                    *hash,
-                    bytes
-                        .ok_or_else(|| ScriptCallError::MissingFile { name: (*name).into() })?
-                        .clone(),
-                );
-            }
-            let list = named.iter().map(|(name, hash)| json!([name, hash.to_string()]));
-            fields.insert((*key).to_owned(), list.collect());
-        }
-        if known.spec.runs_programs {
+        let files = attach_files(fields, file_keys, context.blobs)?;
+        if registered.spec.runs_programs {
+            // The files are programs, which the worker's operator must have allowed.
             let hashes: Vec<BlobHash> = files.keys().copied().collect();
             check_plugin(&hashes, context.plugins)
                 .map_err(|error| ScriptCallError::PluginNotAllowed(Box::new(error)))?;
         }
-        for name in known.spec.verbatim {
+
+        // The protocol expects the values of these keys as JSON text.
+        for name in registered.spec.verbatim {
             if let Some(value) = keys.get_mut(name).filter(|value| !value.is_null()) {
                 *value = value.to_string().into();
             }
         }
-        let (call, counts) = (known.prepare(&keys, &files)?, known.counts(&keys));
-        let is_plain = counts == Counts::Message && keys.get("url").is_none();
-        if let Some(fields) = keys.as_object_mut().filter(|_| !is_plain) {
-            fields.retain(|name, _| SHOWN.contains(&name.as_str()));
+        let call = registered.prepare(&keys, &files)?;
+        let counts = registered.counts(&keys);
+
+        // From here on, the keys are only for display. A message on an open connection is shown in
+        // full, while a step that may connect can have credentials.
+        let is_only_message = counts == Counts::Message && keys.get("url").is_none();
+        if !is_only_message && let Some(fields) = keys.as_object_mut() {
+            fields.retain(|name, _| SHOWN_KEYS.contains(&name.as_str()));
         }
 
         Ok(Self {
             ready: Ready::Other(call, keys.to_string()),
             counts,
-            metrics: known.spec.metrics,
+            metrics: registered.spec.metrics,
         })
     }
+}
+
+/// Adds each key that has files to `fields`, as a list of `[name, hash]`. Returns the content of
+/// those files, which must be among those that were `uploaded` with the test.
+fn attach_files(
+    fields: &mut Map<String, Value>,
+    file_keys: &[(&str, Vec<(&str, BlobHash)>)],
+    uploaded: &Files,
+) -> Result<Files, ScriptCallError> {
+    let mut files = Files::new();
+    for (key, references) in file_keys {
+        if references.is_empty() {
+            continue;
+        }
+        for (name, hash) in references {
+            let Some(content) = uploaded.get(hash) else {
+                return Err(ScriptCallError::MissingFile { name: (*name).into() });
+            };
+            files.insert(*hash, content.clone());
+        }
+
+        let list = references.iter().map(|(name, hash)| json!([name, hash.to_string()]));
+        fields.insert((*key).to_owned(), list.collect());
+    }
+    Ok(files)
 }

@@ -14,7 +14,7 @@ use crate::http::settings::{HttpSettings, HttpSettingsError};
 use crate::http::traceparent::{InvalidTraceLink, check_trace_link};
 use crate::ready::Ready;
 use crate::scrape::{ScrapeUrlError, check_scrape_url};
-use crate::step::templated::{Templated, prepared};
+use crate::step::templated::{TemplatedCall, prepare_call};
 
 /// The part of a plan that [`check`] has rejected.
 #[derive(Debug, thiserror::Error)]
@@ -63,12 +63,13 @@ pub fn check(plan: &Plan) -> Result<(), PlanCheckError> {
 
 /// A call of a plan, prepared as far as possible before the load starts.
 #[derive(Debug)]
+// RENAME: PlannedCall
 pub enum Planned {
-    /// It is always the same.
+    /// The call is always the same.
     Constant(Ready),
-    /// It has placeholders.
+    /// The call has placeholders.
     Variable(VariableCall),
-    /// Its requests are derived from the last page.
+    /// The call's requests are derived from the VU's last HTML page.
     FromPage(PageCall),
 }
 
@@ -81,6 +82,7 @@ impl Planned {
         if let Some(call) = PageCall::of(call) {
             return Ok(Self::FromPage(call));
         }
+
         if let Some(http) = HttpCall::read(call).map_err(|error| EvalError(error.to_string()))? {
             return Ok(match PreparedRequest::constant(&http, context) {
                 Some(request) => Self::Constant(Ready::Http(request)),
@@ -89,18 +91,22 @@ impl Planned {
                 }
             });
         }
+
+        // An unknown protocol is reported later, when the keys are prepared.
         let protocol = context.protocols.find(&call.protocol);
-        if let Some(why) = protocol.and_then(Registered::lack) {
-            return Err(EvalError(why));
+        if let Some(missing_feature) = protocol.and_then(Registered::lack) {
+            return Err(EvalError(missing_feature));
         }
         if protocol.is_some_and(|protocol| protocol.spec.runs_programs) {
+            // The call's files are programs, which the worker's operator must have allowed.
             check_plugin(&call.files, context.plugins)?;
         }
+
         Ok(match &call.keys {
             JsonTemplate::Constant(keys) => {
-                Self::Constant(Ready::Other(prepared(call, keys, context)?, keys.clone()))
+                Self::Constant(Ready::Other(prepare_call(call, keys, context)?, keys.clone()))
             }
-            _ => Self::Variable(VariableCall::Other(Box::new(Templated::new(call, protocol)))),
+            _ => Self::Variable(VariableCall::Other(Box::new(TemplatedCall::new(call, protocol)))),
         })
     }
 }
@@ -111,7 +117,7 @@ pub enum VariableCall {
     /// An HTTP request, which is rendered straight to bytes.
     Http(Box<HttpCall>),
     /// A call of another protocol, whose keys are rendered to JSON.
-    Other(Box<Templated>),
+    Other(Box<TemplatedCall>),
 }
 
 impl VariableCall {
@@ -122,7 +128,7 @@ impl VariableCall {
     /// If a placeholder has no value, or the result is not a valid call.
     pub fn render(&self, context: Context<'_>, scope: &mut dyn Scope) -> Result<Ready, EvalError> {
         match self {
-            Self::Http(http) => Ready::of_http(http, context, scope),
+            Self::Http(http) => Ready::render_http(http, context, scope),
             Self::Other(call) => call.render(context, scope),
         }
     }

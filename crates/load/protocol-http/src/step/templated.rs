@@ -14,80 +14,112 @@ use hyperscale_protocol::{AnyCall, Context, Registered};
 use crate::ready::Ready;
 use crate::url_template;
 
-/// It is prepared again only if its keys have changed: many placeholders, such as secrets, keep
-/// their values.
+/// Extra capacity for rendered keys, so that slightly longer values need no second allocation.
+const SPARE_BYTES: usize = 32;
+
+/// A call whose keys (the JSON object of its options) are rendered for each use. The protocol
+/// prepares it again only if they have changed: many placeholders, such as secrets, keep their
+/// values.
 #[derive(Debug)]
-pub struct Templated {
+pub struct TemplatedCall {
     call: Call,
+    /// `None` if this worker does not know the protocol.
     spec: Option<&'static Spec>,
-    last: RefCell<Option<(Rendered, Rc<dyn AnyCall>)>>,
+    last: RefCell<Option<LastPrepared>>,
+}
+
+/// The call that the protocol last prepared in full.
+#[derive(Debug)]
+struct LastPrepared {
+    keys: RenderedKeys,
+    call: Rc<dyn AnyCall>,
 }
 
 #[derive(Debug, Clone)]
-struct Rendered {
+struct RenderedKeys {
     json: String,
-    /// The value of [`Spec::varying`].
+    /// The position in `json` of the value that is often the only one to change, such as a message
+    /// ([`Spec::varying`]). The range is empty if there is no such value.
     varying: Range<usize>,
 }
 
-impl Rendered {
-    fn steady(&self) -> [&str; 2] {
+impl RenderedKeys {
+    /// The JSON before and after the varying value.
+    fn around_varying(&self) -> [&str; 2] {
         [&self.json[..self.varying.start], &self.json[self.varying.end..]]
     }
 }
 
-impl Templated {
+impl TemplatedCall {
     pub(super) fn new(call: &Call, protocol: Option<&Registered>) -> Self {
         let spec = protocol.map(|protocol| protocol.spec);
         let mut call = call.clone();
         if let JsonTemplate::Object(keys) = &mut call.keys {
             // The runtime fetches the token, and the protocol only needs to know of it.
-            let oauth = keys.iter_mut().filter(|(name, _)| name == "oauth2");
-            oauth.for_each(|(_, value)| *value = JsonTemplate::Constant("true".to_owned()));
+            for (name, value) in keys {
+                if name == "oauth2" {
+                    *value = JsonTemplate::Constant("true".to_owned());
+                }
+            }
         }
         Self { call, spec, last: RefCell::default() }
     }
 
+    /// Fills in the placeholders, and reuses as much of the last prepared call as possible.
     pub(super) fn render(
         &self,
         context: Context<'_>,
         scope: &mut dyn Scope,
     ) -> Result<Ready, EvalError> {
         let last = &mut *self.last.borrow_mut();
-        let keys = self.keys(last.as_ref().map_or(0, |(keys, _)| keys.json.len()), scope)?;
-        let known = match last {
-            Some((old, call)) if old.json == keys.json => Some(Rc::clone(call)),
-            Some((old, call)) if old.steady() == keys.steady() => {
-                call.vary(&keys.json[keys.varying.clone()])
+        let last_length = last.as_ref().map_or(0, |last| last.keys.json.len());
+        let keys = self.render_keys(last_length, scope)?;
+
+        let reused = match last {
+            Some(last) if last.keys.json == keys.json => Some(Rc::clone(&last.call)),
+            // The protocol can copy the call with the one new value, or decline with `None`.
+            Some(last) if last.keys.around_varying() == keys.around_varying() => {
+                last.call.vary(&keys.json[keys.varying.clone()])
             }
             _ => None,
         };
-        let call = match known {
+
+        let call = match reused {
             Some(call) => call,
-            None => Rc::clone(
-                &last.insert((keys.clone(), prepared(&self.call, &keys.json, context)?)).1,
-            ),
+            None => {
+                let call = prepare_call(&self.call, &keys.json, context)?;
+                *last = Some(LastPrepared { keys: keys.clone(), call: Rc::clone(&call) });
+                call
+            }
         };
         Ok(Ready::Other(call, keys.json))
     }
 
-    /// URLs are rendered as those of HTTP are.
-    fn keys(&self, usual_bytes: usize, scope: &mut dyn Scope) -> Result<Rendered, EvalError> {
-        let (mut json, mut varying) = (String::with_capacity(usual_bytes + 32), 0..0);
+    /// Renders the keys to JSON. They are written one by one, to find the position of the varying
+    /// value, and to escape the values in URLs as HTTP steps do.
+    fn render_keys(
+        &self,
+        last_length: usize,
+        scope: &mut dyn Scope,
+    ) -> Result<RenderedKeys, EvalError> {
+        let mut json = String::with_capacity(last_length + SPARE_BYTES);
+        let mut varying = 0..0;
         let (JsonTemplate::Object(keys), Some(spec)) = (&self.call.keys, self.spec) else {
-            return self.call.keys.render(scope, &mut json).map(|()| Rendered { json, varying });
+            self.call.keys.render(scope, &mut json)?;
+            return Ok(RenderedKeys { json, varying });
         };
-        let is_url = |name: &str| {
-            spec.section.keys.iter().any(|key| key.name == name && matches!(key.kind, Kind::Url(_)))
-        };
+
         json.push('{');
-        for (at, (name, value)) in keys.iter().enumerate() {
-            json.push_str(if at > 0 { "," } else { "" });
+        for (index, (name, value)) in keys.iter().enumerate() {
+            if index > 0 {
+                json.push(',');
+            }
             quote(name, &mut json);
             json.push(':');
+
             let start = json.len();
             match value {
-                JsonTemplate::Text(url) if is_url(name) => {
+                JsonTemplate::Text(url) if is_url_key(spec, name) => {
                     quote(url_template::render(url, None, scope)?.as_str(), &mut json);
                 }
                 _ => value.render(scope, &mut json)?,
@@ -96,28 +128,33 @@ impl Templated {
                 varying = start..json.len();
             }
         }
-        Ok(Rendered { json: json + "}", varying })
+        Ok(RenderedKeys { json: json + "}", varying })
     }
 }
 
+fn is_url_key(spec: &Spec, name: &str) -> bool {
+    spec.section.keys.iter().any(|key| key.name == name && matches!(key.kind, Kind::Url(_)))
+}
+
 /// Prepares a call from its rendered keys.
-pub(crate) fn prepared(
+pub(crate) fn prepare_call(
     call: &Call,
     keys: &str,
     context: Context<'_>,
 ) -> Result<Rc<dyn AnyCall>, EvalError> {
     let protocol = &call.protocol;
-    let known = context
+    let registered = context
         .protocols
         .find(protocol)
         .ok_or_else(|| EvalError(format!("this worker does not support `{protocol}`")))?;
     let invalid = |error: serde_json::Error| EvalError(error.to_string());
-    let values = known.read_keys(keys).map_err(invalid)?;
+    let values = registered.read_keys(keys).map_err(invalid)?;
+
     // Only the files that the call declares: a forged plan must not run others by naming them in
     // keys.
-    let own = |hash: &BlobHash| Some((*hash, context.blobs.get(hash)?.clone()));
-    let files = call.files.iter().filter_map(own).collect();
-    known
+    let declared_file = |hash: &BlobHash| Some((*hash, context.blobs.get(hash)?.clone()));
+    let files = call.files.iter().filter_map(declared_file).collect();
+    registered
         .prepare(&values, &files)
-        .map_err(|why| EvalError(format!("invalid `{protocol}` step: {why}")))
+        .map_err(|cause| EvalError(format!("invalid `{protocol}` step: {cause}")))
 }
