@@ -1,7 +1,10 @@
 //! JSON as values of expressions, and paths into it.
 
+mod cost;
 mod path;
 mod ranks;
+mod search;
+mod syntax;
 #[cfg(test)]
 mod tests;
 
@@ -28,18 +31,18 @@ fn json_value(json: Json<'_>) -> Value {
     value_within(json, &mut unlimited).unwrap_or_default()
 }
 
-/// Like [`json_value`]; `None` if it consists of more values than are left.
-fn value_within(json: Json<'_>, left: &mut usize) -> Option<Value> {
-    *left = left.checked_sub(1)?;
+/// Like [`json_value`]; `None` if it has more than `values_left` values, counting nested ones.
+fn value_within(json: Json<'_>, values_left: &mut usize) -> Option<Value> {
+    *values_left = values_left.checked_sub(1)?;
     Some(match json.text().as_bytes().first()? {
         b'[' => {
-            let items = json.children().map(|(_, item)| value_within(item, left));
+            let items = json.children().map(|(_, item)| value_within(item, values_left));
             Value::List(Arc::new(items.collect::<Option<_>>()?))
         }
         b'{' => {
             let mut members = Members::default();
             for (key, value) in json.children() {
-                members.insert(key.text().into_owned(), value_within(value, left)?);
+                members.insert(key.text().into_owned(), value_within(value, values_left)?);
             }
             Value::Map(Arc::new(members))
         }

@@ -26,12 +26,15 @@ pub(crate) fn find(text: &str, syntax: Syntax) -> Vec<Range<usize>> {
     while let Some(&first) = bytes.get(at) {
         let start = at;
         at += 1;
+
         if matches!(first, b'"' | b'\'') {
+            // Skip the string, including its closing quote.
             while let Some(&byte) = bytes.get(at).filter(|byte| **byte != first) {
                 at += if byte == b'\\' && syntax == Syntax::Json { 2 } else { 1 };
             }
             at += 1;
         } else if is_in_word(first) {
+            // Take the whole word, so that the digits in a name are not mistaken for a number.
             at += bytes[at..].iter().take_while(|byte| is_in_word(**byte)).count();
             let word = &text[start..at];
             let is_number = match syntax {
