@@ -4,15 +4,16 @@ use hyperscale_model::SplitMix;
 use regex::Regex;
 
 use super::json::{JsonPath, describe_dead_end, list_of, value_of};
-use super::markup::{Css, XPath};
+use super::markup::{Css, Matches, XPath};
 use super::pattern::compile_regex;
 use super::{EvalError, ResponseFields, Unreadable, Value};
 use hyperscale_plan::{CaptureFrom, CaptureIndex};
 
 /// A capture ready for use: patterns are compiled.
-pub struct CompiledCapture(From);
+pub struct CompiledCapture(Extractor);
 
-enum From {
+/// Where a capture finds its value.
+enum Extractor {
     Json(JsonPath),
     Css(Box<Css>),
     XPath(Box<XPath>),
@@ -24,7 +25,7 @@ enum From {
     Bytes,
     Status,
     Url,
-    /// The caller evaluates it, because that needs the variables.
+    /// An expression. The caller evaluates it, because that needs the variables.
     Value,
 }
 
@@ -42,20 +43,20 @@ impl CompiledCapture {
     /// If the pattern is malformed. The test compiler never produces such a plan.
     pub fn new(from: &CaptureFrom) -> Result<Self, EvalError> {
         Ok(Self(match from {
-            CaptureFrom::Json(path) => From::Json(JsonPath::new(path)?),
-            CaptureFrom::Css(selector) => From::Css(Css::new(selector)?.into()),
-            CaptureFrom::Xpath(path) => From::XPath(XPath::new(path)?.into()),
-            CaptureFrom::Regex(pattern) => From::Regex(compile_regex(pattern)?),
-            CaptureFrom::Header(name) => From::Header(name.clone()),
+            CaptureFrom::Json(path) => Extractor::Json(JsonPath::new(path)?),
+            CaptureFrom::Css(selector) => Extractor::Css(Css::new(selector)?.into()),
+            CaptureFrom::Xpath(path) => Extractor::XPath(XPath::new(path)?.into()),
+            CaptureFrom::Regex(pattern) => Extractor::Regex(compile_regex(pattern)?),
+            CaptureFrom::Header(name) => Extractor::Header(name.clone()),
             CaptureFrom::HeaderRegex(name, pattern) => {
-                From::HeaderRegex(name.clone(), compile_regex(pattern)?)
+                Extractor::HeaderRegex(name.clone(), compile_regex(pattern)?)
             }
-            CaptureFrom::Cookie(name) => From::Cookie(name.clone()),
-            CaptureFrom::Body => From::Body,
-            CaptureFrom::Bytes => From::Bytes,
-            CaptureFrom::Status => From::Status,
-            CaptureFrom::Url => From::Url,
-            CaptureFrom::Value(_) => From::Value,
+            CaptureFrom::Cookie(name) => Extractor::Cookie(name.clone()),
+            CaptureFrom::Body => Extractor::Body,
+            CaptureFrom::Bytes => Extractor::Bytes,
+            CaptureFrom::Status => Extractor::Status,
+            CaptureFrom::Url => Extractor::Url,
+            CaptureFrom::Value(_) => Extractor::Value,
         }))
     }
 
@@ -65,7 +66,7 @@ impl CompiledCapture {
     pub fn advice(&self, response: &dyn ResponseFields) -> String {
         const SEE_RESPONSE: &str = "; `--debug` shows the response";
 
-        if let From::Json(path) = &self.0
+        if let Extractor::Json(path) = &self.0
             && let Ok(json) = response.json()
         {
             return format!(": {}{SEE_RESPONSE}", describe_dead_end(path, json));
@@ -83,66 +84,91 @@ impl CompiledCapture {
         random: &mut SplitMix,
     ) -> Option<Value> {
         match &self.0 {
-            From::Json(path) => {
-                let json = response.json().ok()?;
-                let mut find = || match index {
-                    CaptureIndex::First => path.first(json)?.map(value_of).transpose(),
-                    CaptureIndex::All => {
-                        let found = path.all(json)?;
-                        (!found.is_empty()).then(|| list_of(&found)).transpose()
-                    }
-                    CaptureIndex::Random => {
-                        any_of(path.all(json)?, random).map(value_of).transpose()
-                    }
-                };
-                find().inspect_err(|why| response.note_unread(Unreadable::TooLarge, &why.0)).ok()?
-            }
-            From::Css(css) => {
-                let found = css.find(response, index == CaptureIndex::First).ok()?;
+            Extractor::Json(path) => extract_json(path, response, index, random),
+            Extractor::Css(css) => {
+                let found = css.find(response, matches_needed(index)).ok()?;
                 choose(found.into_iter(), index, random)
             }
-            From::XPath(path) => {
-                let found = path.find(response, index == CaptureIndex::First).ok()?;
+            Extractor::XPath(path) => {
+                let found = path.find(response, matches_needed(index)).ok()?;
                 choose(found.into_iter(), index, random)
             }
-            From::Regex(regex) => {
+            Extractor::Regex(regex) => {
                 choose(regex_matches(regex, response.text().ok()?), index, random)
             }
-            From::HeaderRegex(name, regex) => {
+
+            // A header can occur several times, and each line is searched separately.
+            Extractor::HeaderRegex(name, regex) => {
                 let mut found = Vec::new();
                 response.headers(name, &mut |value| found.extend(regex_matches(regex, &value)));
                 choose(found.into_iter(), index, random)
             }
-            From::Header(name) => {
+            Extractor::Header(name) => {
                 let mut lines = Vec::new();
                 response.headers(name, &mut |value| lines.push(Value::text(&value)));
                 choose(lines.into_iter(), index, random)
             }
-            From::Cookie(name) => {
+            Extractor::Cookie(name) => {
                 choose(response.cookie(name).as_deref().map(Value::text).into_iter(), index, random)
             }
-            From::Value => None,
-            From::Status => {
+            Extractor::Value => None,
+
+            // Single values also go through `choose`, so that `All` gives a list.
+            Extractor::Status => {
                 let status = Value::Int(i64::from(response.status()));
                 choose(std::iter::once(status), index, random)
             }
-            From::Url => {
+            Extractor::Url => {
+                // The URL is empty for protocols other than HTTP.
                 let url = Some(response.url()).filter(|url| !url.is_empty());
                 choose(url.map(Value::text).into_iter(), index, random)
             }
-            From::Bytes => {
+            Extractor::Bytes => {
                 choose(std::iter::once(Value::bytes(response.body().ok()?)), index, random)
             }
-            From::Body => {
-                let text = response.text().ok()?;
-                if text.contains('\0') && std::str::from_utf8(response.body().ok()?).is_err() {
-                    let why = "the body is binary; capture it with `bytes: true`";
-                    response.note_unread(Unreadable::Broken, why);
-                    return None;
-                }
-                choose(std::iter::once(Value::text(text)), index, random)
-            }
+            Extractor::Body => choose(std::iter::once(body_text(response)?), index, random),
         }
+    }
+}
+
+/// Works like [`choose`], but converts only the chosen matches to values.
+fn extract_json(
+    path: &JsonPath,
+    response: &dyn ResponseFields,
+    index: CaptureIndex,
+    random: &mut SplitMix,
+) -> Option<Value> {
+    let json = response.json().ok()?;
+    let mut search = || match index {
+        CaptureIndex::First => path.first(json)?.map(value_of).transpose(),
+        CaptureIndex::All => {
+            let found = path.all(json)?;
+            if found.is_empty() { Ok(None) } else { list_of(&found).map(Some) }
+        }
+        CaptureIndex::Random => random_element(path.all(json)?, random).map(value_of).transpose(),
+    };
+
+    search().unwrap_or_else(|EvalError(reason)| {
+        response.note_unread(Unreadable::TooLarge, &reason);
+        None
+    })
+}
+
+/// Returns the whole body as a string, unless it is binary data, which decoding would corrupt.
+fn body_text(response: &dyn ResponseFields) -> Option<Value> {
+    let text = response.text().ok()?;
+    if text.contains('\0') && std::str::from_utf8(response.body().ok()?).is_err() {
+        let reason = "the body is binary; capture it with `bytes: true`";
+        response.note_unread(Unreadable::Broken, reason);
+        return None;
+    }
+    Some(Value::text(text))
+}
+
+const fn matches_needed(index: CaptureIndex) -> Matches {
+    match index {
+        CaptureIndex::First => Matches::First,
+        CaptureIndex::All | CaptureIndex::Random => Matches::All,
     }
 }
 
@@ -153,6 +179,7 @@ fn regex_matches(regex: &Regex, text: &str) -> impl Iterator<Item = Value> {
         .filter_map(|groups| Some(Value::text(groups.get(1).or_else(|| groups.get(0))?.as_str())))
 }
 
+/// Returns the first match, a list of all, or a random one; `None` if there is no match.
 fn choose(
     mut found: impl Iterator<Item = Value>,
     index: CaptureIndex,
@@ -164,11 +191,11 @@ fn choose(
             let all: Vec<Value> = found.collect();
             (!all.is_empty()).then(|| Value::List(all.into()))
         }
-        CaptureIndex::Random => any_of(found.collect(), random),
+        CaptureIndex::Random => random_element(found.collect(), random),
     }
 }
 
-fn any_of<T>(mut all: Vec<T>, random: &mut SplitMix) -> Option<T> {
-    let at = usize::try_from(random.below(all.len() as u64)).ok()?;
-    (at < all.len()).then(|| all.swap_remove(at))
+fn random_element<T>(mut all: Vec<T>, random: &mut SplitMix) -> Option<T> {
+    let index = usize::try_from(random.below(all.len() as u64)).ok()?;
+    (index < all.len()).then(|| all.swap_remove(index))
 }

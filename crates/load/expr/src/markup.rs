@@ -1,10 +1,13 @@
 //! Values in HTML and XML, by CSS selectors and XPaths.
 
+mod compiled_xpath;
 mod css;
+mod error;
 mod form;
 mod nodes;
 mod page;
 mod paths;
+mod search;
 #[cfg(test)]
 mod tests;
 mod xml;
@@ -13,25 +16,29 @@ mod xpath;
 use std::cell::OnceCell;
 
 pub(crate) use css::Css;
+use error::MarkupError;
 pub use form::{FieldValue, Form};
-use hyperscale_document::html::{self, DEPTH_MAX, NODES_MAX, Tree};
+use hyperscale_document::html::{self, Tree};
 use nodes::Nodes;
 pub use page::Document;
 pub(crate) use xpath::XPath;
 
-use crate::{EvalError, ResponseFields, Unreadable};
+use crate::ResponseFields;
 
-type Refusal = (Unreadable, String);
-
-fn too_large() -> Refusal {
-    let why = format!("the document has more than {DEPTH_MAX} levels or {NODES_MAX} nodes");
-    (Unreadable::TooLarge, why)
+/// The matches that a search must find.
+#[derive(Clone, Copy)]
+pub(crate) enum Matches {
+    First,
+    All,
 }
 
-/// Records on the response that it could not be searched, so that no `default` hides the failure.
-fn refuse(response: &dyn ResponseFields, (cause, why): &Refusal) -> EvalError {
-    response.note_unread(*cause, why);
-    EvalError(why.clone())
+impl Matches {
+    const fn limit(self) -> usize {
+        match self {
+            Self::First => 1,
+            Self::All => usize::MAX,
+        }
+    }
 }
 
 /// The `content-type` of a response, in lower case and without parameters.
@@ -43,50 +50,59 @@ fn media_type(response: &dyn ResponseFields) -> String {
 /// The trees of a response, which all checks and captures of its step share.
 #[derive(Debug, Default)]
 pub struct Trees {
-    html: OnceCell<Result<Box<Tree>, Refusal>>,
-    nodes: OnceCell<Result<Nodes, Refusal>>,
+    html: OnceCell<Result<Box<Tree>, MarkupError>>,
+    nodes: OnceCell<Result<Nodes, MarkupError>>,
 }
 
 impl Trees {
     /// The page as a browser builds it before it runs any script.
-    fn html(&self, text: &str) -> Result<&Tree, &Refusal> {
+    fn html(&self, text: &str) -> Result<&Tree, &MarkupError> {
         self.html.get_or_init(|| parse_html(text).map(Box::new)).as_deref()
     }
 
-    /// The nodes of XML, or of HTML.
-    fn nodes(&self, text: &str, kind: &str) -> Result<&Nodes, &Refusal> {
-        let html = || {
-            self.html(text).map_err(Clone::clone).and_then(|page| Nodes::of_html(page, text.len()))
-        };
-        let read = || {
-            let text = text.trim_ascii_start();
-            let is_declared = text.starts_with("<?xml");
-            if kind.contains("html") {
-                // Many servers label every response as HTML.
-                let xml = is_declared.then(|| xml::parse(text).ok()).flatten();
-                return xml.map_or_else(html, Ok);
-            }
-            if is_declared || (kind.ends_with("xml") && text.starts_with('<')) {
-                return xml::parse(text);
-            }
-            xml::parse(text).or_else(|_not_xml| html())
-        };
-        self.nodes.get_or_init(read).as_ref()
+    /// The document as XPaths see it.
+    fn nodes(&self, text: &str, media_type: &str) -> Result<&Nodes, &MarkupError> {
+        self.nodes.get_or_init(|| self.parse_nodes(text, media_type)).as_ref()
+    }
+
+    /// Parses a document as XML or as HTML, depending on its media type and its first characters.
+    fn parse_nodes(&self, text: &str, media_type: &str) -> Result<Nodes, MarkupError> {
+        let trimmed = text.trim_ascii_start();
+        let has_xml_declaration = trimmed.starts_with("<?xml");
+        let is_labeled_html = media_type.contains("html");
+
+        // If the document is clearly meant as XML, its errors are reported.
+        if !is_labeled_html
+            && (has_xml_declaration || (media_type.ends_with("xml") && trimmed.starts_with('<')))
+        {
+            return xml::parse(trimmed);
+        }
+
+        // Many servers label every response as HTML, so a declaration overrides the label.
+        let may_be_xml = has_xml_declaration || !is_labeled_html;
+        if may_be_xml && let Ok(nodes) = xml::parse(trimmed) {
+            return Ok(nodes);
+        }
+
+        let page = self.html(text).map_err(Clone::clone)?;
+        Nodes::of_html(page, text.len())
     }
 }
 
-fn parse_html(text: &str) -> Result<Tree, Refusal> {
-    // Pages ask for single rows, whose tags count only within a table.
-    let first = text
+fn parse_html(text: &str) -> Result<Tree, MarkupError> {
+    // A response can be a fragment of a table, whose tags the parser would drop outside of one.
+    let first_tag = text
         .trim_ascii_start()
         .strip_prefix('<')
         .and_then(|rest| rest.split([' ', '>', '\n', '\r', '\t']).next());
-    let is_row = first.is_some_and(|name| ["tr", "td", "th", "tbody", "thead"].contains(&name));
-    let in_table = is_row.then(|| format!("<table>{text}"));
+    let is_table_fragment =
+        first_tag.is_some_and(|name| ["tr", "td", "th", "tbody", "thead"].contains(&name));
+    let in_table = is_table_fragment.then(|| format!("<table>{text}"));
+
     let mut fits = true;
     let tree = html::parse(in_table.as_deref().unwrap_or(text), &mut |tree| {
         fits = fits && html::is_within_limits(tree);
         fits
     });
-    if fits { Ok(tree) } else { Err(too_large()) }
+    if fits { Ok(tree) } else { Err(MarkupError::TooManyNodes) }
 }

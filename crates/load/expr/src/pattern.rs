@@ -16,6 +16,9 @@ use crate::pattern_length::check_length;
 
 /// Largest compiled regular expression.
 const REGEX_BYTES_MAX: usize = 512 << 10;
+/// Largest cache of DFA states that a regular expression builds while it searches.
+const REGEX_CACHE_BYTES_MAX: usize = 1 << 20;
+const REGEX_NESTING_MAX: u32 = 50;
 
 /// The language of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,13 +34,21 @@ pub enum PatternKind {
 }
 
 impl PatternKind {
-    /// Its name, and how many a test can have.
-    pub(crate) const fn name_and_max(self) -> (&'static str, usize) {
+    /// The name of the language in messages.
+    pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Json => ("JSONPath", JSON_PATHS_MAX),
-            Self::Regex => ("regular expression", REGEXES_MAX),
-            Self::Css => ("CSS selector", JSON_PATHS_MAX),
-            Self::XPath => ("XPath", JSON_PATHS_MAX),
+            Self::Json => "JSONPath",
+            Self::Regex => "regular expression",
+            Self::Css => "CSS selector",
+            Self::XPath => "XPath",
+        }
+    }
+
+    /// The number of distinct patterns of this kind that a test can have.
+    pub(crate) const fn max_per_test(self) -> usize {
+        match self {
+            Self::Regex => REGEXES_MAX,
+            Self::Json | Self::Css | Self::XPath => JSON_PATHS_MAX,
         }
     }
 
@@ -67,7 +78,7 @@ impl PatternKind {
 pub enum InvalidPattern {
     #[error("invalid regular expression: {0}")]
     Regex(PatternError),
-    #[error("invalid {} `{pattern}`: {cause}", .kind.name_and_max().0)]
+    #[error("invalid {} `{pattern}`: {cause}", .kind.name())]
     Selector { kind: PatternKind, pattern: String, cause: PatternError },
 }
 
@@ -75,8 +86,8 @@ pub(crate) fn compile_regex(pattern: &str) -> Result<Regex, PatternError> {
     check_length(pattern)?;
     RegexBuilder::new(pattern)
         .size_limit(REGEX_BYTES_MAX)
-        .dfa_size_limit(1 << 20)
-        .nest_limit(50)
+        .dfa_size_limit(REGEX_CACHE_BYTES_MAX)
+        .nest_limit(REGEX_NESTING_MAX)
         .build()
         .map_err(|error| match error {
             regex::Error::CompiledTooBig(_) => PatternError::RegexTooLarge,
@@ -92,7 +103,7 @@ thread_local! {
 }
 
 /// Caches compiled patterns. `max` is the limit per test, so a test never evicts its own.
-fn kept<T>(
+fn cached<T>(
     map: &RefCell<BTreeMap<String, Rc<T>>>,
     pattern: &str,
     max: usize,
@@ -101,6 +112,7 @@ fn kept<T>(
     if let Some(known) = map.borrow().get(pattern) {
         return Ok(Rc::clone(known));
     }
+
     let compiled = Rc::new(compile(pattern)?);
     let mut map = map.borrow_mut();
     if map.len() >= max {
@@ -110,18 +122,18 @@ fn kept<T>(
     Ok(compiled)
 }
 
-pub(crate) fn kept_regex(pattern: &str) -> Result<Rc<Regex>, PatternError> {
-    REGEXES.with(|map| kept(map, pattern, REGEXES_MAX, compile_regex))
+pub(crate) fn cached_regex(pattern: &str) -> Result<Rc<Regex>, PatternError> {
+    REGEXES.with(|map| cached(map, pattern, REGEXES_MAX, compile_regex))
 }
 
-pub(crate) fn kept_path(path: &str) -> Result<Rc<JsonPath>, PatternError> {
-    PATHS.with(|map| kept(map, path, JSON_PATHS_MAX, JsonPath::new))
+pub(crate) fn cached_json_path(path: &str) -> Result<Rc<JsonPath>, PatternError> {
+    PATHS.with(|map| cached(map, path, JSON_PATHS_MAX, JsonPath::new))
 }
 
-pub(crate) fn kept_css(selector: &str) -> Result<Rc<Css>, PatternError> {
-    SELECTORS.with(|map| kept(map, selector, JSON_PATHS_MAX, Css::new))
+pub(crate) fn cached_css(selector: &str) -> Result<Rc<Css>, PatternError> {
+    SELECTORS.with(|map| cached(map, selector, JSON_PATHS_MAX, Css::new))
 }
 
-pub(crate) fn kept_xpath(path: &str) -> Result<Rc<XPath>, PatternError> {
-    XPATHS.with(|map| kept(map, path, JSON_PATHS_MAX, XPath::new))
+pub(crate) fn cached_xpath(path: &str) -> Result<Rc<XPath>, PatternError> {
+    XPATHS.with(|map| cached(map, path, JSON_PATHS_MAX, XPath::new))
 }

@@ -1,27 +1,59 @@
 //! A document as XPaths see it: a table of nodes in document order, from HTML or from XML.
+//!
+//! The root has the index 0. Each element is followed by its namespace nodes, its attributes, and
+//! its descendants, so a subtree is a range of indexes, and its end is the next sibling.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::iter::successors;
+use std::ops::Range;
 use std::rc::Rc;
 
-use hyperscale_document::html::{Attribute, Data, Tree};
+use hyperscale_document::html::{Attribute, DEPTH_MAX, Data, NODES_MAX, Tree};
 use xpath_eval::{Axis, ExpandedName, Node as _, NodeKind};
 
-use super::{DEPTH_MAX, NODES_MAX, Refusal, too_large};
+use super::error::MarkupError;
 
 /// Bytes of markup per node in a dense document.
 const NODE_BYTES: usize = 12;
+/// Copying this much text counts as one visit of a node.
+const TEXT_BYTES_PER_VISIT: usize = 16;
+/// Marks an absent child or sibling. It is the index of the root, which is neither.
+const NO_NODE: usize = 0;
+
+/// The name of a node, with its prefix resolved.
+pub(super) struct NodeName<'a> {
+    pub(super) namespace: Option<Rc<str>>,
+    pub(super) local: &'a str,
+}
+
+impl<'a> NodeName<'a> {
+    /// Text and comments have no name.
+    pub(super) const NONE: Self = Self::local("");
+
+    pub(super) const fn local(local: &'a str) -> Self {
+        Self { namespace: None, local }
+    }
+}
+
+/// An element whose children are still being added.
+#[derive(Debug)]
+struct OpenElement {
+    index: usize,
+    last_child: usize,
+}
 
 #[derive(Debug)]
 struct Entry {
     kind: NodeKind,
     namespace: Option<Rc<str>>,
-    /// Where its name starts in [`Nodes::texts`], where its text starts, and where that ends.
-    offsets: [usize; 3],
+    /// The offset of the name in [`Nodes::texts`]. The name ends where the text starts.
+    name_start: usize,
+    text_start: usize,
+    text_end: usize,
     parent: usize,
-    /// The sibling before it; 0 if there is none.
+    /// The previous sibling, or [`NO_NODE`].
     previous: usize,
     /// The index after its last descendant. An element's namespaces and attributes come first.
     end: usize,
@@ -30,15 +62,16 @@ struct Entry {
 #[derive(Debug)]
 pub(super) struct Nodes {
     entries: Vec<Entry>,
+    /// The names and texts of all nodes, concatenated.
     texts: String,
-    /// The elements that are open while it is built, each with its last child so far, or 0.
-    open: Vec<(usize, usize)>,
+    /// The root and the open elements while the table is built, innermost last.
+    open: Vec<OpenElement>,
     /// Each prefix of the document, with the first namespace that it stands for.
     pub(super) prefixes: Vec<(String, Rc<str>)>,
     /// The names of the elements that XML writes without a prefix.
-    pub(super) plain_names: BTreeSet<String>,
+    pub(super) unprefixed_names: BTreeSet<String>,
     /// How many more nodes a search may visit. After that, nodes seem to have no children.
-    pub(super) visits: Cell<usize>,
+    pub(super) visits_left: Cell<usize>,
 }
 
 impl Nodes {
@@ -46,22 +79,24 @@ impl Nodes {
         let root = Entry {
             kind: NodeKind::Root,
             namespace: None,
-            offsets: [0; 3],
+            name_start: 0,
+            text_start: 0,
+            text_end: 0,
             parent: 0,
-            previous: 0,
+            previous: NO_NODE,
             end: 1,
         };
         Self {
             entries: vec![root],
             texts: String::new(),
-            open: vec![(0, 0)],
+            open: vec![OpenElement { index: 0, last_child: NO_NODE }],
             prefixes: Vec::new(),
-            plain_names: BTreeSet::new(),
-            visits: Cell::new(0),
+            unprefixed_names: BTreeSet::new(),
+            visits_left: Cell::new(0),
         }
     }
 
-    /// Without nodes yet, and with room for those of a document of this size.
+    /// Creates an empty table with the capacity for a document of this size.
     pub(super) fn for_bytes(bytes: usize) -> Self {
         let mut nodes = Self::new();
         nodes.entries.reserve(NODES_MAX.min(bytes / NODE_BYTES));
@@ -69,86 +104,110 @@ impl Nodes {
         nodes
     }
 
-    pub(super) fn of_html(page: &Tree, bytes: usize) -> Result<Self, Refusal> {
+    /// Copies a page, whose source text has `bytes` bytes, in depth-first order.
+    pub(super) fn of_html(page: &Tree, bytes: usize) -> Result<Self, MarkupError> {
         let mut nodes = Self::for_bytes(bytes);
-        let (mut levels, mut sorted) = (vec![page.children(0)], Vec::<Attribute<'_>>::new());
+        // The remaining children of each open element, starting with the document node.
+        let mut levels = vec![page.children(0)];
+        let mut attributes = Vec::new();
+
         while let Some(level) = levels.last_mut() {
             let Some(node) = level.next() else {
                 levels.pop();
                 nodes.close();
                 continue;
             };
+
             match page.data(node) {
                 Data::Element(name) => {
-                    nodes.add(NodeKind::Element, (None, &name.local), "")?;
-                    // XPath leaves their order open; `@*` has it by name.
-                    sorted.extend(page.attributes(node));
-                    sorted.sort_unstable_by_key(|attribute| attribute.name);
-                    for attribute in sorted.drain(..) {
-                        let name = (None, &*attribute.name.local);
-                        nodes.add(NodeKind::Attribute, name, attribute.value)?;
-                    }
+                    nodes.add(NodeKind::Element, NodeName::local(&name.local), "")?;
+                    attributes.extend(page.attributes(node));
+                    nodes.add_html_attributes(&mut attributes)?;
+
+                    // As in a browser, the content of a `template` is not part of the document.
                     if page.is_template(node) {
                         nodes.close();
                     } else {
                         levels.push(page.children(node));
                     }
                 }
-                Data::Text(text) => nodes.add(NodeKind::Text, (None, ""), text)?,
-                Data::Comment(text) => nodes.add(NodeKind::Comment, (None, ""), text)?,
+                Data::Text(text) => nodes.add(NodeKind::Text, NodeName::NONE, text)?,
+                Data::Comment(text) => nodes.add(NodeKind::Comment, NodeName::NONE, text)?,
                 Data::Document | Data::Doctype(_) => {}
             }
         }
         Ok(nodes)
     }
 
-    /// Adds a node to the open element. An element stays open itself.
+    /// Adds the attributes, and empties the buffer for the next element. XPath does not define
+    /// their order; here, `@*` returns them by name.
+    fn add_html_attributes(
+        &mut self,
+        attributes: &mut Vec<Attribute<'_>>,
+    ) -> Result<(), MarkupError> {
+        attributes.sort_unstable_by_key(|attribute| attribute.name);
+        for attribute in attributes.drain(..) {
+            self.add(NodeKind::Attribute, NodeName::local(&attribute.name.local), attribute.value)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a node to the innermost open element. A new element is open until [`Self::close`].
     #[inline(always)]
     pub(super) fn add(
         &mut self,
         kind: NodeKind,
-        (namespace, name): (Option<Rc<str>>, &str),
+        name: NodeName<'_>,
         text: &str,
-    ) -> Result<(), Refusal> {
-        let (at, depth) = (self.entries.len(), self.open.len());
-        let open = self.open.last_mut().filter(|_| at < NODES_MAX && depth <= DEPTH_MAX);
-        let (parent, last_child) = open.ok_or_else(too_large)?;
-        let start = self.texts.len();
-        for part in [name, text] {
+    ) -> Result<(), MarkupError> {
+        let index = self.entries.len();
+        let depth = self.open.len();
+        let parent = match self.open.last_mut() {
+            Some(parent) if index < NODES_MAX && depth <= DEPTH_MAX => parent,
+            _ => return Err(MarkupError::TooManyNodes),
+        };
+
+        let name_start = self.texts.len();
+        for part in [name.local, text] {
             if !part.is_empty() {
                 self.texts.push_str(part);
             }
         }
-        let last = &mut self.entries[at - 1];
-        if (kind, last.kind, last.parent) == (NodeKind::Text, NodeKind::Text, *parent) {
-            last.offsets[2] = self.texts.len();
+
+        // In XPath, adjacent text is one node, even if entities or CDATA sections divide it.
+        let last = &mut self.entries[index - 1];
+        if kind == NodeKind::Text && last.kind == NodeKind::Text && last.parent == parent.index {
+            last.text_end = self.texts.len();
             return Ok(());
         }
-        let previous = if is_child(kind) { std::mem::replace(last_child, at) } else { 0 };
-        let offsets = [start, start + name.len(), self.texts.len()];
+
+        let previous =
+            if is_child(kind) { std::mem::replace(&mut parent.last_child, index) } else { NO_NODE };
         self.entries.push(Entry {
             kind,
-            namespace,
-            offsets,
-            parent: *parent,
+            namespace: name.namespace,
+            name_start,
+            text_start: name_start + name.local.len(),
+            text_end: self.texts.len(),
+            parent: parent.index,
             previous,
-            end: at + 1,
+            end: index + 1,
         });
         if kind == NodeKind::Element {
-            self.open.push((at, 0));
+            self.open.push(OpenElement { index, last_child: NO_NODE });
         }
         Ok(())
     }
 
     /// Closes the innermost open element, or the document if none is open.
     pub(super) fn close(&mut self) {
-        if let Some((at, _)) = self.open.pop() {
-            self.entries[at].end = self.entries.len();
+        if let Some(OpenElement { index, .. }) = self.open.pop() {
+            self.entries[index].end = self.entries.len();
         }
     }
 
     pub(super) const fn root(&self) -> NodeRef<'_> {
-        NodeRef { nodes: self, at: 0 }
+        NodeRef { nodes: self, index: 0 }
     }
 
     /// The namespace that a prefix stands for.
@@ -156,12 +215,14 @@ impl Nodes {
         self.prefixes.iter().find(|(known, _)| known == prefix).map(|(_, namespace)| &**namespace)
     }
 
-    fn visit(&self, count: usize) -> bool {
-        self.visits.set(self.visits.get().saturating_sub(count));
-        self.visits.get() > 0
+    /// Counts visits against the limit, and returns whether the search may continue.
+    fn spend_visits(&self, count: usize) -> bool {
+        self.visits_left.set(self.visits_left.get().saturating_sub(count));
+        self.visits_left.get() > 0
     }
 }
 
+/// In XPath, attributes and namespaces have a parent, but are not its children.
 const fn is_child(kind: NodeKind) -> bool {
     !matches!(kind, NodeKind::Namespace | NodeKind::Attribute)
 }
@@ -169,12 +230,12 @@ const fn is_child(kind: NodeKind) -> bool {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NodeRef<'a> {
     nodes: &'a Nodes,
-    at: usize,
+    index: usize,
 }
 
 impl PartialEq for NodeRef<'_> {
     fn eq(&self, other: &Self) -> bool {
-        self.at == other.at
+        self.index == other.index
     }
 }
 
@@ -182,17 +243,17 @@ impl Eq for NodeRef<'_> {}
 
 impl<'a> NodeRef<'a> {
     fn entry(self) -> &'a Entry {
-        &self.nodes.entries[self.at]
+        &self.nodes.entries[self.index]
     }
 
     /// Its index in document order.
     pub(super) const fn index(self) -> usize {
-        self.at
+        self.index
     }
 
-    /// Whether a node is one of its descendants. An attribute is none.
+    /// Returns whether `other` is a descendant of this node. Attributes are not descendants.
     pub(super) fn contains(self, other: Self) -> bool {
-        (self.at + 1..self.entry().end).contains(&other.at) && is_child(other.kind())
+        (self.index + 1..self.entry().end).contains(&other.index) && is_child(other.kind())
     }
 
     pub(super) fn namespace(self) -> Option<&'a str> {
@@ -201,29 +262,41 @@ impl<'a> NodeRef<'a> {
 
     /// Its local name.
     pub(super) fn name(self) -> &'a str {
-        let [start, end, _] = self.entry().offsets;
-        &self.nodes.texts[start..end]
+        let entry = self.entry();
+        &self.nodes.texts[entry.name_start..entry.text_start]
     }
 
     /// Its own text, without that of descendants.
     pub(super) fn text(self) -> &'a str {
-        let [_, start, end] = self.entry().offsets;
-        &self.nodes.texts[start..end]
+        let entry = self.entry();
+        &self.nodes.texts[entry.text_start..entry.text_end]
     }
 
     /// Passes the nodes of an axis to `visit`, nearest first, as long as that returns true.
     #[inline]
-    pub(super) fn along(self, axis: Axis, mut visit: impl FnMut(Self) -> bool) {
-        let (nodes, &Entry { kind, end, parent, .. }) = (self.nodes, self.entry());
-        let at = move |at: usize| nodes.visit(1).then_some(Self { nodes, at });
-        let is_inner = |node: &Self| is_child(node.kind());
-        let within = |range: std::ops::Range<usize>| range.map_while(at).filter(is_inner);
+    pub(super) fn walk_axis(self, axis: Axis, mut visit: impl FnMut(Self) -> bool) {
+        let nodes = self.nodes;
+        let &Entry { kind, end, parent, .. } = self.entry();
+
+        // A scan of the table skips attributes and namespaces, and ends when no visits are left.
+        let node_at = move |index: usize| nodes.spend_visits(1).then_some(Self { nodes, index });
+        let is_content = |node: &Self| is_child(node.kind());
+        let scan = |range: Range<usize>| range.map_while(node_at).filter(is_content);
+
+        // Attributes and namespaces have no siblings.
         let siblings_end = if is_child(kind) { nodes.entries[parent].end } else { 0 };
-        let next =
-            |node: &Self| Some(node.entry().end).filter(|end| *end < siblings_end).and_then(at);
-        let previous = |node: &Self| Some(node.entry().previous).filter(|it| *it > 0).and_then(at);
+        let next = |node: &Self| {
+            let index = node.entry().end;
+            if index < siblings_end { node_at(index) } else { None }
+        };
+        let previous = |node: &Self| match node.entry().previous {
+            NO_NODE => None,
+            index => node_at(index),
+        };
         let up = |node: &Self| node.parent();
-        let _is_whole = match axis {
+
+        // `all` serves only to stop at the first node for which `visit` returns false.
+        let _reached_end = match axis {
             Axis::SelfAxis => visit(self),
             Axis::Parent => self.parent().is_none_or(visit),
             Axis::Ancestor => successors(self.parent(), up).all(visit),
@@ -231,23 +304,27 @@ impl<'a> NodeRef<'a> {
             Axis::Attribute => self.attributes().all(visit),
             Axis::Namespace => self.namespaces().all(visit),
             Axis::Child => self.children().all(visit),
-            Axis::Descendant => within(self.at + 1..end).all(visit),
-            Axis::DescendantOrSelf => visit(self) && within(self.at + 1..end).all(visit),
+            Axis::Descendant => scan(self.index + 1..end).all(visit),
+            Axis::DescendantOrSelf => visit(self) && scan(self.index + 1..end).all(visit),
             Axis::FollowingSibling => successors(next(&self), next).all(visit),
             Axis::PrecedingSibling => successors(previous(&self), previous).all(visit),
-            Axis::Following => within(end..nodes.entries.len()).all(visit),
+            Axis::Following => scan(end..nodes.entries.len()).all(visit),
             Axis::Preceding => {
-                let before = (1..self.at).rev().map_while(at).filter(is_inner);
-                before.filter(|node| node.entry().end <= self.at).all(visit)
+                // An earlier node that ends after this one is an ancestor, and does not count.
+                let before = (1..self.index).rev().map_while(node_at).filter(is_content);
+                before.filter(|node| node.entry().end <= self.index).all(visit)
             }
         };
     }
 
     /// Its namespaces, its attributes, and then its children.
-    fn below(self) -> impl Iterator<Item = Self> + 'a {
-        let (nodes, end) = (self.nodes, self.entry().end);
-        let within = move |at: usize| (at < end && nodes.visit(1)).then_some(Self { nodes, at });
-        successors(within(self.at + 1), move |node| within(node.entry().end))
+    fn direct_nodes(self) -> impl Iterator<Item = Self> + 'a {
+        let nodes = self.nodes;
+        let end = self.entry().end;
+        let within = move |index: usize| {
+            (index < end && nodes.spend_visits(1)).then_some(Self { nodes, index })
+        };
+        successors(within(self.index + 1), move |node| within(node.entry().end))
     }
 }
 
@@ -257,25 +334,27 @@ impl<'a> xpath_eval::Node<'a> for NodeRef<'a> {
     }
 
     fn parent(self) -> Option<Self> {
-        (self.at > 0 && self.nodes.visit(1)).then(|| Self { at: self.entry().parent, ..self })
+        (self.index > 0 && self.nodes.spend_visits(1))
+            .then(|| Self { index: self.entry().parent, ..self })
     }
 
     fn children(self) -> impl Iterator<Item = Self> + 'a {
-        self.below().skip_while(|node| !is_child(node.kind()))
+        self.direct_nodes().skip_while(|node| !is_child(node.kind()))
     }
 
     fn attributes(self) -> impl Iterator<Item = Self> + 'a {
-        let rest = self.below().skip_while(|node| node.kind() == NodeKind::Namespace);
+        let rest = self.direct_nodes().skip_while(|node| node.kind() == NodeKind::Namespace);
         rest.take_while(|node| node.kind() == NodeKind::Attribute)
     }
 
-    /// Only those whose prefixes it uses, which `name()` needs.
+    /// Returns only the namespaces whose prefixes the element uses, which `name()` needs.
     fn namespaces(self) -> impl Iterator<Item = Self> + 'a {
-        self.below().take_while(|node| node.kind() == NodeKind::Namespace)
+        self.direct_nodes().take_while(|node| node.kind() == NodeKind::Namespace)
     }
 
     fn expanded_name(self) -> Option<ExpandedName> {
-        let (namespace_uri, name) = (self.namespace().map(str::to_owned), self.name());
+        let namespace_uri = self.namespace().map(str::to_owned);
+        let name = self.name();
         (!name.is_empty()).then(|| ExpandedName { namespace_uri, local_name: name.to_owned() })
     }
 
@@ -286,33 +365,34 @@ impl<'a> xpath_eval::Node<'a> for NodeRef<'a> {
         let is_prefixed = || {
             let first = self.namespaces().next();
             entry.namespace.is_some()
-                && first.is_some_and(|own| Some(own.text()) == entry.namespace.as_deref())
+                && first.is_some_and(|node| Some(node.text()) == entry.namespace.as_deref())
         };
-        let is_meant = || {
+        let ignores_namespace = || {
             namespace.is_none()
                 && entry.kind == NodeKind::Element
-                && !(is_prefixed() && self.nodes.plain_names.contains(name))
+                && !(is_prefixed() && self.nodes.unprefixed_names.contains(name))
         };
-        let [start, end, _] = entry.offsets;
-        self.nodes.texts.as_bytes().get(start..end) == Some(name.as_bytes())
-            && (namespace == entry.namespace.as_deref() || is_meant())
+
+        self.nodes.texts.as_bytes().get(entry.name_start..entry.text_start) == Some(name.as_bytes())
+            && (namespace == entry.namespace.as_deref() || ignores_namespace())
     }
 
     fn string_value(self) -> String {
         let entry = self.entry();
-        let within = &self.nodes.entries[self.at + 1..entry.end];
-        if !self.nodes.visit(1 + within.len()) {
+        let within = &self.nodes.entries[self.index + 1..entry.end];
+        if !self.nodes.spend_visits(1 + within.len()) {
             return String::new();
         }
+
         let texts = within.iter().filter(|entry| entry.kind == NodeKind::Text);
-        let text = |entry: &Entry| &self.nodes.texts[entry.offsets[1]..entry.offsets[2]];
+        let text = |entry: &Entry| &self.nodes.texts[entry.text_start..entry.text_end];
         let text: String = [entry].into_iter().chain(texts).map(text).collect();
-        self.nodes.visit(text.len() / 16);
+        self.nodes.spend_visits(text.len() / TEXT_BYTES_PER_VISIT);
         text
     }
 
     fn document_order(self, other: Self) -> Ordering {
-        self.at.cmp(&other.at)
+        self.index.cmp(&other.index)
     }
 
     fn is_id_attribute(self) -> bool {

@@ -2,10 +2,10 @@
 
 use hyperscale_document::html::{Element, Tree};
 
-use super::form::{Form, base_of, form_of};
+use super::form::{Form, FormError, base_of, form_of};
 use super::parse_html;
 use crate::EvalError;
-use crate::pattern::kept_css;
+use crate::pattern::cached_css;
 
 /// A page, parsed.
 #[derive(Debug)]
@@ -13,17 +13,19 @@ pub struct Document(Tree);
 
 /// The link to what a browser loads for an element.
 fn resource_of(element: Element<'_>) -> Option<&str> {
-    let is = |name, wanted: &str| {
-        element.attribute(name).is_some_and(|it| it.eq_ignore_ascii_case(wanted))
+    let attribute_is = |name, wanted: &str| {
+        element.attribute(name).is_some_and(|value| value.eq_ignore_ascii_case(wanted))
     };
     let has_relation = |wanted: &str| {
         let mut relations = element.attribute("rel").unwrap_or_default().split_ascii_whitespace();
         relations.any(|relation| relation.eq_ignore_ascii_case(wanted))
     };
+
     match element.name() {
-        "img" if !is("loading", "lazy") => element.attribute("src"),
+        // A browser loads lazy images only near the viewport, and skips `nomodule` scripts.
+        "img" if !attribute_is("loading", "lazy") => element.attribute("src"),
         "script" if element.attribute("nomodule").is_none() => element.attribute("src"),
-        "input" if is("type", "image") => element.attribute("src"),
+        "input" if attribute_is("type", "image") => element.attribute("src"),
         "video" => element.attribute("poster"),
         "link"
             if ["stylesheet", "icon", "preload", "modulepreload"].into_iter().any(has_relation) =>
@@ -41,7 +43,7 @@ impl Document {
     ///
     /// If it has too many nodes or levels.
     pub fn parse(text: &str) -> Result<Self, EvalError> {
-        parse_html(text).map(Self).map_err(|(_, why)| EvalError(why))
+        Ok(Self(parse_html(text)?))
     }
 
     /// The form that a CSS selector finds first, or whose button it finds.
@@ -50,11 +52,10 @@ impl Document {
     ///
     /// If the selector matches no form or submit button, or the form is unsupported.
     pub fn form(&self, selector: &str) -> Result<Form, EvalError> {
-        let css = kept_css(selector)?;
-        let found = css.search(&self.0, |all| all.next()).map_err(|(_, why)| EvalError(why))?;
-        let form =
-            found.ok_or_else(|| "it finds nothing".to_owned()).and_then(|it| form_of(&self.0, it));
-        form.map_err(EvalError)
+        let css = cached_css(selector)?;
+        let found = css.search(&self.0, |elements| elements.next())?;
+        let form = found.ok_or(FormError::NoMatch).and_then(|element| form_of(&self.0, element));
+        form.map_err(|error| EvalError(error.to_string()))
     }
 
     /// The `href` of its `base` element.

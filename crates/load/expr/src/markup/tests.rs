@@ -5,8 +5,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::compiled_xpath::Usage;
 use super::*;
 use crate::tests::{Page, seeded};
+use crate::{EvalError, Unreadable};
 
 const SHOP: &str = r#"<!doctype html><title>A &amp; B</title><meta name="t" content="m&#x3D;">
 <form id="pay" action="/pay?a=1&amp;b=2&copy=3"><input name="csrf" value="k&#43;9/Q&#x3D;"><input name="e">
@@ -40,7 +42,11 @@ fn selectors_find_what_a_browser_finds() {
     ];
     for (selector, expected) in rows {
         let page = Page::of("text/html", SHOP);
-        assert_eq!(list(Css::new(selector).unwrap().find(&page, false)), expected, "{selector}");
+        assert_eq!(
+            list(Css::new(selector).unwrap().find(&page, Matches::All)),
+            expected,
+            "{selector}"
+        );
     }
 }
 
@@ -48,8 +54,11 @@ fn selectors_find_what_a_browser_finds() {
 fn rows_need_no_table_and_xml_is_not_read_as_html() {
     let css = Css::new("td").unwrap();
 
-    assert_eq!(list(css.find(&Page::of("text/html", "<tr><td>1<td>2"), false)), r#"["1","2"]"#);
-    assert!(css.find(&Page::of("application/rss+xml", "<td/>"), true).is_err());
+    assert_eq!(
+        list(css.find(&Page::of("text/html", "<tr><td>1<td>2"), Matches::All)),
+        r#"["1","2"]"#
+    );
+    assert!(css.find(&Page::of("application/rss+xml", "<td/>"), Matches::First).is_err());
 }
 
 #[test]
@@ -59,7 +68,7 @@ fn usual_selectors_build_no_tree() {
     {
         let page = Page::of("text/html", SHOP);
 
-        let found = Css::new(selector).unwrap().find(&page, true).unwrap();
+        let found = Css::new(selector).unwrap().find(&page, Matches::First).unwrap();
 
         assert_eq!(found.len(), 1, "{selector}");
         assert!(page.trees().html.get().is_none(), "{selector}");
@@ -74,13 +83,13 @@ fn a_selector_finds_the_same_before_and_after_an_xpath() {
 
     for text in [misplaced, misnested] {
         let page = Page::of("text/html", text);
-        let alone = list(css.find(&page, true));
+        let alone = list(css.find(&page, Matches::First));
 
-        XPath::new("//td").unwrap().find(&page, true).unwrap();
+        XPath::new("//td").unwrap().find(&page, Matches::First).unwrap();
 
-        assert_eq!(list(css.find(&page, true)), alone, "{text}");
+        assert_eq!(list(css.find(&page, Matches::First)), alone, "{text}");
     }
-    assert_eq!(list(css.find(&Page::of("text/html", misplaced), true)), r#"["2"]"#);
+    assert_eq!(list(css.find(&Page::of("text/html", misplaced), Matches::First)), r#"["2"]"#);
 }
 
 #[test]
@@ -95,7 +104,7 @@ fn xpaths_tell_long_ids_apart() {
     ];
 
     for (path, expected) in rows {
-        let found = XPath::new(path).unwrap().find(&Page::of("text/xml", text), false);
+        let found = XPath::new(path).unwrap().find(&Page::of("text/xml", text), Matches::All);
 
         assert_eq!(list(found), expected, "{path}");
     }
@@ -120,7 +129,7 @@ fn xpaths_read_xml_and_html() {
     ];
     for (text, path, expected) in rows {
         for kind in ["", "text/html", if text == SOAP { "text/xml" } else { "text/plain" }] {
-            let found = XPath::new(path).unwrap().find(&Page::of(kind, text), false);
+            let found = XPath::new(path).unwrap().find(&Page::of(kind, text), Matches::All);
             assert_eq!(list(found), expected, "{path} as `{kind}`");
         }
     }
@@ -142,7 +151,7 @@ fn mistakes_in_patterns_are_refused_before_the_test() {
 fn an_unsearchable_document_differs_from_one_without_a_match() {
     let cause = |kind: &str, text: &str, path: &str| {
         let page = Page::of(kind, text);
-        let found = XPath::new(path).unwrap().find(&page, true);
+        let found = XPath::new(path).unwrap().find(&page, Matches::First);
         assert_eq!(found.is_err(), page.unread.get().is_some());
         page.unread.get()
     };
@@ -160,9 +169,10 @@ fn an_unsearchable_document_differs_from_one_without_a_match() {
 fn ten_times_the_rows_take_ten_times_the_visits() {
     let visits = |path: &str, rows: usize| {
         let nodes = xml::parse(&format!("<r>{}</r>", "<i><n>1</n></i>".repeat(rows))).unwrap();
-        nodes.visits.set(usize::MAX);
-        paths::Compiled::new(&xpath_eval::parse(path).unwrap(), false).evaluate(&nodes).unwrap();
-        usize::MAX - nodes.visits.get()
+        nodes.visits_left.set(usize::MAX);
+        search::evaluate(&paths::compile(&xpath_eval::parse(path).unwrap(), Usage::Value), &nodes)
+            .unwrap();
+        usize::MAX - nodes.visits_left.get()
     };
     for path in [
         "//i/following-sibling::i[1]/n",
@@ -185,7 +195,7 @@ fn ten_times_the_rows_take_ten_times_the_visits() {
 fn the_next_sibling_of_each_of_5000_elements_is_found() {
     let page = Page::of("text/xml", &format!("<r>{}</r>", "<i><n>1</n></i>".repeat(5_000)));
 
-    let found = XPath::new("//i/following-sibling::i[1]/n").unwrap().find(&page, false);
+    let found = XPath::new("//i/following-sibling::i[1]/n").unwrap().find(&page, Matches::All);
 
     assert_eq!(found.unwrap().len(), 4_999);
 }
@@ -200,7 +210,11 @@ fn predicates_find_a_distant_sibling_for_each_of_50000_rows() {
         ("//b[following-sibling::h]", 25_000),
         ("//b[preceding-sibling::h[1] = 2]", 25_001),
     ] {
-        assert_eq!(XPath::new(path).unwrap().find(&page, false).unwrap().len(), count, "{path}");
+        assert_eq!(
+            XPath::new(path).unwrap().find(&page, Matches::All).unwrap().len(),
+            count,
+            "{path}"
+        );
     }
 }
 
@@ -209,7 +223,7 @@ fn predicates_find_a_distant_sibling_for_each_of_50000_rows() {
 fn a_selector_that_would_hold_the_core_is_refused() {
     let page = Page::of("text/html", &"<p></p>".repeat(7_000));
 
-    assert!(Css::new(":not(h1 ~ p)").unwrap().find(&page, false).is_err());
+    assert!(Css::new(":not(h1 ~ p)").unwrap().find(&page, Matches::All).is_err());
     assert_eq!(page.unread.get(), Some(Unreadable::TooLarge));
 }
 
@@ -288,12 +302,12 @@ proptest! {
     ) {
         let (nodes, path) = (xml::parse(&text).unwrap(), form.replace('P', &path));
         let expr = xpath_eval::parse(&path).unwrap();
-        nodes.visits.set(usize::MAX);
+        nodes.visits_left.set(usize::MAX);
         let namespaces = |prefix: &str| nodes.namespace(prefix).map(str::to_owned);
         let mut context = xpath_eval::EvaluationContext::new(nodes.root());
         context.namespaces = Some(&namespaces);
 
-        let found = paths::Compiled::new(&expr, false).evaluate(&nodes);
+        let found = search::evaluate(&paths::compile(&expr, Usage::Value), &nodes);
 
         prop_assert!(found == xpath_eval::evaluate(&expr, &context), "{path}");
     }
@@ -304,8 +318,8 @@ proptest! {
         pattern in "(/|a|b|:|\\[|\\]|@|\\.|\\*|1|'|\\(|\\)| |=|#){1,8}",
     ) {
         let page = Page::of("", &text);
-        let css = Css::new(&pattern).map(|css| css.find(&page, true));
-        let xpath = XPath::new(&pattern).map(|path| path.find(&page, true));
+        let css = Css::new(&pattern).map(|css| css.find(&page, Matches::First));
+        let xpath = XPath::new(&pattern).map(|path| path.find(&page, Matches::First));
 
         for found in [css, xpath].into_iter().flatten().flatten() {
             prop_assert!(found.len() <= 1);

@@ -9,107 +9,167 @@ use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 use xpath_eval::NodeKind;
 
-use super::Refusal;
-use super::nodes::Nodes;
-use crate::Unreadable;
+use super::error::MarkupError;
+use super::nodes::{NodeName, Nodes};
 
-/// Most declarations of namespaces around an element, and most prefixes of a document.
+/// Limits both the namespace declarations in scope and the distinct prefixes of a document.
 const NAMESPACES_MAX: usize = 1_024;
 
-fn broken(why: impl std::fmt::Display) -> Refusal {
-    (Unreadable::Broken, format!("the body is not valid XML: {why}"))
+pub(super) fn parse(text: &str) -> Result<Nodes, MarkupError> {
+    // All line breaks become line feeds (XML 1.0, section 2.11).
+    let text = with_line_feeds(text);
+    let mut reader = Reader::from_str(&text);
+    reader.config_mut().expand_empty_elements = true;
+
+    let mut builder = Builder::new(text.len());
+    loop {
+        let event = reader.read_event().map_err(MarkupError::invalid_xml)?;
+        if matches!(event, Event::Eof) {
+            return builder.finish();
+        }
+        builder.add_event(&event)?;
+    }
+}
+
+/// An attribute with its name as it is written, and its decoded value.
+struct Attribute<'a> {
+    name: Cow<'a, str>,
+    value: String,
 }
 
 struct Builder {
     nodes: Nodes,
-    /// Prefixes in scope, with their namespaces.
+    /// The prefixes in scope with their namespaces, innermost last. The default namespace has the
+    /// empty prefix.
     declared: Vec<(String, Rc<str>)>,
     /// For each open element, the number of declarations outside it.
     open: Vec<usize>,
 }
 
-pub(super) fn parse(text: &str) -> Result<Nodes, Refusal> {
-    // XML 1.0, section 2.11.
-    let text = with_line_feeds(text);
-    let mut reader = Reader::from_str(&text);
-    reader.config_mut().expand_empty_elements = true;
-    let xml = ("xml".to_owned(), Rc::from("http://www.w3.org/XML/1998/namespace"));
-    let mut builder = Builder {
-        nodes: Nodes::for_bytes(text.len()),
-        declared: vec![xml.clone()],
-        open: Vec::new(),
-    };
-    builder.nodes.prefixes.push(xml);
-    loop {
-        let event = reader.read_event().map_err(broken)?;
-        let content = String::from_utf8_lossy(&event);
-        let Builder { nodes, declared, open } = &mut builder;
-        match &event {
-            Event::Start(start) => builder.start(start)?,
+impl Builder {
+    fn new(document_bytes: usize) -> Self {
+        // The prefix `xml` needs no declaration.
+        let xml = ("xml".to_owned(), Rc::from("http://www.w3.org/XML/1998/namespace"));
+        let mut nodes = Nodes::for_bytes(document_bytes);
+        nodes.prefixes.push(xml.clone());
+        Self { nodes, declared: vec![xml], open: Vec::new() }
+    }
+
+    /// Adds the nodes for one event of the parser.
+    fn add_event(&mut self, event: &Event<'_>) -> Result<(), MarkupError> {
+        let content = String::from_utf8_lossy(event);
+        match event {
+            Event::Start(start) => self.start_element(start)?,
             Event::End(_) => {
-                declared.truncate(open.pop().unwrap_or(0));
-                nodes.close();
+                self.declared.truncate(self.open.pop().unwrap_or(0));
+                self.nodes.close();
             }
-            Event::Text(_) if open.is_empty() && content.trim_ascii().is_empty() => {}
-            Event::Text(_) if open.is_empty() => return Err(broken("text outside its element")),
-            Event::Text(_) | Event::CData(_) => nodes.add(NodeKind::Text, (None, ""), &content)?,
+
+            Event::Text(_) if self.open.is_empty() && content.trim_ascii().is_empty() => {}
+            Event::Text(_) if self.open.is_empty() => return Err(MarkupError::TextOutsideRoot),
+            Event::Text(_) | Event::CData(_) => {
+                self.nodes.add(NodeKind::Text, NodeName::NONE, &content)?
+            }
+            // The parser reports a reference such as `&amp;` without its delimiters.
             Event::GeneralRef(_) => {
                 let reference = format!("&{content};");
-                nodes.add(NodeKind::Text, (None, ""), &unescape(&reference).map_err(broken)?)?;
+                let text = unescape(&reference).map_err(MarkupError::invalid_xml)?;
+                self.nodes.add(NodeKind::Text, NodeName::NONE, &text)?;
             }
-            Event::Comment(_) => nodes.add(NodeKind::Comment, (None, ""), &content)?,
-            Event::Eof if !open.is_empty() => return Err(broken("it ends too early")),
-            Event::Eof => {
-                nodes.close();
-                return Ok(builder.nodes);
-            }
-            Event::Empty(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
-        }
-    }
-}
+            Event::Comment(_) => self.nodes.add(NodeKind::Comment, NodeName::NONE, &content)?,
 
-impl Builder {
-    fn start(&mut self, start: &BytesStart<'_>) -> Result<(), Refusal> {
+            // `Empty` never occurs, because the reader expands `<a/>` to a start and an end.
+            Event::Empty(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) | Event::Eof => {}
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Nodes, MarkupError> {
+        if !self.open.is_empty() {
+            return Err(MarkupError::UnclosedElement);
+        }
+        self.nodes.close();
+        Ok(self.nodes)
+    }
+
+    /// Adds an element, then its namespace nodes, then its attributes, as [`Nodes`] requires.
+    fn start_element(&mut self, start: &BytesStart<'_>) -> Result<(), MarkupError> {
         self.open.push(self.declared.len());
-        let mut attributes: Vec<(Cow<'_, str>, String)> = Vec::new();
-        for attribute in start.attributes().with_checks(false) {
-            let attribute = attribute.map_err(broken)?;
-            let name = String::from_utf8_lossy(attribute.key.0);
-            let value = String::from_utf8_lossy(&attribute.value).replace(['\n', '\t'], " ");
-            let value = unescape(&value).map_err(broken)?.into_owned();
-            match name.strip_prefix("xmlns:").or((name == "xmlns").then_some("")) {
-                Some(prefix) => self.declare(prefix, value.into())?,
-                None => attributes.push((name, value)),
-            }
-        }
+        // The attributes are read first, because they can declare the element's own prefix.
+        let attributes = self.read_attributes(start)?;
+
         let name = String::from_utf8_lossy(start.name().0);
-        let (prefix, name) = name.split_once(':').unwrap_or(("", &name));
-        self.nodes.add(NodeKind::Element, (self.namespace(prefix), name), "")?;
-        if prefix.is_empty() && !self.nodes.plain_names.contains(name) {
-            self.nodes.plain_names.insert(name.to_owned());
+        let (prefix, local) = name.split_once(':').unwrap_or(("", &name));
+        self.nodes.add(
+            NodeKind::Element,
+            NodeName { namespace: self.namespace(prefix), local },
+            "",
+        )?;
+        // A name without a prefix in an XPath prefers the elements that are written the same way.
+        if prefix.is_empty() && !self.nodes.unprefixed_names.contains(local) {
+            self.nodes.unprefixed_names.insert(local.to_owned());
         }
-        let of_attributes = attributes.iter().filter_map(|(name, _)| Some(name.split_once(':')?.0));
-        for prefix in [prefix].into_iter().chain(of_attributes).filter(|prefix| !prefix.is_empty())
-        {
-            let namespace = self.namespace(prefix).unwrap_or_default();
-            self.nodes.add(NodeKind::Namespace, (None, prefix), &namespace)?;
-        }
-        for (name, value) in &attributes {
+
+        self.add_namespace_nodes(prefix, &attributes)?;
+
+        for Attribute { name, value } in &attributes {
             let name = match name.split_once(':') {
-                Some((prefix, name)) => (self.namespace(prefix), name),
-                None => (None, &**name),
+                Some((prefix, local)) => NodeName { namespace: self.namespace(prefix), local },
+                // The default namespace does not apply to attributes.
+                None => NodeName::local(name),
             };
             self.nodes.add(NodeKind::Attribute, name, value)?;
         }
         Ok(())
     }
 
-    fn declare(&mut self, prefix: &str, namespace: Rc<str>) -> Result<(), Refusal> {
+    /// Declares the namespaces of the `xmlns` attributes, and returns the other attributes.
+    fn read_attributes<'a>(
+        &mut self,
+        start: &'a BytesStart<'_>,
+    ) -> Result<Vec<Attribute<'a>>, MarkupError> {
+        let mut attributes = Vec::new();
+        for attribute in start.attributes().with_checks(false) {
+            let attribute = attribute.map_err(MarkupError::invalid_xml)?;
+            let name = String::from_utf8_lossy(attribute.key.0);
+            // XML turns literal whitespace in a value into spaces, but keeps escaped whitespace.
+            let value = String::from_utf8_lossy(&attribute.value).replace(['\n', '\t'], " ");
+            let value = unescape(&value).map_err(MarkupError::invalid_xml)?.into_owned();
+
+            let declared_prefix =
+                if name == "xmlns" { Some("") } else { name.strip_prefix("xmlns:") };
+            match declared_prefix {
+                Some(prefix) => self.declare(prefix, value.into())?,
+                None => attributes.push(Attribute { name, value }),
+            }
+        }
+        Ok(attributes)
+    }
+
+    /// Adds a node for each prefix that a tag uses, from which XPath's `name()` restores it.
+    fn add_namespace_nodes(
+        &mut self,
+        element_prefix: &str,
+        attributes: &[Attribute<'_>],
+    ) -> Result<(), MarkupError> {
+        let attribute_prefixes = attributes
+            .iter()
+            .filter_map(|attribute| attribute.name.split_once(':').map(|(prefix, _)| prefix));
+        let prefixes = [element_prefix].into_iter().chain(attribute_prefixes);
+
+        for prefix in prefixes.filter(|prefix| !prefix.is_empty()) {
+            let namespace = self.namespace(prefix).unwrap_or_default();
+            self.nodes.add(NodeKind::Namespace, NodeName::local(prefix), &namespace)?;
+        }
+        Ok(())
+    }
+
+    fn declare(&mut self, prefix: &str, namespace: Rc<str>) -> Result<(), MarkupError> {
         let prefixes = &mut self.nodes.prefixes;
         if self.declared.len().max(prefixes.len()) > NAMESPACES_MAX {
-            let why = format!("the document has more than {NAMESPACES_MAX} namespaces");
-            return Err((Unreadable::TooLarge, why));
+            return Err(MarkupError::TooManyNamespaces { max: NAMESPACES_MAX });
         }
+
         if prefixes.iter().all(|(known, _)| known != prefix) {
             prefixes.push((prefix.to_owned(), Rc::clone(&namespace)));
         }
@@ -117,6 +177,7 @@ impl Builder {
         Ok(())
     }
 
+    /// Resolves a prefix by its innermost declaration. `xmlns=""` removes the default namespace.
     fn namespace(&self, prefix: &str) -> Option<Rc<str>> {
         let (_, namespace) = self.declared.iter().rfind(|(known, _)| known == prefix)?;
         (!namespace.is_empty()).then(|| Rc::clone(namespace))
