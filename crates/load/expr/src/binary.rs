@@ -14,14 +14,15 @@ use crate::{EvalError, Value};
 /// Algorithms that `hash` and `hmac` support.
 pub(crate) const DIGESTS: [&str; 5] = ["md5", "sha1", "sha256", "sha384", "sha512"];
 
-/// A hash, or with a key an HMAC, in the form that `encode` gives it.
+/// Computes a hash with the named algorithm, or an HMAC if there is a key. `encode` converts the
+/// result to a value, such as a hexadecimal string.
 pub(crate) fn digest(
     name: &str,
     key: Option<&[u8]>,
     bytes: &[u8],
     encode: fn(&[u8]) -> Value,
 ) -> Result<Value, EvalError> {
-    macro_rules! with {
+    macro_rules! digest_with {
         ($kind:ty) => {
             match key.map(Hmac::<$kind>::new_from_slice) {
                 None => Ok(encode(&<$kind>::digest(bytes))),
@@ -30,12 +31,13 @@ pub(crate) fn digest(
             }
         };
     }
+
     match name {
-        "md5" => with!(Md5),
-        "sha1" => with!(Sha1),
-        "sha256" => with!(Sha256),
-        "sha384" => with!(Sha384),
-        "sha512" => with!(Sha512),
+        "md5" => digest_with!(Md5),
+        "sha1" => digest_with!(Sha1),
+        "sha256" => digest_with!(Sha256),
+        "sha384" => digest_with!(Sha384),
+        "sha512" => digest_with!(Sha512),
         _ => Err(EvalError(format!("unknown hash algorithm `{name}`"))),
     }
 }
@@ -48,9 +50,9 @@ pub(crate) fn hex_bytes(text: &str) -> Result<Value, EvalError> {
     let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
     let (pairs, rest) = text.trim().as_bytes().as_chunks();
     let bytes = pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?));
-    match bytes.collect::<Option<Vec<u8>>>().filter(|_| rest.is_empty()) {
-        Some(bytes) => Ok(Value::bytes(&bytes)),
-        None => Err(EvalError("the text is not pairs of hexadecimal digits".to_owned())),
+    match bytes.collect::<Option<Vec<u8>>>() {
+        Some(bytes) if rest.is_empty() => Ok(Value::bytes(&bytes)),
+        _ => Err(EvalError("the text is not pairs of hexadecimal digits".to_owned())),
     }
 }
 

@@ -22,7 +22,8 @@ const MILLIS_FROM: u64 = 100_000_000_000;
 pub(crate) const SECONDS_WARNING: &str = "a duration counts as seconds when it is added to a plain \
     number, but that number looks like a time in milliseconds; write `time_millis(x) + 7d`";
 
-/// Returns whether an operation probably adds a duration, as seconds, to a current time.
+/// Returns whether an operation probably adds a duration, as seconds, to a current time: the left
+/// side is a time between 2001 and 2128, and the right side is far too small to be one.
 pub(crate) const fn mixes_units(op: BinaryOp, left: &Value, right: &Value) -> bool {
     matches!(
         (op, left, right),
@@ -105,9 +106,12 @@ impl<'t> Date<'t> {
         reader.read_format(format)?;
 
         let mut fraction = "";
-        if let Some(rest) = reader.rest.strip_prefix('.').filter(|_| format.ends_with(['T', 'S'])) {
+        let ends_with_seconds = format.ends_with(['T', 'S']);
+        if ends_with_seconds && let Some(rest) = reader.rest.strip_prefix('.') {
             reader.rest = rest;
             fraction = reader.take_digits(9)?;
+
+            // The fraction is padded or truncated to three digits.
             reader.millis = format!("{fraction:0<3.3}").parse().ok()?;
         }
 
@@ -141,6 +145,8 @@ struct DateReader<'t> {
 }
 
 impl<'t> DateReader<'t> {
+    /// Consumes the text that matches a `strftime` format, and stores its fields. Returns `None` if
+    /// the text does not match, or if a directive is not supported.
     fn read_format(&mut self, format: &str) -> Option<()> {
         let mut chars = format.chars();
         while let Some(c) = chars.next() {
@@ -148,6 +154,7 @@ impl<'t> DateReader<'t> {
                 self.rest = self.rest.strip_prefix(c)?;
                 continue;
             }
+
             match chars.next()? {
                 'Y' => {
                     self.year = self.take_digits(4).filter(|year| year.len() == 4)?.parse().ok()?
@@ -157,20 +164,25 @@ impl<'t> DateReader<'t> {
                 'H' => self.hour = self.take_number(2)?,
                 'M' => self.minute = self.take_number(2)?,
                 'S' => self.second = self.take_number(2)?,
+                // This is a fraction of a second, so `5` means 500 milliseconds.
                 'L' => self.millis = format!("{:0<3}", self.take_digits(3)?).parse().ok()?,
                 'F' => self.read_format("%Y-%m-%d")?,
                 'T' => self.read_format("%H:%M:%S")?,
+                // The weekday, such as `Mon`, follows from the date and is skipped.
                 'a' => self.rest = self.rest.get(3..)?,
-                'b' => {
-                    let (name, rest) = self.rest.split_at_checked(3)?;
-                    let index = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))?;
-                    self.month = i64::try_from(index + 1).ok()?;
-                    self.rest = rest;
-                }
+                'b' => self.month = self.take_month_name()?,
                 _ => return None,
             }
         }
         Some(())
+    }
+
+    /// Reads a name such as `Jan`, and returns the number of the month, from 1.
+    fn take_month_name(&mut self) -> Option<i64> {
+        let (name, rest) = self.rest.split_at_checked(3)?;
+        let index = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))?;
+        self.rest = rest;
+        i64::try_from(index + 1).ok()
     }
 
     fn take_digits(&mut self, count_max: usize) -> Option<&'t str> {
@@ -205,10 +217,11 @@ impl<'t> DateReader<'t> {
         let Self { year, month, day, hour, minute, second, millis, .. } = *self;
 
         // An instant cannot precede 1970, so the date is read in the era that starts in 2000.
-        let like_year = 2000 + year % 400;
-        let instant = format!("{like_year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
+        let equivalent_year = 2000 + year % 400;
+        let instant =
+            format!("{equivalent_year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
         let time = calendar::parse_instant(&instant)?.cast_signed();
-        Some(time + (year - like_year) / 400 * ERA_MILLIS + millis)
+        Some(time + (year - equivalent_year) / 400 * ERA_MILLIS + millis)
     }
 }
 
@@ -226,5 +239,8 @@ fn outside_calendar() -> EvalError {
 }
 
 fn not_a_date(value: &Value) -> EvalError {
-    EvalError(format!("expected a date or a whole number of milliseconds, found {}", value.kind()))
+    EvalError(format!(
+        "expected a date or an integer number of milliseconds, found {}",
+        value.kind()
+    ))
 }

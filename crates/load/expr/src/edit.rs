@@ -1,4 +1,5 @@
-//! Changes to maps and lists. Each returns a copy in which all other parts keep their order.
+//! Changes to maps and lists. Each returns a copy in which all other parts keep their order:
+//! `Value::keep_order` makes maps retain the order of their members when they are written as JSON.
 
 use std::sync::Arc;
 
@@ -52,6 +53,9 @@ pub(crate) fn without(mut document: Value, keys: &Value) -> Result<Value, EvalEr
         Value::Map(members) => {
             for key in keys_in(keys) {
                 let name = field_name(key)?;
+
+                // Removing an absent name is allowed, but a path such as `meta.id` or `$.id` would
+                // silently remove nothing.
                 if !members.contains_key(name)
                     && let Some((outer, _)) = name.split_once(['.', '['])
                     && (outer == "$" || members.contains_key(outer))
@@ -74,6 +78,7 @@ pub(crate) fn without(mut document: Value, keys: &Value) -> Result<Value, EvalEr
     Ok(document)
 }
 
+/// Accepts either a list of keys or a single key.
 fn keys_in(keys: &Value) -> &[Value] {
     match keys {
         Value::List(keys) => keys.as_slice(),
@@ -100,7 +105,7 @@ fn child<'v>(parent: &'v mut Value, key: &Value) -> Result<&'v mut Value, EvalEr
 fn field_name(key: &Value) -> Result<&str, EvalError> {
     match key {
         Value::Text(name) => Ok(&**name),
-        other => Err(EvalError(format!("the name of a field must be text, not {}", other.kind()))),
+        other => Err(EvalError(format!("a field name must be a string, not {}", other.kind()))),
     }
 }
 
@@ -123,5 +128,5 @@ fn not_a_map(value: &Value) -> EvalError {
 }
 
 fn bounded(document: Value) -> Result<Value, EvalError> {
-    document.bounded().ok_or_else(|| EvalError("the value has become too large".to_owned()))
+    document.bounded().ok_or_else(EvalError::value_too_large)
 }

@@ -25,9 +25,10 @@ pub(crate) const KINDS: [&str; 14] = [
     "sentence",
 ];
 
-struct Source<'a>(&'a mut SplitMix);
+/// Lets the `fake` library draw from the VU's generator.
+struct RngAdapter<'a>(&'a mut SplitMix);
 
-impl TryRng for Source<'_> {
+impl TryRng for RngAdapter<'_> {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -44,23 +45,27 @@ impl TryRng for Source<'_> {
     }
 }
 
-/// A value of one of the [`KINDS`].
+/// Generates a value of one of the [`KINDS`]. Returns `None` for any other kind.
 pub(crate) fn fake(kind: &str, random: &mut SplitMix) -> Option<String> {
-    let source = &mut Source(random);
-    let random = match kind {
-        "first_name" => return Some(name::en::FirstName().fake_with_rng(source)),
-        "last_name" => return Some(name::en::LastName().fake_with_rng(source)),
-        "company" => return Some(company::en::CompanyName().fake_with_rng(source)),
-        "city" => return Some(address::en::CityName().fake_with_rng(source)),
-        "country" => return Some(address::en::CountryName().fake_with_rng(source)),
-        "word" => return Some(lorem::en::Word().fake_with_rng(source)),
-        "sentence" => return Some(lorem::en::Sentence(5..12).fake_with_rng(source)),
+    let rng = &mut RngAdapter(random);
+    Some(match kind {
+        "first_name" => name::en::FirstName().fake_with_rng(rng),
+        "last_name" => name::en::LastName().fake_with_rng(rng),
+        "company" => company::en::CompanyName().fake_with_rng(rng),
+        "city" => address::en::CityName().fake_with_rng(rng),
+        "country" => address::en::CountryName().fake_with_rng(rng),
+        "word" => lorem::en::Word().fake_with_rng(rng),
+        "sentence" => lorem::en::Sentence(5..12).fake_with_rng(rng),
         "street" => {
-            let street: String = address::en::StreetName().fake_with_rng(source);
-            return Some(format!("{} {street}", 1 + source.0.below(999)));
+            let street: String = address::en::StreetName().fake_with_rng(rng);
+            format!("{} {street}", 1 + random.below(999))
         }
-        _ => &mut *source.0,
-    };
+        _ => return composite(kind, random),
+    })
+}
+
+/// Generates the kinds that are assembled from other kinds and random digits.
+fn composite(kind: &str, random: &mut SplitMix) -> Option<String> {
     Some(match kind {
         "name" => format!("{} {}", fake("first_name", random)?, fake("last_name", random)?),
         // The digits make collisions unlikely even in a million sign-ups.
@@ -68,12 +73,13 @@ pub(crate) fn fake(kind: &str, random: &mut SplitMix) -> Option<String> {
             let name = fake("name", random)?.to_ascii_lowercase().replace(' ', ".");
             format!("{}{:09}", name.replace('\'', ""), random.below(1_000_000_000))
         }
-        // A domain and numbers that are reserved, so that no message reaches a person.
+        // The domain and the numbers 555-01xx are reserved, so that no message reaches a person.
         "email" => format!("{}@example.com", fake("username", random)?),
         "phone" => format!("+1{}55501{:02}", 201 + random.below(9), random.below(100)),
         "zip" => format!("{}", 10_000 + random.below(90_000)),
         "address" => {
-            let (street, city) = (fake("street", random)?, fake("city", random)?);
+            let street = fake("street", random)?;
+            let city = fake("city", random)?;
             format!("{street}, {city} {}", fake("zip", random)?)
         }
         _ => return None,

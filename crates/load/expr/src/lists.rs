@@ -13,49 +13,56 @@ fn elements<'v>(function: &str, list: &'v Value) -> Result<&'v [Value], EvalErro
 
 pub(crate) fn join(list: &Value, separator: &str) -> Result<Value, EvalError> {
     let mut text = String::new();
-    for (at, item) in elements("join", list)?.iter().enumerate() {
-        text.extend([if at > 0 { separator } else { "" }, &item.to_string()]);
+    for (index, item) in elements("join", list)?.iter().enumerate() {
+        text.extend([if index > 0 { separator } else { "" }, &item.to_string()]);
         if text.len() > TEXT_BYTES_MAX {
-            return Err(EvalError("the text is too long".to_owned()));
+            return Err(EvalError::string_too_long());
         }
     }
     Ok(Value::text(&text))
 }
 
-/// `review` gets each value of the field that is not the wanted one.
+/// Returns the first map in a list whose `field` equals `wanted`, or `null`. `on_mismatch` receives
+/// the values of the field before it, and can end the search with an error.
 pub(crate) fn find(
     list: &Value,
-    (field, wanted): (&str, &Value),
-    review: impl Fn(&Value) -> Result<(), EvalError>,
+    field: &str,
+    wanted: &Value,
+    on_mismatch: impl Fn(&Value) -> Result<(), EvalError>,
 ) -> Result<Value, EvalError> {
     for item in elements("find", list)? {
         let Value::Map(fields) = item else { continue };
         match fields.get(field) {
             Some(value) if value.equals(wanted) => return Ok(item.clone()),
-            other => other.map_or(Ok(()), &review)?,
+            Some(value) => on_mismatch(value)?,
+            None => {}
         }
     }
     Ok(Value::Null)
 }
 
-pub(crate) fn slice(of: &Value, from: Value, to: Value) -> Result<Value, EvalError> {
+/// Returns the elements from `from` up to, but not including, `to`. A negative index counts from
+/// the end, and an index that is out of range is clamped.
+pub(crate) fn slice(sequence: &Value, from: Value, to: Value) -> Result<Value, EvalError> {
     let (Value::Int(from), Value::Int(to)) = (from.plain(), to.plain()) else {
-        return Err(EvalError("slice needs whole numbers".to_owned()));
+        return Err(EvalError("slice needs integers".to_owned()));
     };
+
     let range = |length: usize| {
-        let [from, to] = [from, to].map(|at| {
-            let distance = usize::try_from(at.unsigned_abs()).unwrap_or(length).min(length);
-            if at < 0 { length - distance } else { distance }
+        let [from, to] = [from, to].map(|index| {
+            let distance = usize::try_from(index.unsigned_abs()).unwrap_or(length).min(length);
+            if index < 0 { length - distance } else { distance }
         });
         from.min(to)..to
     };
-    Ok(match of {
+
+    Ok(match sequence {
         Value::List(items) => Value::List(items[range(items.len())].to_vec().into()),
         Value::Binary(bytes) => Value::bytes(&bytes.0[range(bytes.0.len())]),
         Value::Text(text) => {
             let range = range(text.chars().count());
             Value::text(&text.chars().take(range.end).skip(range.start).collect::<String>())
         }
-        other => return Err(EvalError(format!("{} has no slices", other.kind()))),
+        other => return Err(EvalError(format!("{} cannot be sliced", other.kind()))),
     })
 }

@@ -1,4 +1,7 @@
 //! Reads single rows from the blob of a data source.
+//!
+//! A blob is either in the format of [`packed_rows`], or a sequence of JSON values, normally one
+//! per line.
 
 use std::io::BufRead as _;
 use std::sync::Arc;
@@ -19,7 +22,7 @@ impl RowIndex {
     ///
     /// If the blob is not a sequence of rows.
     pub fn new(source: &DataSource, blob: &[u8]) -> Result<Self, RowError> {
-        let starts = starts(blob, source.rows);
+        let starts = row_offsets(blob, source.rows);
         starts.map(Self).map_err(|error| RowError::new(source, error))
     }
 
@@ -35,7 +38,7 @@ impl RowIndex {
     ///
     /// If the row is malformed.
     pub fn row(&self, source: &DataSource, blob: &[u8], row: usize) -> Result<Value, RowError> {
-        parse(source, blob, &self.0, row)
+        parse_row(source, blob, &self.0, row)
     }
 }
 
@@ -71,11 +74,14 @@ enum RowFault {
 
 /// Finds the offset of each row. Rows are validated only when they are read, because a core that is
 /// blocked for too long counts as hung.
-fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
+fn row_offsets(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     if packed_rows::is_packed(blob) {
         return Ok(packed_rows::starts(blob).map(u32::try_from).collect::<Result<_, _>>()?);
     }
-    let (mut lines, mut rest) = (Vec::new(), blob);
+
+    // If there are as many lines as rows, the JSON does not need to be parsed.
+    let mut lines = Vec::new();
+    let mut rest = blob;
     while !rest.is_empty() {
         lines.push(u32::try_from(blob.len() - rest.len())?);
         rest.skip_until(b'\n')?;
@@ -83,6 +89,7 @@ fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     if lines.len() as u64 == count {
         return Ok(lines);
     }
+
     // A client of the API may have separated its rows in another way.
     let mut rows = serde_json::Deserializer::from_slice(blob).into_iter::<IgnoredAny>();
     let mut starts = Vec::new();
@@ -95,21 +102,26 @@ fn starts(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     }
 }
 
-fn parse(source: &DataSource, blob: &[u8], starts: &[u32], row: usize) -> Result<Value, RowError> {
+fn parse_row(
+    source: &DataSource,
+    blob: &[u8],
+    starts: &[u32],
+    row: usize,
+) -> Result<Value, RowError> {
     let end = starts.get(row + 1).map_or(blob.len(), |next| *next as usize);
     let bytes = &blob[starts[row] as usize..end];
+
     let value = if packed_rows::is_packed(blob) {
         let values = packed_rows::values(bytes).map(|value| value.map(Value::text));
-        Value::List(Arc::new(
-            values
-                .collect::<Result<_, _>>()
-                .map_err(|error| RowError::new(source, error.into()))?,
-        ))
+        let values: Result<Vec<Value>, _> = values.collect();
+        Value::List(Arc::new(values.map_err(|error| RowError::new(source, error.into()))?))
     } else {
         let text =
             std::str::from_utf8(bytes).map_err(|error| RowError::new(source, error.into()))?;
         crate::parse_json(text).map_err(|error| RowError::new(source, error.into()))?
     };
+
+    // The rows of a table hold only values. The column names are stored once, in the source.
     Ok(match (&source.columns, value) {
         (Some(columns), Value::List(values)) => {
             Value::Map(Arc::new(columns.iter().cloned().zip(values.iter().cloned()).collect()))

@@ -1,4 +1,6 @@
-//! Functions that split, replace, or decode text.
+//! Functions that split, replace, encode, or decode strings.
+
+use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -6,49 +8,59 @@ use hyperscale_plan::expr::{NODES_MAX, TEXT_BYTES_MAX, Value};
 
 use crate::{EvalError, parse_json};
 
-fn refusal(message: &str) -> EvalError {
+fn eval_error(message: &str) -> EvalError {
     EvalError(message.to_owned())
 }
 
 pub(crate) fn split(text: &str, separator: &str) -> Result<Value, EvalError> {
     if separator.is_empty() {
-        return Err(refusal("split: the separator is empty"));
+        return Err(eval_error("split: the separator is empty"));
     }
     let parts: Vec<Value> = text.split(separator).map(Value::text).collect();
-    Value::List(parts.into()).bounded().ok_or_else(|| refusal("split: there are too many parts"))
+    Value::List(parts.into()).bounded().ok_or_else(|| eval_error("split: there are too many parts"))
 }
 
 pub(crate) fn replace(text: &str, old: &str, new: &str) -> Result<Value, EvalError> {
     if old.is_empty() {
-        return Err(refusal("replace: the text to replace is empty"));
+        return Err(eval_error("replace: the text to replace is empty"));
     }
+
+    // The size is checked first, so that an oversized result is never allocated.
     let added = text.matches(old).count().saturating_mul(new.len().saturating_sub(old.len()));
     if text.len().saturating_add(added) > TEXT_BYTES_MAX {
-        return Err(refusal("the text is too long"));
+        return Err(EvalError::string_too_long());
     }
     Ok(Value::text(&text.replace(old, new)))
 }
 
+/// Returns a list with the capture groups of each match. A group that did not take part is `null`.
 pub(crate) fn groups(text: &str, regex: &regex::Regex) -> Result<Value, EvalError> {
-    let (mut matches, mut left) = (Vec::new(), NODES_MAX);
-    for found in regex.captures_iter(text) {
-        left = left.checked_sub(found.len()).ok_or_else(|| refusal("groups: too many matches"))?;
-        let groups = found.iter().map(|it| it.map_or(Value::Null, |it| Value::text(it.as_str())));
-        matches.push(Value::List(groups.collect::<Vec<_>>().into()));
+    let too_many = || eval_error("groups: too many matches");
+    let mut matches = Vec::new();
+    let mut values_left = NODES_MAX;
+
+    for captures in regex.captures_iter(text) {
+        values_left = values_left.checked_sub(captures.len()).ok_or_else(too_many)?;
+        let groups: Vec<Value> = captures
+            .iter()
+            .map(|group| group.map_or(Value::Null, |group| Value::text(group.as_str())))
+            .collect();
+        matches.push(Value::List(groups.into()));
     }
-    Value::List(matches.into()).bounded().ok_or_else(|| refusal("groups: too many matches"))
+    Value::List(matches.into()).bounded().ok_or_else(too_many)
 }
 
+/// Replaces each match with `new`, in which `$1` has no special meaning.
 pub(crate) fn replace_matches(
     text: &str,
     regex: &regex::Regex,
     new: &str,
 ) -> Result<Value, EvalError> {
     let mut out = String::new();
-    for (at, part) in regex.split(text).enumerate() {
-        out.extend([if at > 0 { new } else { "" }, part]);
+    for (index, part) in regex.split(text).enumerate() {
+        out.extend([if index > 0 { new } else { "" }, part]);
         if out.len() > TEXT_BYTES_MAX {
-            return Err(refusal("the text is too long"));
+            return Err(EvalError::string_too_long());
         }
     }
     Ok(Value::text(&out))
@@ -63,18 +75,51 @@ pub(crate) fn base64_bytes(encoded: &str) -> Result<Vec<u8>, EvalError> {
         other => other,
     });
     let bytes = STANDARD_NO_PAD.decode(standard.collect::<Vec<u8>>());
-    bytes.map_err(|_place| refusal("the text is not base64"))
+    bytes.map_err(|_position| eval_error("the text is not base64"))
 }
 
 pub(crate) fn base64_decode(encoded: &str) -> Result<String, EvalError> {
-    String::from_utf8(base64_bytes(encoded)?)
-        .map_err(|_place| refusal("the base64 holds bytes that are not text; use `base64_bytes()`"))
+    String::from_utf8(base64_bytes(encoded)?).map_err(|_position| {
+        eval_error("the base64 holds bytes that are not text; use `base64_bytes()`")
+    })
+}
+
+/// Evaluates `string(value)`.
+pub(crate) fn to_text(value: Value) -> Result<Value, EvalError> {
+    Ok(match value {
+        text @ Value::Text(_) => text,
+        Value::Binary(bytes) => match str::from_utf8(&bytes.0) {
+            Ok(text) => Value::text(text),
+            Err(_) => return Err(eval_error("the bytes are not text; use `base64()` or `hex()`")),
+        },
+        other => Value::Text(other.to_string().into()),
+    })
+}
+
+pub(crate) fn json_decode(text: &str) -> Result<Value, EvalError> {
+    match parse_json(text) {
+        Ok(value) => value.bounded().ok_or_else(EvalError::value_too_large),
+        Err(error) => Err(EvalError(format!("json_decode: the text is not JSON: {error}"))),
+    }
+}
+
+/// Everything but the unreserved characters of RFC 3986 becomes `%XX`.
+pub(crate) fn url_encode(text: &str) -> Value {
+    let mut out = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            write!(out, "%{byte:02X}").unwrap_or_default();
+        }
+    }
+    Value::Text(out.into())
 }
 
 pub(crate) fn url_decode(encoded: &str) -> Result<Value, EvalError> {
     let decoded = percent_encoding::percent_decode_str(encoded).decode_utf8();
     let decoded =
-        decoded.map_err(|_place| refusal("the URL encoding holds bytes that are not text"));
+        decoded.map_err(|_position| eval_error("the URL encoding holds bytes that are not text"));
     decoded.map(|text| Value::text(&text))
 }
 
@@ -87,10 +132,12 @@ pub fn jwt_claims(token: &str) -> Result<Value, EvalError> {
     let token = token.trim();
     let parts: Vec<&str> = token.strip_prefix("Bearer ").unwrap_or(token).splitn(4, '.').collect();
     let [_, claims, _] = parts[..] else {
-        return Err(refusal("the text is not a JWT: that has three parts with dots between them"));
+        return Err(eval_error("the string is not a JWT: expected three parts separated by dots"));
     };
     match base64_decode(claims).map(|json| parse_json(&json)) {
         Ok(Ok(claims @ Value::Map(_))) => Ok(claims),
-        Ok(_) | Err(_) => Err(refusal("the second part of the JWT is not a JSON object in base64")),
+        Ok(_) | Err(_) => {
+            Err(eval_error("the second part of the JWT is not a JSON object in base64"))
+        }
     }
 }
