@@ -6,9 +6,11 @@ use hyperscale_plan::expr::functions::Ty;
 use hyperscale_plan::expr::{Expr, Function, Piece, Template, Value, Var};
 use serde::de::IgnoredAny;
 
-use crate::check::{Budget, Names, check, fold};
-use crate::lex::ExprError;
-use crate::parse::{Ast, AstKind, parse};
+use crate::budget::Budget;
+use crate::check::{check, fold};
+use crate::expr_error::ExprError;
+use crate::names::Names;
+use crate::parse::{Ast, AstKind, Placeholder, parse_placeholder};
 
 /// The number of `${` that are examined in a file that is not a template.
 const CANDIDATES_MAX: usize = 100;
@@ -56,19 +58,20 @@ pub fn compile_body(
         let start = done + offset;
         compiler.push_source(&text[done..start]);
         if text[done..start].ends_with('$') {
-            // Only the second `$` of `$${` is dropped.
+            // `$${` stands for a literal `${`, so only the second `$` is dropped.
             done = start + 1;
             continue;
         }
 
-        let (ast, closing_brace) = parse(text, start + 2, true)?;
-        done = closing_brace + 1;
-        compiler.push_placeholder(&ast, start..done, &text[start + 2..closing_brace], names)?;
+        let Placeholder { ast, end } = parse_placeholder(text, start)?;
+        let source = &text[start + "${".len()..end - "}".len()];
+        compiler.push_placeholder(&ast, start..end, source, names)?;
+        done = end;
     }
     compiler.push_source(&text[done..]);
 
     let BodyCompiler { mut body, sample, .. } = compiler;
-    body.warnings.extend(sample.as_deref().and_then(json_mistake));
+    body.warnings.extend(sample.as_deref().and_then(json_syntax_warning));
     Ok(body)
 }
 
@@ -81,14 +84,14 @@ pub fn find_placeholder(text: &str, names: &Names<'_>) -> Option<Range<usize>> {
     let names = Names { budget: &budget, ..*names };
 
     text.match_indices("${").take(CANDIDATES_MAX).find_map(|(start, _)| {
-        let (ast, closing_brace) = parse(text, start + 2, true).ok()?;
+        let Placeholder { ast, end } = parse_placeholder(text, start).ok()?;
         let is_known = match &ast.kind {
             // Shell scripts and replacement patterns contain `${1}`.
             AstKind::Literal(..) => false,
             AstKind::Name(name) if names.full_name(name).is_some() => true,
             _ => check(raw_argument(&ast).unwrap_or(&ast), &names).is_ok(),
         };
-        (is_known && !text[..start].ends_with('$')).then_some(start..closing_brace + 1)
+        (is_known && !text[..start].ends_with('$')).then_some(start..end)
     })
 }
 
@@ -96,8 +99,8 @@ pub fn find_placeholder(text: &str, names: &Names<'_>) -> Option<Range<usize>> {
 pub fn placeholder_sources(text: &str) -> impl Iterator<Item = &str> {
     let starts = text.match_indices("${").map(|(start, _)| start);
     starts.filter(move |start| !text[..*start].ends_with('$')).map_while(move |start| {
-        let (_, closing_brace) = parse(text, start + 2, true).ok()?;
-        Some(&text[start..=closing_brace])
+        let placeholder = parse_placeholder(text, start).ok()?;
+        Some(&text[start..placeholder.end])
     })
 }
 
@@ -110,6 +113,7 @@ struct BodyCompiler {
 }
 
 impl BodyCompiler {
+    /// Appends text from the file, and follows its syntax to know where the next placeholder is.
     fn push_source(&mut self, text: &str) {
         self.place = self.place.after(text);
         self.push_text(text);
@@ -124,6 +128,8 @@ impl BodyCompiler {
         }
     }
 
+    /// Appends a placeholder whose value is escaped for the current place, unless the author wrote
+    /// `raw(x)` or escaped it explicitly. `source` is the text between its braces.
     fn push_placeholder(
         &mut self,
         ast: &Ast,
@@ -143,13 +149,18 @@ impl BodyCompiler {
             None if self.place.is_escaped_by(ast) => check(ast, names)?.expr,
             None => {
                 let value = check(ast, names)?;
+
+                // A CSV column is a string even if it holds digits, so `"id": ${users.id}` is sent
+                // in quotes, which the author probably does not expect.
                 let is_column = matches!(value.expr.children()[..], [Expr::Var(Var::Row(_))]);
                 if self.place == Place::JsonValue && is_column && value.ty == Ty::Text {
-                    self.body.warnings.push(quoted_column(at.clone(), source));
+                    self.body.warnings.push(quoted_column_warning(at.clone(), source));
                 }
                 fold(&at, self.place.escaped(value.expr), Ty::Text, names)?.expr
             }
         };
+
+        // A constant becomes part of the surrounding text.
         match expr {
             Expr::Literal(value) => {
                 names.budget.take(&at, value.weight())?;
@@ -158,6 +169,8 @@ impl BodyCompiler {
             expr => self.body.template.0.push(Piece::Placeholder(expr)),
         }
 
+        // The sample gets a blank string, or only spaces within a string. Keeping the length keeps
+        // the positions of errors valid for the file.
         if let Some(sample) = &mut self.sample {
             let edge = if self.place == Place::JsonValue { '"' } else { ' ' };
             let value = format!("{edge}{}{edge}", " ".repeat(at.len() - 2));
@@ -170,6 +183,7 @@ impl BodyCompiler {
 /// The kind of position in a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
+    /// Outside of strings, where a placeholder is a whole JSON value.
     JsonValue,
     JsonString,
     /// After a backslash in a string.
@@ -251,13 +265,14 @@ fn raw_argument(ast: &Ast) -> Option<&Ast> {
     }
 }
 
-fn quoted_column(at: Range<usize>, source: &str) -> ExprError {
+fn quoted_column_warning(at: Range<usize>, source: &str) -> ExprError {
     ExprError::new(at, format!("`{source}` is text, so it is sent in quotes")).note(format!(
         "write `${{json_decode({source})}}` for a number or a boolean, or `\"${{{source}}}\"` for text"
     ))
 }
 
-fn json_mistake(sample: &str) -> Option<ExprError> {
+/// Returns a warning at the first syntax error in a sequence of JSON documents.
+fn json_syntax_warning(sample: &str) -> Option<ExprError> {
     let mut documents = serde_json::Deserializer::from_str(sample).into_iter::<IgnoredAny>();
     let error = documents.find_map(Result::err)?;
 

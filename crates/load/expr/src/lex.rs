@@ -1,43 +1,29 @@
 //! The lexer of the expression language.
 
-use crate::suggest::Note;
 use std::ops::Range;
+use std::str::CharIndices;
 
-use super::{EXPR_BYTES_MAX, Value};
+use hyperscale_plan::expr::Value;
 use hyperscale_plan::expr::functions::Ty;
 use hyperscale_plan::units;
 
-/// A compile error in an expression, with its position in the text.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ExprError {
-    /// Byte range in the source text.
-    pub at: Range<usize>,
-    /// Description of the error.
-    pub message: String,
-    /// Hints for fixing it.
-    pub notes: Vec<Note>,
-}
+use crate::expr_error::ExprError;
 
-impl ExprError {
-    /// Creates an error without hints.
-    pub fn new(at: Range<usize>, message: impl Into<String>) -> Self {
-        Self { at, message: message.into(), notes: Vec::new() }
-    }
+/// Longest expression, in bytes.
+const EXPR_BYTES_MAX: usize = 16 << 10;
 
-    /// Adds a hint for fixing it.
-    #[must_use]
-    pub fn note(mut self, note: impl Into<Note>) -> Self {
-        self.notes.push(note.into());
-        self
-    }
-}
+/// The first symbol that matches is used, so `<=` must precede `<`.
+const SYMBOLS: [&str; 25] = [
+    "&&", "||", "==", "!=", "<=", ">=", "..", "<", ">", "!", "+", "-", "*", "/", "%", "(", ")",
+    "[", "]", "{", "}", ",", ":", "?", ".",
+];
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Token {
     Literal(Value, Ty),
     Name(String),
     /// An operator, bracket or separator.
-    Sign(&'static str),
+    Symbol(&'static str),
     End,
 }
 
@@ -46,84 +32,98 @@ impl Token {
         match self {
             Self::Literal(value, _) => format!("`{value}`"),
             Self::Name(name) => format!("`{name}`"),
-            Self::Sign(sign) => format!("`{sign}`"),
+            Self::Symbol(symbol) => format!("`{symbol}`"),
             Self::End => "the end".to_owned(),
         }
     }
 }
 
-/// A token and its byte range.
-pub(crate) type SpannedToken = (Token, Range<usize>);
+/// A token and its byte range in the source text.
+pub(crate) struct SpannedToken {
+    pub(crate) token: Token,
+    pub(crate) at: Range<usize>,
+}
 
-/// Longer signs first.
-const SIGNS: [&str; 25] = [
-    "&&", "||", "==", "!=", "<=", ">=", "..", "<", ">", "!", "+", "-", "*", "/", "%", "(", ")",
-    "[", "]", "{", "}", ",", ":", "?", ".",
-];
+/// The part of a text that holds an expression.
+#[derive(Clone, Copy)]
+pub(crate) enum Extent {
+    WholeText,
+    /// The inside of the `${…}` whose dollar sign is at this offset.
+    Placeholder(usize),
+}
 
-/// Tokenizes `text` from `begin` on; if `in_placeholder`, only up to the closing `}`. Returns the
-/// tokens and their end offset.
-pub(crate) fn lex(
-    text: &str,
-    begin: usize,
-    in_placeholder: bool,
-) -> Result<(Vec<SpannedToken>, usize), ExprError> {
+/// Tokenizes an expression. The last token is [`Token::End`], whose empty range is at the end of
+/// the text, or before the closing brace of the placeholder.
+pub(crate) fn lex(text: &str, extent: Extent) -> Result<Vec<SpannedToken>, ExprError> {
+    let begin = match extent {
+        Extent::WholeText => 0,
+        Extent::Placeholder(dollar) => dollar + "${".len(),
+    };
     let mut tokens = Vec::new();
     let mut at = begin;
-    let mut braces = 0usize;
+    // Counting the braces of map literals shows which `}` closes the placeholder.
+    let mut open_braces = 0usize;
+
     loop {
-        let rest = &text[at..];
-        let blank = rest.len() - rest.trim_start().len();
-        at += blank;
-        let rest = &text[at..];
+        let rest = text[at..].trim_start();
+        at = text.len() - rest.len();
         if at - begin > EXPR_BYTES_MAX {
             let message = format!("an expression can have up to {EXPR_BYTES_MAX} bytes");
             return Err(ExprError::new(begin..begin + 1, message));
         }
-        let Some(first) = rest.chars().next() else {
-            if in_placeholder {
-                let open = begin.saturating_sub(2)..begin;
-                return Err(ExprError::new(open, "`${` is not closed")
+
+        let first = match (rest.chars().next(), extent) {
+            (None, Extent::WholeText) => break,
+            (None, Extent::Placeholder(dollar)) => {
+                return Err(ExprError::new(dollar..begin, "`${` is not closed")
                     .note("end the placeholder with `}`; write `$${` for a literal `${`"));
             }
-            tokens.push((Token::End, at..at));
-            return Ok((tokens, at));
+            (Some('}'), Extent::Placeholder(_)) if open_braces == 0 => break,
+            (Some(first), _) => first,
         };
-        let (token, length) = match first {
-            '0'..='9' => number(rest, at)?,
-            '"' | '\'' => string(rest, at, first)?,
-            c if c.is_alphabetic() || c == '_' => {
-                let end = rest.find(|c: char| !(c.is_alphanumeric() || c == '_'));
-                let word = &rest[..end.unwrap_or(rest.len())];
-                let token = match word {
-                    "true" => Token::Literal(Value::Bool(true), Ty::Bool),
-                    "false" => Token::Literal(Value::Bool(false), Ty::Bool),
-                    "null" => Token::Literal(Value::Null, Ty::Null),
-                    _ => Token::Name(word.to_owned()),
-                };
-                (token, word.len())
+        match first {
+            '{' => open_braces += 1,
+            '}' => open_braces = open_braces.saturating_sub(1),
+            _ => {}
+        }
+
+        let token = read_token(rest, at, first)?;
+        at = token.at.end;
+        tokens.push(token);
+    }
+
+    tokens.push(SpannedToken { token: Token::End, at: at..at });
+    Ok(tokens)
+}
+
+/// Reads the token that begins with `first`. Here and below, `rest` is the source text from the
+/// offset `at` on.
+fn read_token(rest: &str, at: usize, first: char) -> Result<SpannedToken, ExprError> {
+    match first {
+        '0'..='9' => read_number(rest, at),
+        '"' | '\'' => read_string(rest, at, first),
+        _ if first.is_alphabetic() || first == '_' => Ok(read_word(rest, at)),
+        _ => match SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol)) {
+            Some(symbol) => {
+                Ok(SpannedToken { token: Token::Symbol(symbol), at: at..at + symbol.len() })
             }
-            _ => {
-                let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign));
-                let Some(sign) = sign else { return Err(stray(rest, at, first)) };
-                match sign {
-                    "{" => braces += 1,
-                    "}" if in_placeholder && braces == 0 => {
-                        tokens.push((Token::End, at..at));
-                        return Ok((tokens, at));
-                    }
-                    "}" => braces = braces.saturating_sub(1),
-                    _ => {}
-                }
-                (Token::Sign(sign), sign.len())
-            }
-        };
-        tokens.push((token, at..at + length));
-        at += length;
+            None => Err(unexpected_character(rest, at, first)),
+        },
     }
 }
 
-fn stray(rest: &str, at: usize, first: char) -> ExprError {
+fn read_word(rest: &str, at: usize) -> SpannedToken {
+    let word = &rest[..skip_while(rest, 0, |c| c.is_alphanumeric() || c == '_')];
+    let token = match word {
+        "true" => Token::Literal(Value::Bool(true), Ty::Bool),
+        "false" => Token::Literal(Value::Bool(false), Ty::Bool),
+        "null" => Token::Literal(Value::Null, Ty::Null),
+        _ => Token::Name(word.to_owned()),
+    };
+    SpannedToken { token, at: at..at + word.len() }
+}
+
+fn unexpected_character(rest: &str, at: usize, first: char) -> ExprError {
     let error =
         ExprError::new(at..at + first.len_utf8(), format!("unexpected character `{first}`"));
     match first {
@@ -140,100 +140,133 @@ fn stray(rest: &str, at: usize, first: char) -> ExprError {
     }
 }
 
-fn number(rest: &str, at: usize) -> Result<(Token, usize), ExprError> {
-    let digits = |from: usize| {
-        rest[from..].find(|c: char| !c.is_ascii_digit()).map_or(rest.len(), |n| from + n)
-    };
-    let mut end = digits(0);
-    let is_digit = |place: usize| rest.as_bytes().get(place).is_some_and(u8::is_ascii_digit);
-    let mut is_float = false;
-    if rest[end..].starts_with('.') && is_digit(end + 1) {
-        end = digits(end + 1);
-        is_float = true;
-    }
-    if rest[end..].starts_with(['e', 'E']) {
-        let sign = usize::from(rest[end + 1..].starts_with(['+', '-']));
-        if is_digit(end + 1 + sign) {
-            end = digits(end + 1 + sign);
-            is_float = true;
-        }
-    }
+fn read_number(rest: &str, at: usize) -> Result<SpannedToken, ExprError> {
+    let number_end = number_length(rest);
     // A unit directly follows the number, and may be compound, as in `1m30s`.
-    let unit_end = rest[end..]
-        .find(|c: char| !(c.is_ascii_alphanumeric() || c == 'µ'))
-        .map_or(rest.len(), |n| end + n);
-    if unit_end > end {
-        let word = &rest[..unit_end];
-        if let Ok(duration) = units::duration(word) {
-            let value = Value::Float(duration.as_secs_f64());
-            return Ok((Token::Literal(value, Ty::Duration), unit_end));
-        }
-        if let Ok(bytes) = units::size(word) {
-            let value = Value::Int(i64::try_from(bytes).unwrap_or(i64::MAX));
-            return Ok((Token::Literal(value, Ty::Bytes), unit_end));
-        }
-        let error =
-            ExprError::new(at..at + unit_end, format!("`{word}` is not a number with a unit"));
-        if let Some(class @ ("1" | "2" | "3" | "4" | "5")) = word.strip_suffix("xx") {
-            return Err(error.note(format!("write `status in {class}00..{class}99`")));
-        }
-        return Err(error.note("units: ns, us, ms, s, m, h, d, B, KiB, MiB, GiB, KB, MB, GB"));
-    }
+    let end = skip_while(rest, number_end, |c| c.is_ascii_alphanumeric() || c == 'µ');
     let word = &rest[..end];
-    if !word.parse::<f64>().is_ok_and(f64::is_finite) {
-        return Err(ExprError::new(at..at + end, format!("the number `{word}` is too large")));
+    let span = at..at + end;
+    if end > number_end {
+        return number_with_unit(word, span);
     }
-    let token = Token::Literal(Value::number(word), if is_float { Ty::Float } else { Ty::Int });
-    Ok((token, end))
+
+    if !word.parse::<f64>().is_ok_and(f64::is_finite) {
+        return Err(ExprError::new(span, format!("the number `{word}` is too large")));
+    }
+    let ty = if word.contains(['.', 'e', 'E']) { Ty::Float } else { Ty::Int };
+    Ok(SpannedToken { token: Token::Literal(Value::number(word), ty), at: span })
+}
+
+/// Returns the length of the digits, the fraction, and the exponent at the start of `text`.
+fn number_length(text: &str) -> usize {
+    let skip_digits = |from: usize| skip_while(text, from, |c| c.is_ascii_digit());
+    let is_digit_at = |offset: usize| text.as_bytes().get(offset).is_some_and(u8::is_ascii_digit);
+
+    let mut end = skip_digits(0);
+    // A dot without a digit after it belongs to the next token, as in `200..299`.
+    if text[end..].starts_with('.') && is_digit_at(end + 1) {
+        end = skip_digits(end + 1);
+    }
+    if let Some(exponent) = text[end..].strip_prefix(['e', 'E']) {
+        let digits_start = end + 1 + usize::from(exponent.starts_with(['+', '-']));
+        if is_digit_at(digits_start) {
+            end = skip_digits(digits_start);
+        }
+    }
+    end
+}
+
+/// Converts a duration to seconds, or a size to bytes.
+fn number_with_unit(word: &str, at: Range<usize>) -> Result<SpannedToken, ExprError> {
+    if let Ok(duration) = units::duration(word) {
+        let value = Value::Float(duration.as_secs_f64());
+        return Ok(SpannedToken { token: Token::Literal(value, Ty::Duration), at });
+    }
+    if let Ok(bytes) = units::size(word) {
+        let value = Value::Int(i64::try_from(bytes).unwrap_or(i64::MAX));
+        return Ok(SpannedToken { token: Token::Literal(value, Ty::Bytes), at });
+    }
+
+    let error = ExprError::new(at, format!("`{word}` is not a number with a unit"));
+    if let Some(class @ ("1" | "2" | "3" | "4" | "5")) = word.strip_suffix("xx") {
+        return Err(error.note(format!("write `status in {class}00..{class}99`")));
+    }
+    Err(error.note("units: ns, us, ms, s, m, h, d, B, KiB, MiB, GiB, KB, MB, GB"))
+}
+
+/// Reads a string literal up to the closing `quote`, and decodes its escape sequences.
+fn read_string(rest: &str, at: usize, quote: char) -> Result<SpannedToken, ExprError> {
+    let mut text = String::new();
+    let mut chars = rest.char_indices();
+    chars.next(); // Skip the opening quote.
+
+    while let Some((offset, c)) = chars.next() {
+        let position = at + offset;
+        if c == quote {
+            return string_token(text, at..position + 1);
+        }
+        if c != '\\' {
+            text.push(c);
+            continue;
+        }
+
+        let Some((_, escaped)) = chars.next() else { break };
+        let Some(decoded) = decode_escape(escaped, &mut chars) else {
+            let span = position..position + 1 + escaped.len_utf8();
+            return Err(ExprError::new(span, format!("unknown escape sequence `\\{escaped}`"))
+                .note("known: \\n \\t \\r \\\\ \\\" \\' \\xHH \\uHHHH"));
+        };
+        text.push(decoded);
+    }
+
+    // The cause can be YAML, which splits an unquoted value in brackets or braces at its commas.
+    Err(ExprError::new(at..at + rest.len(), "the string is not closed").note(format!(
+        "end it with {quote}; inside `[…]` and `{{…}}`, put expressions with a comma in quotes"
+    )))
+}
+
+/// Decodes the character after a backslash, and takes any hexadecimal digits from `chars`.
+fn decode_escape(escaped: char, chars: &mut CharIndices<'_>) -> Option<char> {
+    match escaped {
+        'n' => Some('\n'),
+        't' => Some('\t'),
+        'r' => Some('\r'),
+        '\\' | '"' | '\'' | '/' => Some(escaped),
+        'u' => read_code_point(chars, 4),
+        'x' => read_code_point(chars, 2),
+        _ => None,
+    }
+}
+
+fn read_code_point(chars: &mut CharIndices<'_>, digits: usize) -> Option<char> {
+    let mut code = 0;
+    for _ in 0..digits {
+        let (_, digit) = chars.next()?;
+        code = code * 16 + digit.to_digit(16)?;
+    }
+    char::from_u32(code)
+}
+
+/// Makes the token for a string, unless it contains a `${name}`, which would not be replaced.
+fn string_token(text: String, at: Range<usize>) -> Result<SpannedToken, ExprError> {
+    if let Some(name) = placeholder_name(&text) {
+        let is_only_placeholder = text.len() == name.len() + "${}".len();
+        let join_hint = if is_only_placeholder { "" } else { "; join strings with `+`" };
+        return Err(ExprError::new(at, "a string in an expression cannot contain placeholders")
+            .note(format!("write `{name}` without quotes{join_hint}")));
+    }
+    Ok(SpannedToken { token: Token::Literal(Value::Text(text.into()), Ty::Text), at })
 }
 
 /// The name in the first `${…}` of a string literal.
-fn placeholder(text: &str) -> Option<&str> {
-    let (name, _) = text.split_once("${")?.1.split_once('}')?;
+fn placeholder_name(text: &str) -> Option<&str> {
+    let (_, inside) = text.split_once("${")?;
+    let (name, _) = inside.split_once('}')?;
     let is_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '.');
     (!name.is_empty() && name.chars().all(is_name)).then_some(name)
 }
 
-fn string(rest: &str, at: usize, quote: char) -> Result<(Token, usize), ExprError> {
-    let mut text = String::new();
-    let mut chars = rest.char_indices().skip(1);
-    while let Some((place, c)) = chars.next() {
-        match c {
-            c if c == quote => {
-                if let Some(name) = placeholder(&text) {
-                    let message = "text in an expression has no placeholders";
-                    let whole =
-                        if text.len() == name.len() + 3 { "" } else { "; join texts with `+`" };
-                    return Err(ExprError::new(at..at + place + 1, message)
-                        .note(format!("write `{name}` without quotes{whole}")));
-                }
-                return Ok((Token::Literal(Value::Text(text.into()), Ty::Text), place + 1));
-            }
-            '\\' => {
-                let Some((_, escaped)) = chars.next() else { break };
-                let decoded = match escaped {
-                    'n' => Some('\n'),
-                    't' => Some('\t'),
-                    'r' => Some('\r'),
-                    '\\' | '"' | '\'' | '/' => Some(escaped),
-                    'u' | 'x' => {
-                        let count = if escaped == 'u' { 4 } else { 2 };
-                        let code = (0..count)
-                            .try_fold(0, |code, _| Some(code << 4 | chars.next()?.1.to_digit(16)?));
-                        code.and_then(char::from_u32)
-                    }
-                    _ => None,
-                };
-                let span = at + place..at + place + 1 + escaped.len_utf8();
-                text.push(decoded.ok_or_else(|| {
-                    ExprError::new(span, format!("unknown escape sequence `\\{escaped}`"))
-                        .note("known: \\n \\t \\r \\\\ \\\" \\' \\xHH \\uHHHH")
-                })?);
-            }
-            c => text.push(c),
-        }
-    }
-    Err(ExprError::new(at..at + rest.len(), "the text is not closed").note(format!(
-        "end it with {quote}; inside `[…]` and `{{…}}`, put expressions with a comma in quotes"
-    )))
+/// Returns the offset of the first character from `from` on that is not accepted, or of the end.
+fn skip_while(text: &str, from: usize, accepts: fn(char) -> bool) -> usize {
+    text.len() - text[from..].trim_start_matches(accepts).len()
 }

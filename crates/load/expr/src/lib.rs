@@ -1,15 +1,35 @@
-//! Expressions, templates, and captures: parsed and checked when a test is compiled, evaluated
-//! while it runs. Their compiled form is part of the plan ([`hyperscale_plan::expr`]).
+//! The expression language of test files: conditions such as `status == 200`, templates such as
+//! `/users/${user.id}`, and captures, which extract values from responses.
+//!
+//! # When a test is compiled
+//!
+//! [`compile_expr`], [`compile_template`] and [`compile_body`] take source text and the [`Names`]
+//! that are in scope. The text passes through `lex`, `parse` and `check`, which resolves names,
+//! checks types and folds constants. A mistake becomes an [`ExprError`] with a position and hints.
+//! The compiled form is part of the plan that workers receive ([`hyperscale_plan::expr`]).
+//!
+//! # While a test runs
+//!
+//! [`Evaluate`] computes the value of an expression, [`Render`] fills in a template, and
+//! [`CompiledCapture`] searches a response. All three are on the path of a request, where a slow
+//! search would delay every virtual user (VU) on the core. Therefore values are limited in size,
+//! and JSONPaths, CSS selectors and XPaths in the work that they may do.
+//!
+//! This crate does no I/O, and does not know the YAML syntax or the engine. It reads variables
+//! through [`Scope`] and responses through [`ResponseFields`], which its callers implement.
 
 mod binary;
 mod body_error;
 mod body_template;
+mod budget;
 mod capture;
 mod check;
+mod compile;
 mod dates;
 mod edit;
 mod escape;
 mod eval;
+mod expr_error;
 mod fake;
 mod foreign_functions;
 mod generate;
@@ -20,11 +40,14 @@ mod lists;
 mod long_numbers;
 mod markup;
 mod mixed;
+mod names;
+mod numbers;
 mod operators;
 mod parse;
 mod pattern;
 mod pattern_error;
 mod pattern_length;
+mod render;
 mod rows;
 mod suggest;
 mod text;
@@ -34,26 +57,26 @@ use std::time::Duration;
 
 use hyperscale_model::SplitMix;
 use hyperscale_plan::DataIndex;
-use hyperscale_plan::expr::{
-    BinaryOp, EXPR_DEPTH_MAX, Expr, Function, Piece, Template, UnaryOp, Value, Var,
-};
+use hyperscale_plan::expr::{Value, Var};
 
 pub use body_error::{BodyError, Unreadable};
 pub use body_template::{
     BodySyntax, BodyTemplate, compile_body, find_placeholder, placeholder_sources,
 };
+pub use budget::Budget;
 pub use capture::CompiledCapture;
-pub use check::{
-    Budget, Names, Runtime, SourceNames, Typed, compile_condition, compile_each, compile_expr,
-    compile_pieces, compile_template, compile_whole, is_reserved,
+pub use check::Typed;
+pub use compile::{
+    compile_condition, compile_each, compile_expr, compile_pieces, compile_template, compile_whole,
 };
 pub use dates::is_date;
+pub use expr_error::ExprError;
 pub use foreign_functions::FOREIGN_FUNCTIONS;
 pub use generate::shuffle;
 pub use graphql::graphql_error;
 pub use json::{Json, JsonError, JsonFault, JsonIndex, JsonPath, parse_json};
-pub use lex::ExprError;
 pub use markup::{Document, FieldValue, Form, Trees};
+pub use names::{Names, Runtime, SourceNames, is_reserved};
 pub use operators::{TimeVariables, is_time};
 pub use pattern::{InvalidPattern, PatternKind};
 pub use pattern_error::PatternError;
@@ -61,16 +84,13 @@ pub use rows::{RowError, RowIndex};
 pub use suggest::{Note, is_among, nearest, one_of};
 pub use text::jwt_claims;
 
-/// Longest expression, in bytes.
-const EXPR_BYTES_MAX: usize = 16 << 10;
-
 /// Evaluation of compiled expressions.
 pub trait Evaluate {
     /// The expression's value.
     ///
     /// # Errors
     ///
-    /// If a variable has no value, or an operation has none for its operands.
+    /// If a variable has no value, or an operation is not defined for its operands.
     fn eval(&self, scope: &mut dyn Scope) -> Result<Value, EvalError>;
 
     /// Evaluates the expression as a condition.
@@ -81,6 +101,7 @@ pub trait Evaluate {
     fn is_true(&self, scope: &mut dyn Scope) -> Result<bool, EvalError>;
 
     /// The actual value in a comparison, for the message of a failed check.
+    // RENAME: describe_actual_value
     fn found(&self, scope: &mut dyn Scope) -> Option<String>;
 }
 
@@ -135,7 +156,7 @@ pub trait Scope {
         Err(EvalError("a sequence is not known before the test runs".to_owned()))
     }
 
-    /// The row of a data source at a position, or without one the number of its rows.
+    /// The row of a data source at a position, or the number of rows if the position is `None`.
     ///
     /// # Errors
     ///
@@ -176,6 +197,7 @@ pub trait ResponseFields {
     /// As [`ResponseFields::body`], or if the character set is unknown.
     fn text(&self) -> Result<&str, BodyError>;
     /// Records why a check or a capture could not search the body.
+    // RENAME: record_unreadable
     fn note_unread(&self, cause: Unreadable, why: &str);
     /// Calls `each` with the value of every header line of that name, ignoring case.
     fn headers<'a>(&'a self, name: &str, each: &mut dyn FnMut(Cow<'a, str>));
@@ -208,6 +230,16 @@ pub trait ResponseFields {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct EvalError(pub String);
+
+impl EvalError {
+    pub(crate) fn value_too_large() -> Self {
+        Self("the value has become too large".to_owned())
+    }
+
+    pub(crate) fn string_too_long() -> Self {
+        Self("the string is too long".to_owned())
+    }
+}
 
 impl From<BodyError> for EvalError {
     #[cold]

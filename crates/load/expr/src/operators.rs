@@ -51,10 +51,10 @@ pub(crate) fn as_call(
         (BinaryOp::Add | BinaryOp::Subtract, ..)
             if right.is_duration() && left.is_date_or_time(times) =>
         {
-            (moved(op, left.expr.clone(), right.expr.clone()), left.ty)
+            (time_add_call(op, left.expr.clone(), right.expr.clone()), left.ty)
         }
         (BinaryOp::Add, ..) if left.is_duration() && is_time(right.expr, times) => {
-            (moved(op, right.expr.clone(), left.expr.clone()), right.ty)
+            (time_add_call(op, right.expr.clone(), left.expr.clone()), right.ty)
         }
         _ => return None,
     })
@@ -71,7 +71,7 @@ pub(crate) fn as_time(ast: &Ast, expr: Expr) -> Expr {
                 time @ Expr::Call(Function::TimeAdd, _) => time,
                 other => Expr::Call(Function::TimeMillis, vec![other]),
             };
-            moved(op, start, *duration)
+            time_add_call(op, start, *duration)
         }
         (_, expr) => expr,
     }
@@ -105,7 +105,8 @@ pub fn is_time(expr: &Expr, times: &TimeVariables) -> bool {
     }
 }
 
-/// Also recognizes `days * 1d`, which has no static type if `days` is a variable.
+/// Returns whether the syntax shows a duration. This also recognizes `days * 1d`, which has no
+/// static type if `days` is a variable.
 fn is_written_as_duration(ast: &Ast) -> bool {
     match &ast.kind {
         AstKind::Literal(_, ty) => *ty == Ty::Duration,
@@ -119,7 +120,8 @@ fn is_written_as_duration(ast: &Ast) -> bool {
     }
 }
 
-fn moved(op: BinaryOp, start: Expr, duration: Expr) -> Expr {
+/// Builds the call for `start + duration` or `start - duration`.
+fn time_add_call(op: BinaryOp, start: Expr, duration: Expr) -> Expr {
     let signed = match (op, duration) {
         (BinaryOp::Add, duration) => duration,
         (_, Expr::Literal(Value::Float(seconds))) => Expr::Literal(Value::Float(-seconds)),

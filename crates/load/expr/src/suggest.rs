@@ -4,6 +4,8 @@ use std::fmt::{self, Write as _};
 
 /// Longer names are not compared: the cost is the product of both lengths.
 const NEAREST_CHARS_MAX: usize = 48;
+/// The number of names that a message lists.
+const LISTED_NAMES_MAX: usize = 30;
 
 /// A line of advice below an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,11 +13,13 @@ pub enum Note {
     /// What was expected, or what to do.
     Text(String),
     /// What was probably meant instead of the highlighted text. An editor may apply it.
+    // RENAME: DidYouMean
     Meant(String),
 }
 
 impl Note {
-    /// See [`Note::Meant`].
+    /// See [`Note::DidYouMean`].
+    // RENAME: did_you_mean
     pub fn meant(replacement: impl Into<String>) -> Self {
         Self::Meant(replacement.into())
     }
@@ -49,7 +53,9 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     if length > NEAREST_CHARS_MAX {
         return None;
     }
-    let allowed = match length {
+
+    // Longer names may have more typos, but the edits must not make up the whole candidate.
+    let edits_max = match length {
         0..=2 => 1,
         3..=5 => 2,
         _ => 3,
@@ -58,7 +64,7 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
         .into_iter()
         .filter(|candidate| candidate.len() <= NEAREST_CHARS_MAX)
         .map(|candidate| (distance(name, candidate), candidate))
-        .filter(|(distance, candidate)| *distance <= allowed && *distance < candidate.len())
+        .filter(|(distance, candidate)| *distance <= edits_max && *distance < candidate.len())
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
@@ -77,16 +83,20 @@ pub fn is_among(name: &str, names: &str) -> bool {
 fn distance(a: &str, b: &str) -> usize {
     let a: Vec<char> = a.to_lowercase().chars().collect();
     let b: Vec<char> = b.to_lowercase().chars().collect();
+
+    // Entry `j` of row `i` is the distance between `a[..i]` and `b[..j]`. A transposition looks two
+    // rows back, so three rows are kept.
     let mut rows = [vec![0; b.len() + 1], (0..=b.len()).collect(), vec![0; b.len() + 1]];
     for i in 1..=a.len() {
-        rows[2][0] = i;
+        let [before_previous, previous, current] = &mut rows;
+        current[0] = i;
         for j in 1..=b.len() {
             let cost = usize::from(a[i - 1] != b[j - 1]);
-            let mut best = (rows[1][j] + 1).min(rows[2][j - 1] + 1).min(rows[1][j - 1] + cost);
+            let mut best = (previous[j] + 1).min(current[j - 1] + 1).min(previous[j - 1] + cost);
             if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                best = best.min(rows[0][j - 2] + 1);
+                best = best.min(before_previous[j - 2] + 1);
             }
-            rows[2][j] = best;
+            current[j] = best;
         }
         rows.rotate_left(1);
     }
@@ -95,9 +105,10 @@ fn distance(a: &str, b: &str) -> usize {
 
 /// Joins the first 30 names with commas, and counts the rest.
 #[must_use]
+// RENAME: list_names
 pub fn one_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: Vec<&str> = names.into_iter().collect();
-    let shown = names.len().min(30);
+    let shown = names.len().min(LISTED_NAMES_MAX);
     let mut text = names[..shown].join(", ");
     if shown < names.len() {
         write!(text, " and {} more", names.len() - shown).unwrap_or_default();

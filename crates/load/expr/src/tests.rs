@@ -8,12 +8,9 @@ use std::time::Duration;
 use hyperscale_model::{SplitMix, WorkflowIndex};
 use proptest::prelude::*;
 
-use super::check::{
-    Budget, Names, Runtime, SourceNames, Typed, compile_condition, compile_expr, compile_template,
-    compile_whole,
-};
 use super::*;
 use hyperscale_plan::expr::functions::Ty;
+use hyperscale_plan::expr::{EXPR_DEPTH_MAX, Expr};
 use hyperscale_plan::{CaptureFrom, CaptureIndex, DataIndex, LocalIndex};
 
 /// A property test with the same cases in each run; `PROPTEST_CASES` asks for more.
@@ -346,7 +343,7 @@ fn errors_name_the_problem_and_the_fix() {
         ("status == 200", "is available only in `check`"),
         ("header(\"a\")", "is available only in `check`"),
         ("users.name == \"${users.name}\"", "write `users.name` without quotes"),
-        ("users.name == \"a ${users.name}\"", "join texts with `+`"),
+        ("users.name == \"a ${users.name}\"", "join strings with `+`"),
         ("count = 1", "compare with `==`"),
         ("count & 1", "write `&&`"),
         ("true and false", "write `&&`"),
