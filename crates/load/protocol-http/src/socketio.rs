@@ -1,5 +1,6 @@
 //! Socket.IO over WebSocket. A VU has a connection for each namespace.
 
+mod call;
 mod client;
 mod packet;
 
@@ -10,12 +11,12 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template};
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::{Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext};
-use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
+use crate::socketio::call::{Action, Call};
 use crate::socketio::client::Client;
-use crate::websocket::connection::Core;
-use crate::websocket::handshake::Handshake;
+use crate::socketio::packet::MAIN_NAMESPACE;
+use crate::websocket::socket::Core;
 
 /// Maximum number of namespaces per VU.
 const NAMESPACES_MAX: usize = 100;
@@ -89,87 +90,12 @@ static SECTION: Section = Section {
     ],
 };
 
-/// Each key that needs another one.
-const NEEDS: [(&str, &str); 7] = [
-    ("path", "connect"),
-    ("auth", "connect"),
-    ("headers", "connect"),
-    ("data", "emit"),
-    ("args", "emit"),
-    ("ack", "emit"),
-    ("containing", "expect"),
-];
-
-pub(crate) struct Call {
-    namespace: Option<String>,
-    action: Action,
-}
-
-enum Action {
-    Connect(Box<Connect>),
-    RoundTrip(Option<Emit>, Option<Expect>),
-    Close,
-}
-
-struct Connect {
-    handshake: Handshake,
-    namespace: String,
-    /// JSON, or nothing.
-    auth: String,
-}
-
-struct Emit {
-    /// The name and the arguments, as a JSON list.
-    data: String,
-    wants_ack: bool,
-}
-
-struct Expect {
-    event: String,
-    containing: String,
-}
-
-impl Connect {
-    fn new(url: &str, keys: &Keys<'_>) -> Result<Self, String> {
-        let mut handshake = Handshake::of_any_scheme(url, keys)?;
-        let url = &mut handshake.url;
-        let namespace = percent_decode_str(url.path()).decode_utf8_lossy().into_owned();
-        if namespace.contains(',') || namespace.trim_end_matches('/') == "/socket.io" {
-            return Err(format!("`{namespace}` is not a namespace; `/` is the main one"));
-        }
-        let path = keys.text("path").unwrap_or_else(|| "/socket.io".to_owned());
-        url.set_path(&format!("{}/", path.trim_end_matches('/')));
-        url.query_pairs_mut().append_pair("EIO", "4").append_pair("transport", "websocket");
-        let auth = keys.text("auth").unwrap_or_default();
-        if !auth.is_empty() && !auth.starts_with('{') {
-            return Err("`auth` must be a mapping, such as `{ token: abc }`".to_owned());
-        }
-        Ok(Self { handshake, namespace, auth })
-    }
-}
-
-impl Emit {
-    fn new(event: String, keys: &Keys<'_>) -> Result<Self, String> {
-        let arguments = match (keys.text("data"), keys.text("args")) {
-            (data, None) => {
-                data.or_else(|| keys.0.get("data").map(Value::to_string)).unwrap_or_default()
-            }
-            (None, Some(list)) if list.starts_with('[') => list[1..list.len() - 1].to_owned(),
-            _ => return Err("use either `data`, or `args` with a list".to_owned()),
-        };
-        let comma = if arguments.is_empty() { "" } else { "," };
-        Ok(Self {
-            data: format!("[{}{comma}{arguments}]", Value::from(event)),
-            wants_ack: keys.is_set("ack"),
-        })
-    }
-}
-
+/// The Socket.IO connections of one VU.
 pub(crate) struct Session {
     core: Rc<Core>,
     clients: Vec<Client>,
-    /// The namespace of the last `connect`.
-    current: String,
+    /// The namespace of the last `connect`, which applies to steps without `namespace`.
+    default_namespace: String,
 }
 
 impl Protocol for SocketIo {
@@ -205,71 +131,61 @@ impl Protocol for SocketIo {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
-        let has = |name: &str| keys.get(name).is_some();
-        if let Some((key, needed)) = NEEDS.iter().find(|(key, needed)| has(key) && !has(needed)) {
-            return Err(format!("`{key}` needs `{needed}`").into());
-        }
-        let keys = Keys(keys);
-        let emit = keys.text("emit").map(|event| Emit::new(event, &keys)).transpose()?;
-        let containing = keys.text("containing").unwrap_or_default();
-        let expect = keys.text("expect").map(|event| Expect { event, containing });
-        let action = match (
-            keys.text("connect"),
-            emit.is_some() || expect.is_some(),
-            keys.is_set("close"),
-        ) {
-            (Some(_), ..) if has("namespace") => {
-                return Err("the path of `connect` is its namespace".into());
-            }
-            (Some(url), false, false) => Action::Connect(Connect::new(&url, &keys)?.into()),
-            (None, true, false) => Action::RoundTrip(emit, expect),
-            (None, false, true) => Action::Close,
-            _ => return Err("use one of: `connect`, `emit` and `expect`, `close`".into()),
-        };
-        Ok(Call { namespace: keys.text("namespace"), action })
+        Call::read(&Keys(keys))
     }
 
     fn session(core: &Rc<Core>) -> Session {
-        Session { core: Rc::clone(core), clients: Vec::new(), current: "/".to_owned() }
+        Session {
+            core: Rc::clone(core),
+            clients: Vec::new(),
+            default_namespace: MAIN_NAMESPACE.to_owned(),
+        }
     }
 
     async fn call(
-        Session { core, clients, current }: &mut Session,
+        Session { core, clients, default_namespace }: &mut Session,
         call: &Call,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         if let Action::Connect(connect) = &call.action {
-            current.clone_from(&connect.namespace);
+            default_namespace.clone_from(&connect.namespace);
         }
-        let namespace = call.namespace.as_ref().unwrap_or(current);
+        let namespace = call.namespace.as_ref().unwrap_or(default_namespace);
         let found = clients.iter().position(|client| client.namespace == *namespace);
+
         match (&call.action, found) {
             (Action::Connect(connect), _) => {
-                if let Some(mut old) = found.map(|at| clients.swap_remove(at)) {
-                    old.open.count(answer);
-                    old.close().await;
+                if let Some(index) = found {
+                    let mut previous = clients.swap_remove(index);
+                    previous.connection.report_arrivals(answer);
+                    previous.close().await;
                 }
+
                 if clients.len() >= NAMESPACES_MAX {
                     let message = format!("a VU can be in {NAMESPACES_MAX} namespaces");
                     return Err(Failure::new(Outcome::Connect, message));
                 }
                 clients.push(Box::pin(Client::connect(core, connect, vu, answer)).await?);
             }
-            (Action::RoundTrip(emit, expect), Some(at)) => {
-                clients[at].round_trip(emit.as_ref(), expect.as_ref(), answer).await?;
+            (Action::RoundTrip { emit, expect }, Some(index)) => {
+                clients[index].round_trip(emit.as_ref(), expect.as_ref(), answer).await?;
             }
-            (Action::RoundTrip(..), None) => {
+            (Action::RoundTrip { .. }, None) => {
                 let message =
                     format!("there is no connection to `{namespace}`; `connect` comes first");
                 return Err(Failure::new(Outcome::Connect, message));
             }
-            (Action::Close, Some(at)) => {
-                let mut client = clients.swap_remove(at);
-                let lost = client.open.take_abnormal_end();
+            (Action::Close, Some(index)) => {
+                let mut client = clients.swap_remove(index);
+
+                // If the connection broke since the last step, this step reports the failure.
+                let abnormal_end = client.connection.take_abnormal_end();
                 client.close().await;
-                client.open.count(answer);
-                lost.map_or(Ok(()), Err)?;
+                client.connection.report_arrivals(answer);
+                if let Some(failure) = abnormal_end {
+                    return Err(failure);
+                }
             }
             (Action::Close, None) => {}
         }
@@ -277,7 +193,7 @@ impl Protocol for SocketIo {
     }
 
     fn end_iteration(session: &mut Session, _is_whole: bool) {
-        session.clients.iter().for_each(|client| client.open.end_iteration());
+        session.clients.iter().for_each(|client| client.connection.end_iteration());
     }
 
     async fn close(session: &mut Session) {

@@ -1,11 +1,19 @@
-//! WebSocket: each VU has a connection that stays open from `connect` to `close`.
+//! The `websocket` step. A connection stays open from `connect` to `close`.
 //!
-//! Scripts have several: they give each a number (`socket`), and `listen` to all of them at once.
+//! A VU that runs a test file has one connection. A script can have several: it gives each an ID in
+//! the key `socket`, and uses the key `listen` to wait for events on all of them at once.
+//!
+//! Socket.IO and GraphQL subscriptions reuse the [`handshake`] and the [`connection`], and add
+//! their own rules as a [`layer`].
 
+mod call;
 pub(crate) mod connection;
 pub(crate) mod handshake;
 mod heartbeat;
 mod inbox;
+pub(crate) mod layer;
+mod negotiation;
+pub(crate) mod socket;
 pub(crate) mod stamp;
 
 use std::cell::RefCell;
@@ -13,10 +21,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Map, OneOf, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
+use hyperscale_protocol::websocket::{self as frames, Kind, Message};
 use hyperscale_protocol::{
     Answer, Counts, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
     connection_of, listened, spec,
@@ -24,17 +34,15 @@ use hyperscale_protocol::{
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::websocket::connection::{Core, Open, Settings};
-use crate::websocket::handshake::Handshake;
-use crate::websocket::heartbeat::Heartbeats;
+use crate::websocket::call::{Action, Call, Connect, TEST_FILE_SOCKET};
+use crate::websocket::connection::{OLDEST_MESSAGE, Settings, WebSocketConnection};
 use crate::websocket::inbox::{Arrival, End};
-use hyperscale_protocol::websocket::{self as frames, Kind, Message};
+use crate::websocket::socket::Core;
 
 /// Maximum number of connections per VU.
 const SOCKETS_MAX: usize = 1_000;
+/// The close code of a client that shuts down (RFC 6455, section 7.4.1).
 const GOING_AWAY: u16 = 1001;
-/// The longest reason in a close frame.
-const REASON_BYTES_MAX: usize = 123;
 
 pub(crate) struct WebSocket;
 
@@ -102,67 +110,6 @@ static SECTION: Section = Section {
     ],
 };
 
-/// The connections of a VU by their numbers. Those of test files have the number 0.
-pub(crate) struct Session {
-    core: Rc<Core>,
-    open: BTreeMap<u64, Open>,
-}
-
-/// As in k6, a cancelled script closes its connections with "going away", and does not wait.
-impl Drop for Session {
-    fn drop(&mut self) {
-        for (_, open) in self.open.range(1..) {
-            open.post(Kind::Close, &GOING_AWAY.to_be_bytes());
-        }
-    }
-}
-
-/// A step, and the number of its connection.
-#[derive(Debug)]
-pub(crate) struct Call(u64, Action);
-
-#[derive(Debug)]
-enum Action {
-    Connect(Box<Connect>),
-    /// Sends a message, waits for one that contains a text, or both.
-    RoundTrip(Option<Message>, Option<String>),
-    /// Waits for the next message or end on any of these connections.
-    Listen(Vec<u64>),
-    /// Ends the connection, with a code and a reason.
-    Close(Vec<u8>),
-}
-
-#[derive(Debug)]
-struct Connect {
-    handshake: Handshake,
-    heartbeats: Option<Heartbeats>,
-    /// Whether pings and pongs are delivered as events.
-    delivers_pings: bool,
-    keeps: bool,
-}
-
-impl Connect {
-    async fn open(
-        &self,
-        core: &Rc<Core>,
-        vu: VuContext<'_>,
-        answer: &mut Answer<'_>,
-    ) -> Result<Open, Failure> {
-        let layer = self.heartbeats.clone().map(|it| Rc::new(RefCell::new(it)) as _);
-        let settings = Settings {
-            layer,
-            delivers_pings: self.delivers_pings,
-            keeps: self.keeps,
-            metrics: WebSocket::SPEC.metrics,
-        };
-        let mut open = Open::connect(core, &self.handshake, settings, vu, answer).await?;
-        for (interval, text) in self.heartbeats.iter().flat_map(|it| &it.own) {
-            open.send_every(*interval, text.clone());
-        }
-        Ok(open)
-    }
-}
-
 impl Protocol for WebSocket {
     const SPEC: Spec = Spec {
         key: key("websocket", sub("websocket"), "", "Send and receive WebSocket messages"),
@@ -195,35 +142,7 @@ impl Protocol for WebSocket {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
-        let socket = connection_of(keys).unwrap_or(0);
-        if let Some(sockets) = listened(keys) {
-            return Ok(Call(socket, Action::Listen(sockets)));
-        }
-        let keys = Keys(keys);
-        if keys.is_set("ping") {
-            let ping = Message { kind: Kind::Ping, data: Vec::new() };
-            return Ok(Call(socket, Action::RoundTrip(Some(ping), None)));
-        }
-        let has_binary = keys.text("base64").is_some();
-        let kind = if has_binary { Kind::Binary } else { Kind::Text };
-        let message = keys.message()?.map(|data| Message { kind, data });
-        let (expect, closes) = (keys.text("expect"), keys.is_set("close"));
-        let is_round_trip = message.is_some() || expect.is_some();
-        let action = match (keys.text("connect"), is_round_trip, closes) {
-            (Some(url), false, false) => Action::Connect(Box::new(Connect {
-                handshake: Handshake::new(&url, &keys)?,
-                heartbeats: keys.0.get("heartbeat").map(Heartbeats::read).transpose()?,
-                delivers_pings: keys.is_set("pings"),
-                keeps: keys.is_set("keep"),
-            })),
-            (None, ..) if ["heartbeat", "keep"].iter().any(|key| keys.0.get(key).is_some()) => {
-                return Err("`heartbeat` and `keep` belong to the step with `connect`".into());
-            }
-            (None, true, false) => Action::RoundTrip(message, expect),
-            (None, false, true) => Action::Close(closing(&keys)),
-            _ => return Err("use one of: `connect`, `send` and `expect`, `close`".into()),
-        };
-        Ok(Call(socket, action))
+        Call::read(keys)
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -239,123 +158,185 @@ impl Protocol for WebSocket {
     }
 
     fn hand_over(connection: u64, from: &mut Session, to: &mut Session) {
-        to.open.extend(from.open.remove_entry(&connection));
+        to.connections.extend(from.connections.remove_entry(&connection));
     }
 
     fn session(core: &Rc<Core>) -> Session {
-        Session { core: Rc::clone(core), open: BTreeMap::new() }
+        Session { core: Rc::clone(core), connections: BTreeMap::new() }
     }
 
     async fn call(
         session: &mut Session,
-        Call(socket, action): &Call,
+        Call { socket, action }: &Call,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        let (message, expect) = match action {
+        match action {
             Action::Connect(connect) => {
-                if let Some(old) = session.open.remove(socket) {
-                    old.count(answer);
+                session.make_room_for(*socket, answer)?;
+                let connection = open_connection(connect, &session.core, vu, answer).await?;
+                session.connections.insert(*socket, connection);
+            }
+            Action::RoundTrip { send, expect } => {
+                let connection = session.connections.get(socket).ok_or_else(not_connected)?;
+                connection.report_arrivals(answer);
+                answer.trace.is_one_way.set(expect.is_none());
+
+                // Messages that arrived before the step sent its own cannot be the reply.
+                let from = if send.is_some() { connection.next_sequence() } else { OLDEST_MESSAGE };
+                if let Some(Message { kind, data }) = send {
+                    // A script learns from an event that its connection has ended.
+                    if *socket == TEST_FILE_SOCKET {
+                        connection.ensure_open()?;
+                    }
+                    connection.send(*kind, data, answer).await?;
                 }
-                if session.open.len() >= SOCKETS_MAX {
-                    let message = format!("a VU can have {SOCKETS_MAX} WebSockets");
-                    return Err(Failure::new(Outcome::Connect, message));
+
+                if let Some(text) = expect {
+                    let reply =
+                        connection.wait_for(from, |message| message.contains(text), answer).await?;
+                    let headers = if reply.kind == Kind::Binary { "type: binary\n" } else { "" };
+                    answer.keep_message(headers, &reply.data);
                 }
-                session.open.insert(*socket, connect.open(&session.core, vu, answer).await?);
-                return Ok(Outcome::Ok);
             }
-            Action::Close(data) => {
-                let Some(mut open) = session.open.remove(socket) else { return Ok(Outcome::Ok) };
-                let lost = open.take_abnormal_end();
-                open.close(data).await;
-                open.count(answer);
-                return lost.map_or(Ok(Outcome::Ok), Err);
+            Action::Listen(sockets) => session.listen(sockets, answer).await,
+            Action::Close(payload) => {
+                let Some(mut connection) = session.connections.remove(socket) else {
+                    return Ok(Outcome::Ok);
+                };
+
+                // If the connection broke since the last step, this step reports the failure.
+                let abnormal_end = connection.take_abnormal_end();
+                connection.close(payload).await;
+                connection.report_arrivals(answer);
+                if let Some(failure) = abnormal_end {
+                    return Err(failure);
+                }
             }
-            Action::Listen(sockets) => {
-                listen(session, sockets, answer).await;
-                return Ok(Outcome::Ok);
-            }
-            Action::RoundTrip(message, expect) => (message, expect),
-        };
-        let Some(open) = session.open.get_mut(socket) else {
-            let message = "there is no connection; `connect` comes first";
-            return Err(Failure::new(Outcome::Connect, message));
-        };
-        open.count(answer);
-        answer.trace.is_one_way.set(expect.is_none());
-        // Messages that arrived earlier cannot be the reply.
-        let from = if message.is_some() { open.next_number() } else { 0 };
-        if let Some(Message { kind, data }) = message {
-            // Scripts learn of the end from an event.
-            if *socket == 0 {
-                open.check()?;
-            }
-            open.send(*kind, data, answer).await?;
-        }
-        if let Some(text) = expect {
-            let Message { kind, data } =
-                open.wait_for(from, |it| it.contains(text), answer).await?;
-            answer.keep_message(if kind == Kind::Binary { "type: binary\n" } else { "" }, &data);
         }
         Ok(Outcome::Ok)
     }
 
     fn end_iteration(session: &mut Session, _is_whole: bool) {
-        session.open.values().for_each(Open::end_iteration);
+        session.connections.values().for_each(WebSocketConnection::end_iteration);
     }
 
     async fn close(session: &mut Session) {
-        let code = |socket: u64| if socket == 0 { frames::NORMAL } else { GOING_AWAY };
-        let open = std::mem::take(&mut session.open).into_iter();
-        let ends =
-            open.map(async |(socket, mut open)| open.close(&code(socket).to_be_bytes()).await);
-        futures_util::future::join_all(ends).await;
+        let connections = std::mem::take(&mut session.connections);
+        let closings = connections.into_iter().map(async |(socket, mut connection)| {
+            let code = if socket == TEST_FILE_SOCKET { frames::NORMAL } else { GOING_AWAY };
+            connection.close(&code.to_be_bytes()).await;
+        });
+        futures_util::future::join_all(closings).await;
     }
 }
 
-/// The payload of a close frame: a code, and a reason truncated to fit.
-fn closing(keys: &Keys<'_>) -> Vec<u8> {
-    let code = keys.0.get("code").and_then(Value::as_u64);
-    let code = code.and_then(|code| u16::try_from(code).ok()).unwrap_or(frames::NORMAL);
-    let reason = keys.text("reason").unwrap_or_default();
-    let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
-    [&code.to_be_bytes(), reason.as_bytes()].concat()
+/// The WebSocket connections of one VU.
+pub(crate) struct Session {
+    core: Rc<Core>,
+    /// Keyed by socket ID.
+    connections: BTreeMap<u64, WebSocketConnection>,
 }
 
-/// Waits for the next message or end on any of these connections, and removes one that ended.
-async fn listen(session: &mut Session, sockets: &[u64], answer: &mut Answer<'_>) {
-    loop {
+/// As in k6, a cancelled script closes its connections with "going away", and does not wait.
+impl Drop for Session {
+    fn drop(&mut self) {
+        for (_, connection) in self.connections.range(TEST_FILE_SOCKET + 1..) {
+            connection.send_in_background(Kind::Close, &GOING_AWAY.to_be_bytes());
+        }
+    }
+}
+
+impl Session {
+    /// Drops the previous connection with this ID, and checks that the VU may open another one.
+    fn make_room_for(&mut self, socket: u64, answer: &mut Answer<'_>) -> Result<(), Failure> {
+        if let Some(previous) = self.connections.remove(&socket) {
+            previous.report_arrivals(answer);
+        }
+
+        if self.connections.len() >= SOCKETS_MAX {
+            let message = format!("a VU can have {SOCKETS_MAX} WebSockets");
+            return Err(Failure::new(Outcome::Connect, message));
+        }
+        Ok(())
+    }
+
+    /// Waits until one of a script's connections receives a message or ends.
+    async fn listen(&mut self, sockets: &[u64], answer: &mut Answer<'_>) {
+        while !self.deliver_event(sockets, answer) {
+            let mut changes: FuturesUnordered<_> = sockets
+                .iter()
+                .filter_map(|socket| self.connections.get(socket))
+                .map(|connection| Box::pin(connection.changed()))
+                .collect();
+
+            if changes.next().await.is_none() {
+                // None of the connections exists, so only the caller's timeout ends the wait.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Moves one pending event into `answer`, and returns whether there was one. A connection is
+    /// removed when its end is delivered.
+    fn deliver_event(&mut self, sockets: &[u64], answer: &mut Answer<'_>) -> bool {
         for socket in sockets {
-            let Some(open) = session.open.get(socket) else { continue };
-            match open.next() {
-                Some(Ok(Arrival { at, message: Message { kind, data }, .. })) => {
+            let Some(connection) = self.connections.get(socket) else { continue };
+
+            match connection.next_event() {
+                Some(Ok(Arrival { at, message, .. })) => {
                     answer.trace.first_byte.set(Some(at));
-                    answer.trace.received(data.len());
-                    let kind = match kind {
-                        Kind::Text => EventKind::Text,
-                        Kind::Ping => EventKind::Ping,
-                        Kind::Pong => EventKind::Pong,
-                        _ => EventKind::Binary,
-                    };
-                    answer.keep_event(*socket, kind, &data);
-                    return;
+                    answer.trace.received(message.data.len());
+                    answer.keep_event(*socket, event_kind(message.kind), &message.data);
+                    return true;
                 }
-                Some(Err(End { code, why, .. })) => {
-                    session.open.remove(socket);
-                    answer.keep_event(*socket, EventKind::End(Some(code)), why.as_bytes());
-                    return;
+                Some(Err(End { code, reason, .. })) => {
+                    self.connections.remove(socket);
+                    answer.keep_event(*socket, EventKind::End(Some(code)), reason.as_bytes());
+                    return true;
                 }
                 None => {}
             }
         }
-        let open = sockets.iter().filter_map(|socket| session.open.get(socket));
-        let changed = open.map(|open| Box::pin(open.changed()));
-        // Without a connection, wait for the caller's timeout.
-        let mut any: futures_util::stream::FuturesUnordered<_> = changed.collect();
-        if any.next().await.is_none() {
-            std::future::pending::<()>().await;
+        false
+    }
+}
+
+/// Connects, and starts the heartbeats that the step defines.
+async fn open_connection(
+    connect: &Connect,
+    core: &Rc<Core>,
+    vu: VuContext<'_>,
+    answer: &mut Answer<'_>,
+) -> Result<WebSocketConnection, Failure> {
+    let settings = Settings {
+        layer: connect.heartbeats.clone().map(|heartbeats| Rc::new(RefCell::new(heartbeats)) as _),
+        delivers_pings: connect.delivers_pings,
+        keeps_skipped: connect.keeps_skipped,
+        metrics: WebSocket::SPEC.metrics,
+    };
+    let mut connection =
+        WebSocketConnection::connect(core, &connect.handshake, settings, vu, answer).await?;
+
+    if let Some(heartbeats) = &connect.heartbeats {
+        for heartbeat in &heartbeats.from_client {
+            connection.send_every(heartbeat.interval, heartbeat.text.clone());
         }
     }
+    Ok(connection)
+}
+
+fn event_kind(kind: Kind) -> EventKind {
+    match kind {
+        Kind::Text => EventKind::Text,
+        Kind::Ping => EventKind::Ping,
+        Kind::Pong => EventKind::Pong,
+        _ => EventKind::Binary,
+    }
+}
+
+fn not_connected() -> Failure {
+    Failure::new(Outcome::Connect, "there is no connection; `connect` comes first")
 }
 
 #[cfg(test)]
@@ -369,13 +350,14 @@ mod tests {
             (json!({ "close": true, "code": 4000, "reason": "done" }), b"\x0f\xa0done".to_vec()),
             (json!({ "close": true, "code": 99_999 }), b"\x03\xe8".to_vec()),
         ] {
-            let Call(_, Action::Close(closing)) = WebSocket::prepare(&keys, &Files::new()).unwrap()
+            let Call { action: Action::Close(closing), .. } =
+                WebSocket::prepare(&keys, &Files::new()).unwrap()
             else {
                 panic!("{keys} does not close");
             };
             assert_eq!(closing, data, "{keys}");
         }
         let long = json!({ "reason": "é".repeat(100) });
-        assert_eq!(closing(&Keys(&long)).len(), 2 + 122);
+        assert_eq!(call::close_payload(&Keys(&long)).len(), 2 + 122);
     }
 }

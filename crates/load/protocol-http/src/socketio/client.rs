@@ -1,4 +1,6 @@
 //! A VU's connection to one namespace.
+//!
+//! Socket.IO runs on top of Engine.IO, which provides the greeting and the heartbeats.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -7,71 +9,29 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::units::show_duration;
+use hyperscale_protocol::websocket::{self as frames, Message};
+use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{Answer, Protocol as _, VuContext};
 use serde::Deserialize;
 
-use super::packet::{Kind, Packet};
-use super::{Connect, Emit, Expect, SocketIo};
-use crate::websocket::connection::{Core, Layer, Open, Reaction, Settings};
-use hyperscale_protocol::websocket::{self as frames, Message};
+use crate::socketio::SocketIo;
+use crate::socketio::call::{Connect, Emit, Expect};
+use crate::socketio::packet::{Kind, Packet};
+use crate::websocket::connection::{OLDEST_MESSAGE, Settings, WebSocketConnection};
+use crate::websocket::layer::{Layer, Reaction};
+use crate::websocket::socket::Core;
 
-/// The first packet of Engine.IO, in milliseconds.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Greeting {
-    ping_interval: u32,
-    ping_timeout: u32,
-}
-
-/// Answers the server between steps, and notices when it gives the client up.
-#[derive(Debug)]
-struct Transport {
-    last_heard: Instant,
-    /// The silence after which Socket.IO's own client disconnects.
-    silence_max: Option<Duration>,
-}
-
-impl Layer for Transport {
-    fn on_message(&mut self, message: &Message) -> Reaction {
-        self.last_heard = clock::now();
-        let ended = |why: &str| Reaction { end: Some(why.to_owned()), ..Reaction::default() };
-        let queued = Reaction { is_queued: true, ..Reaction::default() };
-        // The attachments of an event are binary messages.
-        let Some(text) = message.text() else { return Reaction::default() };
-        match (text, Packet::parse(text)) {
-            ("1", _) => ended("the server closed the connection"),
-            ("2", _) => Reaction { reply: Some("3".to_owned()), ..Reaction::default() },
-            (_, Some(Packet { kind: Kind::Disconnect, .. })) => {
-                ended("the server disconnected the client")
-            }
-            (_, Some(event @ Packet { kind: Kind::Event, .. })) => {
-                let ack =
-                    event.id.map(|_| Packet { kind: Kind::Ack, data: "[]", ..event }.to_text());
-                Reaction { reply: ack, ..Reaction::DELIVER }
-            }
-            _ => queued,
-        }
-    }
-
-    fn lapse(&self) -> Option<String> {
-        let max = self.silence_max.filter(|max| clock::now() > self.last_heard + *max)?;
-        Some(format!("the server has sent no heartbeat for {}", show_duration(max)))
-    }
-
-    fn allows_closure(&self) -> bool {
-        false
-    }
-}
+// The types of Engine.IO's control packets.
+const ENGINE_OPEN: &str = "0";
+const ENGINE_CLOSE: &str = "1";
+const ENGINE_PING: &str = "2";
+const ENGINE_PONG: &str = "3";
 
 pub(super) struct Client {
     pub(super) namespace: String,
-    pub(super) open: Open,
-    /// The number of the next acknowledgment.
+    pub(super) connection: WebSocketConnection,
+    /// The ID that matches the next emitted event with its acknowledgment.
     next_id: u64,
-}
-
-fn packet_of(message: &Message) -> Option<Packet<'_>> {
-    Packet::parse(message.text()?)
 }
 
 impl Client {
@@ -86,40 +46,31 @@ impl Client {
             Rc::new(RefCell::new(Transport { last_heard: clock::now(), silence_max: None }));
         let settings = Settings {
             layer: Some(Rc::clone(&transport) as _),
-            keeps: true,
+            keeps_skipped: true,
             metrics: SocketIo::SPEC.metrics,
             ..Settings::default()
         };
-        let open = Open::connect(core, handshake, settings, vu, answer).await?;
-        let first = open.wait_for(0, |_| true, answer).await?;
-        let greeting = first.text().and_then(|it| serde_json::from_str(it.strip_prefix('0')?).ok());
-        let Some(Greeting { ping_interval, ping_timeout }) = greeting else {
-            return Err(Failure::new(
-                Outcome::Protocol,
-                "the server does not speak Socket.IO 3 or later",
-            ));
-        };
-        let millis = u64::from(ping_interval) + u64::from(ping_timeout);
-        transport.borrow_mut().silence_max = Some(Duration::from_millis(millis));
-        let mut client = Self { namespace: namespace.clone(), open, next_id: 0 };
+        let connection =
+            WebSocketConnection::connect(core, handshake, settings, vu, answer).await?;
+
+        // The server speaks first, and announces how often it will send heartbeats.
+        let greeting = connection.wait_for(OLDEST_MESSAGE, |_| true, answer).await?;
+        let greeting = Greeting::parse(&greeting)
+            .ok_or_else(|| broken("the server does not speak Socket.IO 3 or later"))?;
+        transport.borrow_mut().silence_max = Some(greeting.silence_max());
+
+        let mut client = Self { namespace: namespace.clone(), connection, next_id: 0 };
         client.send(Kind::Connect, None, auth, answer).await?;
-        let is_verdict = |it: &Message| {
-            packet_of(it).is_some_and(|it| matches!(it.kind, Kind::Connect | Kind::ConnectError))
-        };
-        let verdict = client.open.wait_for(0, is_verdict, answer).await?;
+        let reply = client.connection.wait_for(OLDEST_MESSAGE, is_connect_reply, answer).await?;
         let (kind, data) =
-            packet_of(&verdict).map_or((Kind::ConnectError, ""), |it| (it.kind, it.data));
+            packet_of(&reply).map_or((Kind::ConnectError, ""), |packet| (packet.kind, packet.data));
         answer.keep_message("", data.as_bytes());
-        if kind == Kind::Connect {
-            return Ok(client);
+
+        if kind != Kind::Connect {
+            client.connection.close_normally().await;
+            return Err(namespace_refusal(namespace, data));
         }
-        client.open.close_normally().await;
-        let error: serde_json::Value = serde_json::from_str(data).unwrap_or_default();
-        let why = error["message"].as_str().unwrap_or(data);
-        Err(Failure::new(
-            Outcome::Connect,
-            format!("the server refused the namespace `{namespace}`: {why}"),
-        ))
+        Ok(client)
     }
 
     async fn send(
@@ -130,7 +81,7 @@ impl Client {
         answer: &Answer<'_>,
     ) -> Result<(), Failure> {
         let text = Packet { kind, namespace: &self.namespace, id, data }.to_text();
-        self.open.send(frames::Kind::Text, text.as_bytes(), answer).await
+        self.connection.send(frames::Kind::Text, text.as_bytes(), answer).await
     }
 
     /// Emits an event, waits for one, or both.
@@ -140,39 +91,47 @@ impl Client {
         expect: Option<&Expect>,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
-        self.open.count(answer);
-        // Events that arrived earlier cannot be the reply.
-        let from = if emit.is_some() { self.open.next_number() } else { 0 };
+        self.connection.report_arrivals(answer);
+
+        // Events that arrived before the step emitted its own cannot be the reply.
+        let from = if emit.is_some() { self.connection.next_sequence() } else { OLDEST_MESSAGE };
         if let Some(Emit { data, wants_ack }) = emit {
-            self.open.check()?;
+            self.connection.ensure_open()?;
             answer.trace.is_one_way.set(!wants_ack && expect.is_none());
+
+            // An ID asks the server to acknowledge the event.
             let id = wants_ack.then_some(self.next_id);
             self.next_id += 1;
             self.send(Kind::Event, id, data, answer).await?;
             if *wants_ack {
-                self.receive(from, |it| it.kind == Kind::Ack && it.id == id, answer).await?;
+                self.receive(from, |packet| packet.kind == Kind::Ack && packet.id == id, answer)
+                    .await?;
             }
         }
-        let Some(Expect { event, containing }) = expect else { return Ok(()) };
-        let is_it = |packet: Packet<'_>| {
-            packet.content().is_some_and(|(name, json)| {
-                name.as_ref() == Some(event) && json.contains(containing)
-            })
-        };
-        self.receive(from, is_it, answer).await
+
+        match expect {
+            Some(expect) => self.receive(from, |packet| is_expected(packet, expect), answer).await,
+            None => Ok(()),
+        }
     }
 
+    /// Waits for a wanted packet whose sequence number is at least `from`, and stores its arguments
+    /// for checks and captures.
     async fn receive(
         &self,
         from: u64,
         is_wanted: impl Fn(Packet<'_>) -> bool,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
-        let message =
-            self.open.wait_for(from, |it| packet_of(it).is_some_and(&is_wanted), answer).await?;
-        let content = packet_of(&message).and_then(Packet::content);
-        let invalid = || Failure::new(Outcome::Protocol, "the arguments are not a JSON list");
-        answer.keep_message("", content.ok_or_else(invalid)?.1.as_bytes());
+        let message = self
+            .connection
+            .wait_for(from, |message| packet_of(message).is_some_and(&is_wanted), answer)
+            .await?;
+
+        let Some(content) = packet_of(&message).and_then(Packet::content) else {
+            return Err(broken("the arguments are not a JSON list"));
+        };
+        answer.keep_message("", content.arguments.as_bytes());
         Ok(())
     }
 
@@ -180,7 +139,88 @@ impl Client {
     pub(super) async fn close(&mut self) {
         let leave =
             Packet { kind: Kind::Disconnect, namespace: &self.namespace, id: None, data: "" };
-        self.open.post(frames::Kind::Text, leave.to_text().as_bytes());
-        self.open.close_normally().await;
+        self.connection.send_in_background(frames::Kind::Text, leave.to_text().as_bytes());
+        self.connection.close_normally().await;
+    }
+}
+
+fn packet_of(message: &Message) -> Option<Packet<'_>> {
+    Packet::parse(message.text()?)
+}
+
+fn is_connect_reply(message: &Message) -> bool {
+    packet_of(message)
+        .is_some_and(|packet| matches!(packet.kind, Kind::Connect | Kind::ConnectError))
+}
+
+fn is_expected(packet: Packet<'_>, expect: &Expect) -> bool {
+    let Some(content) = packet.content() else { return false };
+    content.event.as_ref() == Some(&expect.event) && content.arguments.contains(&expect.containing)
+}
+
+/// The failure for a `ConnectError` packet with this data.
+fn namespace_refusal(namespace: &str, data: &str) -> Failure {
+    let error: serde_json::Value = serde_json::from_str(data).unwrap_or_default();
+    let reason = error["message"].as_str().unwrap_or(data);
+    let message = format!("the server refused the namespace `{namespace}`: {reason}");
+    Failure::new(Outcome::Connect, message)
+}
+
+/// The payload of Engine.IO's `open` packet. Times are in milliseconds.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Greeting {
+    ping_interval: u32,
+    ping_timeout: u32,
+}
+
+impl Greeting {
+    fn parse(message: &Message) -> Option<Self> {
+        serde_json::from_str(message.text()?.strip_prefix(ENGINE_OPEN)?).ok()
+    }
+
+    /// The silence after which Socket.IO's own client disconnects.
+    fn silence_max(&self) -> Duration {
+        Duration::from_millis(u64::from(self.ping_interval) + u64::from(self.ping_timeout))
+    }
+}
+
+/// Answers the server between steps, and notices when the server disconnects or goes silent.
+#[derive(Debug)]
+struct Transport {
+    last_heard: Instant,
+    /// `None` until the greeting has arrived.
+    silence_max: Option<Duration>,
+}
+
+impl Layer for Transport {
+    fn on_message(&mut self, message: &Message) -> Reaction {
+        self.last_heard = clock::now();
+
+        // Binary messages are the attachments of an event, which steps cannot read.
+        let Some(text) = message.text() else { return Reaction::DISCARD };
+        match (text, Packet::parse(text)) {
+            (ENGINE_CLOSE, _) => Reaction::close("the server closed the connection"),
+            (ENGINE_PING, _) => Reaction::DISCARD.with_reply(Some(ENGINE_PONG.to_owned())),
+            (_, Some(Packet { kind: Kind::Disconnect, .. })) => {
+                Reaction::close("the server disconnected the client")
+            }
+            (_, Some(event @ Packet { kind: Kind::Event, id: Some(_), .. })) => {
+                let empty_ack = Packet { kind: Kind::Ack, data: "[]", ..event };
+                Reaction::DELIVER.with_reply(Some(empty_ack.to_text()))
+            }
+            (_, Some(Packet { kind: Kind::Event, .. })) => Reaction::DELIVER,
+            // Steps wait for the greeting and for acknowledgments, but these are not events.
+            _ => Reaction::QUEUE,
+        }
+    }
+
+    fn timeout_reason(&self) -> Option<String> {
+        let max = self.silence_max.filter(|max| clock::now() > self.last_heard + *max)?;
+        Some(format!("the server has sent no heartbeat for {}", show_duration(max)))
+    }
+
+    fn allows_closure(&self) -> bool {
+        false
     }
 }

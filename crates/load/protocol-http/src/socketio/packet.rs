@@ -1,6 +1,13 @@
-//! Packets of Socket.IO 5 in those of Engine.IO 4, as text messages of a WebSocket.
+//! Encodes and parses the packets of the Socket.IO protocol, revision 5, on top of Engine.IO 4.
+//!
+//! A packet is one text message, such as `42/chat,7["greet","hi"]`. It consists of `4` (an
+//! Engine.IO message), the packet type, and optionally a namespace, an acknowledgment ID, and JSON
+//! data.
 
 use serde_json::value::RawValue;
+
+/// The namespace of a packet that does not name one.
+pub(super) const MAIN_NAMESPACE: &str = "/";
 
 /// The type of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,10 +24,18 @@ pub(super) enum Kind {
 pub(super) struct Packet<'a> {
     pub(super) kind: Kind,
     pub(super) namespace: &'a str,
-    /// The number of an acknowledgment, or of an event that asks for one.
+    /// The ID of an acknowledgment, or of an event that asks for one.
     pub(super) id: Option<u64>,
-    /// JSON, or nothing.
+    /// JSON, or an empty string.
     pub(super) data: &'a str,
+}
+
+/// The data of an event or an acknowledgment.
+pub(super) struct Content {
+    /// The event's name, or `None` for an acknowledgment.
+    pub(super) event: Option<String>,
+    /// The JSON of the argument if there is exactly one, and otherwise a JSON list.
+    pub(super) arguments: String,
 }
 
 impl<'a> Packet<'a> {
@@ -34,42 +49,52 @@ impl<'a> Packet<'a> {
             "2" => (Kind::Event, rest),
             "3" => (Kind::Ack, rest),
             "4" => (Kind::ConnectError, rest),
+            // The binary variants begin with the number of attachments and a dash.
             "5" => (Kind::Event, rest.split_once('-')?.1),
             "6" => (Kind::Ack, rest.split_once('-')?.1),
             _ => return None,
         };
-        let (namespace, rest) = match rest.starts_with('/') {
-            true => rest.split_once(',').unwrap_or((rest, "")),
-            false => ("/", rest),
+
+        let (namespace, rest) = if rest.starts_with('/') {
+            rest.split_once(',').unwrap_or((rest, ""))
+        } else {
+            (MAIN_NAMESPACE, rest)
         };
+
         let data = rest.trim_start_matches(|c: char| c.is_ascii_digit());
-        Some(Self { kind, namespace, id: rest[..rest.len() - data.len()].parse().ok(), data })
+        let id_digits = &rest[..rest.len() - data.len()];
+        Some(Self { kind, namespace, id: id_digits.parse().ok(), data })
     }
 
     pub(super) fn to_text(self) -> String {
         let Self { kind, namespace, id, data } = self;
-        let namespace = if namespace == "/" { String::new() } else { format!("{namespace},") };
+        let namespace =
+            if namespace == MAIN_NAMESPACE { String::new() } else { format!("{namespace},") };
         let id = id.map(|id| id.to_string()).unwrap_or_default();
         format!("4{}{namespace}{id}{data}", kind as u8)
     }
 
-    /// The name of an event, and its arguments or those of an acknowledgment: the only one, or else
-    /// a list.
-    pub(super) fn content(self) -> Option<(Option<String>, String)> {
-        let all: Vec<&RawValue> = serde_json::from_str(self.data).ok()?;
-        let (name, arguments) = match self.kind {
-            Kind::Event => all.split_first().map(|(name, rest)| (Some(name.get()), rest))?,
-            _ => (None, &all[..]),
-        };
+    /// Returns `None` if the data is not a JSON list, or if an event has no name.
+    pub(super) fn content(self) -> Option<Content> {
+        let values: Vec<&RawValue> = serde_json::from_str(self.data).ok()?;
+        if self.kind != Kind::Event {
+            return Some(Content { event: None, arguments: arguments_json(&values) });
+        }
+
+        let (name, arguments) = values.split_first()?;
         // A name can also be a number.
-        let name = name.map(|name| serde_json::from_str(name).unwrap_or_else(|_| name.to_owned()));
-        Some(match arguments {
-            [only] => (name, only.get().to_owned()),
-            all => {
-                (name, format!("[{}]", all.iter().map(|it| it.get()).collect::<Vec<_>>().join(",")))
-            }
-        })
+        let name = serde_json::from_str(name.get()).unwrap_or_else(|_| name.get().to_owned());
+        Some(Content { event: Some(name), arguments: arguments_json(arguments) })
     }
+}
+
+fn arguments_json(arguments: &[&RawValue]) -> String {
+    if let [only] = arguments {
+        return only.get().to_owned();
+    }
+
+    let arguments: Vec<&str> = arguments.iter().map(|argument| argument.get()).collect();
+    format!("[{}]", arguments.join(","))
 }
 
 #[cfg(test)]
@@ -80,7 +105,11 @@ mod tests {
 
     #[test]
     fn packets_of_a_server_are_read() {
-        let content = |text| Packet::parse(text).and_then(Packet::content);
+        let content = |text| {
+            Packet::parse(text)
+                .and_then(Packet::content)
+                .map(|content| (content.event, content.arguments))
+        };
         let of = |name: Option<&str>, json: &str| Some((name.map(str::to_owned), json.to_owned()));
 
         assert_eq!(content(r#"42["a",{"n":1.50}]"#), of(Some("a"), r#"{"n":1.50}"#));
@@ -88,7 +117,7 @@ mod tests {
         assert_eq!(content("43/chat,12[]"), of(None, "[]"));
         assert_eq!(content(r#"451-/f,[5,{"num":0}]"#), of(Some("5"), r#"{"num":0}"#));
         assert_eq!(
-            Packet::parse("41/chat").map(|it| (it.kind, it.namespace)),
+            Packet::parse("41/chat").map(|packet| (packet.kind, packet.namespace)),
             Some((Kind::Disconnect, "/chat"))
         );
         assert_eq!(["2", "4", "47", "0{}"].map(Packet::parse), [None; 4]);

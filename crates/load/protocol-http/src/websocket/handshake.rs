@@ -1,34 +1,35 @@
-//! The HTTP request with which a connection begins (RFC 6455, section 4). Its connection, cookies,
-//! and redirects are those of all HTTP requests.
+//! The HTTP request that opens a WebSocket (RFC 6455, section 4). It shares the code for
+//! connections, cookies, and redirects with plain HTTP requests.
 
 use std::borrow::Cow;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, Traffic};
-use hyperscale_protocol::{Answer, Keep, KeptResponse, Keys, Shared, VuContext};
+use hyperscale_protocol::websocket::{Reader, new_key};
+use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::{Answer, Keep, KeptResponse, Keys, PrepareError, Shared, VuContext};
 use serde_json::Value;
 use url::Url;
 
 use crate::credentials::Credentials;
-use crate::http::call::REDIRECTS_MAX;
+use crate::http::call::{REDIRECTS_MAX, is_header_name};
 use crate::http::connection::Connection;
 use crate::http::cookie::Site;
-use crate::http::head::{has_word, values};
 use crate::http::jar::Jar;
 use crate::http::redirect::Redirect;
 use crate::http::request::origin_of;
 use crate::http::response::Response;
 use crate::http::session::outcome_of;
 use crate::http::upload::Tail;
-use hyperscale_protocol::websocket::{Reader, accept_of, new_key};
+use crate::request_error::RequestError;
+use crate::websocket::negotiation::{COMPRESSION_OFFER, Offer};
 
-/// Bytes kept of the body of a refusal. It covers all that one read can return after a head.
+/// The number of bytes to keep after the response head. They are an error page or the first frames.
+/// No frame may be lost, so the limit is the most that one read can return.
 const BODY_BYTES_MAX: usize = hyperscale_net::SCRATCH_BYTES;
 const REDIRECTS_DEFAULT: u64 = 5;
-/// No context takeover, so that connections need no compression state.
-const COMPRESSION: &str =
-    "permessage-deflate; client_no_context_takeover; server_no_context_takeover";
+const SWITCHING_PROTOCOLS: u16 = 101;
 
 /// A request for a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,27 +39,55 @@ pub(crate) struct Handshake {
     credentials: Credentials,
     headers: Vec<(String, String)>,
     pub(crate) subprotocols: Vec<String>,
-    compresses: bool,
+    offers_compression: bool,
+    /// The number of redirects that may still be followed.
     redirects: u64,
-    /// Whether a script sends it: then, as in k6, its `cookie` header replaces the cookies of the
-    /// jar, and its `host` header does not choose them.
     is_from_script: bool,
 }
 
+/// The result of a successful handshake.
+pub(super) struct Upgraded {
+    pub(super) stream: Stream,
+    pub(super) reader: Reader,
+    /// Frame data that was read together with the response head.
+    pub(super) first_bytes: Vec<u8>,
+}
+
+/// A step's keys do not describe a valid handshake.
+#[derive(Debug, thiserror::Error)]
+enum InvalidHandshake {
+    #[error("`{url}` does not start with `ws://` or `wss://`")]
+    Scheme { url: String },
+    #[error("invalid header `{name}`")]
+    Header { name: String },
+    #[error("invalid subprotocol `{name}`")]
+    Subprotocol { name: String },
+    #[error("`redirects` must be 0 to {REDIRECTS_MAX}")]
+    Redirects,
+}
+
+impl From<InvalidHandshake> for PrepareError {
+    fn from(error: InvalidHandshake) -> Self {
+        Self::protocol(error)
+    }
+}
+
 impl Handshake {
-    pub(crate) fn new(url: &str, keys: &Keys<'_>) -> Result<Self, String> {
-        let of_http = as_http(url.trim())
-            .ok_or_else(|| format!("`{url}` does not start with `ws://` or `wss://`"))?;
-        let url = Url::parse(&of_http).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
+    /// Builds the handshake for a `ws://` or `wss://` URL from the keys of a step.
+    pub(crate) fn new(url: &str, keys: &Keys<'_>) -> Result<Self, PrepareError> {
+        let url = parse_url(url)?;
+
+        // Subprotocols can come from their own key and from a header. Both are merged, so that the
+        // server's choice can be validated against one list.
         let names = keys.0.get("subprotocols").and_then(Value::as_array).into_iter().flatten();
         let mut subprotocols: Vec<String> =
             names.filter_map(Value::as_str).map(str::to_owned).collect();
         let mut headers = Vec::new();
         for (name, value) in keys.pairs("headers") {
-            let is_valid = crate::http::call::is_header_name(name)
-                && !value.chars().any(|c| c.is_control() && c != '\t');
+            let is_valid =
+                is_header_name(name) && !value.chars().any(|c| c.is_control() && c != '\t');
             if !is_valid {
-                return Err(format!("invalid header `{name}`"));
+                return Err(InvalidHandshake::Header { name: name.clone() }.into());
             }
             if name.eq_ignore_ascii_case("sec-websocket-protocol") {
                 subprotocols.extend(value.split(',').map(|name| name.trim().to_owned()));
@@ -66,74 +95,82 @@ impl Handshake {
                 headers.push((name.clone(), value));
             }
         }
-        if let Some(name) =
-            subprotocols.iter().find(|name| !crate::http::call::is_header_name(name))
-        {
-            return Err(format!("invalid subprotocol `{name}`"));
+
+        // A subprotocol has the same syntax as a header name.
+        if let Some(name) = subprotocols.iter().find(|name| !is_header_name(name)) {
+            return Err(InvalidHandshake::Subprotocol { name: name.clone() }.into());
         }
-        let redirects = keys.text("redirects").map_or(Ok(REDIRECTS_DEFAULT), |text| text.parse());
-        let redirects = (redirects.ok().filter(|count| *count <= u64::from(REDIRECTS_MAX)))
-            .ok_or_else(|| format!("`redirects` must be 0 to {}", REDIRECTS_MAX))?;
-        let (compresses, is_from_script) =
-            (keys.is_set("compression"), keys.0.get("socket").is_some());
-        let credentials = Credentials::read(keys)?;
-        Ok(Self { url, credentials, headers, subprotocols, compresses, redirects, is_from_script })
+
+        Ok(Self {
+            url,
+            headers,
+            subprotocols,
+            offers_compression: keys.is_set("compression"),
+            redirects: read_redirects(keys)?,
+            credentials: Credentials::read(keys)
+                .map_err(|error| PrepareError::Protocol(error.into()))?,
+            // Only scripts give their connections an ID.
+            is_from_script: keys.0.get("socket").is_some(),
+        })
     }
 
     /// Like [`Self::new`], but the URL may also begin with `http://` or `https://`.
-    pub(crate) fn of_any_scheme(url: &str, keys: &Keys<'_>) -> Result<Self, String> {
+    pub(crate) fn with_any_scheme(url: &str, keys: &Keys<'_>) -> Result<Self, PrepareError> {
         let url = url.trim();
-        Self::new(
-            &url.strip_prefix("http").map_or(url.to_owned(), |rest| format!("ws{rest}")),
-            keys,
-        )
+        match url.strip_prefix("http") {
+            Some(rest) => Self::new(&format!("ws{rest}"), keys),
+            None => Self::new(url, keys),
+        }
     }
 
-    /// Opens the connection. Also returns its reader, and any bytes that followed the handshake.
+    /// Sends the handshake, follows redirects, and validates the final response.
     pub(super) async fn open(
         &self,
         shared: &Shared,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
-    ) -> Result<(Stream, Reader, Vec<u8>), Failure> {
+    ) -> Result<Upgraded, Failure> {
         let key = new_key();
+        let mut request = self.with_credentials(vu.token)?;
+
+        // The response is needed even if no check reads it, so it goes into a separate buffer.
         let mut kept = KeptResponse::default();
-        let mut hop = Cow::Borrowed(self);
-        if self.credentials != Credentials::None {
-            let Self { url, headers, .. } = hop.to_mut();
-            let added = self.credentials.add_to(("GET", url, &[]), headers, vu.token);
-            added.map_err(|why| Failure::new(Outcome::Protocol, why))?;
-        }
         let (connection, status) = loop {
-            let mut own = Answer::new(answer.trace, Keep::All(BODY_BYTES_MAX), &mut kept, None);
-            let (connection, response) = hop.send_request(&key, shared, vu, &mut own).await?;
+            let mut hop_answer =
+                Answer::new(answer.trace, Keep::All(BODY_BYTES_MAX), &mut kept, None);
+            let (connection, response) =
+                request.send_request(&key, shared, vu, &mut hop_answer).await?;
+
+            // With `redirects: 0`, a redirect is reported like any other unexpected status.
             let status = response.status;
-            let location =
-                response.location().filter(|_| Redirect::is_status(status) && self.redirects > 0);
-            let Some(location) = location else { break (connection, status) };
-            if hop.redirects == 0 {
+            let location = match response.location() {
+                Some(location) if Redirect::is_status(status) && self.redirects > 0 => location,
+                _ => break (connection, status),
+            };
+            if request.redirects == 0 {
                 let message = format!("too many redirects: stopped after {}", self.redirects);
                 return Err(Failure::new(Outcome::HttpOther, message));
             }
-            hop.to_mut().follow(status, location, vu)?;
+            request.to_mut().follow_redirect(status, location, vu)?;
         };
-        let is_refused = status != 101;
-        if answer.looks() {
-            let head = String::from_utf8_lossy(&kept.head);
-            let headers = head.split_once('\n').map_or("", |(_, headers)| headers);
-            answer.keep_message(headers, if is_refused { &kept.body } else { &[] });
+
+        keep_for_checks(&kept, status, answer);
+        if status != SWITCHING_PROTOCOLS {
+            return Err(refusal(status));
         }
-        if is_refused {
-            let outcome = match outcome_of(status) {
-                Outcome::Ok => Outcome::HttpOther,
-                other => other,
-            };
-            let message = format!("the server refused the connection with status {status}");
-            return Err(Failure::new(outcome, message));
+
+        let reader = self.offer(&key).negotiate(&kept.head).map_err(broken)?;
+        Ok(Upgraded { stream: connection.into_stream(), reader, first_bytes: kept.body })
+    }
+
+    /// Returns the handshake with its authorization headers. `token` is the VU's OAuth token.
+    fn with_credentials(&self, token: Option<&str>) -> Result<Cow<'_, Self>, Failure> {
+        let mut request = Cow::Borrowed(self);
+        if self.credentials != Credentials::None {
+            let Self { url, headers, .. } = request.to_mut();
+            self.credentials.add_to(("GET", url, &[]), headers, token).map_err(broken)?;
         }
-        let reader = self.negotiate(&kept.head, &key);
-        let reader = reader.map_err(|why| Failure::new(Outcome::Protocol, why))?;
-        Ok((connection.into_stream(), reader, kept.body))
+        Ok(request)
     }
 
     /// Sends the request over a new connection, with the cookies of the VU.
@@ -144,100 +181,135 @@ impl Handshake {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(Connection, Response), Failure> {
-        let origin = origin_of(&self.url)
-            .map_err(|error| Failure::new(Outcome::Protocol, error.to_string()))?;
+        let origin = origin_of(&self.url).map_err(broken)?;
         let dialed = shared.dialer.dial_for(&origin, Traffic::Web, &[], Some(vu.network));
         let (stream, opened) = dialed.await?;
         answer.trace.opened(opened);
+
+        // Scripts behave as in k6: a `host` header does not affect which cookies are sent, and a
+        // `cookie` header replaces the jar's cookies instead of adding to them.
         let site = Site::new(&self.url, if self.is_from_script { &[] } else { &self.headers });
-        let cookies = vu.cookies.and_then(|jar| jar.downcast_ref::<Jar>());
-        let jar = cookies.filter(|_| !self.is_from_script || !self.has("cookie"));
-        let request = self.to_bytes(key, jar.and_then(|jar| jar.header(site, &[])));
+        let jar = vu.cookies.and_then(|jar| jar.downcast_ref::<Jar>());
+        let cookies = match jar {
+            Some(jar) if !self.is_from_script || !self.has_header("cookie") => {
+                jar.header(site, &[])
+            }
+            _ => None,
+        };
+
+        let request = self.to_bytes(key, cookies);
         let mut connection = Connection::new(stream, &Rc::new(origin));
         let response =
             connection.exchange(&request, Tail::default(), false, &shared.scratch, answer).await?;
-        if let Some(jar) = cookies {
+
+        if let Some(jar) = jar {
             response.cookies().iter().for_each(|cookie| jar.receive(site, cookie));
         }
         Ok((connection, response))
     }
 
-    fn follow(&mut self, status: u16, location: &str, vu: VuContext<'_>) -> Result<(), Failure> {
+    /// Points the request at `location`, and removes the headers that must not be sent there.
+    fn follow_redirect(
+        &mut self,
+        status: u16,
+        location: &str,
+        vu: VuContext<'_>,
+    ) -> Result<(), Failure> {
         let location = as_http(location).map_or(Cow::Borrowed(location), Cow::Owned);
         let redirect = Redirect::new("GET", &self.url, status, &location)
-            .map_err(|why| Failure::new(Outcome::Protocol, format!("invalid redirect: {why}")))?;
+            .map_err(|error| broken(format_args!("invalid redirect: {error}")))?;
+
         self.headers.retain(|line| redirect.keeps_line(line, vu.secrets));
-        (self.url, self.redirects) = (redirect.url, self.redirects - 1);
+        self.url = redirect.url;
+        self.redirects -= 1;
         Ok(())
     }
 
-    fn has(&self, wanted: &str) -> bool {
+    fn has_header(&self, wanted: &str) -> bool {
         self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted))
     }
 
+    /// Serializes the request. `cookies` come from the jar, and are appended to the step's `cookie`
+    /// header if there is one, because a request may have only one such header.
     fn to_bytes(&self, key: &str, mut cookies: Option<Vec<u8>>) -> Vec<u8> {
         let target = &self.url[url::Position::BeforePath..url::Position::AfterQuery];
         let mut bytes = format!("GET {target} HTTP/1.1\r\n").into_bytes();
         let mut add = |name: &str, value: &[u8]| {
             bytes.extend([name.as_bytes(), b": ", value, b"\r\n"].concat());
         };
-        if !self.has("host") {
+
+        if !self.has_header("host") {
             add("host", self.url[url::Position::BeforeHost..url::Position::AfterPort].as_bytes());
         }
         for (name, value) in &self.headers {
-            match cookies.take_if(|_| name.eq_ignore_ascii_case("cookie")) {
-                Some(others) => add(name, &[value.as_bytes(), b"; ", &others].concat()),
-                None => add(name, value.as_bytes()),
+            if name.eq_ignore_ascii_case("cookie")
+                && let Some(cookies) = cookies.take()
+            {
+                add(name, &[value.as_bytes(), b"; ", &cookies].concat());
+            } else {
+                add(name, value.as_bytes());
             }
         }
         if let Some(cookies) = cookies {
             add("cookie", &cookies);
         }
+
         if !self.subprotocols.is_empty() {
             add("sec-websocket-protocol", self.subprotocols.join(", ").as_bytes());
         }
-        if self.compresses {
-            add("sec-websocket-extensions", COMPRESSION.as_bytes());
+        if self.offers_compression {
+            add("sec-websocket-extensions", COMPRESSION_OFFER.as_bytes());
         }
         add("upgrade", b"websocket");
         add("connection", b"Upgrade");
         add("sec-websocket-version", b"13");
         add("sec-websocket-key", key.as_bytes());
+
         bytes.extend(b"\r\n");
         bytes
     }
 
-    /// Validates the handshake response, and creates a reader for the negotiated extensions.
-    fn negotiate(&self, head: &[u8], key: &str) -> Result<Reader, String> {
-        let all =
-            |name| values(head, name).map(String::from_utf8_lossy).collect::<Vec<_>>().join(", ");
-        let has = |name, word| has_word(all(name).as_bytes(), word);
-        if !has("upgrade", b"websocket") || !has("connection", b"upgrade") {
-            return Err("the response has status 101, but names no WebSocket".to_owned());
-        }
-        if all("sec-websocket-accept") != accept_of(key) {
-            return Err(
-                "the response belongs to another request (`sec-websocket-accept`)".to_owned()
-            );
-        }
-        let (name, extensions) = (all("sec-websocket-protocol"), all("sec-websocket-extensions"));
-        if !name.is_empty() && !self.subprotocols.contains(&name) {
-            return Err(format!(
-                "the server chose the subprotocol `{name}`, which was not offered"
-            ));
-        }
-        if extensions.is_empty() {
-            return Ok(Reader::default());
-        }
-        let mut words = extensions.split(';').map(str::trim);
-        let is_known = words.next() == Some("permessage-deflate")
-            && !extensions.contains("client_max_window_bits")
-            && !extensions.contains(',');
-        if !self.compresses || !is_known {
-            return Err(format!("the server chose `{extensions}`, which was not offered"));
-        }
-        Ok(Reader::compressed(!words.any(|word| word == "server_no_context_takeover")))
+    fn offer<'a>(&'a self, key: &'a str) -> Offer<'a> {
+        Offer { key, subprotocols: &self.subprotocols, has_compression: self.offers_compression }
     }
+}
+
+/// Parses a WebSocket URL into the equivalent HTTP URL.
+fn parse_url(url: &str) -> Result<Url, PrepareError> {
+    let http_url =
+        as_http(url.trim()).ok_or_else(|| InvalidHandshake::Scheme { url: url.to_owned() })?;
+    Url::parse(&http_url)
+        .map_err(|cause| RequestError::InvalidUrl { url: url.into(), cause }.into())
+}
+
+fn read_redirects(keys: &Keys<'_>) -> Result<u64, PrepareError> {
+    let Some(text) = keys.text("redirects") else { return Ok(REDIRECTS_DEFAULT) };
+    match text.parse() {
+        Ok(count) if count <= u64::from(REDIRECTS_MAX) => Ok(count),
+        _ => Err(InvalidHandshake::Redirects.into()),
+    }
+}
+
+/// Copies the response into the step's result, if checks or captures read it.
+fn keep_for_checks(response: &KeptResponse, status: u16, answer: &mut Answer<'_>) {
+    if !answer.looks() {
+        return;
+    }
+
+    let head = String::from_utf8_lossy(&response.head);
+    let headers = head.split_once('\n').map_or("", |(_status_line, headers)| headers);
+    // After an upgrade, the bytes that follow the head are frames, not a body.
+    let body: &[u8] = if status == SWITCHING_PROTOCOLS { &[] } else { &response.body };
+    answer.keep_message(headers, body);
+}
+
+/// The failure for a status other than 101. Even 200 means that there is no WebSocket.
+fn refusal(status: u16) -> Failure {
+    let outcome = match outcome_of(status) {
+        Outcome::Ok => Outcome::HttpOther,
+        other => other,
+    };
+    Failure::new(outcome, format!("the server refused the connection with status {status}"))
 }
 
 /// Maps `ws` to `http` and `wss` to `https`; `None` for any other scheme.
@@ -272,7 +344,7 @@ mod tests {
         let says = |lines: &str| {
             let head = "HTTP/1.1 101 Yes\r\nUpgrade: WebSocket\r\nConnection: keep-alive, Upgrade\r\n\
                         Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n";
-            handshake.negotiate(format!("{head}{lines}\r\n").as_bytes(), key)
+            handshake.offer(key).negotiate(format!("{head}{lines}\r\n").as_bytes())
         };
         let compression = "Sec-WebSocket-Extensions: permessage-deflate";
 
@@ -286,8 +358,8 @@ mod tests {
             (format!("{compression}; client_max_window_bits=9\r\n"), "not offered"),
             ("Sec-WebSocket-Extensions: x-other\r\n".to_owned(), "not offered"),
         ] {
-            assert!(says(&lines).unwrap_err().contains(why), "{lines}");
+            assert!(says(&lines).unwrap_err().to_string().contains(why), "{lines}");
         }
-        assert!(handshake.negotiate(b"HTTP/1.1 101 Yes\r\n\r\n", key).is_err());
+        assert!(handshake.offer(key).negotiate(b"HTTP/1.1 101 Yes\r\n\r\n").is_err());
     }
 }

@@ -1,14 +1,14 @@
-//! Heartbeats of applications: messages that keep a connection alive, and are not requests.
+//! Application-level heartbeats: messages that keep a connection alive, and are not requests.
 
 use std::time::Duration;
 
-use hyperscale_protocol::Keys;
 use hyperscale_protocol::spec::Kind::{Duration as Time, Template};
 use hyperscale_protocol::spec::{Section, key};
+use hyperscale_protocol::websocket::Message;
+use hyperscale_protocol::{Keys, PrepareError};
 use serde_json::Value;
 
-use crate::websocket::connection::{Layer, Reaction};
-use hyperscale_protocol::websocket::Message;
+use crate::websocket::layer::{Layer, Reaction};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
@@ -34,57 +34,78 @@ pub(super) static SECTION: Section = Section {
 /// The heartbeats of a connection.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Heartbeats {
-    answers: Vec<Answered>,
-    /// Texts with the intervals at which they are sent.
-    pub(super) own: Vec<(Duration, String)>,
+    from_server: Vec<ServerHeartbeat>,
+    pub(super) from_client: Vec<ClientHeartbeat>,
 }
 
+/// A message that the client sends periodically.
 #[derive(Debug, Clone)]
-struct Answered {
-    text: String,
-    is_exact: bool,
+pub(super) struct ClientHeartbeat {
+    pub(super) interval: Duration,
+    pub(super) text: String,
+}
+
+/// A message from the server that is hidden from the steps, and optionally answered.
+#[derive(Debug, Clone)]
+struct ServerHeartbeat {
+    pattern: Pattern,
     reply: Option<String>,
 }
 
+#[derive(Debug, Clone)]
+enum Pattern {
+    Equals(String),
+    Contains(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("a heartbeat needs `on`, `containing`, or `send` and `every` of at least 10ms")]
+struct InvalidHeartbeat;
+
 impl Heartbeats {
-    /// Reads one mapping, or a list of them.
-    pub(super) fn read(value: &Value) -> Result<Self, String> {
-        let mut read = Self::default();
-        for keys in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
-            let keys = Keys(keys);
-            match (
-                keys.text("on"),
-                keys.text("containing"),
-                keys.duration("every")?,
-                keys.text("send"),
-            ) {
-                (Some(text), None, None, reply) => {
-                    read.answers.push(Answered { text, is_exact: true, reply })
-                }
-                (None, Some(text), None, reply) if !text.is_empty() => {
-                    read.answers.push(Answered { text, is_exact: false, reply });
-                }
-                (None, None, Some(every), Some(text)) if every >= INTERVAL_MIN => {
-                    read.own.push((every, text))
-                }
-                _ => {
-                    return Err("a heartbeat needs `on`, `containing`, or `send` and `every` of at least 10ms".to_owned());
-                }
-            }
+    /// Reads the key `heartbeat`, which holds one mapping or a list of mappings.
+    pub(super) fn read(value: &Value) -> Result<Self, PrepareError> {
+        let mut heartbeats = Self::default();
+        for entry in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+            heartbeats.add(&Keys(entry))?;
         }
-        Ok(read)
+        Ok(heartbeats)
+    }
+
+    fn add(&mut self, keys: &Keys<'_>) -> Result<(), PrepareError> {
+        let every = keys.duration("every")?;
+
+        match (keys.text("on"), keys.text("containing"), every, keys.text("send")) {
+            (Some(text), None, None, reply) => {
+                self.from_server.push(ServerHeartbeat { pattern: Pattern::Equals(text), reply });
+            }
+            // An empty pattern would hide every message from the steps.
+            (None, Some(text), None, reply) if !text.is_empty() => {
+                self.from_server.push(ServerHeartbeat { pattern: Pattern::Contains(text), reply });
+            }
+            (None, None, Some(interval), Some(text)) if interval >= INTERVAL_MIN => {
+                self.from_client.push(ClientHeartbeat { interval, text });
+            }
+            _ => return Err(PrepareError::protocol(InvalidHeartbeat)),
+        }
+        Ok(())
     }
 }
 
 impl Layer for Heartbeats {
     fn on_message(&mut self, message: &Message) -> Reaction {
-        let found = self.answers.iter().find(|it| match it.is_exact {
-            true => message.data == it.text.as_bytes(),
-            false => message.contains(&it.text),
-        });
-        found.map_or(Reaction::DELIVER, |it| Reaction {
-            reply: it.reply.clone(),
-            ..Reaction::default()
-        })
+        match self.from_server.iter().find(|heartbeat| heartbeat.pattern.matches(message)) {
+            Some(heartbeat) => Reaction::DISCARD.with_reply(heartbeat.reply.clone()),
+            None => Reaction::DELIVER,
+        }
+    }
+}
+
+impl Pattern {
+    fn matches(&self, message: &Message) -> bool {
+        match self {
+            Self::Equals(text) => message.data == text.as_bytes(),
+            Self::Contains(text) => message.contains(text),
+        }
     }
 }

@@ -1,4 +1,6 @@
-//! The messages of a connection that no step has taken yet, and its end.
+//! Buffers what a connection receives between steps: messages, their metrics, and its end.
+//!
+//! A *delivery* is the arrival of a message in which another VU has embedded a timestamp (*stamp*).
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,18 +12,19 @@ use hyperscale_protocol::Answer;
 use hyperscale_protocol::contract::{Late, LateResults};
 use hyperscale_protocol::delivery::{DeliveryListener, MessageId, StampKind};
 use hyperscale_protocol::spec::MetricSpec;
-
-use crate::websocket::stamp::stamps_in;
 use hyperscale_protocol::websocket::{self as frames, Message, Violation};
 
+use crate::websocket::stamp::{Stamp, stamps_in};
+
 /// Maximum number of unread messages. Older ones are dropped, but still counted.
-const WAITING_MAX: usize = 1_000;
+const UNREAD_MAX: usize = 1_000;
 /// Maximum size of the unread messages.
-const WAITING_BYTES_MAX: usize = 1 << 20;
+const UNREAD_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of delivery times between two steps.
 const DELIVERIES_MAX: usize = 100_000;
-/// Codes that no close frame has (RFC 6455, section 7.4.1).
+/// Stands for a close frame without a code (RFC 6455, section 7.4.1).
 const NO_CODE: u16 = 1005;
+/// Stands for a connection that ended without a valid close frame.
 pub(super) const LOST: u16 = 1006;
 /// The positions of these metrics in the tables of WebSocket and Socket.IO.
 const RECEIVED: usize = 0;
@@ -33,30 +36,30 @@ pub(super) struct End {
     /// The close code.
     pub(super) code: u16,
     pub(super) outcome: Outcome,
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 impl End {
-    pub(super) fn lost(why: impl ToString) -> Self {
-        Self { code: LOST, outcome: Outcome::Reset, why: why.to_string() }
+    pub(super) fn lost(reason: impl ToString) -> Self {
+        Self { code: LOST, outcome: Outcome::Reset, reason: reason.to_string() }
     }
 
     /// Parses and validates the server's close frame.
     pub(super) fn closed(data: &[u8]) -> Result<Self, Violation> {
-        let (code, more) = match frames::closing(data)? {
+        let (code, details) = match frames::closing(data)? {
             None => (NO_CODE, String::new()),
             Some((code, "")) => (code, format!(" ({code})")),
             Some((code, reason)) => (code, format!(" ({code} {reason})")),
         };
-        let why = format!("the server closed the connection{more}");
-        Ok(Self { code, outcome: Outcome::Reset, why })
+        let reason = format!("the server closed the connection{details}");
+        Ok(Self { code, outcome: Outcome::Reset, reason })
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Arrival {
-    /// Its position among all messages of the connection.
-    number: u64,
+    /// The number of messages that were queued on the connection before this one.
+    sequence: u64,
     pub(super) at: Instant,
     pub(super) message: Message,
 }
@@ -66,6 +69,7 @@ pub(super) struct Arrival {
 struct StampReceiver {
     listener: DeliveryListener,
     metric: &'static MetricSpec,
+    /// Takes the samples that are left when the connection is dropped.
     late: LateResults,
     /// The last step that used the connection.
     step: StepIndex,
@@ -73,19 +77,20 @@ struct StampReceiver {
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
+    /// The unread messages, oldest first.
     messages: VecDeque<Arrival>,
+    /// The total size of `messages`.
     bytes: usize,
-    /// The number of the next message.
-    pub(super) next_number: u64,
-    /// Messages that came since the last step.
+    pub(super) next_sequence: u64,
+    /// The number of application messages since the last step.
     received: u32,
-    /// The size of all that came since then, heartbeats included.
+    /// The size of all messages since the last step, including heartbeats.
     pub(super) received_bytes: usize,
     /// The times that stamped messages took, in seconds.
     deliveries: Vec<f64>,
-    /// Stamps from before this time, in microseconds since 1970, are a server's history.
+    /// In microseconds since 1970.
     opened_at: u64,
-    /// The sender of the stamps that the VU itself has sent.
+    /// The sender ID in this VU's own stamps, once it has sent one.
     own_sender: Option<u64>,
     stamps: Option<Box<StampReceiver>>,
     /// Set once the connection has ended.
@@ -125,56 +130,66 @@ impl Inbox {
 
     /// Notes a message that the VU sends, so that its echo is not taken for a delivery.
     pub(super) fn note_sent(&mut self, data: &[u8]) {
-        self.own_sender = self.own_sender.or_else(|| Some(stamps_in(data).last()?.0));
+        self.own_sender = self.own_sender.or_else(|| Some(stamps_in(data).last()?.sender));
 
         let Some(stamps) = &self.stamps else { return };
         if stamps.late.deliveries.is_on() {
-            for (sender, sent) in stamps_in(data) {
-                stamps.listener.note_own_message(MessageId::new(sender, sent));
+            for Stamp { sender, sent_at } in stamps_in(data) {
+                stamps.listener.note_own_message(MessageId::new(sender, sent_at));
             }
         }
     }
 
-    /// Counts a message of the application.
+    /// Counts an application message, and measures the delivery time of each stamp in it.
     pub(super) fn count(&mut self, data: &[u8]) {
         self.received += 1;
 
         let Some(stamps) = &self.stamps else { return };
-        for (sender, sent) in stamps_in(data) {
-            let is_new = sent >= self.opened_at && self.own_sender != Some(sender);
-            if !is_new {
+        for Stamp { sender, sent_at } in stamps_in(data) {
+            // Neither history that the server replays nor an echo is a delivery.
+            if sent_at < self.opened_at || self.own_sender == Some(sender) {
                 continue;
             }
 
-            stamps.listener.note_arrival(MessageId::new(sender, sent));
+            stamps.listener.note_arrival(MessageId::new(sender, sent_at));
             if self.deliveries.len() < DELIVERIES_MAX {
-                let took = Duration::from_micros(clock::wall_micros().saturating_sub(sent));
+                let took = Duration::from_micros(clock::wall_micros().saturating_sub(sent_at));
                 self.deliveries.push(took.as_secs_f64());
             }
         }
     }
 
-    /// Moves the figures since the last step to this one.
+    /// Moves the metrics that have accumulated since the last step into this step's result.
     pub(super) fn report(&mut self, answer: &mut Answer<'_>) {
         if let Some(stamps) = &mut self.stamps {
             stamps.step = answer.trace.step();
         }
 
         let received = std::mem::take(&mut self.received);
-        answer.values.extend((received > 0).then(|| (RECEIVED, f64::from(received))));
-        answer
-            .values
-            .extend(std::mem::take(&mut self.deliveries).into_iter().map(|it| (DELIVERY, it)));
+        if received > 0 {
+            answer.values.push((RECEIVED, f64::from(received)));
+        }
+
+        let deliveries = std::mem::take(&mut self.deliveries);
+        answer.values.extend(deliveries.into_iter().map(|seconds| (DELIVERY, seconds)));
+
         let bytes = std::mem::take(&mut self.received_bytes) as u64;
         answer.trace.bytes_in.set(answer.trace.bytes_in.get() + bytes);
     }
 
-    pub(super) fn add(&mut self, message: Message) {
+    /// Queues a message, and drops the oldest messages if the queue is full.
+    pub(super) fn push(&mut self, message: Message) {
         self.bytes += message.data.len();
-        self.messages.push_back(Arrival { number: self.next_number, at: clock::now(), message });
-        self.next_number += 1;
-        while self.messages.len() > WAITING_MAX
-            || (self.bytes > WAITING_BYTES_MAX && self.messages.len() > 1)
+        self.messages.push_back(Arrival {
+            sequence: self.next_sequence,
+            at: clock::now(),
+            message,
+        });
+        self.next_sequence += 1;
+
+        // The new message stays even if it exceeds the size limit on its own.
+        while self.messages.len() > UNREAD_MAX
+            || (self.bytes > UNREAD_BYTES_MAX && self.messages.len() > 1)
         {
             self.remove(0);
         }
@@ -184,26 +199,35 @@ impl Inbox {
         self.messages.remove(at).inspect(|arrival| self.bytes -= arrival.message.data.len())
     }
 
-    /// The oldest message.
+    /// Takes the oldest message.
     pub(super) fn pop(&mut self) -> Option<Arrival> {
         self.remove(0)
     }
 
-    /// Takes the first wanted message from the number `from` on. Those before it stay only with
-    /// `keeps`. Without such a message, notes the last other one in the answer.
-    pub(super) fn take(
+    /// Takes the first wanted message whose sequence number is at least `from`. The messages before
+    /// it, or all messages if none is wanted, are dropped unless `keeps_skipped` is set.
+    pub(super) fn take_matching(
         &mut self,
-        (from, keeps): (u64, bool),
+        from: u64,
+        keeps_skipped: bool,
         is_wanted: &impl Fn(&Message) -> bool,
         answer: &mut Answer<'_>,
     ) -> Option<Arrival> {
-        let start = self.messages.partition_point(|it| it.number < from);
-        let found = (start..self.messages.len()).find(|at| is_wanted(&self.messages[*at].message));
-        if let (None, Some(last)) = (found, self.messages.range(start..).next_back()) {
+        let start = self.messages.partition_point(|arrival| arrival.sequence < from);
+        let found =
+            (start..self.messages.len()).find(|index| is_wanted(&self.messages[*index].message));
+
+        // If the step times out, its error shows the last message that did not match.
+        if found.is_none()
+            && let Some(last) = self.messages.range(start..).next_back()
+        {
             answer.skip(&last.message.data);
         }
-        let before = if keeps { 0 } else { found.unwrap_or(self.messages.len()) };
-        self.bytes -= self.messages.drain(..before).map(|it| it.message.data.len()).sum::<usize>();
-        self.remove(found? - before)
+
+        let dropped = if keeps_skipped { 0 } else { found.unwrap_or(self.messages.len()) };
+        for arrival in self.messages.drain(..dropped) {
+            self.bytes -= arrival.message.data.len();
+        }
+        self.remove(found? - dropped)
     }
 }

@@ -1,4 +1,5 @@
-//! Stamps in messages, from which a VU learns how long a message of another one took.
+//! Stamps measure how long a message takes from one VU to another. The sender embeds a stamp with
+//! its ID and the current time in the message, and each receiver compares that time with its clock.
 
 use std::sync::LazyLock;
 
@@ -22,15 +23,27 @@ pub fn stamp(sender: u64, deliveries: &Deliveries) -> String {
     format!("{MARK}{sender:0DIGITS$x}{at:0DIGITS$x}")
 }
 
-/// The sender of each stamp in a message, with its time in microseconds since 1970.
-pub(super) fn stamps_in(message: &[u8]) -> impl Iterator<Item = (u64, u64)> {
-    FINDER.find_iter(message).filter_map(|at| {
-        let number = |from: usize| {
-            let digits = message.get(at + MARK.len() + from..)?.get(..DIGITS)?;
-            u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
-        };
-        Some((number(0)?, number(DIGITS)?))
+/// A stamp that was found in a message.
+pub(super) struct Stamp {
+    pub(super) sender: u64,
+    /// In microseconds since 1970.
+    pub(super) sent_at: u64,
+}
+
+/// Returns the complete stamps in a message.
+pub(super) fn stamps_in(message: &[u8]) -> impl Iterator<Item = Stamp> {
+    FINDER.find_iter(message).filter_map(|position| {
+        let start = position + MARK.len();
+        Some(Stamp {
+            sender: number_at(message, start)?,
+            sent_at: number_at(message, start + DIGITS)?,
+        })
     })
+}
+
+fn number_at(message: &[u8], start: usize) -> Option<u64> {
+    let digits = message.get(start..)?.get(..DIGITS)?;
+    u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
 #[cfg(test)]
@@ -44,7 +57,8 @@ mod tests {
             [7, 255 << 40 | 9].map(|sender| stamp(sender, &Deliveries::default()));
         let message = format!("[\"{first}0\", \"hsStamp\", \"é{second}\"]{}", &first[..30]);
 
-        let (senders, times): (Vec<_>, Vec<_>) = stamps_in(message.as_bytes()).unzip();
+        let (senders, times): (Vec<_>, Vec<_>) =
+            stamps_in(message.as_bytes()).map(|stamp| (stamp.sender, stamp.sent_at)).unzip();
 
         assert_eq!(senders, [7, 255 << 40 | 9]);
         assert!(times.iter().all(|time| (before..=clock::wall_micros()).contains(time)));
