@@ -1,16 +1,23 @@
 //! gRPC without generated code: `.proto` files are attached to the test, and messages are converted
 //! from JSON. The VUs of a core share their connections.
 
-pub(crate) mod call;
-pub(crate) mod channel;
+mod call;
+mod channel;
+mod errors;
+mod framing;
+mod invoke;
 mod limits;
 mod messages;
-pub(crate) mod schema;
+mod method;
+mod reflection;
+mod schema;
+mod session;
 mod status;
-mod streams;
+mod stream;
+mod unknown_any;
 
-use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
@@ -20,14 +27,17 @@ use hyperscale_protocol::{
     Answer, Counts, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, listened,
 };
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
 use url::Url;
 
-use crate::grpc::call::{Call, Method, Server, StreamOp};
-use crate::grpc::channel::{
-    Core, RECONNECT_FACTOR, RECONNECT_PAUSE, RECONNECT_PAUSE_MAX, complete_call,
-};
-use crate::grpc::streams::Session;
+use crate::grpc::call::{Call, StreamOp};
+use crate::grpc::channel::Core;
+use crate::grpc::invoke::complete_call;
+use crate::grpc::session::Session;
+
+// The exponential backoff that gRPC prescribes between connection attempts.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_FACTOR: f64 = 1.6;
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 pub(crate) struct Grpc;
 
@@ -112,49 +122,11 @@ impl Protocol for Grpc {
     type Call = Call;
 
     fn core(shared: &Shared) -> Core {
-        Core { shared: shared.clone(), channels: RefCell::default(), described: Mutex::default() }
+        Core::new(shared)
     }
 
     fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
-        let named = Keys(keys);
-        if named.is_set("dial") {
-            let (server, _) = Server::read(&named)?;
-            return Ok(if named.is_set("waits") {
-                Call::AwaitServer(server)
-            } else {
-                Call::Dial(server)
-            });
-        }
-        if let Some(streams) = listened(keys) {
-            return Ok(Call::StreamOp(0, StreamOp::Listen(streams)));
-        }
-        let Some(stream) = keys.get("stream").and_then(Value::as_u64) else {
-            let (send, expect) = (keys.get("send").cloned(), named.text("expect"));
-            let is_round_trip = send.is_some() || expect.is_some();
-            let calls = named.text("url").is_some() && named.text("call").is_some();
-            return match (calls, is_round_trip, named.is_set("close")) {
-                (true, false, false) => {
-                    let method = Method::new(keys, files)?;
-                    Ok(match method.stays_open {
-                        true => Call::StreamOp(0, StreamOp::Open(Box::new(method))),
-                        false => Call::Complete(Box::new(method)),
-                    })
-                }
-                (false, true, false) => Ok(Call::StreamOp(0, StreamOp::RoundTrip(send, expect))),
-                (false, false, true) => Ok(Call::StreamOp(0, StreamOp::End)),
-                _ => Err("use one of: `url` and `call`, `send` and `expect`, `close`".into()),
-            };
-        };
-        let part = if let Some(message) = keys.get("send") {
-            StreamOp::Send(message.clone())
-        } else if keys.get("finish").is_some() {
-            StreamOp::Finish
-        } else if keys.get("close").is_some() {
-            StreamOp::Close { is_late: named.is_set("late") }
-        } else {
-            StreamOp::Open(Box::new(Method::new(keys, files)?))
-        };
-        Ok(Call::StreamOp(stream, part))
+        Call::read(&Keys(keys), files)
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -168,14 +140,17 @@ impl Protocol for Grpc {
         Some(json!({ "url": url, "call": "grpc.health.v1.Health/Check" }))
     }
 
+    /// A script's stream counts as a single request, which lasts until the stream is closed.
     fn counts(keys: &Value) -> Counts {
-        let (named, stream) = (Keys(keys), keys.get("stream").and_then(Value::as_u64));
-        match (named.text("call"), stream) {
+        let stream = keys.get("stream").and_then(Value::as_u64);
+        match (Keys(keys).text("call"), stream) {
             (Some(call), Some(stream)) => Counts::Opens(stream, call),
             (Some(call), None) => Counts::Request(call),
             (None, Some(stream)) if keys.get("close").is_some() => Counts::Closes(stream),
             (None, Some(_)) => Counts::Message,
-            (None, None) if named.is_set("dial") || listened(keys).is_some() => Counts::Message,
+            (None, None) if Keys(keys).is_set("dial") || listened(keys).is_some() => {
+                Counts::Message
+            }
             (None, None) => Counts::Request("message".to_owned()),
         }
     }
@@ -199,6 +174,8 @@ impl Protocol for Grpc {
                 session.core.connection(server, answer).await.map(|_| Outcome::Ok)
             }
             Call::AwaitServer(server) => {
+                // A server proves that it speaks HTTP/2 by sending its settings. If it closes the
+                // connection first, the VU tries again until the step times out.
                 let mut pause = RECONNECT_PAUSE;
                 while !session.core.connection(server, answer).await?.wait_for_settings().await {
                     clock::sleep_until(clock::now() + pause).await;
@@ -206,16 +183,18 @@ impl Protocol for Grpc {
                 }
                 Ok(Outcome::Ok)
             }
+
+            // VUs share the prepared method, so a VU with an OAuth token works on a copy.
             Call::Complete(method) => {
-                let own = method.with_token(vu.token);
-                complete_call(&session.core, own.as_ref().unwrap_or(method), answer).await
+                let authorized = method.with_token(vu.token);
+                complete_call(&session.core, authorized.as_ref().unwrap_or(method), answer).await
             }
-            Call::StreamOp(stream, StreamOp::Open(method))
-                if let Some(own) = method.with_token(vu.token) =>
+            Call::Stream { id, operation: StreamOp::Open(method) }
+                if let Some(authorized) = method.with_token(vu.token) =>
             {
-                session.part(*stream, &StreamOp::Open(own), answer).await
+                session.run(*id, &StreamOp::Open(authorized), answer).await
             }
-            Call::StreamOp(stream, part) => session.part(*stream, part, answer).await,
+            Call::Stream { id, operation } => session.run(*id, operation, answer).await,
         }
     }
 }

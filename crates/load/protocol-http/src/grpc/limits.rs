@@ -2,11 +2,10 @@
 
 use serde_json::Value;
 
+use crate::grpc::framing::{PREFIX_BYTES, framed_length};
 use crate::grpc::status::Status;
 
-/// The flag and the length before each message.
-const PREFIX_BYTES: usize = 5;
-
+/// The maximum size of a single message in each direction, in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     send: u64,
@@ -14,6 +13,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
+    pub(super) const NONE: Self = Self { send: u64::MAX, receive: u64::MAX };
+
     pub(super) fn read(keys: &Value) -> Self {
         let limit = |name: &str| keys.get(name).and_then(Value::as_u64).unwrap_or(u64::MAX);
         Self { send: limit("send_max"), receive: limit("receive_max") }
@@ -21,29 +22,24 @@ impl Limits {
 
     /// The status of a call that would send these messages, if one is too large.
     pub(super) fn refuses_to_send(self, framed: &[u8]) -> Option<Status> {
-        exceeded(framed, self.send, "maxSendSize")
+        oversize_status(framed, self.send, "maxSendSize")
     }
 
+    /// The status of a call that has received these messages, if one is too large.
     pub(super) fn refuses_to_receive(self, framed: &[u8]) -> Option<Status> {
-        exceeded(framed, self.receive, "maxReceiveSize")
+        oversize_status(framed, self.receive, "maxReceiveSize")
     }
 }
 
-fn exceeded(mut framed: &[u8], most: u64, name: &str) -> Option<Status> {
+fn oversize_status(mut framed: &[u8], limit: u64, option: &str) -> Option<Status> {
     while let Some(length) = framed_length(framed) {
         let bytes = length - PREFIX_BYTES;
-        if bytes as u64 > most {
+        if bytes as u64 > limit {
             return Some(Status::exhausted(format!(
-                "a message has {bytes} bytes, and {name} is {most}"
+                "a message has {bytes} bytes, and {option} is {limit}"
             )));
         }
         framed = &framed[length..];
     }
     None
-}
-
-/// The length of the first message including its prefix; `None` if it is incomplete.
-pub(crate) fn framed_length(bytes: &[u8]) -> Option<usize> {
-    let length = u32::from_be_bytes(bytes.get(1..5)?.try_into().ok()?);
-    Some(5 + usize::try_from(length).ok()?).filter(|length| bytes.len() >= *length)
 }

@@ -1,45 +1,31 @@
-//! The types of gRPC services: built in, or compiled from the files of a test.
+//! The schemas of gRPC services: built in, compiled from a test's files, or sent by a server.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use hyperscale_model::BlobHash;
-use hyperscale_protocol::{Files, Keys};
+use hyperscale_protocol::{Files, Keys, PrepareError};
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use protox::Compiler;
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 use serde_json::Value;
 
-use crate::grpc::messages;
+use crate::grpc::errors::SchemaError;
+use crate::grpc::unknown_any::add_wrapper_type;
 
 /// Maximum number of cached schemas per thread.
-pub(crate) const SCHEMAS_MAX: usize = 64;
-
-/// The files of a test, by the names that they import each other with.
-pub(crate) struct OwnFiles(Vec<(String, String)>);
-
-impl FileResolver for OwnFiles {
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        // Imports and the paths of a test file are relative to different directories.
-        let is_it = |path: &str| {
-            path == name || path.strip_suffix(name).is_some_and(|folder| folder.ends_with('/'))
-        };
-        match self.0.iter().find(|(path, _)| is_it(path)) {
-            Some((_, source)) => File::from_source(name, source),
-            None => Err(protox::Error::file_not_found(name)),
-        }
-    }
-}
+const SCHEMAS_MAX: usize = 64;
 
 /// The services of health checks and of reflection, which need no file.
-pub(crate) const BUILT_IN: [(&str, &str); 3] = [
+const BUILT_IN: [(&str, &str); 3] = [
     ("health.proto", HEALTH),
     ("reflection.proto", REFLECTION),
     ("reflection_old.proto", OLD_REFLECTION),
 ];
 
-pub(crate) const HEALTH: &str = r#"
+const HEALTH: &str = r#"
 syntax = "proto3";
 package grpc.health.v1;
 message HealthCheckRequest { string service = 1; }
@@ -69,71 +55,101 @@ service ServerReflection { rpc ServerReflectionInfo(stream Ask) returns (stream 
         )
     };
 }
-pub(crate) const REFLECTION: &str = reflection!("v1");
-pub(crate) const OLD_REFLECTION: &str = reflection!("v1alpha");
+const REFLECTION: &str = reflection!("v1");
+const OLD_REFLECTION: &str = reflection!("v1alpha");
 
 thread_local! {
+    /// Compiled schemas, keyed by the hashes of their files. A step with placeholders is prepared
+    /// for every call, and must not compile its files each time.
     static SCHEMAS: RefCell<BTreeMap<Vec<BlobHash>, DescriptorPool>> = RefCell::default();
 }
 
-/// The schema in files, compiled once for each thread.
-pub(crate) fn schema(keys: &Value, files: &Files) -> Result<DescriptorPool, String> {
-    let named = Keys(keys).files("proto", files)?;
-    let hashes: Vec<BlobHash> = named.iter().map(|(_, hash, _)| *hash).collect();
-    if let Some(known) = SCHEMAS.with_borrow(|known| known.get(&hashes).cloned()) {
-        return Ok(known);
+/// Returns the schema in a step's `proto` files, or the built-in schema if it has none.
+pub(super) fn load_schema(keys: &Keys<'_>, files: &Files) -> Result<DescriptorPool, PrepareError> {
+    let proto_files = keys.files("proto", files)?;
+    let hashes: Vec<BlobHash> = proto_files.iter().map(|(_, hash, _)| *hash).collect();
+    if let Some(pool) = SCHEMAS.with_borrow(|cache| cache.get(&hashes).cloned()) {
+        return Ok(pool);
     }
-    let mut pool = DescriptorPool::new();
-    let mut sources = Vec::with_capacity(named.len());
-    for (name, _, bytes) in named {
-        if name.ends_with(".protoset") {
-            pool.decode_file_descriptor_set(&*bytes)
-                .map_err(|error| format!("`{name}`: {error}"))?;
-            continue;
+
+    let pool = build_pool(proto_files).map_err(PrepareError::protocol)?;
+    SCHEMAS.with_borrow_mut(|cache| {
+        if cache.len() >= SCHEMAS_MAX {
+            cache.clear();
         }
-        let source = hyperscale_charset::decode_or_guess(&bytes)
-            .map_err(|error| format!("`{name}`: {error}"))?;
-        sources.push((name, source.with_line_feeds().into_owned()));
-    }
-    if !sources.is_empty() || hashes.is_empty() {
-        pool.add_file_descriptor_set(compile(sources)?).map_err(|error| error.to_string())?;
-    }
-    messages::allow_unknown_types(&mut pool)?;
-    SCHEMAS.with_borrow_mut(|known| {
-        if known.len() >= SCHEMAS_MAX {
-            known.clear();
-        }
-        known.insert(hashes, pool.clone());
+        cache.insert(hashes, pool.clone());
     });
     Ok(pool)
 }
 
-/// Compiles the first file with its imports, or the built-in services if there is none.
-pub(crate) fn compile(mut sources: Vec<(String, String)>) -> Result<FileDescriptorSet, String> {
-    let mut opened: Vec<String> = sources.iter().map(|(name, _)| name.clone()).take(1).collect();
-    if sources.is_empty() {
-        opened = BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
-        sources = BUILT_IN.map(|(name, source)| (name.to_owned(), source.to_owned())).into();
-    }
-    let mut resolver = ChainFileResolver::new();
-    resolver.add(OwnFiles(sources));
-    resolver.add(GoogleFileResolver::new());
-    let mut compiler = Compiler::with_file_resolver(resolver);
-    compiler.include_imports(true);
-    compiler.open_files(opened).map_err(|error| match error.is_file_not_found() {
-        true => format!("{error}; list each imported file in `proto`, after the first"),
-        false => error.to_string(),
-    })?;
-    Ok(compiler.file_descriptor_set())
+pub(super) fn built_in_schema() -> Result<DescriptorPool, PrepareError> {
+    load_schema(&Keys(&Value::Null), &Files::new())
 }
 
-/// Links the files that a server has sent. Those of grpc-js do not name their imports, so if that
-/// fails, each file imports all that could be linked before it.
-pub(crate) fn linked(mut files: Vec<FileDescriptorProto>) -> Result<DescriptorPool, String> {
+/// Combines precompiled `.protoset` files and `.proto` sources into one schema.
+fn build_pool(files: Vec<(String, BlobHash, Bytes)>) -> Result<DescriptorPool, SchemaError> {
+    let is_built_in = files.is_empty();
     let mut pool = DescriptorPool::new();
-    let Err(error) = pool.add_file_descriptor_protos(files.iter().cloned()) else {
-        return Ok(pool);
-    };
+    let mut sources = Vec::with_capacity(files.len());
+
+    for (path, _, bytes) in files {
+        if path.ends_with(".protoset") {
+            pool.decode_file_descriptor_set(&*bytes)
+                .map_err(|cause| SchemaError::InvalidProtoset { path, cause })?;
+        } else {
+            sources.push(ProtoSource::decode(path, &bytes)?);
+        }
+    }
+
+    if is_built_in || !sources.is_empty() {
+        pool.add_file_descriptor_set(compile(sources)?)?;
+    }
+    add_wrapper_type(&mut pool)?;
+    Ok(pool)
+}
+
+/// Compiles the first file with its imports, or the built-in services if there is no file.
+pub(super) fn compile(mut sources: Vec<ProtoSource>) -> Result<FileDescriptorSet, SchemaError> {
+    let mut root_paths = Vec::new();
+    if let Some(first) = sources.first() {
+        root_paths.push(first.path.clone());
+    } else {
+        for (path, text) in BUILT_IN {
+            root_paths.push(path.to_owned());
+            sources.push(ProtoSource { path: path.to_owned(), text: text.to_owned() });
+        }
+    }
+
+    let mut resolver = ChainFileResolver::new();
+    resolver.add(SourceResolver { sources });
+    resolver.add(GoogleFileResolver::new());
+
+    let mut compiler = Compiler::with_file_resolver(resolver);
+    compiler.include_imports(true);
+    match compiler.open_files(root_paths) {
+        Ok(compiler) => Ok(compiler.file_descriptor_set()),
+        Err(error) if error.is_file_not_found() => Err(SchemaError::MissingImport(error)),
+        Err(error) => Err(SchemaError::Compile(error)),
+    }
+}
+
+/// Builds a schema from the files that a server has sent through reflection.
+pub(super) fn link_reflected_files(
+    files: Vec<FileDescriptorProto>,
+) -> Result<DescriptorPool, SchemaError> {
+    let mut pool = DescriptorPool::new();
+    if let Err(error) = pool.add_file_descriptor_protos(files.iter().cloned()) {
+        pool = link_without_imports(files).ok_or(error)?;
+    }
+
+    add_wrapper_type(&mut pool)?;
+    Ok(pool)
+}
+
+/// Links files that do not declare their imports, as grpc-js sends them. Each file is made to
+/// import all files that are already linked, and a file that still fails is retried in the next
+/// round. Returns `None` if a round makes no progress.
+fn link_without_imports(mut files: Vec<FileDescriptorProto>) -> Option<DescriptorPool> {
     let mut pool = DescriptorPool::new();
     while !files.is_empty() {
         let before = files.len();
@@ -144,8 +160,45 @@ pub(crate) fn linked(mut files: Vec<FileDescriptorProto>) -> Result<DescriptorPo
             pool.add_file_descriptor_proto(file).is_err()
         });
         if files.len() == before {
-            return Err(error.to_string());
+            return None;
         }
     }
-    Ok(pool)
+    Some(pool)
+}
+
+/// A `.proto` file.
+pub(super) struct ProtoSource {
+    pub(super) path: String,
+    pub(super) text: String,
+}
+
+impl ProtoSource {
+    fn decode(path: String, bytes: &[u8]) -> Result<Self, SchemaError> {
+        match hyperscale_charset::decode_or_guess(bytes) {
+            Ok(text) => Ok(Self { path, text: text.with_line_feeds().into_owned() }),
+            Err(cause) => Err(SchemaError::InvalidEncoding { path, cause }),
+        }
+    }
+
+    /// Imports and the paths in a test file are relative to different directories, so an import
+    /// matches the last segments of the path.
+    fn matches_import(&self, import: &str) -> bool {
+        self.path
+            .strip_suffix(import)
+            .is_some_and(|folder| folder.is_empty() || folder.ends_with('/'))
+    }
+}
+
+/// Lets the compiler read files from memory.
+struct SourceResolver {
+    sources: Vec<ProtoSource>,
+}
+
+impl FileResolver for SourceResolver {
+    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
+        match self.sources.iter().find(|source| source.matches_import(name)) {
+            Some(source) => File::from_source(name, &source.text),
+            None => Err(protox::Error::file_not_found(name)),
+        }
+    }
 }

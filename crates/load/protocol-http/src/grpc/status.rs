@@ -7,8 +7,11 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, clock};
 use hyperscale_protocol::Answer;
 
+use crate::grpc::errors::ResponseError;
 use crate::http2::Reply;
 
+// Status codes of gRPC.
+const OK: u32 = 0;
 const CANCELLED: u32 = 1;
 const UNKNOWN: u32 = 2;
 const DEADLINE_EXCEEDED: u32 = 4;
@@ -19,7 +22,7 @@ const INTERNAL: u32 = 13;
 pub(super) const UNAVAILABLE: u32 = 14;
 const UNAUTHENTICATED: u32 = 16;
 
-/// Error codes of HTTP/2.
+// Error codes of HTTP/2.
 const CANCEL: u32 = 8;
 const ENHANCE_YOUR_CALM: u32 = 11;
 const INADEQUATE_SECURITY: u32 = 12;
@@ -31,34 +34,32 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// The status of a call whose deadline is `due`. A call whose connection failed has none.
-    pub(super) fn of(end: Result<Reply, Failure>, due: Option<Instant>) -> Result<Self, Failure> {
-        let (code, message) = match end {
-            Ok(Reply { grpc: Some(status), .. }) => status,
-            Ok(Reply { response, .. }) => {
-                let code = match response.status {
-                    400 => INTERNAL,
-                    401 => UNAUTHENTICATED,
-                    403 => PERMISSION_DENIED,
-                    404 => UNIMPLEMENTED,
-                    429 | 502..=504 => UNAVAILABLE,
-                    _ => UNKNOWN,
-                };
-                (code, format!("the response has HTTP status {} and none of gRPC", response.status))
-            }
+    /// Returns the status of a call that has ended. A connection failure has no status, and is
+    /// passed on.
+    pub(super) fn of(
+        end: Result<Reply, Failure>,
+        deadline: Option<Instant>,
+    ) -> Result<Self, Failure> {
+        match end {
+            Ok(Reply { grpc: Some((code, message)), .. }) => Ok(Self { code, message }),
+            Ok(Reply { response, .. }) => Ok(Self::from_http_status(response.status)),
             Err(Failure { kind: FailureKind::StreamReset(error), message, .. }) => {
-                let code = match error {
-                    CANCEL if due.is_some_and(|due| clock::now() >= due) => DEADLINE_EXCEEDED,
-                    CANCEL => CANCELLED,
-                    ENHANCE_YOUR_CALM => RESOURCE_EXHAUSTED,
-                    INADEQUATE_SECURITY => PERMISSION_DENIED,
-                    _ => INTERNAL,
-                };
-                (code, message)
+                Ok(Self { code: code_for_reset(error, deadline), message })
             }
-            Err(failure) => return Err(failure),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    fn from_http_status(status: u16) -> Self {
+        let code = match status {
+            400 => INTERNAL,
+            401 => UNAUTHENTICATED,
+            403 => PERMISSION_DENIED,
+            404 => UNIMPLEMENTED,
+            429 | 502..=504 => UNAVAILABLE,
+            _ => UNKNOWN,
         };
-        Ok(Self { code, message })
+        Self { code, message: format!("the response has HTTP status {status} and no gRPC status") }
     }
 
     pub(super) const fn exhausted(message: String) -> Self {
@@ -82,15 +83,30 @@ impl Status {
     /// `None` for success.
     pub(super) fn error(&self) -> Option<Failure> {
         let Self { code, message } = self;
-        let words = || format!("status {code} ({}): {message}", name_of(*code));
-        (*code != 0).then(|| Failure::new(Outcome::Rejected, words()))
+        if *code == OK {
+            return None;
+        }
+
+        let message = format!("status {code} ({}): {message}", name_of(*code));
+        Some(Failure::new(Outcome::Rejected, message))
     }
 }
 
-/// The failure of a call whose response does not match its method.
-pub(super) fn invalid(why: String, answer: &Answer<'_>) -> Failure {
+/// Records the status of a call whose response is invalid, and returns its failure.
+pub(super) fn invalid_response(error: &ResponseError, answer: &Answer<'_>) -> Failure {
     answer.trace.status.set(u16::try_from(INTERNAL).ok());
-    Failure::new(Outcome::Protocol, why)
+    Failure::new(Outcome::Protocol, error.to_string())
+}
+
+/// Maps the HTTP/2 error code of a reset stream to a gRPC status code.
+fn code_for_reset(error: u32, deadline: Option<Instant>) -> u32 {
+    match error {
+        CANCEL if deadline.is_some_and(|deadline| clock::now() >= deadline) => DEADLINE_EXCEEDED,
+        CANCEL => CANCELLED,
+        ENHANCE_YOUR_CALM => RESOURCE_EXHAUSTED,
+        INADEQUATE_SECURITY => PERMISSION_DENIED,
+        _ => INTERNAL,
+    }
 }
 
 /// The names of status codes, as gRPC's own tools print them.

@@ -1,0 +1,133 @@
+//! Makes a call that starts and ends within one step.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, clock};
+use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
+use serde_json::{Value, json};
+
+use crate::grpc::channel::{Core, Server};
+use crate::grpc::errors::ResponseError;
+use crate::grpc::messages::ResponseType;
+use crate::grpc::method::{Method, ResolvedMethod};
+use crate::grpc::reflection::describe_service;
+use crate::grpc::status::{Status, invalid_response};
+use crate::http::head::values;
+use crate::http::resend::Resend;
+use crate::http2::{Reply, Request};
+
+/// Sends all request messages, and reads the response to its end.
+pub(super) async fn complete_call(
+    core: &Core,
+    method: &Method,
+    answer: &mut Answer<'_>,
+) -> Result<Outcome, Failure> {
+    let resolved = resolve_method(core, method, answer).await?;
+    // A request that exceeds the client's size limit is not sent.
+    if let Some(status) = resolved.too_large.clone() {
+        return Ok(status.report(answer));
+    }
+
+    // The binary body is useful only as a whole, and only if checks or captures read its JSON.
+    let needs_body = answer.looks();
+    let keep = if needs_body { Keep::All(KEPT_BYTES_MAX) } else { Keep::Nothing };
+    let original_keep = std::mem::replace(&mut answer.keep, keep);
+    if resolved.output.is_stream {
+        // Track when the parts of the response arrive.
+        answer.trace.pace().restart();
+    }
+
+    let deadline = method.deadline.map(|timeout| clock::now() + timeout);
+    let reply = exchange(core, &method.server, &resolved.request, answer).await;
+    answer.keep = original_keep;
+
+    let outcome = report_status(resolved, reply, deadline, answer)?;
+    // The body is dropped if there is no memory left for it.
+    if needs_body && !answer.kept.is_dropped {
+        replace_body_with_json(&resolved.output, outcome, answer)?;
+    }
+    Ok(outcome)
+}
+
+/// Returns the types of a method, and asks the server for them if they are not known yet.
+pub(super) async fn resolve_method<'a>(
+    core: &Core,
+    method: &'a Method,
+    answer: &mut Answer<'_>,
+) -> Result<&'a ResolvedMethod, Failure> {
+    if let Some(resolved) = method.resolved.get() {
+        return Ok(resolved);
+    }
+
+    let start = clock::now();
+    let service = Box::pin(describe_service(core, method)).await?;
+    // Reflection does not count toward the step's latency.
+    answer.own_time = clock::now() - start;
+    method.resolve(&service).map_err(broken)
+}
+
+/// Sends a request, and resends it for as long as the server refuses it without processing it.
+async fn exchange(
+    core: &Core,
+    server: &Rc<Server>,
+    request: &Request,
+    answer: &mut Answer<'_>,
+) -> Result<Reply, Failure> {
+    let mut resend = Resend::default();
+    loop {
+        let connection = core.connection(server, answer).await?;
+        let pause = match connection.exchange(request, answer).await {
+            Ok(reply) => return Ok(reply),
+            Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
+        };
+        Resend::wait(pause).await;
+    }
+}
+
+/// Records the gRPC status of a finished call, and returns the step's outcome.
+fn report_status(
+    method: &ResolvedMethod,
+    reply: Result<Reply, Failure>,
+    deadline: Option<Instant>,
+    answer: &mut Answer<'_>,
+) -> Result<Outcome, Failure> {
+    let has_message = reply.as_ref().is_ok_and(|reply| reply.has_body);
+    let server_status = Status::of(reply, deadline)?;
+    let status = method.limits.refuses_to_receive(&answer.kept.body).unwrap_or(server_status);
+
+    let outcome = status.report(answer);
+    if outcome == Outcome::Ok && !method.output.is_stream && !has_message {
+        return Err(invalid_response(&ResponseError::NoMessage, answer));
+    }
+    Ok(outcome)
+}
+
+/// Converts the kept response to the JSON that checks and captures read.
+fn replace_body_with_json(
+    output: &ResponseType,
+    outcome: Outcome,
+    answer: &mut Answer<'_>,
+) -> Result<(), Failure> {
+    let KeptResponse { head, body, size, .. } = &*answer.kept;
+    let decoded = if *size > body.len() as u64 {
+        Err(ResponseError::TooLarge { size: *size })
+    } else {
+        output.decode_body(body, values(head, "grpc-encoding").next())
+    };
+
+    let json = match decoded {
+        Ok(json) => json,
+        Err(error) if outcome == Outcome::Ok => return Err(invalid_response(&error, answer)),
+        // The call has already failed, and its status is a better explanation than the body, which
+        // may be truncated or a proxy's error page.
+        Err(_) if output.is_stream => json!([]),
+        Err(_) => Value::Null,
+    };
+
+    let head = String::from_utf8_lossy(head).into_owned();
+    answer.keep_message(&head, json.to_string().as_bytes());
+    Ok(())
+}

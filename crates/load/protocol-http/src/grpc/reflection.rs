@@ -1,0 +1,189 @@
+//! Server reflection: asks a server for the schema of a service when the step has no `proto` files.
+//!
+//! The queries are ordinary gRPC calls. Their message types are defined in [`super::schema`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use base64::Engine as _;
+use hyperscale_model::Outcome;
+use hyperscale_net::Failure;
+use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, PrepareError, Trace};
+use prost_reflect::prost::Message as _;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, ServiceDescriptor};
+use serde_json::{Value, json};
+
+use crate::grpc::channel::{Core, ReflectedService};
+use crate::grpc::errors::SchemaError;
+use crate::grpc::invoke::complete_call;
+use crate::grpc::method::Method;
+use crate::grpc::schema::{built_in_schema, link_reflected_files};
+use crate::grpc::status;
+
+const SERVICE_V1: &str = "grpc.reflection.v1.ServerReflection";
+const SERVICE_V1_ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
+/// Maximum number of files that are fetched for one service.
+const FILES_MAX: usize = 1_000;
+
+type FilesByName = BTreeMap<String, FileDescriptorProto>;
+
+/// The reason why reflection produced no schema. In the messages, "it" is the server.
+#[derive(Debug, thiserror::Error)]
+enum ReflectionError {
+    /// The server is unreachable or unavailable, so `proto` files would not help.
+    #[error("{}", .0.message)]
+    Unavailable(Failure),
+    #[error("{}", .0.message)]
+    InvalidResponse(Failure),
+    /// The call ended with an error status.
+    #[error("{reason}")]
+    Rejected { reason: String },
+    /// The call succeeded, but its response reports an error, such as an unknown symbol.
+    #[error("{message}")]
+    ErrorResponse { message: String },
+    #[error("it sent no files")]
+    NoFiles,
+    #[error("it has more than {FILES_MAX} files")]
+    TooManyFiles,
+    #[error("it does not send {query}")]
+    FileOmitted { query: Value },
+    #[error(transparent)]
+    Prepare(#[from] PrepareError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Base64(#[from] base64::DecodeError),
+    #[error(transparent)]
+    Descriptor(#[from] prost_reflect::prost::DecodeError),
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+}
+
+impl ReflectionError {
+    fn into_failure(self, service: &str) -> Failure {
+        match self {
+            Self::Unavailable(failure) => failure,
+            cause => broken(format_args!(
+                "the server does not describe `{service}`, so `proto` is needed: {cause}"
+            )),
+        }
+    }
+}
+
+/// Returns the descriptor of a method's service. Each CPU core fetches it once per server.
+pub(super) async fn describe_service(
+    core: &Core,
+    method: &Method,
+) -> Result<ServiceDescriptor, Failure> {
+    let Method { server, service, .. } = method;
+
+    // The lock is held while fetching, so that other VUs wait instead of sending the same queries.
+    let mut cache = core.reflected.lock().await;
+    let pool = match cache.iter().find(|entry| entry.server == *server && entry.name == *service) {
+        Some(entry) => entry.pool.clone(),
+        None => {
+            let pool =
+                fetch_schema(core, method).await.map_err(|error| error.into_failure(service))?;
+            cache.push(ReflectedService {
+                server: Rc::clone(server),
+                name: service.clone(),
+                pool: pool.clone(),
+            });
+            pool
+        }
+    };
+
+    pool.get_service_by_name(service)
+        .ok_or_else(|| broken(format_args!("the server describes no service `{service}`")))
+}
+
+/// Fetches the file that defines a method's service, and then its imports until none is missing.
+async fn fetch_schema(core: &Core, method: &Method) -> Result<DescriptorPool, ReflectionError> {
+    let mut reflection_service = SERVICE_V1;
+    let mut files = FilesByName::new();
+    let mut queries = vec![json!({ "fileContainingSymbol": method.service })];
+
+    while let Some(query) = queries.pop() {
+        match send_query(core, method, reflection_service, &query).await {
+            Ok(responses) => add_files(&responses, &mut files)?,
+            // Many servers have only the older version, so repeat the query with that.
+            Err(ReflectionError::Rejected { .. }) if reflection_service == SERVICE_V1 => {
+                reflection_service = SERVICE_V1_ALPHA;
+                queries.push(query);
+                continue;
+            }
+            Err(error) => return Err(error),
+        }
+
+        if queries.is_empty() {
+            queries = queries_for_missing_imports(&files);
+            // If the server omits a requested file, asking again would loop forever.
+            if queries.contains(&query) {
+                return Err(ReflectionError::FileOmitted { query });
+            }
+        }
+    }
+
+    Ok(link_reflected_files(files.into_values().collect())?)
+}
+
+/// Sends one query to the server of `method`, and returns the response messages as a JSON list.
+async fn send_query(
+    core: &Core,
+    method: &Method,
+    reflection_service: &str,
+    query: &Value,
+) -> Result<Value, ReflectionError> {
+    let call = method.for_reflection(reflection_service, "ServerReflectionInfo", json!([query]));
+    if let Some(service) = built_in_schema()?.get_service_by_name(reflection_service) {
+        call.resolve(&service)?;
+    }
+
+    // A separate trace keeps the query out of the step's metrics.
+    let trace = Trace::default();
+    let mut kept = KeptResponse::default();
+    let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
+    let result = complete_call(core, &call, &mut answer).await;
+    let outcome = result.map_err(|failure| match failure.outcome {
+        Outcome::Protocol => ReflectionError::InvalidResponse(failure),
+        _ => ReflectionError::Unavailable(failure),
+    })?;
+
+    let reason = std::mem::take(&mut answer.reason);
+    if trace.status.get().map(u32::from) == Some(status::UNAVAILABLE) {
+        return Err(ReflectionError::Unavailable(Failure::new(outcome, reason)));
+    }
+    if outcome != Outcome::Ok {
+        return Err(ReflectionError::Rejected { reason });
+    }
+    Ok(serde_json::from_slice(&kept.body)?)
+}
+
+/// Decodes the file descriptors in the first response message.
+fn add_files(responses: &Value, files: &mut FilesByName) -> Result<(), ReflectionError> {
+    let Some(encoded_files) = responses.pointer("/0/files/file").and_then(Value::as_array) else {
+        return Err(match responses.pointer("/0/problem/message").and_then(Value::as_str) {
+            Some(message) => ReflectionError::ErrorResponse { message: message.to_owned() },
+            None => ReflectionError::NoFiles,
+        });
+    };
+
+    for encoded in encoded_files.iter().filter_map(Value::as_str) {
+        let bytes = base64::engine::general_purpose::STANDARD.decode(encoded)?;
+        let file = FileDescriptorProto::decode(bytes.as_slice())?;
+        files.insert(file.name().to_owned(), file);
+    }
+
+    if files.len() > FILES_MAX {
+        return Err(ReflectionError::TooManyFiles);
+    }
+    Ok(())
+}
+
+fn queries_for_missing_imports(files: &FilesByName) -> Vec<Value> {
+    let imports = files.values().flat_map(|file| &file.dependency);
+    let missing: BTreeSet<&String> = imports.filter(|name| !files.contains_key(*name)).collect();
+    missing.into_iter().map(|name| json!({ "fileByFilename": name })).collect()
+}

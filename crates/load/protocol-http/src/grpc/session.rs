@@ -1,0 +1,164 @@
+//! The streams that a VU keeps open between steps.
+//!
+//! A test file has one stream, and each of its steps counts as a request. A script can have several
+//! streams, and each stream counts as one request, whose outcome is reported when it is closed.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use hyperscale_model::Outcome;
+use hyperscale_net::Failure;
+use hyperscale_protocol::{Answer, EventKind};
+
+use crate::grpc::call::{StreamOp, TEST_FILE_STREAM};
+use crate::grpc::channel::Core;
+use crate::grpc::stream::{Stream, no_stream};
+
+/// Maximum number of streams per VU.
+const STREAMS_MAX: usize = 1_000;
+
+pub(crate) struct Session {
+    pub(super) core: Rc<Core>,
+    streams: BTreeMap<u64, Stream>,
+}
+
+/// Input on one of a script's streams.
+struct StreamEvent {
+    id: u64,
+    /// A length-prefixed message, or `None` if the stream has ended.
+    framed: Option<Vec<u8>>,
+}
+
+impl Session {
+    pub(super) fn new(core: &Rc<Core>) -> Self {
+        Self { core: Rc::clone(core), streams: BTreeMap::new() }
+    }
+
+    pub(super) fn end_iteration(&self) {
+        self.streams.values().for_each(Stream::end_iteration);
+    }
+
+    /// Performs a step's operation on the stream with this ID.
+    pub(super) async fn run(
+        &mut self,
+        id: u64,
+        operation: &StreamOp,
+        answer: &mut Answer<'_>,
+    ) -> Result<Outcome, Failure> {
+        let core = &self.core;
+        match operation {
+            StreamOp::Open(method) => {
+                if self.streams.len() >= STREAMS_MAX {
+                    let message = format!("a VU can have {STREAMS_MAX} gRPC streams");
+                    return Err(Failure::new(Outcome::Connect, message));
+                }
+
+                let stream = Stream::open(core, method, answer).await?;
+                self.streams.insert(id, stream);
+                // A test file's step ends here without a response, so it measures no latency.
+                answer.trace.is_one_way.set(id == TEST_FILE_STREAM);
+            }
+
+            // In a test file, a missing stream is an error.
+            StreamOp::RoundTrip { send, expect } => {
+                let stream = self.streams.get_mut(&id).ok_or_else(no_stream)?;
+                let result =
+                    stream.round_trip(core, send.as_ref(), expect.as_deref(), answer).await;
+
+                // This step reports the stream's end, so the watch must not count it again.
+                if !matches!(result, Ok(Outcome::Ok)) && stream.duplex.is_over() {
+                    stream.watch.turn_off();
+                }
+                return result;
+            }
+            StreamOp::HalfCloseAndWait => {
+                let mut stream = self.streams.remove(&id).ok_or_else(no_stream)?;
+                // The stream may have failed between steps, and that failure counts only once.
+                if stream.watch.has_reported() {
+                    return Ok(Outcome::Ok);
+                }
+                stream.watch.turn_off();
+
+                stream.duplex.set_pace(answer.trace.pace());
+                stream.send_required_message(answer).await?;
+                stream.half_close();
+
+                // The status follows the last message, so discard the unread messages.
+                while stream.next_message(core, answer).await?.is_some() {}
+                return stream.outcome(answer).unwrap_or_else(|| Err(no_stream()));
+            }
+
+            // A script learns from an event that a stream has ended, so a missing stream is
+            // ignored.
+            StreamOp::Send(message) => {
+                if let Some(stream) = self.streams.get_mut(&id) {
+                    stream.reopen_if_refused(core, answer).await?;
+                    stream.send(message, answer).await?;
+                }
+            }
+            StreamOp::HalfClose => {
+                if let Some(stream) = self.streams.get_mut(&id) {
+                    stream.half_close();
+                }
+            }
+            StreamOp::Listen(ids) => self.listen(ids, answer).await?,
+            StreamOp::Close { has_timed_out } => return self.close(id, *has_timed_out, answer),
+        }
+        Ok(Outcome::Ok)
+    }
+
+    /// Removes a script's stream, which cancels it if it is still open, and returns its outcome.
+    fn close(
+        &mut self,
+        id: u64,
+        has_timed_out: bool,
+        answer: &mut Answer<'_>,
+    ) -> Result<Outcome, Failure> {
+        let Some(mut stream) = self.streams.remove(&id) else { return Ok(Outcome::Ok) };
+        if let Some(status) = stream.too_large.take() {
+            return Ok(status.report(answer));
+        }
+
+        match stream.outcome(answer) {
+            Some(outcome) => outcome,
+            None if has_timed_out => Err(Failure::new(Outcome::Timeout, "request timeout")),
+            None => Ok(Outcome::Ok),
+        }
+    }
+
+    /// Waits until one of these streams receives a message or ends, and stores that event in
+    /// `answer`.
+    async fn listen(&mut self, ids: &[u64], answer: &mut Answer<'_>) -> Result<(), Failure> {
+        loop {
+            let StreamEvent { id, framed } = poll_fn(|cx| self.poll_any(cx, ids)).await;
+            let stream = self.streams.get_mut(&id).ok_or_else(no_stream)?;
+            stream.too_large =
+                framed.as_ref().and_then(|framed| stream.method.limits.refuses_to_receive(framed));
+
+            match framed {
+                Some(framed) if stream.too_large.is_none() => {
+                    answer.keep_event(id, EventKind::Text, stream.decode(&framed)?.as_bytes());
+                }
+                None if matches!(stream.reopen_if_refused(&self.core, answer).await, Ok(true)) => {
+                    continue;
+                }
+                // The stream has ended for good, or a message was too large. Closing it reports
+                // why.
+                _ => answer.keep_event(id, EventKind::End(None), &[]),
+            }
+            return Ok(());
+        }
+    }
+
+    fn poll_any(&mut self, cx: &Context<'_>, ids: &[u64]) -> Poll<StreamEvent> {
+        for &id in ids {
+            let Some(stream) = self.streams.get_mut(&id) else { continue };
+            if let Poll::Ready(framed) = stream.poll_message(cx) {
+                return Poll::Ready(StreamEvent { id, framed });
+            }
+        }
+        Poll::Pending
+    }
+}
