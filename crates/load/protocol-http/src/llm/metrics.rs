@@ -17,6 +17,13 @@ pub(crate) enum Metric {
     FirstToolCall,
 }
 
+impl Metric {
+    /// Pairs a value with the metric's index, which is how a step reports a sample.
+    pub(super) const fn sample(self, value: f64) -> (usize, f64) {
+        (self as usize, value)
+    }
+}
+
 pub(crate) const METRICS: &[MetricSpec] = &[
     MetricSpec::time(
         "llm_first_token",

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// Bytes that a failure shows of the server's message.
+/// The maximum length of the server's message in a failure.
 const SHOWN_BYTES: usize = 300;
 
 #[derive(Deserialize)]
@@ -36,46 +36,60 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    /// Reads a body that is one message, or a stream of events with notifications before it.
+    /// Finds the reply to request `id`. The body is either a single message, or an event stream in
+    /// which other messages may precede the reply.
     pub(super) fn find(body: &str, id: u64) -> Option<Self> {
-        let list = match body.trim_start().starts_with('{') {
-            true => format!("[{body}]"),
-            false => sse::as_json(body),
+        let is_single_message = body.trim_start().starts_with('{');
+        let list = if is_single_message { format!("[{body}]") } else { sse::as_json(body) };
+        let entries: Vec<&RawValue> = serde_json::from_str(&list).ok()?;
+
+        for entry in entries {
+            let Ok(message) = serde_json::from_str::<Message<'_>>(entry.get()) else { continue };
+
+            // A server that cannot parse a request sends an error without an ID.
+            if let Some(error) = message.error
+                && (message.id == id || message.id.is_null())
+            {
+                return Some(Self::from_error(error.get()));
+            }
+            if let Some(result) = message.result
+                && message.id == id
+            {
+                return Some(Self::from_result(result.get()));
+            }
+        }
+        None
+    }
+
+    fn from_result(result: &str) -> Self {
+        Self { json: result.to_owned(), failure: tool_failure(result) }
+    }
+
+    fn from_error(error: &str) -> Self {
+        let fields: Value = serde_json::from_str(error).unwrap_or_default();
+        let text = truncate(fields["message"].as_str().unwrap_or(error));
+        let failure = match &fields["code"] {
+            Value::Null => format!("error: {text}"),
+            code => format!("error {code}: {text}"),
         };
-        let all: Vec<&RawValue> = serde_json::from_str(&list).ok()?;
-        let mut all =
-            all.iter().filter_map(|it| serde_json::from_str::<Message<'_>>(it.get()).ok());
-        all.find_map(|message| match message {
-            // A server that cannot read a request does not know its ID.
-            Message { error: Some(error), .. } if message.id == id || message.id.is_null() => {
-                let fields: Value = serde_json::from_str(error.get()).unwrap_or_default();
-                let text = shown(fields["message"].as_str().unwrap_or(error.get()));
-                let failure = Some(match &fields["code"] {
-                    Value::Null => format!("error: {text}"),
-                    code => format!("error {code}: {text}"),
-                });
-                Some(Self { json: error.get().to_owned(), failure })
-            }
-            Message { result: Some(result), .. } if message.id == id => {
-                Some(Self { json: result.get().to_owned(), failure: failure_of_tool(result.get()) })
-            }
-            _ => None,
-        })
+        Self { json: error.to_owned(), failure: Some(failure) }
     }
 }
 
-fn failure_of_tool(result: &str) -> Option<String> {
-    let ToolResult { content, .. } =
-        serde_json::from_str(result).ok().filter(|it: &ToolResult<'_>| it.is_error)?;
+/// A tool reports its own failure as a result with `isError`, not as a JSON-RPC error.
+fn tool_failure(result: &str) -> Option<String> {
+    let ToolResult { is_error, content } = serde_json::from_str(result).ok()?;
+    if !is_error {
+        return None;
+    }
+
     let content: Value =
-        content.and_then(|it| serde_json::from_str(it.get()).ok()).unwrap_or_default();
-    Some(format!(
-        "the tool returned `isError`: {}",
-        shown(content[0]["text"].as_str().unwrap_or(result))
-    ))
+        content.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default();
+    let text = truncate(content[0]["text"].as_str().unwrap_or(result));
+    Some(format!("the tool returned `isError`: {text}"))
 }
 
-fn shown(text: &str) -> &str {
+fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(SHOWN_BYTES)]
 }
 

@@ -1,0 +1,126 @@
+//! Reads the keys of an `mcp` step, and builds HTTP requests from them.
+
+use std::rc::Rc;
+
+use hyperscale_protocol::{Keys, PrepareError};
+use serde_json::Value;
+use url::Url;
+
+use crate::credentials::Credentials;
+use crate::http::request::{Address, PlainRequest, PreparedRequest};
+use crate::request_error::RequestError;
+
+/// Servers often redirect between `/mcp` and `/mcp/`.
+const REDIRECTS: u32 = 5;
+/// Headers that are sent unless the step overrides them.
+const DEFAULT_HEADERS: [(&str, &str); 2] =
+    [("content-type", "application/json"), ("accept", "application/json, text/event-stream")];
+
+/// A validated step.
+pub(crate) struct Call {
+    pub(super) endpoint: Rc<Endpoint>,
+    /// These two members of the JSON-RPC request, without braces. `None` if the step only closes.
+    pub(super) method_and_params: Option<String>,
+    pub(super) allows_errors: bool,
+    /// Whether the session ends after the step.
+    pub(super) closes: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("use `tool` with `arguments`, `method` with `params`, or `close`")]
+struct InvalidMcpAction;
+
+impl Call {
+    pub(super) fn read(keys: &Keys<'_>) -> Result<Self, PrepareError> {
+        let endpoint = Rc::new(Endpoint::read(keys)?);
+        let method_and_params = read_method_and_params(keys)?;
+
+        // Building a request reveals an invalid URL or header before the step runs.
+        endpoint.request("POST", String::new(), &[], None)?;
+
+        Ok(Self {
+            endpoint,
+            method_and_params,
+            allows_errors: keys.is_set("allow_errors"),
+            closes: keys.is_set("close"),
+        })
+    }
+}
+
+fn read_method_and_params(keys: &Keys<'_>) -> Result<Option<String>, PrepareError> {
+    // The names need JSON quoting, whereas `arguments` and `params` are already JSON.
+    let tool = keys.text("tool").map(Value::from);
+    let method = keys.text("method").map(Value::from);
+
+    match (tool, keys.text("arguments"), method, keys.text("params")) {
+        (Some(tool), arguments, None, None) => {
+            let arguments = arguments.as_deref().unwrap_or("{}");
+            Ok(Some(format!(
+                r#""method":"tools/call","params":{{"name":{tool},"arguments":{arguments}}}"#
+            )))
+        }
+        (None, None, Some(method), params) => {
+            let params = params.as_deref().unwrap_or("{}");
+            Ok(Some(format!(r#""method":{method},"params":{params}"#)))
+        }
+        (None, None, None, None) if keys.is_set("close") => Ok(None),
+        _ => Err(PrepareError::protocol(InvalidMcpAction)),
+    }
+}
+
+/// The settings that all HTTP requests of a step share.
+pub(super) struct Endpoint {
+    pub(super) url: Url,
+    /// The names are in lowercase.
+    headers: Vec<(String, String)>,
+    credentials: Credentials,
+}
+
+impl Endpoint {
+    fn read(keys: &Keys<'_>) -> Result<Self, PrepareError> {
+        let url = keys.text("url").unwrap_or_default();
+        let url = Url::parse(&url)
+            .map_err(|cause| RequestError::InvalidUrl { url: url.into(), cause })?;
+
+        let headers =
+            keys.pairs("headers").map(|(name, value)| (name.to_lowercase(), value)).collect();
+        let credentials =
+            Credentials::read(keys).map_err(|error| PrepareError::Protocol(error.into()))?;
+        Ok(Self { url, headers, credentials })
+    }
+
+    /// Builds an HTTP request with the step's headers and credentials.
+    pub(super) fn request(
+        &self,
+        method: &str,
+        body: String,
+        session_headers: &[(String, String)],
+        oauth_token: Option<&str>,
+    ) -> Result<PreparedRequest, PrepareError> {
+        let mut headers = Vec::new();
+        for (name, value) in DEFAULT_HEADERS {
+            if self.headers.iter().all(|(given, _)| given != name) {
+                headers.push((name.to_owned(), value.to_owned()));
+            }
+        }
+        headers.extend(self.headers.iter().chain(session_headers).cloned());
+
+        // Credentials come last, because an AWS signature covers the rest of the request.
+        let mut url = self.url.clone();
+        self.credentials
+            .add_to((method, &mut url, body.as_bytes()), &mut headers, oauth_token)
+            .map_err(|error| PrepareError::Protocol(error.into()))?;
+
+        let plain = PlainRequest {
+            method,
+            headers,
+            body: body.into_bytes(),
+            is_digest: false,
+            replaced_cookies: Vec::new(),
+            uses_go_cookies: false,
+        };
+        let mut request = PreparedRequest::plain(&Address::parse(url.as_str())?, plain)?;
+        request.redirects = REDIRECTS;
+        Ok(request)
+    }
+}

@@ -1,0 +1,198 @@
+//! The requests of an MCP session: initialization, method calls, and termination.
+
+use std::rc::Rc;
+
+use hyperscale_net::{Failure, clock};
+use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::{Answer, whole_body};
+use serde_json::{Value, json};
+use url::Url;
+
+use crate::http::request::PreparedRequest;
+use crate::http::session::{Http, Session};
+use crate::mcp::call::Endpoint;
+use crate::mcp::reply::Reply;
+
+/// The revision that the client asks for. The server may answer with an earlier one.
+const VERSION: &str = "2025-11-25";
+const SESSION_ID: &str = "mcp-session-id";
+const INITIALIZED: &str = r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
+
+/// Sends the MCP requests of one VU.
+#[derive(Default)]
+pub(super) struct Client {
+    pub(super) http_session: Session,
+    /// The JSON-RPC ID of the latest request.
+    last_id: u64,
+}
+
+impl Client {
+    /// Performs the MCP handshake, which counts as connection time.
+    pub(super) async fn initialize(
+        &mut self,
+        http: &Http,
+        server: &mut ServerSession,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        let start = clock::now();
+
+        let reply = self.call_method(http, server, &initialize_request(), answer).await?;
+        if let Some(reason) = reply.failure {
+            return Err(broken(format_args!("the server refused the session: {reason}")).into());
+        }
+        server.set_negotiated_headers(&reply.json, answer.kept.header(SESSION_ID));
+
+        self.send(http, server, "POST", INITIALIZED.to_owned(), answer).await?;
+        answer.trace.logged_in(start);
+        Ok(())
+    }
+
+    /// Sends a JSON-RPC request with a new ID, and returns the reply with that ID.
+    pub(super) async fn call_method(
+        &mut self,
+        http: &Http,
+        server: &ServerSession,
+        method_and_params: &str,
+        answer: &mut Answer<'_>,
+    ) -> Result<Reply, ExchangeError> {
+        self.last_id += 1;
+        let message = format!(r#"{{"jsonrpc":"2.0","id":{},{method_and_params}}}"#, self.last_id);
+        self.send(http, server, "POST", message, answer).await?;
+
+        let body = whole_body(answer.kept).map_err(broken)?;
+        Reply::find(&String::from_utf8_lossy(&body), self.last_id)
+            .ok_or_else(|| broken("the response ended without a JSON-RPC result").into())
+    }
+
+    /// Asks the server to delete the session.
+    pub(super) async fn terminate(
+        &mut self,
+        http: &Http,
+        server: &ServerSession,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        if !server.has_id() {
+            return Ok(());
+        }
+
+        match self.send(http, server, "DELETE", String::new(), answer).await {
+            // A server does not have to let clients end their sessions.
+            Err(ExchangeError::Status { status: 405, .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Sends one HTTP request, and leaves the response in `answer`.
+    async fn send(
+        &mut self,
+        http: &Http,
+        server: &ServerSession,
+        method: &str,
+        body: String,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        let request = server.request(method, body)?;
+        answer.trace.restart();
+        self.http_session.drop_broken();
+
+        match self.http_session.send_as_set(http, &request, answer).await?.status {
+            200..300 => Ok(()),
+            status => Err(ExchangeError::from_response(status, &answer.kept.body, self.last_id)),
+        }
+    }
+}
+
+fn initialize_request() -> String {
+    let client = json!({ "name": "hyperscale", "version": env!("CARGO_PKG_VERSION") });
+    let params = json!({ "protocolVersion": VERSION, "capabilities": {}, "clientInfo": client });
+    format!(r#""method":"initialize","params":{params}"#)
+}
+
+/// A VU's session with one server. It remembers the endpoint and the token of its latest step, so
+/// that it can be terminated when the VU stops.
+pub(super) struct ServerSession {
+    endpoint: Rc<Endpoint>,
+    oauth_token: Option<String>,
+    /// The headers with the protocol version and the session ID.
+    headers: Vec<(String, String)>,
+}
+
+impl ServerSession {
+    pub(super) fn new(endpoint: &Rc<Endpoint>, oauth_token: Option<&str>) -> Self {
+        Self {
+            endpoint: Rc::clone(endpoint),
+            oauth_token: oauth_token.map(str::to_owned),
+            headers: Vec::new(),
+        }
+    }
+
+    /// Switches to the headers and credentials of a new step.
+    pub(super) fn update(&mut self, endpoint: &Rc<Endpoint>, oauth_token: Option<&str>) {
+        self.endpoint = Rc::clone(endpoint);
+        self.oauth_token = oauth_token.map(str::to_owned);
+    }
+
+    pub(super) fn has_url(&self, url: &Url) -> bool {
+        self.endpoint.url == *url
+    }
+
+    /// Whether the server has assigned a session ID. A stateless server does not.
+    pub(super) fn has_id(&self) -> bool {
+        self.headers.iter().any(|(name, _)| name == SESSION_ID)
+    }
+
+    /// Records the parts of the `initialize` response that every later request must repeat.
+    fn set_negotiated_headers(&mut self, result: &str, session_id: Option<String>) {
+        let result: Value = serde_json::from_str(result).unwrap_or_default();
+        let version = result["protocolVersion"].as_str().unwrap_or(VERSION);
+        self.headers.push(("mcp-protocol-version".to_owned(), version.to_owned()));
+
+        if let Some(id) = session_id {
+            self.headers.push((SESSION_ID.to_owned(), id));
+        }
+    }
+
+    fn request(&self, method: &str, body: String) -> Result<PreparedRequest, Failure> {
+        let token = self.oauth_token.as_deref();
+        self.endpoint.request(method, body, &self.headers, token).map_err(broken)
+    }
+}
+
+/// The reason why a request got no JSON-RPC reply.
+pub(super) enum ExchangeError {
+    /// The server responded with an HTTP status other than 2xx.
+    Status { status: u16, message: String },
+    /// There was no response, or it violated the protocol.
+    Failure(Failure),
+}
+
+impl ExchangeError {
+    /// Describes an error status, including the JSON-RPC error if the body has one.
+    fn from_response(status: u16, body: &[u8], request_id: u64) -> Self {
+        let reply = Reply::find(&String::from_utf8_lossy(body), request_id);
+        let message = match reply.and_then(|reply| reply.failure) {
+            Some(reason) => format!("status {status}, {reason}"),
+            None => format!("status {status}"),
+        };
+        Self::Status { status, message }
+    }
+
+    /// Explains that closing the session failed, and how the call before it went.
+    pub(super) fn while_closing(mut self, reply: Option<&Reply>) -> Self {
+        let call = match reply {
+            Some(Reply { failure: Some(reason), .. }) => format!("{reason}, and "),
+            Some(_) => "the call succeeded, but ".to_owned(),
+            None => String::new(),
+        };
+
+        let (Self::Status { message, .. } | Self::Failure(Failure { message, .. })) = &mut self;
+        *message = format!("{call}closing the session failed: {message}");
+        self
+    }
+}
+
+impl From<Failure> for ExchangeError {
+    fn from(failure: Failure) -> Self {
+        Self::Failure(failure)
+    }
+}
