@@ -18,12 +18,16 @@ use crate::ready::Ready;
 use crate::request_error::RequestError;
 use crate::scrape::tracker::Tracker;
 
-/// The scrapes of one endpoint.
+/// Maximum number of requests per scrape. Some frameworks redirect `/metrics` to `/metrics/`.
+const REQUESTS_MAX: usize = 3;
+
+/// Scrapes one endpoint repeatedly.
 #[derive(Debug)]
 struct PrometheusScraper {
     scrape: Scrape,
     protocols: Protocols,
     sessions: Sessions,
+    /// `None` before the first scrape, and while the parsing thread owns the tracker.
     tracker: Option<Tracker>,
 }
 
@@ -49,7 +53,7 @@ pub fn check_scrape_url(url: &str) -> Result<(), ScrapeUrlError> {
     let authority = url.split_once("://").and_then(|(_, rest)| rest.split(['/', '?']).next());
     match authority {
         None => Err(ScrapeUrlError::MissingScheme),
-        Some(it) if it.contains('@') => Err(ScrapeUrlError::Credentials),
+        Some(authority) if authority.contains('@') => Err(ScrapeUrlError::Credentials),
         Some(_) => Address::parse(url).map(drop).map_err(ScrapeUrlError::Invalid),
     }
 }
@@ -85,12 +89,35 @@ impl PrometheusScraper {
     /// # Errors
     /// If the token is missing, the request fails, or the response is not a readable 200.
     async fn download(&mut self) -> Result<Vec<u8>, ScrapeError> {
+        let mut request = self.request()?;
+
+        for _ in 0..REQUESTS_MAX {
+            let trace = Trace::default();
+            let mut kept = KeptResponse::default();
+            let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
+            request
+                .call(&self.protocols, &mut self.sessions, &mut answer)
+                .await
+                .map_err(ScrapeError::Failed)?;
+
+            let status = trace.status.get().unwrap_or_default();
+            match request.redirected(status, &kept) {
+                Some(next) => request = next?,
+                None if status != 200 => return Err(ScrapeError::Status(status)),
+                None => return whole_body(&kept).map(Vec::from).map_err(ScrapeError::Body),
+            }
+        }
+        Err(ScrapeError::TooManyRedirects)
+    }
+
+    fn request(&self) -> Result<Ready, ScrapeError> {
         let secrets = &self.protocols.secrets;
         let mut headers = vec![("accept".to_owned(), "text/plain;version=0.0.4".to_owned())];
         if let Some(name) = &self.scrape.bearer {
             let token = secrets.0.get(name).ok_or(ScrapeError::MissingToken)?;
             headers.push(("authorization".to_owned(), format!("Bearer {token}")));
         }
+
         let plain = PlainRequest {
             method: "GET",
             headers,
@@ -99,38 +126,26 @@ impl PrometheusScraper {
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };
-        let mut ready = Ready::plain(&Address::parse(&self.scrape.url)?, plain)?;
-        // Some frameworks redirect `/metrics` to `/metrics/`.
-        for _ in 0..3 {
-            let (trace, mut kept) = (Trace::default(), KeptResponse::default());
-            let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
-            let called = ready.call(&self.protocols, &mut self.sessions, &mut answer).await;
-            called.map_err(ScrapeError::Failed)?;
-            let status = trace.status.get().unwrap_or_default();
-            match ready.redirected(status, &kept) {
-                Some(next) => ready = next?,
-                None if status != 200 => return Err(ScrapeError::Status(status)),
-                None => return whole_body(&kept).map(Vec::from).map_err(ScrapeError::Body),
-            }
-        }
-        Err(ScrapeError::TooManyRedirects)
+        Ok(Ready::plain(&Address::parse(&self.scrape.url)?, plain)?)
     }
 
     /// Parses a scrape that was fetched at job time `at`. Parsing runs on another thread, so that
     /// it does not delay the load.
     async fn parse(&mut self, at: Duration, fetched: Result<Vec<u8>, ScrapeError>) -> Vec<Reading> {
         let problem =
-            |why: &str| Reading::Problem(format!("cannot scrape {}: {why}", self.scrape.url));
+            |reason: &str| Reading::Problem(format!("cannot scrape {}: {reason}", self.scrape.url));
         let body = match fetched {
             Ok(body) => body,
             Err(error) => return vec![problem(&self.protocols.secrets.mask(&error.to_string()))],
         };
+
         let mut tracker = self.tracker.take().unwrap_or_else(|| Tracker::new(&self.scrape));
         let secrets = self.protocols.secrets.clone();
         let parse = move || {
             let readings = tracker.read(at, &String::from_utf8_lossy(&body), &secrets);
             (tracker, readings)
         };
+
         match tokio::task::spawn_blocking(parse).await {
             Ok((tracker, readings)) => {
                 self.tracker = Some(tracker);

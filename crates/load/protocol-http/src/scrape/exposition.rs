@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
 /// A line with a value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Sample<'a> {
@@ -21,23 +23,30 @@ pub(super) enum Kind {
     Counter,
     /// The sum of the values of a histogram or summary.
     Sum,
-    /// Their number.
+    /// The number of values in a histogram or summary.
     Count,
     /// A bucket, or the time at which a metric was created.
     Other,
 }
 
+/// A sample whose metric type has not been looked up yet.
+struct SampleLine<'a> {
+    name: &'a str,
+    labels: &'a str,
+    value: f64,
+}
+
 /// Whether a line is neither a sample nor a comment.
 pub(super) fn is_malformed(line: &str) -> bool {
-    let line = line.trim_start_matches('\u{feff}').trim();
-    !line.is_empty() && !line.starts_with('#') && split(line).is_none()
+    let line = line.trim_start_matches(BYTE_ORDER_MARK).trim();
+    !line.is_empty() && !line.starts_with('#') && parse_line(line).is_none()
 }
 
 /// The samples that have a finite value.
 pub(super) fn samples(text: &str) -> Vec<Sample<'_>> {
     let mut types = HashMap::new();
     let mut samples = Vec::new();
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    for line in text.trim_start_matches(BYTE_ORDER_MARK).lines().map(str::trim) {
         if let Some(comment) = line.strip_prefix('#') {
             let mut words = comment.split_ascii_whitespace();
             if let (Some("TYPE"), Some(name), Some(kind)) =
@@ -45,32 +54,52 @@ pub(super) fn samples(text: &str) -> Vec<Sample<'_>> {
             {
                 types.insert(name, kind);
             }
-        } else if let Some((name, labels, value)) = split(line).filter(|it| it.2.is_finite()) {
+        } else if let Some(SampleLine { name, labels, value }) = parse_line(line)
+            && value.is_finite()
+        {
             samples.push(Sample { name, labels, value, kind: kind_of(name, &types) });
         }
     }
     samples
 }
 
-fn split(line: &str) -> Option<(&str, &str, f64)> {
+/// Parses `name{labels} value`, and ignores a timestamp or an exemplar after the value.
+fn parse_line(line: &str) -> Option<SampleLine<'_>> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | ':' | '.');
     let (name, rest) = line.split_at(line.find(|c| !is_name(c)).filter(|end| *end > 0)?);
+
     let rest = rest.trim_start();
-    let (mut is_quoted, mut is_escaped) = (false, false);
-    let is_end = |c: char| {
-        if !std::mem::take(&mut is_escaped) {
-            is_escaped = c == '\\';
-            is_quoted ^= c == '"';
-        }
-        !is_quoted && c == '}'
-    };
-    let (labels, rest) =
-        rest.split_at(if rest.starts_with('{') { rest.find(is_end)? + 1 } else { 0 });
-    // The caller reports lines without a number.
-    let value = rest.split_ascii_whitespace().next()?.parse::<f64>().ok();
-    Some((name, if labels == "{}" { "" } else { labels }, value?))
+    let (labels, rest) = rest.split_at(labels_length(rest)?);
+    let labels = if labels == "{}" { "" } else { labels };
+
+    let value = rest.split_ascii_whitespace().next()?.parse().ok()?;
+    Some(SampleLine { name, labels, value })
 }
 
+/// Returns the length of the labels at the start of `text`, including their braces. The length is 0
+/// if there are no labels, and `None` if the closing brace is missing.
+fn labels_length(text: &str) -> Option<usize> {
+    if !text.starts_with('{') {
+        return Some(0);
+    }
+
+    // A quoted label value can contain braces and escaped quotes.
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    for (index, character) in text.char_indices() {
+        match character {
+            '}' if !is_quoted => return Some(index + 1),
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => is_quoted = !is_quoted,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Classifies a sample by the `# TYPE` line for its name, or else for its family (`wait` for
+/// `wait_sum`). Without such a line, the conventional suffixes decide.
 fn kind_of(name: &str, types: &HashMap<&str, &str>) -> Kind {
     let (family, suffix) = name.rsplit_once('_').unwrap_or((name, ""));
     match (types.get(name).copied(), types.get(family).copied(), suffix) {
@@ -80,6 +109,7 @@ fn kind_of(name: &str, types: &HashMap<&str, &str>) -> Kind {
             Kind::Other
         }
         (Some("counter"), ..) => Kind::Counter,
+        // The samples that have a summary's own name are its quantiles.
         (Some("gauge" | "summary"), ..) => Kind::Gauge,
         (_, Some("histogram" | "summary"), "sum") => Kind::Sum,
         (_, Some("histogram" | "summary"), "count") => Kind::Count,
@@ -101,8 +131,10 @@ mod tests {
             # TYPE wait histogram\nwait_bucket{le=\"+Inf\"} 4 # {id=\"x\"} 1\nwait_sum 2.5e-1\nwait_count 4\n\
             # TYPE open_total gauge\nopen_total{} 7\nsent_total { path=\"/a} \\\" b\" } 8\nodd NaN\n<html>\n# EOF\n";
 
-        let read: Vec<_> =
-            samples(text).iter().map(|it| (it.name, it.labels, it.value, it.kind)).collect();
+        let read: Vec<_> = samples(text)
+            .iter()
+            .map(|sample| (sample.name, sample.labels, sample.value, sample.kind))
+            .collect();
 
         assert_eq!(
             read,
@@ -121,7 +153,9 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_gives_only_finite_values(text in "(# TYPE |_sum|inf|[a{}\"\\\\ =0-9e\n]|é){0,60}") {
-            prop_assert!(samples(&text).iter().all(|it| it.value.is_finite() && !it.name.is_empty()));
+            for sample in samples(&text) {
+                prop_assert!(sample.value.is_finite() && !sample.name.is_empty());
+            }
         }
     }
 }

@@ -1,4 +1,7 @@
 //! Turns successive scrapes into the series that are worth a chart.
+//!
+//! An endpoint has many series that never change. Unless the test selects metrics by name, a series
+//! is held back until its value changes. All times are measured from the start of the job.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -17,11 +20,24 @@ const SERIES_BYTES_MAX: usize = 400;
 #[derive(Debug)]
 pub(super) struct Tracker {
     scrape: Scrape,
-    /// The time of the last scrape, and its counters.
-    last: Option<(Duration, HashMap<String, f64>)>,
-    /// Series that have been constant so far: since when, and their value.
-    steady: HashMap<String, (Duration, f64)>,
+    /// The counters of the last successful scrape.
+    last: Option<Counters>,
+    /// The series that are held back because they have not changed yet.
+    steady: HashMap<String, SteadyValue>,
+    /// The series that are reported with every scrape.
     reported: HashSet<String>,
+}
+
+#[derive(Debug)]
+struct SteadyValue {
+    since: Duration,
+    value: f64,
+}
+
+/// One value to chart, such as that of `rate(sent_total{path="/"})`.
+struct SeriesValue {
+    series: String,
+    value: f64,
 }
 
 impl Tracker {
@@ -34,64 +50,25 @@ impl Tracker {
         }
     }
 
-    /// Processes a scrape. Unless the test names metrics, a series is reported only once it
-    /// changes.
+    /// Returns the values and the problems to report for a scrape that was fetched at time `at`.
     pub(super) fn read(&mut self, at: Duration, text: &str, secrets: &Secrets) -> Vec<Reading> {
-        let Scrape { url, metrics, every, .. } = self.scrape.clone();
-        let problem = |what: &str| Reading::Problem(format!("{url} {what}"));
         let mut samples = samples(text);
         if samples.is_empty() {
-            return vec![problem("has no metrics in the text format of Prometheus")];
+            return vec![self.problem("has no metrics in the text format of Prometheus")];
         }
-        let lacks =
-            |it: &&String| !samples.iter().any(|sample| is_named(std::slice::from_ref(it), sample));
-        let lacking = metrics.iter().filter(|_| self.last.is_none()).filter(lacks);
-        let mut readings: Vec<_> =
-            lacking.map(|it| problem(&format!("had no metric `{it}` at first"))).collect();
-        samples.retain(|it| is_named(&metrics, it));
-        let named = samples.len();
-        samples.retain(|it| it.name.len() + it.labels.len() <= SERIES_BYTES_MAX);
-        if samples.len() < named {
-            let what =
-                format!("has names of more than {SERIES_BYTES_MAX} bytes, which are left out");
-            readings.push(problem(&what));
-        }
+
+        let mut readings = Vec::new();
+        self.select_samples(&mut samples, &mut readings);
         if text.lines().any(is_malformed) {
-            readings.push(problem("has malformed lines, which are left out"));
+            readings.push(self.problem("has malformed lines, which are left out"));
         }
-        let since = self.last.as_ref().map_or(at, |(since, _)| *since);
-        // After failed scrapes, the time between is unknown.
-        let from =
-            if at.saturating_sub(since) < every * 2 { since } else { at.saturating_sub(every) };
-        let mut steady = std::mem::take(&mut self.steady);
-        for (series, value) in self.values(at, &samples) {
-            if !self.reported.contains(&series) {
-                let first = steady.remove(&series).unwrap_or((from, value));
-                if metrics.is_empty() && first.1.total_cmp(&value).is_eq() {
-                    self.steady.insert(series, first);
-                    continue;
-                }
-                if self.reported.len() == REPORTED_MAX {
-                    readings.push(problem(&format!(
-                        "has more than {REPORTED_MAX} series; choose some with `metrics`"
-                    )));
-                    continue;
-                }
-                self.reported.insert(series.clone());
-                let before = Reading::Value {
-                    series: series.clone(),
-                    during: (first.0, from),
-                    value: first.1,
-                };
-                readings.extend((first.0 < from).then_some(before));
-            }
-            readings.extend((from < at).then_some(Reading::Value {
-                series,
-                during: (from, at),
-                value,
-            }));
-        }
+
+        let from = self.interval_start(at);
+        let values = self.derive_values(at, &samples);
+        self.report_values(values, from, at, &mut readings);
+        // Each series beyond the limit has added the same problem.
         readings.dedup();
+
         // Only names are masked: the digits of a value may equal a secret by chance.
         for reading in &mut readings {
             if let Reading::Value { series, .. } = reading {
@@ -101,39 +78,158 @@ impl Tracker {
         readings
     }
 
-    /// Gauges as they are, counters per second, and of histograms the mean since the last scrape.
-    fn values(&mut self, at: Duration, samples: &[Sample<'_>]) -> Vec<(String, f64)> {
-        let key = |sample: &Sample<'_>| format!("{}{}", sample.name, sample.labels);
-        let counted =
-            samples.iter().filter(|it| matches!(it.kind, Kind::Counter | Kind::Sum | Kind::Count));
-        let counters: HashMap<String, f64> = counted.map(|it| (key(it), it.value)).collect();
-        let (since, before) = self.last.take().unwrap_or((at, HashMap::new()));
-        let seconds = at.saturating_sub(since).as_secs_f64();
-        // A counter that has decreased was reset. A new counter started at zero.
-        let growth = |key: &str| {
-            Some(counters.get(key)? - before.get(key).unwrap_or(&0.0))
-                .filter(|it| *it >= 0.0 && seconds > 0.0)
-        };
-        let value = |sample: &Sample<'_>| match sample.kind {
-            Kind::Gauge => Some((key(sample), sample.value)),
-            Kind::Counter | Kind::Count => {
-                Some((format!("rate({})", key(sample)), growth(&key(sample))? / seconds))
+    fn problem(&self, description: &str) -> Reading {
+        Reading::Problem(format!("{} {description}", self.scrape.url))
+    }
+
+    /// Removes the samples that the test has not selected, and those with overlong names.
+    fn select_samples(&self, samples: &mut Vec<Sample<'_>>, problems: &mut Vec<Reading>) {
+        // A pattern without a match may be a typo, which is worth one warning.
+        if self.last.is_none() {
+            for pattern in &self.scrape.metrics {
+                if !samples.iter().any(|sample| is_selected(std::slice::from_ref(pattern), sample))
+                {
+                    problems.push(self.problem(&format!("had no metric `{pattern}` at first")));
+                }
             }
-            Kind::Sum => {
-                let (family, labels) = (sample.name.strip_suffix("_sum")?, sample.labels);
-                let count = growth(&format!("{family}_count{labels}")).filter(|it| *it > 0.0)?;
-                Some((format!("mean({family}{labels})"), growth(&key(sample))? / count))
-            }
-            Kind::Other => None,
-        };
-        let values = samples.iter().filter_map(value).collect();
-        self.last = Some((at, counters));
+        }
+        samples.retain(|sample| is_selected(&self.scrape.metrics, sample));
+
+        let selected = samples.len();
+        samples.retain(|sample| sample.name.len() + sample.labels.len() <= SERIES_BYTES_MAX);
+        if samples.len() < selected {
+            problems.push(self.problem(&format!(
+                "has names of more than {SERIES_BYTES_MAX} bytes, which are left out"
+            )));
+        }
+    }
+
+    /// The start of the time span that a scrape at `at` stands for.
+    fn interval_start(&self, at: Duration) -> Duration {
+        let previous = self.last.as_ref().map_or(at, |last| last.at);
+
+        // Nothing is known about the time of failed scrapes, so the chart gets a gap.
+        let has_missed_scrapes = at.saturating_sub(previous) >= self.scrape.every * 2;
+        if has_missed_scrapes { at.saturating_sub(self.scrape.every) } else { previous }
+    }
+
+    /// Computes the values to chart, and remembers the counters for the next scrape.
+    fn derive_values(&mut self, at: Duration, samples: &[Sample<'_>]) -> Vec<SeriesValue> {
+        let current = Counters::new(at, samples);
+        let previous = self.last.take().unwrap_or_else(|| Counters::new(at, &[]));
+
+        let values =
+            samples.iter().filter_map(|sample| derive_value(sample, &previous, &current)).collect();
+        self.last = Some(current);
         values
+    }
+
+    /// Adds a reading for the span from `from` to `to` for each series that is not held back.
+    fn report_values(
+        &mut self,
+        values: Vec<SeriesValue>,
+        from: Duration,
+        to: Duration,
+        readings: &mut Vec<Reading>,
+    ) {
+        // Rebuilding the map forgets the series that have disappeared from the endpoint.
+        let mut previously_steady = std::mem::take(&mut self.steady);
+
+        for SeriesValue { series, value } in values {
+            if !self.reported.contains(&series) {
+                let steady =
+                    previously_steady.remove(&series).unwrap_or(SteadyValue { since: from, value });
+                if self.scrape.metrics.is_empty() && steady.value.total_cmp(&value).is_eq() {
+                    self.steady.insert(series, steady);
+                    continue;
+                }
+                if self.reported.len() == REPORTED_MAX {
+                    readings.push(self.problem(&format!(
+                        "has more than {REPORTED_MAX} series; choose some with `metrics`"
+                    )));
+                    continue;
+                }
+
+                // Start reporting the series, and fill in the time during which it was held back.
+                self.reported.insert(series.clone());
+                if steady.since < from {
+                    readings.push(Reading::Value {
+                        series: series.clone(),
+                        during: (steady.since, from),
+                        value: steady.value,
+                    });
+                }
+            }
+
+            // The span of the first scrape is empty.
+            if from < to {
+                readings.push(Reading::Value { series, during: (from, to), value });
+            }
+        }
     }
 }
 
-/// Whether patterns choose a sample by its name or that of its family, with or without its labels.
-fn is_named(patterns: &[String], Sample { name, labels, kind, .. }: &Sample<'_>) -> bool {
+/// The cumulative values in one scrape.
+#[derive(Debug)]
+struct Counters {
+    at: Duration,
+    totals: HashMap<String, f64>,
+}
+
+impl Counters {
+    fn new(at: Duration, samples: &[Sample<'_>]) -> Self {
+        let totals = samples
+            .iter()
+            .filter(|sample| matches!(sample.kind, Kind::Counter | Kind::Sum | Kind::Count))
+            .map(|sample| (series_name(sample), sample.value))
+            .collect();
+        Self { at, totals }
+    }
+
+    /// Returns `None` if no time has passed, or if the counter has decreased because it was reset.
+    /// A new counter is assumed to have started at zero.
+    fn increase_since(&self, previous: &Self, series: &str) -> Option<f64> {
+        let increase = self.totals.get(series)? - previous.totals.get(series).unwrap_or(&0.0);
+        (increase >= 0.0 && self.at > previous.at).then_some(increase)
+    }
+}
+
+/// Returns a gauge unchanged, a counter as a rate per second, and the sum of a histogram as the
+/// mean of the values that were observed since the previous scrape.
+fn derive_value(
+    sample: &Sample<'_>,
+    previous: &Counters,
+    current: &Counters,
+) -> Option<SeriesValue> {
+    match sample.kind {
+        Kind::Gauge => Some(SeriesValue { series: series_name(sample), value: sample.value }),
+        Kind::Counter | Kind::Count => {
+            let name = series_name(sample);
+            let seconds = current.at.saturating_sub(previous.at).as_secs_f64();
+            let rate = current.increase_since(previous, &name)? / seconds;
+            Some(SeriesValue { series: format!("rate({name})"), value: rate })
+        }
+        Kind::Sum => {
+            let family = sample.name.strip_suffix("_sum")?;
+            let labels = sample.labels;
+            let count = current
+                .increase_since(previous, &format!("{family}_count{labels}"))
+                .filter(|count| *count > 0.0)?;
+
+            let sum = current.increase_since(previous, &series_name(sample))?;
+            Some(SeriesValue { series: format!("mean({family}{labels})"), value: sum / count })
+        }
+        Kind::Other => None,
+    }
+}
+
+fn series_name(sample: &Sample<'_>) -> String {
+    format!("{}{}", sample.name, sample.labels)
+}
+
+/// Whether a pattern matches the sample's name or its family (`wait` for `wait_sum`), with or
+/// without the labels. An empty list selects every sample.
+fn is_selected(patterns: &[String], Sample { name, labels, kind, .. }: &Sample<'_>) -> bool {
     let family = match kind {
         Kind::Sum | Kind::Count => name.rsplit_once('_').map_or(*name, |(family, _)| family),
         Kind::Gauge | Kind::Counter | Kind::Other => name,
@@ -149,7 +245,7 @@ mod tests {
     use super::*;
 
     fn readings(metrics: &[&str], scrapes: &[&str]) -> Vec<String> {
-        let metrics = metrics.iter().map(|it| (*it).to_owned()).collect();
+        let metrics = metrics.iter().map(|name| (*name).to_owned()).collect();
         let every = Duration::from_secs(2);
         let mut tracker =
             Tracker::new(&Scrape { url: "URL".to_owned(), metrics, every, bearer: None });
