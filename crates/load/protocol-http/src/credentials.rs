@@ -59,19 +59,6 @@ impl Credentials {
         headers.extend(value.map(|value| ("authorization".to_owned(), value.to_owned())));
         Ok(())
     }
-
-    pub(crate) fn read(keys: &Keys<'_>) -> Result<Self, String> {
-        Self::from_keys(keys).map_err(|error| error.to_string())
-    }
-
-    pub(crate) fn add_to(
-        &self,
-        (method, url, body): (&str, &mut Url, &[u8]),
-        headers: &mut Vec<(String, String)>,
-        token: Option<&str>,
-    ) -> Result<(), String> {
-        self.authorize(method, url, body, headers, token).map_err(|error| error.to_string())
-    }
 }
 
 /// Credentials cannot be sent in a header.

@@ -79,8 +79,7 @@ impl Method {
 
         let standard_headers = standard_headers(keys, &url, path);
         let mut headers = with_metadata(standard_headers.clone(), keys, "metadata")?;
-        let credentials =
-            Credentials::read(keys).map_err(|error| PrepareError::Protocol(error.into()))?;
+        let credentials = Credentials::from_keys(keys)?;
         if let Credentials::Header(value) = &credentials {
             headers.push(header("authorization", value));
         }

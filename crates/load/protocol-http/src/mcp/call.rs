@@ -84,8 +84,7 @@ impl Endpoint {
 
         let headers =
             keys.pairs("headers").map(|(name, value)| (name.to_lowercase(), value)).collect();
-        let credentials =
-            Credentials::read(keys).map_err(|error| PrepareError::Protocol(error.into()))?;
+        let credentials = Credentials::from_keys(keys)?;
         Ok(Self { url, headers, credentials })
     }
 
@@ -107,9 +106,7 @@ impl Endpoint {
 
         // Credentials come last, because an AWS signature covers the rest of the request.
         let mut url = self.url.clone();
-        self.credentials
-            .add_to((method, &mut url, body.as_bytes()), &mut headers, oauth_token)
-            .map_err(|error| PrepareError::Protocol(error.into()))?;
+        self.credentials.authorize(method, &mut url, body.as_bytes(), &mut headers, oauth_token)?;
 
         let plain = PlainRequest {
             method,

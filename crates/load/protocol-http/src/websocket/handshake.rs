@@ -107,8 +107,7 @@ impl Handshake {
             subprotocols,
             offers_compression: keys.is_set("compression"),
             redirects: read_redirects(keys)?,
-            credentials: Credentials::read(keys)
-                .map_err(|error| PrepareError::Protocol(error.into()))?,
+            credentials: Credentials::from_keys(keys)?,
             // Only scripts give their connections an ID.
             is_from_script: keys.0.get("socket").is_some(),
         })
@@ -168,7 +167,7 @@ impl Handshake {
         let mut request = Cow::Borrowed(self);
         if self.credentials != Credentials::None {
             let Self { url, headers, .. } = request.to_mut();
-            self.credentials.add_to(("GET", url, &[]), headers, token).map_err(broken)?;
+            self.credentials.authorize("GET", url, &[], headers, token).map_err(broken)?;
         }
         Ok(request)
     }
