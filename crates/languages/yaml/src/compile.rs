@@ -376,7 +376,7 @@ struct Compiler<'n> {
     /// Names in scope for the steps that are being compiled.
     runtime: Runtime,
     /// Variables whose last assigned value does not come from a response.
-    written_locals: BTreeSet<String>,
+    uncaptured_locals: BTreeSet<String>,
     /// While the setup is compiled, its variables that no step has assigned yet.
     unassigned_in_setup: BTreeSet<String>,
     steps: Vec<StepName>,
@@ -433,7 +433,7 @@ impl<'n> Compiler<'n> {
             blocks: BTreeMap::new(),
             used_blocks: BTreeSet::new(),
             runtime: Runtime::default(),
-            written_locals: BTreeSet::new(),
+            uncaptured_locals: BTreeSet::new(),
             unassigned_in_setup: BTreeSet::new(),
             steps: Vec::new(),
             step_indexes: BTreeMap::new(),
@@ -454,7 +454,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Reports the error, if any.
-    fn ok<T>(&mut self, result: Result<T, Draft>) -> Option<T> {
+    fn ok_or_report<T>(&mut self, result: Result<T, Draft>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(draft) => {
@@ -475,11 +475,11 @@ impl<'n> Compiler<'n> {
         reader: impl FnOnce(&Consts, &'a Node) -> Result<T, Draft>,
     ) -> Option<T> {
         let result = reader(&self.consts, node?);
-        self.ok(result)
+        self.ok_or_report(result)
     }
 
     /// Reads the value of an enumerated key. It must be known before the test runs.
-    fn word(&mut self, node: Option<&Node>) -> Option<String> {
+    fn read_choice(&mut self, node: Option<&Node>) -> Option<String> {
         self.read(node, Consts::text)
     }
 
@@ -496,16 +496,16 @@ impl<'n> Compiler<'n> {
     }
 
     /// Validates a name that expressions use without a prefix.
-    fn identifier(&mut self, key: &Node, what: &str) -> Option<String> {
-        self.word_name(key, what, is_reserved)
+    fn valid_identifier(&mut self, key: &Node, what: &str) -> Option<String> {
+        self.valid_name(key, what, is_reserved)
     }
 
     /// Validates a name that expressions use only after a dot, as in `vars.size`, if at all.
-    fn field_name(&mut self, key: &Node, what: &str) -> Option<String> {
-        self.word_name(key, what, |name| ["true", "false", "null"].contains(&name))
+    fn valid_field_name(&mut self, key: &Node, what: &str) -> Option<String> {
+        self.valid_name(key, what, |name| ["true", "false", "null"].contains(&name))
     }
 
-    fn word_name(&mut self, key: &Node, what: &str, is_taken: fn(&str) -> bool) -> Option<String> {
+    fn valid_name(&mut self, key: &Node, what: &str, is_taken: fn(&str) -> bool) -> Option<String> {
         let name = key.as_text().unwrap_or_default();
         let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
@@ -536,7 +536,7 @@ impl<'n> Compiler<'n> {
         root: &'n Node,
         lifecycle: &'n lifecycle::LifecycleEntries,
         text: &str,
-        chosen: Option<environments::Chosen>,
+        chosen: Option<environments::ChosenEnvironment>,
     ) -> Plan {
         if !matches!(root.kind, Kind::Map(_)) {
             let draft = expected(root, "a mapping").link("the-file");
@@ -559,7 +559,8 @@ impl<'n> Compiler<'n> {
         if self.collector.is_full() {
             return self.empty_plan();
         }
-        let mut name = self.read(file.get("name"), Consts::text).unwrap_or_else(|| self.stem());
+        let mut name =
+            self.read(file.get("name"), Consts::text).unwrap_or_else(|| self.default_test_name());
         // The history and baselines know a test by its name, and must not mix environments.
         let is_overridden = self.options.sets.iter().any(|(path, _)| path == "name");
         if let Some(chosen) = chosen.filter(|chosen| !chosen.names_test && !is_overridden) {
@@ -594,7 +595,7 @@ impl<'n> Compiler<'n> {
             .collect();
         self.sends_on_streams = call::sends_on_streams(root);
         let workflows = self.workflows(file, lifecycle);
-        self.unused_blocks(file);
+        self.warn_of_unused_blocks(file);
         self.outputs(file);
         add_functions(&mut self.needs, &workflows);
 
@@ -618,10 +619,10 @@ impl<'n> Compiler<'n> {
             ..self.empty_plan()
         };
         plan.net.bandwidth = self.bandwidth_limits(file, &plan);
-        plan.run = self.run(file, &plan);
-        self.data_use(file, &plan);
+        plan.run = self.run_settings(file, &plan);
+        self.check_data_use(file, &plan);
         self.allow_for_think_time(file, &mut plan);
-        self.ceilings(file, &plan);
+        self.check_ceilings(file, &plan);
         plan.thresholds = self.thresholds(file, &plan);
         self.add_iteration_thresholds(file, &mut plan);
         if !self.collector.has_errors() {
@@ -697,7 +698,7 @@ impl<'n> Compiler<'n> {
         self.collector.push(Draft::error(Span::default(), problem).nowhere().link("limits"));
     }
 
-    fn stem(&self) -> String {
+    fn default_test_name(&self) -> String {
         let file = self.options.name.rsplit(['/', '\\']).next().unwrap_or_default();
         let stem = file.strip_suffix(".yaml").or_else(|| file.strip_suffix(".yml")).unwrap_or(file);
         let stem: String = stem.chars().take(200).collect();
@@ -706,7 +707,7 @@ impl<'n> Compiler<'n> {
 
     fn environment(&mut self, file: Fields<'n>) {
         for (name, key, node) in file.below("env").iter() {
-            if self.field_name(key, "an environment variable").is_none() {
+            if self.valid_field_name(key, "an environment variable").is_none() {
                 continue;
             }
             let default = self.read(Fields::of(node).get("default"), Consts::text);
@@ -723,7 +724,7 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    fn warn_secret(&mut self, span: Span, what: &str) {
+    fn warn_of_literal_secret(&mut self, span: Span, what: &str) {
         self.collector.push(
             Draft::warning(span, format!("{what} looks like a secret in clear text"))
                 .hidden()
@@ -740,7 +741,7 @@ impl<'n> Compiler<'n> {
                     if let Kind::Scalar(scalar) = &path.kind
                         && *without_passwords(&scalar.text) != *scalar.text
                     {
-                        self.warn_secret(path.span, "the password in this address");
+                        self.warn_of_literal_secret(path.span, "the password in this address");
                     }
                     let Some(path) = self.output_destination(path) else { continue };
                     // Each result format has one file; live metrics may have several receivers.
@@ -796,7 +797,7 @@ impl<'n> Compiler<'n> {
         self.collector.push_once(draft.link("the-file"));
     }
 
-    fn lacks_secret(&mut self, node: &Node, message: String) {
+    fn report_missing_secret(&mut self, node: &Node, message: String) {
         let draft = match self.may_lack_secrets {
             true => Draft::warning(node.span, message).note("the test needs it to run"),
             false => Draft::error(node.span, message),
@@ -811,19 +812,19 @@ impl<'n> Compiler<'n> {
 
     fn secrets(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("secrets").iter() {
-            let Some(name) = self.field_name(key, "a secret") else { continue };
+            let Some(name) = self.valid_field_name(key, "a secret") else { continue };
             let fields = Fields::of(node);
             let value = match (fields.get("env"), fields.get("file")) {
                 (Some(node), None) => self.read(Some(node), Consts::text).and_then(|variable| {
                     let value = (self.options.environment)(&variable);
                     if value.is_none() {
                         let message = format!("the environment variable `{variable}` of the secret `{name}` is not set");
-                        self.lacks_secret(node, message);
+                        self.report_missing_secret(node, message);
                     }
                     value
                 }),
                 (None, Some(node)) if self.may_lack_secrets && self.is_unreadable(node) => {
-                    self.lacks_secret(node, format!("the file of the secret `{name}` cannot be read"));
+                    self.report_missing_secret(node, format!("the file of the secret `{name}` cannot be read"));
                     None
                 }
                 (None, Some(node)) => self.secret_file(node),
@@ -859,25 +860,25 @@ impl<'n> Compiler<'n> {
     }
 
     /// Reads a referenced text file, with line endings normalized.
-    fn small_file(&mut self, node: &Node) -> Option<String> {
+    fn read_text_file(&mut self, node: &Node) -> Option<String> {
         self.text_file(node, |text| text.with_line_feeds())
     }
 
     fn text_file(&mut self, node: &Node, form: fn(Text<'_>) -> Cow<'_, str>) -> Option<String> {
         let path = self.read(Some(node), Consts::text)?;
-        let bytes = self.file(node, &path, SMALL_FILE_BYTES_MAX)?;
+        let bytes = self.read_file(node, &path, SMALL_FILE_BYTES_MAX)?;
         let text = hyperscale_charset::decode(&bytes).map(|text| form(text).into_owned());
-        self.ok(text.map_err(|error| cannot_read(node, &path, error)))
+        self.ok_or_report(text.map_err(|error| cannot_read(node, &path, error)))
     }
 
-    fn file(&mut self, node: &Node, path: &str, bytes_max: usize) -> Option<Vec<u8>> {
+    fn read_file(&mut self, node: &Node, path: &str, bytes_max: usize) -> Option<Vec<u8>> {
         let path = &self.path_in_test(node, path);
         let bytes = (self.options.read_file)(path, bytes_max);
-        self.ok(bytes.map_err(|error| cannot_read(node, path, error)))
+        self.ok_or_report(bytes.map_err(|error| cannot_read(node, path, error)))
     }
 
     /// Stores bytes that are sent separately from the plan.
-    fn blob(&mut self, span: Span, bytes: Vec<u8>) -> BlobHash {
+    fn store_blob(&mut self, span: Span, bytes: Vec<u8>) -> BlobHash {
         let hash = BlobHash::of(&bytes);
         if !self.blobs.contains_key(&hash) {
             self.blob_bytes = self.blob_bytes.saturating_add(bytes.len());
@@ -894,7 +895,7 @@ impl<'n> Compiler<'n> {
 
     fn metrics(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("metrics").iter() {
-            let Some(mut name) = self.field_name(key, "a metric") else { continue };
+            let Some(mut name) = self.valid_field_name(key, "a metric") else { continue };
             if RESERVED_METRICS.contains(&name.as_str()) {
                 self.error(key.span, format!("`{name}` is already the name of a built-in metric"));
                 continue;
@@ -913,7 +914,7 @@ impl<'n> Compiler<'n> {
             let fields = Fields::of(node);
             let is_short = matches!(node.kind, Kind::Scalar(_));
             let kind = if is_short { Some(node) } else { fields.get("kind") };
-            let kind = match self.word(kind).as_deref() {
+            let kind = match self.read_choice(kind).as_deref() {
                 Some("counter") => MetricKind::Counter,
                 Some("gauge") => MetricKind::Gauge,
                 Some("rate") => MetricKind::Rate,
@@ -940,7 +941,7 @@ impl<'n> Compiler<'n> {
                 self.collector.push_once(Draft::error(key.span, message).note(note).link("values"));
                 continue;
             }
-            if threshold::FILTERS.contains(&name) {
+            if threshold::BUILT_IN_TAGS.contains(&name) {
                 self.error(key.span, format!("all metrics already have the tag `{name}`"));
                 continue;
             }

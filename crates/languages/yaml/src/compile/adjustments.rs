@@ -6,7 +6,7 @@
 use hyperscale_plan::{Plan, Threshold, asks_for_load};
 
 use super::filters::recording_workflows;
-use super::merge::{single, take};
+use super::merge::{mapping_of, remove_entry};
 use super::selection::Selection;
 use super::{CompileOptions, Compiled, compile_with, items_or_one};
 use crate::diagnostics::{Diagnostic, Diagnostics, Severity, SourceText, Span};
@@ -128,7 +128,7 @@ impl<'a> TreeEdits<'a> {
             return;
         }
 
-        let own = take(root, "thresholds").filter(|(_, node)| !node.is_null());
+        let own = remove_entry(root, "thresholds").filter(|(_, node)| !node.is_null());
         let mut list = own.map_or_else(Vec::new, |(_, node)| items_or_one(&node).to_vec());
         let mut span = Span::default();
         for text in self.thresholds {
@@ -175,7 +175,7 @@ fn replace_predecessors(after: &mut Node, names: &[String]) {
     let list = Node { span, kind: Kind::List(names.collect()) };
 
     *after = match after.kind {
-        Kind::Map(_) => single(Node::text("any", span), list),
+        Kind::Map(_) => mapping_of(Node::text("any", span), list),
         Kind::List(_) | Kind::Scalar(_) => list,
     };
 }

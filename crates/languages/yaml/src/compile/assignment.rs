@@ -25,7 +25,7 @@ impl Compiler<'_> {
         }
 
         let value = self.expression_in(node, false);
-        let local = self.assigned(key)?;
+        let local = self.assigned_variable(key)?;
         let unit = self.typed_duration_unit(value.as_ref()?);
         let value = value?.expr;
 
@@ -76,7 +76,8 @@ impl Compiler<'_> {
         let value = self.field_value(node);
         let text = key.as_text()?;
         let target = compile_expr(text, &self.names(false));
-        let target = self.ok(target.map_err(|error| expr_error(key, error).note(PATH_FORMS)))?;
+        let target =
+            self.ok_or_report(target.map_err(|error| expr_error(key, error).note(PATH_FORMS)))?;
 
         let mut path = Vec::new();
         let Some(local) = split_path(target.expr, &mut path) else {
@@ -87,7 +88,7 @@ impl Compiler<'_> {
             return None;
         };
         // This reports a parameter of a block, which cannot be assigned.
-        self.assigned(&Node::text(text.split(['.', '[']).next()?, key.span));
+        self.assigned_variable(&Node::text(text.split(['.', '[']).next()?, key.span));
 
         let arguments = vec![Expr::Var(Var::Local(local)), Expr::List(path), value?];
         let value = Expr::Call(Function::SetAt, arguments);

@@ -31,18 +31,18 @@ impl<'n> Compiler<'n> {
             }
             [("bearer", _, bearer)] => {
                 if is_written(bearer) {
-                    self.warn_secret(bearer.span, "the token");
+                    self.warn_of_literal_secret(bearer.span, "the token");
                 }
                 self.template(bearer).map(Auth::Bearer)
             }
             [("aws", _, aws)] => {
                 for (name, _, node) in Fields::of(aws).iter() {
                     if ["secret_access_key", "session_token"].contains(&name) && is_written(node) {
-                        self.warn_secret(node.span, &format!("`{name}`"));
-                        self.hide(node, "***".to_owned());
+                        self.warn_of_literal_secret(node.span, &format!("`{name}`"));
+                        self.mask_in_source(node, "***".to_owned());
                     }
                 }
-                Some(Auth::Aws(self.templates(Some(aws))))
+                Some(Auth::Aws(self.named_templates(Some(aws))))
             }
             // The unknown key is most likely one of them.
             _ if known.len() < fields.0.len() => None,
@@ -108,7 +108,7 @@ impl<'n> Compiler<'n> {
         let password_node = fields.get("password")?;
         let password = self.template(password_node)?;
         if is_written(password_node) {
-            self.warn_secret(password_node.span, "the password");
+            self.warn_of_literal_secret(password_node.span, "the password");
         }
         Some((user?, password))
     }

@@ -127,7 +127,7 @@ impl<'n> Compiler<'n> {
     fn refuse_unlimited_http(&mut self, http: Fields<'n>) {
         for (key, value, reason, instead) in UNLIMITED_HTTP {
             if let Some(node) = http.get(key)
-                && self.word(Some(node)).as_deref() == Some(value)
+                && self.read_choice(Some(node)).as_deref() == Some(value)
             {
                 let message = format!(
                     "`bandwidth` cannot be combined with `{key}: {value}`, because {reason}"

@@ -34,7 +34,7 @@ impl<'n> Block<'n> {
 
 /// The variable of a workflow that holds a parameter. Expressions cannot write its name, so it
 /// never meets another one.
-pub(super) fn variable_of(block: &str, param: &str) -> String {
+pub(super) fn parameter_variable(block: &str, param: &str) -> String {
     format!("{block}.{param}")
 }
 
@@ -91,7 +91,9 @@ impl<'n> Compiler<'n> {
         let (mut params, mut sets) = (BTreeMap::new(), Vec::new());
         for (name, (_, default)) in names().zip(&declared) {
             // A name without a variable has already been rejected.
-            let Some(local) = self.local_index(&variable_of(block_name, name)) else { continue };
+            let Some(local) = self.local_index(&parameter_variable(block_name, name)) else {
+                continue;
+            };
             params.insert(name.to_owned(), local.get());
             let value = match (with.get(name), default) {
                 (Some(given), _) => self.value_expr(given),
@@ -122,7 +124,7 @@ impl<'n> Compiler<'n> {
         (params, sets)
     }
 
-    pub(super) fn unused_blocks(&mut self, file: Fields<'n>) {
+    pub(super) fn warn_of_unused_blocks(&mut self, file: Fields<'n>) {
         for (name, key, _) in file.below("blocks").iter() {
             if !self.used_blocks.contains(name) && !self.includes.contains_key(&key.span.source) {
                 self.collector.push(

@@ -19,7 +19,7 @@ use crate::yaml::Node;
 
 impl<'n> Compiler<'n> {
     /// Compiles a protocol step.
-    pub(super) fn call(
+    pub(super) fn protocol_request(
         &mut self,
         protocol: &Registered,
         (key, value): (&'n Node, &'n Node),
@@ -47,7 +47,7 @@ impl<'n> Compiler<'n> {
                 format!("{} {title}", words.trim_end())
             })
         };
-        let step = self.step_index(name, key, fields, context);
+        let step = self.register_step(name, key, fields, context);
         let timeout =
             (self.read(fields.get("timeout"), Consts::positive)).unwrap_or(self.defaults.timeout);
         *context.longest = timeout.max(*context.longest);
@@ -104,12 +104,12 @@ impl<'n> Compiler<'n> {
         let call =
             Call { protocol: spec.key.name.to_owned(), keys, files: files.into_keys().collect() };
         let step = step?;
-        self.metrics_of(&call);
+        self.register_protocol_metrics(&call);
         Some(RequestStep { step, call, checks, captures, timeout, retry })
     }
 
     /// Registers the metrics that a call's protocol records.
-    pub(super) fn metrics_of(&mut self, call: &Call) {
+    pub(super) fn register_protocol_metrics(&mut self, call: &Call) {
         for metric in metrics_of(self.options.protocols, call) {
             if self.metrics.iter().all(|known| known.name != metric.name) {
                 let (name, unit) = (metric.name.to_owned(), metric.unit.clone());
@@ -119,7 +119,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Replaces a value in the source text that results keep.
-    pub(super) fn hide(&mut self, node: &Node, shown: String) {
+    pub(super) fn mask_in_source(&mut self, node: &Node, shown: String) {
         self.hidden.insert(node.span, shown);
     }
 
@@ -146,7 +146,7 @@ impl<'n> Compiler<'n> {
         for (name, _, node) in Fields::of(node).iter() {
             let written = node.as_text().filter(|text| !text.contains("${"));
             if let Some(shown) = written.and_then(|text| hidden(name, text)) {
-                self.hide(node, shown);
+                self.mask_in_source(node, shown);
             }
             let is_file = section.keys.iter().any(|key| key.name == name && names_files(&key.kind));
             let value = if is_file {
@@ -169,7 +169,7 @@ impl<'n> Compiler<'n> {
         let mut named = Vec::new();
         for item in items_or_one(node) {
             // Rows choose only what is uploaded: no schema, and no program.
-            let hashes = if ["file", "attachments"].contains(&name) && self.is_late(item) {
+            let hashes = if ["file", "attachments"].contains(&name) && self.is_runtime_value(item) {
                 let FileChoice { path, files } = self.chosen_file(item)?;
                 let all =
                     files.iter().map(|(path, hash)| (path.clone(), Value::text(&hash.to_string())));
@@ -199,7 +199,7 @@ impl<'n> Compiler<'n> {
         match (kind, &node.kind) {
             (Kind::Template | Kind::Url(_) | Kind::Text, yaml::Kind::Scalar(scalar)) => {
                 if scalar.text.contains("${") {
-                    self.warn_placeholders(node, &scalar.text);
+                    self.warn_of_foreign_placeholders(node, &scalar.text);
                 }
                 self.json_string(node)
             }
@@ -212,7 +212,7 @@ impl<'n> Compiler<'n> {
             }
             (Kind::Map(kind), yaml::Kind::Map(_)) => {
                 let entries = Fields::of(node).iter().map(|(name, key, value)| {
-                    self.refuse_placeholder(key, name);
+                    self.refuse_placeholder_in_key(key, name);
                     Some((name.to_owned(), self.key_value(kind, value)?))
                 });
                 entries.collect::<Option<_>>().map(JsonTemplate::Object)

@@ -53,7 +53,7 @@ impl<'n> Compiler<'n> {
                 );
                 continue;
             }
-            let Some(check) = self.check_index(step, name, item.span) else { return checks };
+            let Some(check) = self.register_check(step, name, item.span) else { return checks };
             let is_late = self.read(Fields::of(item).get("after_capture"), Consts::bool);
             checks.push(Check {
                 check,
@@ -65,7 +65,7 @@ impl<'n> Compiler<'n> {
         checks
     }
 
-    pub(super) fn check_index(
+    pub(super) fn register_check(
         &mut self,
         step: StepIndex,
         name: String,
@@ -93,9 +93,9 @@ impl<'n> Compiler<'n> {
             let Some(from) = self.capture_from(key, node) else { continue };
             let default = fields.get("default").and_then(|node| {
                 let value = self.constant_value(node);
-                self.ok(value)
+                self.ok_or_report(value)
             });
-            let index = match self.word(fields.get("index")).as_deref() {
+            let index = match self.read_choice(fields.get("index")).as_deref() {
                 Some("all") => CaptureIndex::All,
                 Some("random") => CaptureIndex::Random,
                 _ => CaptureIndex::First,
@@ -110,7 +110,7 @@ impl<'n> Compiler<'n> {
                 }
             }
             // A name without an index has already been rejected.
-            if let Some(local) = self.assigned(key) {
+            if let Some(local) = self.assigned_variable(key) {
                 let unit = match &from {
                     CaptureFrom::Value(expr) => self.duration_unit(expr),
                     _ => None,
@@ -191,7 +191,7 @@ impl<'n> Compiler<'n> {
             _ if text.is_empty() => Err(refuse("the cookie name is missing".to_owned())),
             _ => Ok(CaptureFrom::Cookie(text)),
         };
-        match (self.ok(from)?, header_regex) {
+        match (self.ok_or_report(from)?, header_regex) {
             (CaptureFrom::Header(name), Some(regex)) => self.header_regex(name, regex),
             (from, _) => Some(from),
         }
@@ -200,7 +200,9 @@ impl<'n> Compiler<'n> {
     fn header_regex(&mut self, header: String, node: &'n Node) -> Option<CaptureFrom> {
         let pattern = self.read(Some(node), Consts::text)?;
         let taken = self.consts.budget.take_pattern(&(0..0), PatternKind::Regex, &pattern);
-        self.ok(taken.map_err(|error| Draft::error(node.span, error.message).link("captures")))?;
+        self.ok_or_report(
+            taken.map_err(|error| Draft::error(node.span, error.message).link("captures")),
+        )?;
 
         self.needs.insert(HEADER_REGEX);
         Some(CaptureFrom::HeaderRegex(header, pattern))

@@ -54,10 +54,10 @@ impl Compiler<'_> {
         let paths =
             self.paths_of(&path).map_err(|why| Draft::error(node.span, why).link("uploads"));
         let mut files = BTreeMap::new();
-        for path in self.ok(paths)? {
-            let bytes = self.file(node, &path, DATA_BYTES_MAX)?;
+        for path in self.ok_or_report(paths)? {
+            let bytes = self.read_file(node, &path, DATA_BYTES_MAX)?;
             self.warn_of_placeholder_in_file(node, &path, &bytes);
-            files.insert(path, self.blob(node.span, bytes));
+            files.insert(path, self.store_blob(node.span, bytes));
         }
         Some(FileChoice { path, files })
     }

@@ -73,14 +73,14 @@ impl Rows {
 impl<'n> Compiler<'n> {
     pub(super) fn data_sources(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("data").iter() {
-            let Some(name) = self.identifier(key, "a data source") else { continue };
+            let Some(name) = self.valid_identifier(key, "a data source") else { continue };
             if self.data.len() >= SOURCES_MAX {
                 self.error(key.span, format!("a test can have up to {SOURCES_MAX} data sources"));
                 return;
             }
             let fields = Fields::of(node);
             let mut rows = self.rows(key, fields).unwrap_or_default();
-            let mut pick = match self.word(fields.get("pick")).as_deref() {
+            let mut pick = match self.read_choice(fields.get("pick")).as_deref() {
                 Some("random") => Pick::Random,
                 Some("shuffle") => Pick::Shuffle,
                 Some("unique") => Pick::Unique,
@@ -93,7 +93,7 @@ impl<'n> Compiler<'n> {
                 let note = "to use each row once in random order, write `pick: shuffle` and `on_end: stop`";
                 self.collector.push(Draft::error(key.span, message).note(note).link("data"));
             }
-            let on_end = match self.word(fields.get("on_end")).as_deref() {
+            let on_end = match self.read_choice(fields.get("on_end")).as_deref() {
                 Some("recycle") => OnEnd::Recycle,
                 _ => OnEnd::Stop,
             };
@@ -101,7 +101,7 @@ impl<'n> Compiler<'n> {
                 rows.lines = order::shuffled_rows(&rows.lines);
                 pick = Pick::Unique;
             }
-            let per = match self.word(fields.get("per")).as_deref() {
+            let per = match self.read_choice(fields.get("per")).as_deref() {
                 Some("vu") => Per::Vu,
                 _ => Per::Iteration,
             };
@@ -115,7 +115,7 @@ impl<'n> Compiler<'n> {
                 None => rows.fields.map(|fields| fields.into_iter().collect()),
             };
             let ty = if rows.columns.is_some() { Ty::Text } else { Ty::Any };
-            let blob = self.blob(key.span, rows.lines);
+            let blob = self.store_blob(key.span, rows.lines);
             let batch = self.batch(fields, pick);
             let is_batch = batch.is_some();
             self.runtime.data.push(SourceNames { name: name.clone(), fields: known, ty, is_batch });
@@ -137,7 +137,7 @@ impl<'n> Compiler<'n> {
     fn batch(&mut self, fields: Fields<'n>, pick: Pick) -> Option<u16> {
         let (key, node) = fields.entry("batch")?;
         if pick == Pick::Unique {
-            let is_shuffled = self.word(fields.get("pick")).as_deref() == Some("shuffle");
+            let is_shuffled = self.read_choice(fields.get("pick")).as_deref() == Some("shuffle");
             let setting = if is_shuffled { "on_end: stop" } else { "pick: unique" };
             let draft =
                 Draft::error(key.span, format!("`batch` cannot be combined with `{setting}`"))
@@ -153,7 +153,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Reports unused data sources, and those with too few unique rows.
-    pub(super) fn data_use(&mut self, file: Fields<'n>, plan: &Plan) {
+    pub(super) fn check_data_use(&mut self, file: Fields<'n>, plan: &Plan) {
         // Unless they are named, only the gate knows the number of datacenters.
         let datacenters = match &plan.run.datacenters {
             Datacenters::Named(names) => names.len() as u64,
@@ -244,7 +244,7 @@ impl<'n> Compiler<'n> {
             self.values(origin)
         } else {
             let path = self.read(Some(origin), Consts::text)?;
-            let bytes = self.file(origin, &path, DATA_BYTES_MAX)?;
+            let bytes = self.read_file(origin, &path, DATA_BYTES_MAX)?;
             let file = DataFile { node: origin, path: &path, fields };
             let rows = match kind {
                 "json" => self.json(&bytes, file),
@@ -267,7 +267,7 @@ impl<'n> Compiler<'n> {
                 json::push(&mut rows, &row.json_text())
                     .map_err(|problem| Draft::error(item.span, problem.to_string()))
             });
-            self.ok(row);
+            self.ok_or_report(row);
         }
         rows
     }

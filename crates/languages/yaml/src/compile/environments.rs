@@ -3,7 +3,7 @@
 use hyperscale_plan::units::shorten;
 
 use super::include::Includes;
-use super::merge::{are_equal, merge, single, take};
+use super::merge::{are_equal, mapping_of, merge, remove_entry};
 use super::{Compiler, Fields, items_or_one};
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::TEST;
@@ -15,7 +15,7 @@ const EARLY_KEYS: [&str; 2] = ["include", "environments"];
 
 /// The chosen environment.
 #[derive(Debug)]
-pub(super) struct Chosen {
+pub(super) struct ChosenEnvironment {
     pub(super) name: String,
     /// Whether it gives the test a name of its own.
     pub(super) names_test: bool,
@@ -27,8 +27,8 @@ pub(super) fn apply(
     sets: &[(String, String)],
     includes: &Includes,
     collector: &mut Collector,
-) -> Option<Chosen> {
-    let all = take(root, "environments").map(|(_, all)| all);
+) -> Option<ChosenEnvironment> {
+    let all = remove_entry(root, "environments").map(|(_, all)| all);
     all.iter().for_each(|all| validate(all, collector));
     let set = (1..).zip(sets).filter(|(_, (path, _))| path == "environment").last();
     let (name, span) = match set {
@@ -49,11 +49,11 @@ pub(super) fn apply(
     warn_of_replaced_thresholds(root, &name, values, includes, collector);
 
     let text = |text| Node::text(text, key.span);
-    let label = single(text("labels"), single(text("environment"), text(&name)));
+    let label = mapping_of(text("labels"), mapping_of(text("environment"), text(&name)));
     for over in [label, values.clone()] {
         merge(root, over, &mut Vec::new(), &mut |_, _, _| {});
     }
-    Some(Chosen { names_test: Fields::of(values).get("name").is_some(), name })
+    Some(ChosenEnvironment { names_test: Fields::of(values).get("name").is_some(), name })
 }
 
 /// Names the thresholds that no longer apply, because the environment `name` has its own. The
@@ -117,7 +117,9 @@ fn validate(all: &Node, collector: &mut Collector) {
 
 /// Refuses overrides that would come too late to have an effect.
 pub(super) fn refuse_late_keys(root: &mut Node, collector: &mut Collector) {
-    for (name, (key, _)) in EARLY_KEYS.into_iter().filter_map(|it| Some((it, take(root, it)?))) {
+    for (name, (key, _)) in
+        EARLY_KEYS.into_iter().filter_map(|it| Some((it, remove_entry(root, it)?)))
+    {
         let draft = Draft::error(key.span, format!("`{name}` cannot be overridden"));
         collector.push(draft.note("override the value itself, such as `target`").link(name));
     }

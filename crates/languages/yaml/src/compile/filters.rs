@@ -21,7 +21,7 @@ use crate::diagnostics::{Draft, Span};
 /// One entry of a filter.
 #[derive(Debug)]
 pub(super) struct Pattern {
-    /// `step`, another of [`super::threshold::FILTERS`], or a tag.
+    /// `step`, another of [`super::threshold::BUILT_IN_TAGS`], or a tag.
     pub(super) key: String,
     pub(super) text: String,
     pub(super) span: Span,

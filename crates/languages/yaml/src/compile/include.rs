@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use hyperscale_plan::units::shorten;
 
-use super::merge::{are_equal, find, merge, single, take};
+use super::merge::{are_equal, find, mapping_of, merge, remove_entry};
 use super::{Compiler, Fields, ReadFile, cannot_read, decode, items_or_one};
 use crate::diagnostics::{Collector, Draft};
 use crate::keys::INCLUDE;
@@ -20,7 +20,7 @@ const BYTES_MAX: usize = 16 << 20;
 
 /// A file that the test includes.
 #[derive(Debug)]
-pub(super) struct Included {
+pub(super) struct IncludedFile {
     /// Its path for messages, which also identifies it.
     pub(super) name: String,
     /// Its folder, relative to that of the test.
@@ -33,7 +33,7 @@ pub(super) struct Included {
 }
 
 /// The included files by their sources.
-pub(super) type Includes = BTreeMap<u16, Included>;
+pub(super) type Includes = BTreeMap<u16, IncludedFile>;
 
 struct Loader<'a> {
     name: &'a str,
@@ -107,7 +107,7 @@ impl Loader<'_> {
     /// Merges a file, after those that it includes.
     fn add(&mut self, mut root: Node, folder: &Path) {
         let (mut below, mut given) = (BTreeSet::new(), Vec::new());
-        let list = take(&mut root, "include");
+        let list = remove_entry(&mut root, "include");
         for item in list.iter().flat_map(|(_, list)| items_or_one(list)) {
             let Some(source) = self.path_in(item).and_then(|path| self.read(path, folder)) else {
                 continue;
@@ -173,7 +173,7 @@ impl Loader<'_> {
         let vars = vars.map(|(name, ..)| name.to_owned()).collect();
         let folder = path.parent().unwrap_or(folder);
         let environment_thresholds = parsed.iter().flat_map(thresholds_of_environments).collect();
-        let file = Included {
+        let file = IncludedFile {
             name: name.clone(),
             folder: folder.to_owned(),
             text,
@@ -184,8 +184,8 @@ impl Loader<'_> {
         match parsed {
             Ok(mut root @ Node { kind: Kind::Map(_), .. }) => {
                 // They describe that file, not the test.
-                take(&mut root, "name");
-                take(&mut root, "description");
+                remove_entry(&mut root, "name");
+                remove_entry(&mut root, "description");
                 self.open.push(name);
                 self.add(root, folder);
                 self.open.pop();
@@ -221,7 +221,7 @@ impl Loader<'_> {
             }
         }
         let vars = Node { span: with.span, kind: Kind::Map(kept) };
-        Some(single(Node::text("vars", with.span), vars))
+        Some(mapping_of(Node::text("vars", with.span), vars))
     }
 
     fn merge(&mut self, over: Node) {

@@ -7,7 +7,7 @@ use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, After, LocalIndex, Policies, Publish, Step, Workflow, walk};
 
-use super::merge::{single, take};
+use super::merge::{mapping_of, remove_entry};
 use super::{Compiler, Fields, items};
 use crate::diagnostics::{Collector, Draft};
 use crate::keys::LIFECYCLE;
@@ -93,9 +93,10 @@ fn workflow_entry(file: Fields<'_>, name: &str, collector: &mut Collector) -> Op
     let text = |text: &str| Node::text(text, key.span);
     let mut mapping = match &written.kind {
         Kind::Map(_) => written.clone(),
-        Kind::List(_) | Kind::Scalar(_) => single(text("steps"), written.clone()),
+        Kind::List(_) | Kind::Scalar(_) => mapping_of(text("steps"), written.clone()),
     };
-    let steps = take(&mut mapping, "steps").filter(|(_, steps)| !items(steps).is_empty())?;
+    let steps =
+        remove_entry(&mut mapping, "steps").filter(|(_, steps)| !items(steps).is_empty())?;
 
     if let Some((namesake, _)) = file.below("workflows").entry(name) {
         let message = format!("the test has both a top-level `{name}` and a workflow of that name");
@@ -105,9 +106,9 @@ fn workflow_entry(file: Fields<'_>, name: &str, collector: &mut Collector) -> Op
     }
 
     let mut load = vec![(text("executor"), text("once"))];
-    load.extend(take(&mut mapping, "max_duration"));
+    load.extend(remove_entry(&mut mapping, "max_duration"));
     let mut entries = vec![steps, (text("load"), Node { span: key.span, kind: Kind::Map(load) })];
-    entries.extend(take(&mut mapping, "tags"));
+    entries.extend(remove_entry(&mut mapping, "tags"));
     Some((key.clone(), Node { span: written.span, kind: Kind::Map(entries) }))
 }
 

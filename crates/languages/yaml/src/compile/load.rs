@@ -32,7 +32,7 @@ impl<'n> Compiler<'n> {
             return None; // Already reported by validation.
         }
         if let Kind::Scalar(_) = &node.kind {
-            return (self.word(Some(node)).as_deref() == Some("once"))
+            return (self.read_choice(Some(node)).as_deref() == Some("once"))
                 .then_some(Load::Once { max_duration: MAX_DURATION_DEFAULT });
         }
         let fields = Fields::of(node);
@@ -58,7 +58,7 @@ impl<'n> Compiler<'n> {
         let duration = self.read(fields.get("duration"), Consts::positive).unwrap_or_default();
         let max_duration =
             self.read(fields.get("max_duration"), Consts::positive).unwrap_or(MAX_DURATION_DEFAULT);
-        let distribution = match self.word(fields.get("distribution")).as_deref() {
+        let distribution = match self.read_choice(fields.get("distribution")).as_deref() {
             Some("poisson") => Distribution::Poisson,
             _ => Distribution::Even,
         };
@@ -160,7 +160,7 @@ impl<'n> Compiler<'n> {
     /// The named executor, or the only one that matches the keys.
     fn executor(&mut self, key: &Node, fields: Fields<'n>) -> Option<&'static Executor> {
         if let Some(node) = fields.get("executor") {
-            let name = self.word(Some(node))?;
+            let name = self.read_choice(Some(node))?;
             return EXECUTORS.iter().find(|executor| executor.name == name);
         }
         let given: Vec<&str> =

@@ -61,14 +61,14 @@ pub(super) fn find<'n>(root: &'n Node, path: &[String]) -> Option<&'n Node> {
 }
 
 /// Removes an entry from a mapping.
-pub(super) fn take(node: &mut Node, name: &str) -> Option<(Node, Node)> {
+pub(super) fn remove_entry(node: &mut Node, name: &str) -> Option<(Node, Node)> {
     let Kind::Map(entries) = &mut node.kind else { return None };
     let at = entries.iter().position(|(key, _)| key.as_text() == Some(name))?;
     Some(entries.remove(at))
 }
 
 /// A mapping with one entry, at the position of its key.
-pub(super) fn single(key: Node, value: Node) -> Node {
+pub(super) fn mapping_of(key: Node, value: Node) -> Node {
     Node { span: key.span, kind: Kind::Map(vec![(key, value)]) }
 }
 

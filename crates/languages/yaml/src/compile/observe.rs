@@ -28,7 +28,7 @@ impl<'n> Compiler<'n> {
         let Some((key, node)) = file.entry("observe") else { return Observe::default() };
         let fields = Fields::of(node);
         let trace_link = fields.get("trace_link").and_then(|node| {
-            let link = self.word(Some(node))?;
+            let link = self.read_choice(Some(node))?;
             self.checked(node, check_trace_link(&link)).map(|()| link)
         });
         let endpoints = fields.get("scrape").map(items_or_one).unwrap_or_default();
@@ -41,7 +41,7 @@ impl<'n> Compiler<'n> {
     fn scrape(&mut self, node: &'n Node, plan: &Plan) -> Option<Scrape> {
         let fields = Fields::of(node);
         let place = fields.get("url").or(node.as_text().map(|_| node))?;
-        let mut url = self.word(Some(place))?;
+        let mut url = self.read_choice(Some(place))?;
         if let Some(target) = self.target.as_ref().filter(|_| url.starts_with('/')) {
             url.insert_str(0, target);
         }

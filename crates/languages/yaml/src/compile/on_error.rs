@@ -8,7 +8,7 @@ use crate::diagnostics::Draft;
 
 impl<'n> Compiler<'n> {
     pub(super) fn on_error(&mut self, fields: Fields<'n>) -> Option<OnError> {
-        Some(match self.word(fields.get("on_error"))?.as_str() {
+        Some(match self.read_choice(fields.get("on_error"))?.as_str() {
             "end-iteration" => OnError::EndIteration,
             "end-vu" => OnError::EndVu,
             "abort" => OnError::Abort,

@@ -28,7 +28,7 @@ impl Compiler<'_> {
                         `http://user:${secrets.NAME}@host:port`";
             error(&problem.to_string(), note)
         });
-        let ProxyServer { origin, kind, credentials } = self.ok(server)?;
+        let ProxyServer { origin, kind, credentials } = self.ok_or_report(server)?;
         // A plan stores `env`, `vars`, and the source text, in which only literal URL passwords are
         // masked.
         let written = node.as_text().unwrap_or_default();
@@ -78,7 +78,7 @@ impl Compiler<'_> {
         self.runtime.secrets.clone_from(&self.secret_names);
         let template =
             compile_template(text, &self.names(false)).map_err(|error| expr_error(node, error));
-        let pieces = self.ok(template)?.0;
+        let pieces = self.ok_or_report(template)?.0;
         let (mut url, mut public) = (String::new(), String::new());
         for (index, piece) in pieces.iter().enumerate() {
             match piece {

@@ -141,7 +141,7 @@ impl<'n> Compiler<'n> {
     ) -> Option<Load> {
         let node = fields.get("replay")?;
         let data = self.replayed_source(node)?;
-        let unit = self.word(fields.get("unit"));
+        let unit = self.read_choice(fields.get("unit"));
         let layout = Layout {
             at: self.field_of(data, fields.get("at").unwrap_or(&Node::text("time", node.span)))?,
             session: fields.get("session").and_then(|node| self.field_of(data, node)),
@@ -151,8 +151,9 @@ impl<'n> Compiler<'n> {
         let source = self.data.get(data.get())?;
         let read = starts_of(source, self.blobs.get(&source.blob)?, &layout);
         let (starts, sessions) =
-            self.ok(read.map_err(|why| Draft::error(node.span, why).link("replay")))?;
-        let blob = self.blob(node.span, starts.iter().flat_map(|start| start.to_bytes()).collect());
+            self.ok_or_report(read.map_err(|why| Draft::error(node.span, why).link("replay")))?;
+        let blob =
+            self.store_blob(node.span, starts.iter().flat_map(|start| start.to_bytes()).collect());
         let seconds = starts.chunk_by(|a, b| a.after.as_secs() == b.after.as_secs());
         let peak = seconds.filter_map(|all| u32::try_from(all.len()).ok()).max().unwrap_or(1);
         // Sessions do not spread evenly over the cores, which each have a part of the VUs.

@@ -30,7 +30,7 @@ const BACKOFF_DEFAULT: Duration = Duration::from_millis(100);
 const RETRY_AFTER_DEFAULT: Duration = Duration::from_secs(60);
 
 impl<'n> Compiler<'n> {
-    pub(super) fn request(
+    pub(super) fn http_request(
         &mut self,
         action: &str,
         key: &'n Node,
@@ -61,7 +61,7 @@ impl<'n> Compiler<'n> {
             let operation = operation.map_or(String::new(), |name| format!(" {name}"));
             Some(format!("{} {path}{operation}", path_of(&method)))
         };
-        let step = self.step_index(name, key, fields, context);
+        let step = self.register_step(name, key, fields, context);
         let timeout =
             (self.read(fields.get("timeout"), Consts::positive)).unwrap_or(self.defaults.timeout);
         *context.longest = timeout.max(*context.longest);
@@ -121,7 +121,7 @@ impl<'n> Compiler<'n> {
             options: self.request_options(fields),
         }
         .to_call();
-        self.metrics_of(&call);
+        self.register_protocol_metrics(&call);
         Some(RequestStep { step: step?, call, checks, captures, timeout, retry })
     }
 
@@ -158,12 +158,12 @@ impl<'n> Compiler<'n> {
             return None;
         };
         let template = compile_template(text, &self.names(false)).map_err(|e| expr_error(node, e));
-        self.warn_placeholders(node, text);
-        self.ok(template)
+        self.warn_of_foreign_placeholders(node, text);
+        self.ok_or_report(template)
     }
 
     /// Warns about placeholders in the syntax of other tools, which would be sent verbatim.
-    pub(super) fn warn_placeholders(&mut self, node: &Node, text: &str) {
+    pub(super) fn warn_of_foreign_placeholders(&mut self, node: &Node, text: &str) {
         let braces = suggestions::placeholder_in_braces(text)
             .filter(|(written, _)| written.starts_with("{{"))
             .map(|(written, name)| (written.to_owned(), name.to_owned()));
@@ -207,7 +207,7 @@ impl<'n> Compiler<'n> {
 
     fn warn_placeholders_in_json(&mut self, node: &Node) {
         match &node.kind {
-            Kind::Scalar(scalar) => self.warn_placeholders(node, &scalar.text),
+            Kind::Scalar(scalar) => self.warn_of_foreign_placeholders(node, &scalar.text),
             Kind::List(items) => {
                 items.iter().for_each(|item| self.warn_placeholders_in_json(item));
             }
@@ -217,7 +217,7 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    pub(super) fn templates(&mut self, node: Option<&'n Node>) -> Vec<(String, Template)> {
+    pub(super) fn named_templates(&mut self, node: Option<&'n Node>) -> Vec<(String, Template)> {
         self.pairs(node, Self::template)
     }
 
@@ -225,7 +225,7 @@ impl<'n> Compiler<'n> {
     fn parameters(&mut self, node: Option<&'n Node>) -> Vec<(String, Template)> {
         self.pairs(node, |compiler, node| {
             let each = compile_each(node.as_text().unwrap_or_default(), &compiler.names(false));
-            let each = compiler.ok(each.map_err(|error| expr_error(node, error)))?;
+            let each = compiler.ok_or_report(each.map_err(|error| expr_error(node, error)))?;
             each.or_else(|| compiler.template(node))
         })
     }
@@ -237,14 +237,14 @@ impl<'n> Compiler<'n> {
     ) -> Vec<(String, Template)> {
         let mut found = Vec::new();
         for (name, key, node) in node.map(Fields::of).into_iter().flat_map(Fields::iter) {
-            self.refuse_placeholder(key, name);
+            self.refuse_placeholder_in_key(key, name);
             let values = items_or_one(node).iter().filter_map(|item| value(self, item));
             found.extend(values.map(|template| (name.to_owned(), template)));
         }
         found
     }
 
-    pub(super) fn refuse_placeholder(&mut self, key: &Node, name: &str) {
+    pub(super) fn refuse_placeholder_in_key(&mut self, key: &Node, name: &str) {
         if name.contains("${") {
             self.collector.push_once(
                 Draft::error(key.span, "keys cannot contain placeholders")
@@ -267,7 +267,7 @@ impl<'n> Compiler<'n> {
                 .runtime
                 .locals
                 .get(local.get())
-                .is_some_and(|name| !self.written_locals.contains(name)),
+                .is_some_and(|name| !self.uncaptured_locals.contains(name)),
             Expr::Var(Var::Published(..)) => true,
             _ => expr.children().into_iter().any(|child| self.is_captured(child)),
         }
@@ -285,7 +285,7 @@ impl<'n> Compiler<'n> {
             is_odd && (is_relative || after_scheme.contains(['/', '?', '&']))
         };
         let template = compile_pieces(node.as_text()?, &self.names(false), stays);
-        let mut template = self.ok(template.map_err(|error| expr_error(node, error)))?;
+        let mut template = self.ok_or_report(template.map_err(|error| expr_error(node, error)))?;
         let in_braces = template.0.iter().find_map(|piece| match piece {
             Piece::Text(text) => suggestions::placeholder_in_braces(text),
             Piece::Placeholder(_) => None,
@@ -343,7 +343,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Registers a step under its `name` key, or else under the default that `name` returns.
-    pub(super) fn step_index(
+    pub(super) fn register_step(
         &mut self,
         name: impl FnOnce(&mut Self) -> Option<String>,
         key: &Node,
@@ -451,7 +451,7 @@ impl<'n> Compiler<'n> {
             .any(|secret| secret.eq_ignore_ascii_case(name));
         let is_written = node.as_text().is_some_and(|text| !text.contains("${"));
         if is_secret && is_written {
-            self.warn_secret(node.span, &format!("the header `{name}`"));
+            self.warn_of_literal_secret(node.span, &format!("the header `{name}`"));
         }
         Some(template)
     }
@@ -485,7 +485,7 @@ impl<'n> Compiler<'n> {
             )),
             "multipart" => Some(Body::Multipart(self.parts(node))),
             "text" => self.template(node).map(Body::Text),
-            "file" if self.is_late(node) => self.chosen_file(node).map(Body::ChosenFile),
+            "file" if self.is_runtime_value(node) => self.chosen_file(node).map(Body::ChosenFile),
             "template" => self.template_body(node, fields, headers),
             "file" => self.sent_file(node).map(|(_, hash)| Body::File(hash)),
             "base64" => {
@@ -495,7 +495,7 @@ impl<'n> Compiler<'n> {
                 let bytes = base64::engine::general_purpose::STANDARD
                     .decode(text)
                     .map_err(|_where| Draft::error(node.span, "invalid base64").link("steps"));
-                self.ok(bytes).map(|bytes| Body::Bytes(bytes.into()))
+                self.ok_or_report(bytes).map(|bytes| Body::Bytes(bytes.into()))
             }
             _ => None,
         }
@@ -507,7 +507,7 @@ impl<'n> Compiler<'n> {
         // No placeholder warnings: `$id` is a GraphQL variable here.
         let text = node.as_text()?;
         let query = compile_template(text, &self.names(false)).map_err(|e| expr_error(node, e));
-        let mut object = vec![("query".to_owned(), JsonTemplate::Text(self.ok(query)?))];
+        let mut object = vec![("query".to_owned(), JsonTemplate::Text(self.ok_or_report(query)?))];
         if let Some(node) = fields.get("variables") {
             self.warn_placeholders_in_json(node);
             object.push(("variables".to_owned(), self.json_template(node, BODY_DEPTH_MAX)?));
@@ -528,30 +528,30 @@ impl<'n> Compiler<'n> {
         };
         let condition =
             compile_condition(no_errors, &self.names(true)).map_err(|e| expr_error(key, e));
-        let condition = self.ok(condition)?;
-        let check = self.check_index(step, "no GraphQL errors".to_owned(), key.span)?;
+        let condition = self.ok_or_report(condition)?;
+        let check = self.register_check(step, "no GraphQL errors".to_owned(), key.span)?;
         Some(Check { check, condition, warn: false, runs_after_captures: false })
     }
 
     /// Stores a file to send as a blob, and returns its path and hash.
     pub(super) fn body_file(&mut self, node: &Node) -> Option<(String, BlobHash)> {
         let path = self.read(Some(node), Consts::text)?;
-        let bytes = self.file(node, &path, DATA_BYTES_MAX)?;
-        Some((path, self.blob(node.span, bytes)))
+        let bytes = self.read_file(node, &path, DATA_BYTES_MAX)?;
+        Some((path, self.store_blob(node.span, bytes)))
     }
 
     /// Like [`Self::body_file`], for a file in whose place a `template` could be sent.
     pub(super) fn sent_file(&mut self, node: &Node) -> Option<(String, BlobHash)> {
         let path = self.read(Some(node), Consts::text)?;
-        let bytes = self.file(node, &path, DATA_BYTES_MAX)?;
+        let bytes = self.read_file(node, &path, DATA_BYTES_MAX)?;
         self.warn_of_placeholder_in_file(node, &path, &bytes);
-        Some((path, self.blob(node.span, bytes)))
+        Some((path, self.store_blob(node.span, bytes)))
     }
 
     fn parts(&mut self, node: &'n Node) -> Vec<Part> {
         let mut parts = Vec::new();
         for (name, key, node) in Fields::of(node).iter() {
-            self.refuse_placeholder(key, name);
+            self.refuse_placeholder_in_key(key, name);
             parts.extend(items_or_one(node).iter().filter_map(|item| self.part(name, item)));
         }
         parts
@@ -568,7 +568,7 @@ impl<'n> Compiler<'n> {
         let content_type = fields.get("content_type").and_then(|node| self.template(node));
         match (fields.get("file"), fields.get("text"), fields.get("template")) {
             (Some(file), None, None) => {
-                let (last, content) = if self.is_late(file) {
+                let (last, content) = if self.is_runtime_value(file) {
                     (None, PartContent::ChosenFile(self.chosen_file(file)?))
                 } else {
                     let (path, hash) = self.sent_file(file)?;
@@ -602,7 +602,7 @@ impl<'n> Compiler<'n> {
             }
             _ => {
                 let message = "a part needs either `file` or `text`, or a `template`";
-                let draft = Draft::error(super::steps::begin(node), message)
+                let draft = Draft::error(super::steps::first_byte(node), message)
                     .note("for example `photo: { file: cat.png, content_type: image/png }`");
                 self.collector.push_once(draft.link("parts"));
                 None

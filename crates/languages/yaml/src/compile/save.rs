@@ -57,7 +57,7 @@ impl Compiler<'_> {
 
         let mut columns: Vec<Column> = Vec::new();
         for (key, value) in entries {
-            let name = self.field_name(&key, "a column")?;
+            let name = self.valid_field_name(&key, "a column")?;
             if columns.iter().any(|column| column.name == name) {
                 self.refuse_save(key.span, format!("two values have the column name `{name}`"));
                 return None;

@@ -35,7 +35,7 @@ impl<'n> Compiler<'n> {
         let file_node = fields.get("file")?;
         let path = self.read(Some(file_node), Consts::text)?;
         let name = |_: &mut Self| Some(format!("script {path} {function}"));
-        let step = self.step_index(name, key, of_step, context);
+        let step = self.register_step(name, key, of_step, context);
         let known = self.known_script(file_node, &path)?;
         if !known.functions.contains(&function) {
             let message = format!("{path} exports no function `{function}`");
@@ -57,7 +57,7 @@ impl<'n> Compiler<'n> {
             is_interrupted_on_cancel: false,
             function,
             argument,
-            result: fields.get("into").and_then(|name| self.assigned(name)),
+            result: fields.get("into").and_then(|name| self.assigned_variable(name)),
             part: ScriptPart::Step,
             env: BTreeMap::new(),
             tags: self.tags(of_step, &context.tags),
@@ -74,10 +74,10 @@ impl<'n> Compiler<'n> {
                 .note(why)
                 .link("scripts")
         });
-        let code = self.ok(code)?;
+        let code = self.ok_or_report(code)?;
         let files: Vec<BlobHash> =
-            code.files.into_iter().map(|bytes| self.blob(node.span, bytes)).collect();
-        let bundle = self.blob(node.span, code.bundle);
+            code.files.into_iter().map(|bytes| self.store_blob(node.span, bytes)).collect();
+        let bundle = self.store_blob(node.span, code.bundle);
         let index = ScriptIndex(u16::try_from(self.scripts.len()).unwrap_or(u16::MAX));
         self.scripts.push(Script { bundle, files, has_additions: code.has_additions });
         self.needs.merge(&code.needs);

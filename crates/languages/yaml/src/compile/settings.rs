@@ -45,13 +45,13 @@ impl<'n> Compiler<'n> {
     pub(super) fn http_settings(&mut self, file: Fields<'n>) -> HttpSettings {
         let basis = HttpSettings::default();
         let http = file.below("defaults").below("http");
-        let version = match self.word(http.get("version")).as_deref() {
+        let version = match self.read_choice(http.get("version")).as_deref() {
             Some("1.1") => HttpVersion::V1,
             Some("2") => HttpVersion::V2,
             Some("3") => HttpVersion::V3,
             _ => HttpVersion::Auto,
         };
-        let is_pool = self.word(http.get("connections")).as_deref() == Some("pool");
+        let is_pool = self.read_choice(http.get("connections")).as_deref() == Some("pool");
         let size = self.read(http.get("pool_size"), |c, node| c.count_u32(node, 1, POOL_MAX));
         if let Some((key, _)) = http.entry("pool_size")
             && !is_pool
@@ -71,7 +71,7 @@ impl<'n> Compiler<'n> {
                 .read(http.get("max_requests"), |c, node| c.within(node, 1, u64::MAX)),
             max_age: self.read(http.get("max_age"), Consts::positive),
             idle: self.read(http.get("idle"), Consts::positive),
-            cookies: match self.word(http.get("cookies")).as_deref() {
+            cookies: match self.read_choice(http.get("cookies")).as_deref() {
                 Some("false" | "False" | "FALSE") => Cookies::Off,
                 Some("per-vu") => Cookies::PerVu,
                 Some("per-iteration") => Cookies::PerIteration,
@@ -125,13 +125,13 @@ impl<'n> Compiler<'n> {
 
     fn dns(&mut self, fields: Fields<'n>) -> Dns {
         Dns {
-            family: match self.word(fields.get("family")).as_deref() {
+            family: match self.read_choice(fields.get("family")).as_deref() {
                 Some("v4") => DnsFamily::V4,
                 Some("v6") => DnsFamily::V6,
                 _ => DnsFamily::Auto,
             },
             prefer: DnsFamily::Auto,
-            select: match self.word(fields.get("select")).as_deref() {
+            select: match self.read_choice(fields.get("select")).as_deref() {
                 Some("first") => DnsSelect::First,
                 Some("random") => DnsSelect::Random,
                 _ => DnsSelect::RoundRobin,
@@ -141,7 +141,7 @@ impl<'n> Compiler<'n> {
     }
 
     fn tls(&mut self, fields: Fields<'n>) -> Tls {
-        let mut version = |name| match self.word(fields.get(name)).as_deref() {
+        let mut version = |name| match self.read_choice(fields.get(name)).as_deref() {
             Some("1.2") => Some(TlsVersion::V1_2),
             Some("1.3") => Some(TlsVersion::V1_3),
             _ => None,
@@ -170,7 +170,7 @@ impl<'n> Compiler<'n> {
 
     fn certificates(&mut self, node: Option<&'n Node>) -> Option<String> {
         let node = node?;
-        let text = self.small_file(node)?;
+        let text = self.read_text_file(node)?;
         if !text.contains("-----BEGIN CERTIFICATE-----") {
             self.error(node.span, "the file does not contain a certificate in PEM format");
         }
@@ -184,14 +184,14 @@ impl<'n> Compiler<'n> {
             self.runtime.secrets.clone_from(&self.secret_names);
             let template =
                 compile_template(text, &self.names(false)).map_err(|error| expr_error(node, error));
-            let template = self.ok(template)?;
+            let template = self.ok_or_report(template)?;
             let [Piece::Placeholder(Expr::Var(Var::Secret(index)))] = template.0.as_slice() else {
                 self.error(node.span, "`key` must be a file or one secret");
                 return None;
             };
             return self.secret_names.get(usize::from(*index)).cloned();
         }
-        let key = self.small_file(node)?;
+        let key = self.read_text_file(node)?;
         // A name that no declared secret can have.
         let name = "defaults.tls.key".to_owned();
         self.secrets.0.insert(name.clone(), key);
@@ -199,7 +199,7 @@ impl<'n> Compiler<'n> {
         Some(name)
     }
 
-    pub(super) fn run(&mut self, file: Fields<'n>, plan: &Plan) -> RunSettings {
+    pub(super) fn run_settings(&mut self, file: Fields<'n>, plan: &Plan) -> RunSettings {
         let fields = file.below("run");
         let is_each = self.read(fields.get("each"), Consts::bool).unwrap_or(false);
         let split = self.split(fields, is_each);
@@ -212,7 +212,7 @@ impl<'n> Compiler<'n> {
             datacenters: self.datacenters(fields, &split),
             split,
             deadline: Duration::MAX,
-            priority: match self.word(fields.get("priority")).as_deref() {
+            priority: match self.read_choice(fields.get("priority")).as_deref() {
                 Some("critical") => Priority::Critical,
                 Some("high") => Priority::High,
                 Some("low") => Priority::Low,
@@ -267,7 +267,9 @@ impl<'n> Compiler<'n> {
             };
         };
         let datacenters = match &node.kind {
-            Kind::Scalar(_) if self.word(Some(node)).as_deref() == Some("all") => Datacenters::All,
+            Kind::Scalar(_) if self.read_choice(Some(node)).as_deref() == Some("all") => {
+                Datacenters::All
+            }
             Kind::Scalar(_) => {
                 let count = self.read(Some(node), |c, node| c.count_u32(node, 1, 1_000));
                 Datacenters::Choose(count.and_then(|n| u16::try_from(n).ok()).unwrap_or(1))
@@ -319,7 +321,7 @@ impl<'n> Compiler<'n> {
             );
         }
         let Kind::Map(entries) = &node.kind else {
-            let is_even = self.word(Some(node)).as_deref() == Some("even");
+            let is_even = self.read_choice(Some(node)).as_deref() == Some("even");
             return if is_even { Split::Even } else { Split::Weighted };
         };
         // In hundredths of a percent.

@@ -64,7 +64,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Registers a step directly under the workflow, outside all groups.
-    pub(super) fn step_of_workflow(
+    pub(super) fn register_workflow_step(
         &mut self,
         name: &str,
         key: &Node,
@@ -74,14 +74,14 @@ impl<'n> Compiler<'n> {
         let (workflow, tags, longest) =
             (context.workflow, context.tags.clone(), &mut Duration::default());
         let context = StepContext { workflow, prefix, depth: 0, tags, blocks: Vec::new(), longest };
-        self.step_index(|_| Some(name.to_owned()), key, Fields(&[]), &context)
+        self.register_step(|_| Some(name.to_owned()), key, Fields(&[]), &context)
     }
 
     pub(super) fn steps(&mut self, list: &'n Node, context: &mut StepContext<'n, '_>) -> Vec<Step> {
         if context.depth >= NESTING_MAX {
             self.collector.push_once(
                 Draft::error(
-                    begin(list),
+                    first_byte(list),
                     format!("steps can be nested up to {NESTING_MAX} levels"),
                 )
                 .link("limits"),
@@ -97,7 +97,7 @@ impl<'n> Compiler<'n> {
                     format!("a test can have up to {STEPS_MAX} steps, with blocks expanded");
                 // Report it only once, however deep in blocks it happens.
                 if self.step_count == STEPS_MAX + 1 {
-                    self.collector.push(Draft::error(begin(node), message).link("limits"));
+                    self.collector.push(Draft::error(first_byte(node), message).link("limits"));
                 }
                 break;
             }
@@ -126,7 +126,7 @@ impl<'n> Compiler<'n> {
                 return None; // The unknown key is most likely the action.
             }
             self.collector.push_once(
-                Draft::error(begin(node), "the step has no action")
+                Draft::error(first_byte(node), "the step has no action")
                     .note(format!("use one of: {}", one_of(actions(self.options.protocols))))
                     .link("steps"),
             );
@@ -189,10 +189,15 @@ impl<'n> Compiler<'n> {
         let when = fields.get("when").and_then(|node| self.condition(node, false));
         let kind = action;
         let action = if is_http {
-            let request = self.request(action, key, value, fields, context)?;
+            let request = self.http_request(action, key, value, fields, context)?;
             self.with_resources(request, fields, context)?
         } else if let Some(protocol) = protocol {
-            Action::Request(Box::new(self.call(protocol, (key, value), fields, context)?))
+            Action::Request(Box::new(self.protocol_request(
+                protocol,
+                (key, value),
+                fields,
+                context,
+            )?))
         } else if action == "use" {
             self.block(value, fields, context)?
         } else if action == "script" {
@@ -270,15 +275,16 @@ impl<'n> Compiler<'n> {
         let fields = Fields::of(node);
         Some(match action {
             "pause" if Self::is_rendezvous(fields) => self.rendezvous(fields)?,
-            "pause" if self.is_late(node) => Action::PauseFor(self.computed_pause(node)?),
+            "pause" if self.is_runtime_value(node) => Action::PauseFor(self.computed_pause(node)?),
             "pause" => Action::Pause(self.pause(node)?),
             "assert" => self.assertions(key, node)?,
             "save" => self.save_step(key, node)?,
             "log" | "fail" => {
                 let text = node.as_text()?;
                 let template = compile_template(text, &self.names(false));
-                let template =
-                    self.ok(template.map_err(|error| crate::shape::expr_error(node, error)))?;
+                let template = self.ok_or_report(
+                    template.map_err(|error| crate::shape::expr_error(node, error)),
+                )?;
                 if action == "log" { Action::Log(template) } else { Action::Fail(template) }
             }
             "set" => {
@@ -312,7 +318,7 @@ impl<'n> Compiler<'n> {
                 self.one_or_group(key, fields, records)?
             }
             "clear" => {
-                let part = |node| match self.word(Some(node))?.as_str() {
+                let part = |node| match self.read_choice(Some(node))?.as_str() {
                     "cookies" => Some(VuState::Cookies),
                     "cache" => Some(VuState::Cache),
                     _ => Some(VuState::Connections),
@@ -328,7 +334,7 @@ impl<'n> Compiler<'n> {
                 let outer = context.prefix.len();
                 context.prefix.push_str(&name);
                 context.prefix.push('/');
-                let steps = self.inner(fields, "steps", context);
+                let steps = self.nested_steps(fields, "steps", context);
                 context.prefix.truncate(outer);
                 Action::Group(steps)
             }
@@ -346,15 +352,18 @@ impl<'n> Compiler<'n> {
                     let message = format!("`times` must be from 0 to {REPEAT_MAX}, found {value}");
                     self.collector.push_once(Draft::error(times_node.span, message).link("repeat"));
                 }
-                Action::Repeat { times: times.expr, steps: self.inner(fields, "steps", context) }
+                Action::Repeat {
+                    times: times.expr,
+                    steps: self.nested_steps(fields, "steps", context),
+                }
             }
             "while" => {
                 let condition = fields.get("condition").and_then(|c| self.condition(c, false));
                 let max = self
                     .read(fields.get("max"), |consts, node| consts.count_u32(node, 1, WHILE_MAX))
                     .unwrap_or(WHILE_DEFAULT);
-                let steps = self.inner(fields, "steps", context);
-                let on_max = match self.word(fields.get("on_max")).as_deref() {
+                let steps = self.nested_steps(fields, "steps", context);
+                let on_max = match self.read_choice(fields.get("on_max")).as_deref() {
                     Some("fail") => OnMax::Fail,
                     _ => OnMax::Continue,
                 };
@@ -362,13 +371,13 @@ impl<'n> Compiler<'n> {
             }
             "if" => {
                 let condition = fields.get("condition").and_then(|c| self.condition(c, false));
-                let then = self.inner(fields, "then", context);
-                let otherwise = self.inner(fields, "else", context);
+                let then = self.nested_steps(fields, "then", context);
+                let otherwise = self.nested_steps(fields, "else", context);
                 Action::If { condition: condition?, then, otherwise }
             }
             "choose" => self.choose(key, node, context)?,
             "parallel" => self.parallel(key, node, context)?,
-            _ => match self.word(Some(node)).as_deref() {
+            _ => match self.read_choice(Some(node)).as_deref() {
                 Some("vu") => Action::Stop(StopScope::Vu),
                 Some("session") => Action::Stop(StopScope::Session),
                 Some("test") => stop_test(),
@@ -377,7 +386,7 @@ impl<'n> Compiler<'n> {
         })
     }
 
-    fn inner(
+    fn nested_steps(
         &mut self,
         fields: Fields<'n>,
         name: &str,
@@ -423,7 +432,7 @@ impl<'n> Compiler<'n> {
                 list.expr
             }
         };
-        let mut locals = loop_variables(node).map(|name| self.assigned(&name));
+        let mut locals = loop_variables(node).map(|name| self.assigned_variable(&name));
         let (item, index) = (locals.next()??, locals.next().flatten());
         drop(locals);
         if let Some(node) = fields.get("index").filter(|_| index == Some(item)) {
@@ -431,7 +440,12 @@ impl<'n> Compiler<'n> {
         }
         self.note_assignment(item, self.is_captured(&list));
         index.into_iter().for_each(|index| self.note_assignment(index, false));
-        Some(Action::ForEach { list, item, index, steps: self.inner(fields, "steps", context) })
+        Some(Action::ForEach {
+            list,
+            item,
+            index,
+            steps: self.nested_steps(fields, "steps", context),
+        })
     }
 
     /// Notes whether the value of a variable now comes from a response.
@@ -440,9 +454,9 @@ impl<'n> Compiler<'n> {
         self.duration_units.remove(&local);
         let Some(name) = self.runtime.locals.get(local.get()) else { return };
         if is_captured {
-            self.written_locals.remove(name);
+            self.uncaptured_locals.remove(name);
         } else {
-            self.written_locals.insert(name.clone());
+            self.uncaptured_locals.insert(name.clone());
         }
     }
 
@@ -461,7 +475,7 @@ impl<'n> Compiler<'n> {
                 .read(fields.get("weight"), |consts, node| consts.count_u32(node, 0, WEIGHT_MAX))
                 .unwrap_or(1);
             sum += u64::from(weight);
-            choices.push(Choice { weight, steps: self.inner(fields, "steps", context) });
+            choices.push(Choice { weight, steps: self.nested_steps(fields, "steps", context) });
         }
         if sum == 0 {
             self.collector.push_once(
@@ -540,7 +554,7 @@ impl<'n> Compiler<'n> {
                 _ => {
                     self.collector.push_once(
                         Draft::error(
-                            begin(node),
+                            first_byte(node),
                             "a pause needs either `normal` and `sd`, or `exponential`",
                         )
                         .note("for example `{ normal: 2s, sd: 500ms }`")
@@ -580,7 +594,7 @@ impl<'n> Compiler<'n> {
         };
         let condition =
             compile_condition(text, &self.names(response)).map_err(|e| expr_error(node, e));
-        self.ok(condition)
+        self.ok_or_report(condition)
     }
 
     fn expression(&mut self, node: &Node) -> Option<Typed> {
@@ -600,11 +614,11 @@ impl<'n> Compiler<'n> {
                 draft
             }
         });
-        self.ok(typed)
+        self.ok_or_report(typed)
     }
 
     /// The variable that a step assigns.
-    pub(super) fn assigned(&mut self, name: &Node) -> Option<LocalIndex> {
+    pub(super) fn assigned_variable(&mut self, name: &Node) -> Option<LocalIndex> {
         let text = name.as_text()?;
         if self.runtime.params.contains_key(text) {
             let draft = Draft::error(name.span, format!("`{text}` is a parameter of the block"));
@@ -633,7 +647,7 @@ impl<'n> Compiler<'n> {
 /// The names of the variables of a `for_each`: that of the element, then that of its position.
 pub(super) fn loop_variables(node: &Node) -> impl Iterator<Item = Node> {
     let fields = Fields::of(node);
-    let item = fields.get("as").cloned().unwrap_or_else(|| Node::text("item", begin(node)));
+    let item = fields.get("as").cloned().unwrap_or_else(|| Node::text("item", first_byte(node)));
     [item].into_iter().chain(fields.get("index").cloned())
 }
 
@@ -645,6 +659,6 @@ fn printable(text: &str) -> Option<String> {
 }
 
 /// The span of a node's first byte, so that errors do not underline a whole collection.
-pub(super) fn begin(node: &Node) -> Span {
+pub(super) fn first_byte(node: &Node) -> Span {
     Span { end: node.span.start.saturating_add(1), ..node.span }
 }

@@ -143,11 +143,11 @@ impl Compiler<'_> {
             return None;
         }
 
-        let bytes = self.file(node, &written, TEMPLATE_BYTES_MAX)?;
+        let bytes = self.read_file(node, &written, TEMPLATE_BYTES_MAX)?;
         let path = self.path_in_test(node, &written);
         let decoded = hyperscale_charset::decode(&bytes)
             .map_err(|error| cannot_read(node, &path, error).note("save the template as UTF-8"));
-        let file = TemplateFile { path, text: self.ok(decoded)?.text.into_owned() };
+        let file = TemplateFile { path, text: self.ok_or_report(decoded)?.text.into_owned() };
 
         if let Some(encoding) = file.other_encoding().filter(|_| charset.is_none()) {
             let message = format!(
@@ -186,7 +186,7 @@ impl Compiler<'_> {
             located(Draft::error(node.span, error.message.clone()), error)
                 .note("to send `${` as it is, write `$${`")
         });
-        let body = self.ok(body)?;
+        let body = self.ok_or_report(body)?;
 
         for warning in body.warnings.into_iter().chain(self.foreign_placeholder(text)) {
             self.collector
@@ -235,7 +235,7 @@ impl Compiler<'_> {
         .note(format!(
             "to fill them in, give the step or the part `template: {path}` instead of `file`"
         ));
-        if self.is_late(node) {
+        if self.is_runtime_value(node) {
             draft =
                 draft.note("a row cannot choose a template, so give each one a step with `when`");
         }

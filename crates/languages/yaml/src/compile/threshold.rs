@@ -20,7 +20,7 @@ use crate::shape::Consts;
 use crate::yaml::{Kind, Node, Scalar};
 
 /// Built-in tags, which a test cannot set.
-pub(super) const FILTERS: [&str; 6] =
+pub(super) const BUILT_IN_TAGS: [&str; 6] =
     ["workflow", "step", "check", "status", "datacenter", "series"];
 
 /// The metric of a condition.
@@ -433,7 +433,8 @@ impl<'n> Compiler<'n> {
                 );
             }
         }
-        let Condition { subject, filters, aggregate, op, value, unit } = self.ok(condition)?;
+        let Condition { subject, filters, aggregate, op, value, unit } =
+            self.ok_or_report(condition)?;
         let patterns = self.patterns(fields, (expect, &filters));
         let filter = filter_of(&patterns);
         let given = fields.iter().map(|(name, key, _)| (name, key.span));
@@ -523,7 +524,7 @@ impl<'n> Compiler<'n> {
         let mut patterns = Vec::new();
         let mut add =
             |key: &str, text, span| patterns.push(Pattern { key: key.to_owned(), text, span });
-        let keys = FILTERS.into_iter().map(|name| (name, fields.get(name)));
+        let keys = BUILT_IN_TAGS.into_iter().map(|name| (name, fields.get(name)));
         let tags = fields.below("tags");
         for (name, node) in keys.chain(tags.iter().map(|(name, _, node)| (name, Some(node)))) {
             let texts = self.read(node, Consts::texts).unwrap_or_default();

@@ -78,7 +78,7 @@ impl Compiler<'_> {
             }
             Kind::Map(_) => {
                 let entries = Fields::of(node).iter().map(|(name, key, value)| {
-                    self.warn_empty(key, value);
+                    self.warn_of_missing_value(key, value);
                     Ok((name.to_owned(), self.constant_value(value)?))
                 });
                 Ok(Value::Map(Arc::new(entries.collect::<Result<_, Draft>>()?)))
@@ -105,7 +105,7 @@ impl Compiler<'_> {
     }
 
     /// Whether a value is only known while the test runs.
-    pub(super) fn is_late(&self, node: &Node) -> bool {
+    pub(super) fn is_runtime_value(&self, node: &Node) -> bool {
         node.as_text().is_some_and(|text| text.contains("${")) && self.consts.text(node).is_err()
     }
 
@@ -114,7 +114,7 @@ impl Compiler<'_> {
     pub(super) fn value_expr(&mut self, node: &Node) -> Option<Expr> {
         if !has_placeholder(node) {
             let value = self.constant_value(node);
-            return self.ok(value).map(Expr::Literal);
+            return self.ok_or_report(value).map(Expr::Literal);
         }
         match &node.kind {
             Kind::List(items) => items
@@ -130,14 +130,14 @@ impl Compiler<'_> {
             }
             Kind::Scalar(scalar) => {
                 let whole = compile_whole(&scalar.text, &self.names(false));
-                let whole = self.ok(whole.map_err(|error| expr_error(node, error)))?;
+                let whole = self.ok_or_report(whole.map_err(|error| expr_error(node, error)))?;
                 whole.map(|typed| typed.expr).or_else(|| Some(self.template(node)?.to_expr()))
             }
         }
     }
 
     /// Warns of a key without a value, which is rarely what its author meant.
-    pub(super) fn warn_empty(&mut self, key: &Node, value: &Node) {
+    pub(super) fn warn_of_missing_value(&mut self, key: &Node, value: &Node) {
         if value.is_absent() {
             let name = shorten(key.as_text().unwrap_or_default());
             self.collector.push_once(
@@ -166,8 +166,8 @@ impl Compiler<'_> {
             }
             Kind::Map(_) => {
                 let members = Fields::of(node).iter().map(|(name, key, value)| {
-                    self.refuse_placeholder(key, name);
-                    self.warn_empty(key, value);
+                    self.refuse_placeholder_in_key(key, name);
+                    self.warn_of_missing_value(key, value);
                     Some((name.to_owned(), self.json_template(value, depth)?))
                 });
                 JsonTemplate::Object(members.collect::<Option<_>>()?)
@@ -192,7 +192,10 @@ impl Compiler<'_> {
             return Some(JsonTemplate::Constant(value.json_text()));
         }
         let whole = compile_whole(&scalar.text, &self.names(false));
-        match self.ok(whole.map_err(|error| expr_error(node, error)))?.map(|typed| typed.expr) {
+        match self
+            .ok_or_report(whole.map_err(|error| expr_error(node, error)))?
+            .map(|typed| typed.expr)
+        {
             Some(Expr::Literal(value)) => Some(JsonTemplate::Constant(value.json_text())),
             Some(expr) => Some(JsonTemplate::Placeholder(expr)),
             None => self.json_string(node),
@@ -202,7 +205,7 @@ impl Compiler<'_> {
     /// Compiles a node as a JSON string, even if it looks like another type.
     pub(super) fn json_string(&mut self, node: &Node) -> Option<JsonTemplate> {
         let template = compile_template(node.as_text()?, &self.names(false));
-        let template = self.ok(template.map_err(|error| expr_error(node, error)))?;
+        let template = self.ok_or_report(template.map_err(|error| expr_error(node, error)))?;
         Some(match template.as_literal() {
             Some(text) => JsonTemplate::Constant(Value::text(text).json_text()),
             None => JsonTemplate::Text(template),

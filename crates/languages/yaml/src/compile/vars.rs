@@ -79,15 +79,15 @@ fn in_order(vars: Fields<'_>) -> Vec<&(Node, Node)> {
 impl<'n> Compiler<'n> {
     pub(super) fn vars(&mut self, file: Fields<'n>) {
         for (key, node) in in_order(file.below("vars")) {
-            let Some(name) = self.field_name(key, "a constant") else { continue };
-            self.warn_empty(key, node);
+            let Some(name) = self.valid_field_name(key, "a constant") else { continue };
+            self.warn_of_missing_value(key, node);
             let value = self.constant_value(node);
-            if let Some(value) = self.ok(value) {
+            if let Some(value) = self.ok_or_report(value) {
                 let is_secret = ["password", "passwd", "secret", "token", "api_key", "apikey"]
                     .iter()
                     .any(|word| name.to_lowercase().contains(word));
                 if is_secret && matches!(&value, Value::Text(text) if !text.is_empty()) {
-                    self.warn_secret(node.span, &format!("`{name}`"));
+                    self.warn_of_literal_secret(node.span, &format!("`{name}`"));
                 }
                 self.var_origins.insert(name.clone(), self.origin(node));
                 self.consts.vars.insert(name, value);

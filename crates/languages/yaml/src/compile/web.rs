@@ -52,7 +52,9 @@ impl<'n> Compiler<'n> {
         }
         let css = self.read(Some(selector), Consts::text)?;
         let taken = self.consts.budget.take_pattern(&(0..0), PatternKind::Css, &css);
-        self.ok(taken.map_err(|error| Draft::error(selector.span, error.message).link("forms")))?;
+        self.ok_or_report(
+            taken.map_err(|error| Draft::error(selector.span, error.message).link("forms")),
+        )?;
         let forms = step
             .get("form")
             .into_iter()
@@ -62,7 +64,7 @@ impl<'n> Compiler<'n> {
         let cleared =
             given.filter(|(.., value)| matches!(&value.kind, Kind::List(all) if all.is_empty()));
         let cleared = cleared.map(|(name, ..)| name.to_owned()).collect();
-        Some(Submit { css, cleared, added: self.templates(fields.get("add")) })
+        Some(Submit { css, cleared, added: self.named_templates(fields.get("add")) })
     }
 
     /// A request, followed by one for the resources of its page if the step asks for them.
@@ -80,7 +82,7 @@ impl<'n> Compiler<'n> {
         let page = self.steps.get(request.step.get())?.clone();
         let name = page.name.strip_prefix(&context.prefix)?.chars().take(NAME_CHARS_MAX - 12);
         let name = format!("{} (resources)", name.collect::<String>());
-        let step = self.step_index(|_| Some(name), key, Fields(&[]), context)?;
+        let step = self.register_step(|_| Some(name), key, Fields(&[]), context)?;
         self.steps.get_mut(step.get())?.tags = page.tags;
         let HttpCall { headers, auth, options, .. } = HttpCall::read(&request.call).ok()??;
         let call = HttpCall {
@@ -101,7 +103,7 @@ impl<'n> Compiler<'n> {
     }
 
     pub(super) fn request_options(&mut self, fields: Fields<'n>) -> RequestOptions {
-        let like = match self.word(fields.get("like").or(self.defaults.like)).as_deref() {
+        let like = match self.read_choice(fields.get("like").or(self.defaults.like)).as_deref() {
             Some("jmeter") => Like::Jmeter,
             Some("postman") => Like::Postman,
             Some("curl") => Like::Curl,
@@ -109,7 +111,7 @@ impl<'n> Compiler<'n> {
         };
         let cache = fields.get("cache").and_then(|node| match self.consts.bool(node) {
             Ok(is_on) => is_on.then_some(Caching::WhileFresh),
-            Err(_) => self.word(Some(node)).map(|_| Caching::Revalidate),
+            Err(_) => self.read_choice(Some(node)).map(|_| Caching::Revalidate),
         });
         let charset = fields.get("charset").and_then(|node| {
             let label = self.read(Some(node), Consts::text)?;
@@ -187,11 +189,11 @@ impl<'n> Compiler<'n> {
         for name in ["client_secret", "password", "refresh_token"] {
             let is_written = |node: &&Node| node.as_text().is_some_and(|text| !text.contains("${"));
             if let Some(node) = fields.get(name).filter(is_written) {
-                self.warn_secret(node.span, &format!("`{name}`"));
+                self.warn_of_literal_secret(node.span, &format!("`{name}`"));
             }
         }
-        let is_basic =
-            has("client_secret") && self.word(fields.get("client_auth")).as_deref() != Some("body");
+        let is_basic = has("client_secret")
+            && self.read_choice(fields.get("client_auth")).as_deref() != Some("body");
         let mut form = vec![("grant_type".to_owned(), Template::literal(grant))];
         let mut auth = None;
         let mut names = vec!["user", "password", "refresh_token", "scope"];
@@ -208,7 +210,7 @@ impl<'n> Compiler<'n> {
                 self.template(node)?,
             ));
         }
-        form.extend(self.templates(fields.get("params")));
+        form.extend(self.named_templates(fields.get("params")));
         let url = self.url(fields.get("token_url")?)?;
         let grant = HttpCall {
             method: "POST".to_owned(),
@@ -221,7 +223,7 @@ impl<'n> Compiler<'n> {
             ..HttpCall::default()
         };
         let is_shared = self.read(fields.get("shared"), Consts::bool).unwrap_or(false);
-        let step = self.step_of_workflow("oauth2 token", key, context)?;
+        let step = self.register_workflow_step("oauth2 token", key, context)?;
         Some(Auth::OAuth2(Box::new(OAuth2 { step, is_shared, grant })))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_model::WorkflowIndex;
 
-use super::blocks::variable_of;
+use super::blocks::parameter_variable;
 use super::lifecycle::{LifecycleEntries, shared_variables};
 use super::steps::loop_variables;
 use super::{Compiler, Fields, items};
@@ -192,7 +192,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Rejects ceilings that are invalid for their loads.
-    pub(super) fn ceilings(&mut self, file: Fields<'n>, plan: &hyperscale_plan::Plan) {
+    pub(super) fn check_ceilings(&mut self, file: Fields<'n>, plan: &hyperscale_plan::Plan) {
         // After an error, a load may be only a default.
         let workflows = plan.workflows.iter().enumerate();
         for (at, workflow) in
@@ -319,9 +319,10 @@ impl<'n> Compiler<'n> {
                             {
                                 lists.push(block.steps());
                                 let params = block.params().into_iter();
-                                let params = params
-                                    .filter_map(|(key, _)| self.identifier(key, "a parameter"));
-                                names.extend(params.map(|param| variable_of(name, &param)));
+                                let params = params.filter_map(|(key, _)| {
+                                    self.valid_identifier(key, "a parameter")
+                                });
+                                names.extend(params.map(|param| parameter_variable(name, &param)));
                             }
                         }
                         "for_each" => {
@@ -354,7 +355,7 @@ impl<'n> Compiler<'n> {
     }
 
     fn local(&mut self, key: &Node, names: &mut BTreeSet<String>) {
-        let Some(name) = self.identifier(key, "a variable") else { return };
+        let Some(name) = self.valid_identifier(key, "a variable") else { return };
         if self.data.iter().any(|source| source.name == name) {
             let message = format!("`{name}` is already the name of a data source");
             self.collector.push_once(Draft::error(key.span, message));
@@ -368,7 +369,7 @@ impl<'n> Compiler<'n> {
             Kind::Map(_) => {
                 let mut wanted = Vec::new();
                 for (name, name_key, value) in Fields::of(node).iter() {
-                    if self.field_name(name_key, "a published value").is_none() {
+                    if self.valid_field_name(name_key, "a published value").is_none() {
                         continue;
                     }
                     let inner = Fields::of(value);
