@@ -1,14 +1,17 @@
 //! `--threshold` and `--workflow`: changes to a test that an override of one value cannot express.
 //!
-//! A selection compiles the test twice. The plan of the whole test shows what the selected workflows
-//! depend on, and the second pass compiles the file without the other workflows.
+//! A selection compiles the test twice. The plan of the whole test shows what the selected
+//! workflows depend on, and the second pass compiles the file without the other workflows.
 
 use hyperscale_plan::{Plan, Threshold, asks_for_load};
 
-use super::filters::recording_workflows;
+use super::compile_with;
+use super::fields::items_or_one;
+use super::interface::{CompileOptions, Compiled};
 use super::merge::{mapping_of, remove_entry};
+use super::secrets::MissingSecret;
 use super::selection::Selection;
-use super::{CompileOptions, Compiled, compile_with, items_or_one};
+use super::series::recording_workflows;
 use crate::diagnostics::{Diagnostic, Diagnostics, Severity, SourceText, Span};
 use crate::yaml::{Kind, Node};
 
@@ -39,8 +42,10 @@ pub fn compile_adjusted(
     adjustments: Adjustments<'_>,
 ) -> Result<Compiled, Diagnostics> {
     let Adjustments { thresholds, replaces_thresholds, workflows, may_lack_secrets } = adjustments;
+    let missing_secret =
+        if may_lack_secrets { MissingSecret::IsWarning } else { MissingSecret::IsError };
     let edits = TreeEdits { thresholds, replaces_thresholds, selection: None };
-    let whole = compile_with(text, options, may_lack_secrets, edits).map_err(with_example)?;
+    let whole = compile_with(text, options, missing_secret, edits).map_err(with_example)?;
     if workflows.is_empty() {
         return Ok(whole);
     }
@@ -55,13 +60,14 @@ pub fn compile_adjusted(
     // The test's own thresholds may name the removed workflows, so they come from the first pass.
     // So do the warnings, because blocks and data now appear to be unused.
     let edits = TreeEdits { thresholds, replaces_thresholds: true, selection: Some(&selection) };
-    let mut selected = compile_with(text, options, may_lack_secrets, edits)?;
+    let mut selected = compile_with(text, options, missing_secret, edits)?;
     selected.warnings = whole.warnings;
     for name in &selection.needed_loads {
         let message = format!("`{name}` also runs, because a selected workflow depends on it");
         selected.warnings.push(diagnostic(Severity::Warning, message));
     }
 
+    // The second pass has only the thresholds from the command line, which are never left out.
     let added = std::mem::take(&mut selected.plan.thresholds);
     for threshold in &whole.plan.thresholds {
         match reason_to_leave_out(threshold, &whole.plan, &selection, options) {

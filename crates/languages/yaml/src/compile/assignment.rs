@@ -5,7 +5,9 @@ use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Function, Value, Var};
 use hyperscale_plan::{Action, LocalIndex};
 
-use super::{Compiler, Fields, items};
+use super::Compiler;
+use super::fields::{Fields, items};
+use super::locals::is_field_path;
 use crate::diagnostics::Draft;
 use crate::shape::expr_error;
 use crate::yaml::Node;
@@ -13,24 +15,19 @@ use crate::yaml::Node;
 const PATH_FORMS: &str = "capture or set a variable first, then change its fields as in \
                           `doc.title`, `doc.items[0].id` or `doc[\"first-name\"]`";
 
-/// Returns whether a key of `set` names a field, and so does not declare a variable.
-pub(super) fn is_field_path(key: &str) -> bool {
-    key.contains(['.', '['])
-}
-
 impl Compiler<'_> {
     pub(super) fn assignment(&mut self, key: &Node, node: &Node) -> Option<Action> {
         if key.as_text().is_some_and(is_field_path) {
             return self.field_assignment(key, node);
         }
 
-        let value = self.expression_in(node, false);
+        let value = self.expression(node);
         let local = self.assigned_variable(key)?;
         let unit = self.typed_duration_unit(value.as_ref()?);
         let value = value?.expr;
 
         let holds_time = is_time(&value, &self.runtime.times);
-        self.note_assignment(local, self.is_captured(&value));
+        self.note_assignment(local, self.value_origin(&value));
         self.note_duration(local, unit);
         if holds_time {
             self.runtime.times.locals.insert(local);
@@ -54,7 +51,7 @@ impl Compiler<'_> {
             // An invalid expression is reported when its step is compiled.
             if let Some(local) = self.local_index(name)
                 && let Some(text) = node.as_text()
-                && let Ok(value) = compile_expr(text, &self.names(false))
+                && let Ok(value) = compile_expr(text, &self.names())
                 && is_time(&value.expr, &self.runtime.times)
             {
                 self.runtime.times.locals.insert(local);
@@ -75,7 +72,7 @@ impl Compiler<'_> {
     fn field_assignment(&mut self, key: &Node, node: &Node) -> Option<Action> {
         let value = self.field_value(node);
         let text = key.as_text()?;
-        let target = compile_expr(text, &self.names(false));
+        let target = compile_expr(text, &self.names());
         let target =
             self.ok_or_report(target.map_err(|error| expr_error(key, error).note(PATH_FORMS)))?;
 
@@ -92,15 +89,14 @@ impl Compiler<'_> {
 
         let arguments = vec![Expr::Var(Var::Local(local)), Expr::List(path), value?];
         let value = Expr::Call(Function::SetAt, arguments);
-        self.note_assignment(local, self.is_captured(&value));
+        self.note_assignment(local, self.value_origin(&value));
         Some(Action::Set { local, value })
     }
 
     /// Compiles the new value of a field, which is easily mistaken for a value of a `json` body.
     fn field_value(&mut self, node: &Node) -> Option<Expr> {
         let text = node.as_text().unwrap_or_default();
-        let has_placeholder =
-            text.contains("${") && compile_expr(text, &self.names(false)).is_err();
+        let has_placeholder = text.contains("${") && compile_expr(text, &self.names()).is_err();
 
         // As an expression, `2030-05-01` would be a subtraction.
         if has_placeholder || is_date(text) {
@@ -109,7 +105,7 @@ impl Compiler<'_> {
             self.collector.push_once(draft.link("expressions"));
             return None;
         }
-        self.expression_in(node, false).map(|typed| typed.expr)
+        self.expression(node).map(|typed| typed.expr)
     }
 }
 

@@ -1,26 +1,68 @@
 //! `auth`: the credentials of requests, and of the protocols on top of HTTP.
+//!
+//! A step inherits `defaults.auth`, unless it has its own `auth` or `authorization` header.
 
 use hyperscale_plan::JsonTemplate;
 use hyperscale_plan::expr::Template;
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol_http::Auth;
 
-use super::steps::StepContext;
-use super::{Compiler, Fields};
-use crate::diagnostics::Draft;
+use super::Compiler;
+use super::fields::{Fields, literal_text};
+use super::headers::{Headers, has_own_header, remove_header};
+use super::step_context::{StepContext, WrittenStep};
+use crate::diagnostics::{Draft, Span};
 use crate::keys::AUTH;
 use crate::yaml::{Kind, Node};
 
-fn is_written(node: &Node) -> bool {
-    node.as_text().is_some_and(|text| !text.contains("${"))
+/// The reason that a step of another protocol than HTTP cannot send credentials.
+#[derive(Debug, thiserror::Error)]
+enum UnusableAuth {
+    #[error("it has no value in this workflow")]
+    NoValue,
+    #[error("`{protocol}` steps do not support `{scheme}`")]
+    Unsupported { protocol: &'static str, scheme: &'static str },
 }
 
 impl<'n> Compiler<'n> {
-    pub(super) fn auth(&mut self, node: &'n Node, context: &StepContext<'n, '_>) -> Option<Auth> {
+    /// Compiles the credentials of an HTTP request, and removes a header that they replace.
+    ///
+    /// Servers reject two `authorization` headers. So the step wins over `defaults`, and within
+    /// each of the two, `auth` wins over `headers`.
+    pub(super) fn request_auth(
+        &mut self,
+        step: Fields<'n>,
+        headers: &mut Headers,
+        context: &StepContext<'n>,
+    ) -> Option<Auth> {
+        let sets_header = has_own_header(step, "authorization");
+        let inherited = if sets_header { None } else { self.default_auth() };
+        let node = step.get("auth").or(inherited)?;
+
+        if is_turned_off(node) {
+            if !sets_header {
+                remove_header(headers, "authorization");
+            }
+            return None;
+        }
+
+        let auth = self.auth(node, context)?;
+        remove_header(headers, "authorization");
+        Some(auth)
+    }
+
+    /// Returns `defaults.auth`, unless it needs a variable that the test's setup has yet to assign.
+    fn default_auth(&self) -> Option<&'n Node> {
+        self.defaults.auth.filter(|auth| !self.awaits_setup(auth))
+    }
+
+    /// Compiles a mapping that names exactly one scheme.
+    fn auth(&mut self, node: &'n Node, context: &StepContext<'n>) -> Option<Auth> {
         let fields = Fields::of(node);
-        let known: Vec<_> = fields.iter().filter(|(name, ..)| AUTH.has(name)).collect();
-        match known[..] {
-            [("oauth2", key, oauth)] => self.oauth2(key, oauth, context),
+        let schemes: Vec<_> = fields.iter().filter(|(name, ..)| AUTH.has(name)).collect();
+
+        match schemes[..] {
+            [("oauth2", key, oauth)] => self.oauth2(key, Fields::of(oauth), context),
             [("basic", _, basic)] => {
                 let (user, password) = self.user_and_password(basic)?;
                 Some(Auth::Basic { user, password })
@@ -29,77 +71,16 @@ impl<'n> Compiler<'n> {
                 let (user, password) = self.user_and_password(digest)?;
                 Some(Auth::Digest { user, password })
             }
-            [("bearer", _, bearer)] => {
-                if is_written(bearer) {
-                    self.warn_of_literal_secret(bearer.span, "the token");
-                }
-                self.template(bearer).map(Auth::Bearer)
-            }
-            [("aws", _, aws)] => {
-                for (name, _, node) in Fields::of(aws).iter() {
-                    if ["secret_access_key", "session_token"].contains(&name) && is_written(node) {
-                        self.warn_of_literal_secret(node.span, &format!("`{name}`"));
-                        self.mask_in_source(node, "***".to_owned());
-                    }
-                }
-                Some(Auth::Aws(self.named_templates(Some(aws))))
-            }
-            // The unknown key is most likely one of them.
-            _ if known.len() < fields.0.len() => None,
+            [("bearer", _, token)] => self.bearer_auth(token),
+            [("aws", _, aws)] => Some(self.aws_auth(aws)),
+            // An unknown key has already been reported, and is most likely a misspelled scheme.
+            _ if fields.names().any(|name| !AUTH.has(name)) => None,
             _ => {
                 let message = "specify one of `basic`, `bearer`, `digest`, `oauth2` and `aws`";
-                let draft = Draft::error(node.span, message);
-                self.collector.push_once(draft.link("credentials"));
+                self.collector.push_once(Draft::error(node.span, message).link("credentials"));
                 None
             }
         }
-    }
-
-    /// The key with the credentials of a protocol's step. `keys` are those below the protocol's
-    /// name.
-    pub(super) fn protocol_auth(
-        &mut self,
-        spec: &Spec,
-        (step, keys): (Fields<'n>, Fields<'n>),
-        context: &StepContext<'n, '_>,
-    ) -> Option<(String, JsonTemplate)> {
-        let (place, own) = (spec.auth?, step.entry("auth"));
-        let Some((url_key, _)) = keys.entry(place.url) else {
-            let message = format!("`auth` belongs to the step that has `{}`", place.url);
-            self.collector.push_once(Draft::error(own?.0.span, message).link("credentials"));
-            return None;
-        };
-        let is_header = |(name, ..): &(&str, _, _)| name.eq_ignore_ascii_case("authorization");
-        let header = keys.below(place.headers).iter().find(is_header);
-        let auth = match (own, header) {
-            (Some((_, Node { kind: Kind::Scalar(_), .. })), _) | (None, Some(_)) => return None,
-            (Some(_), Some((_, key, _))) => {
-                let message = "specify either `auth` or the header `authorization`";
-                self.collector.push_once(Draft::error(key.span, message).link("credentials"));
-                return None;
-            }
-            (Some((_, node)), None) => Ok(self.auth(node, context)?),
-            (None, None) => {
-                // Tests whose defaults only suit their HTTP workflows are valid.
-                let node = self.defaults.auth.filter(|auth| !self.awaits_setup(auth))?;
-                let reported = std::mem::take(&mut self.collector);
-                let auth = self.auth(node, context);
-                let has_errors = std::mem::replace(&mut self.collector, reported).has_errors();
-                auth.filter(|_| !has_errors).ok_or("it has no value in this workflow".to_owned())
-            }
-        };
-        let key = auth.and_then(|auth| {
-            let kind = if let Auth::Aws(_) = auth { "aws" } else { "digest" };
-            let key = auth.to_protocol_key().filter(|_| place.signs || kind != "aws");
-            key.ok_or_else(|| format!("`{}` steps do not support `{kind}`", spec.key.name))
-        });
-        let refusal = |why| match own {
-            Some((key, _)) => Draft::error(key.span, why),
-            None => Draft::warning(url_key.span, format!("`defaults.auth` is not sent: {why}"))
-                .note("give the step its own `auth`, or `auth: none`"),
-        };
-        let key = key.map_err(|why| self.collector.push_once(refusal(why).link("credentials")));
-        key.ok().map(|(name, value)| (name.to_owned(), value))
     }
 
     fn user_and_password(&mut self, node: &'n Node) -> Option<(Template, Template)> {
@@ -107,9 +88,108 @@ impl<'n> Compiler<'n> {
         let user = fields.get("user").and_then(|node| self.template(node));
         let password_node = fields.get("password")?;
         let password = self.template(password_node)?;
-        if is_written(password_node) {
+        if literal_text(password_node).is_some() {
             self.warn_of_literal_secret(password_node.span, "the password");
         }
         Some((user?, password))
     }
+
+    fn bearer_auth(&mut self, token: &Node) -> Option<Auth> {
+        if literal_text(token).is_some() {
+            self.warn_of_literal_secret(token.span, "the token");
+        }
+        self.template(token).map(Auth::Bearer)
+    }
+
+    fn aws_auth(&mut self, aws: &'n Node) -> Auth {
+        for (name, _, node) in Fields::of(aws).iter() {
+            let is_secret = ["secret_access_key", "session_token"].contains(&name);
+            if is_secret && literal_text(node).is_some() {
+                self.warn_of_literal_secret(node.span, &format!("`{name}`"));
+                self.mask_in_source(node, "***".to_owned());
+            }
+        }
+        Auth::Aws(self.named_templates(Some(aws)))
+    }
+
+    /// Compiles the credentials of a step of a protocol such as WebSocket. Returns the additional
+    /// key and value through which the protocol receives them, if it is to send any.
+    pub(super) fn protocol_auth(
+        &mut self,
+        spec: &Spec,
+        step: WrittenStep<'n>,
+        context: &StepContext<'n>,
+    ) -> Option<(String, JsonTemplate)> {
+        let key_names = spec.auth?;
+        let protocol_keys = Fields::of(step.value);
+        let own_auth = step.fields.entry("auth");
+
+        // Only a step with a URL sends an HTTP request. The others use its connection.
+        let Some((url_key, _)) = protocol_keys.entry(key_names.url) else {
+            if let Some((key, _)) = own_auth {
+                let message = format!("`auth` belongs to the step that has `{}`", key_names.url);
+                self.collector.push_once(Draft::error(key.span, message).link("credentials"));
+            }
+            return None;
+        };
+
+        let mut headers = protocol_keys.below(key_names.headers).iter();
+        let own_header = headers.find(|(name, ..)| name.eq_ignore_ascii_case("authorization"));
+        let entry = match (own_auth, own_header) {
+            (Some((_, node)), _) if is_turned_off(node) => return None,
+            (None, Some(_)) => return None,
+            (Some(_), Some((_, key, _))) => {
+                Err(Draft::error(key.span, "specify either `auth` or the header `authorization`"))
+            }
+            (Some((key, node)), None) => protocol_entry(&self.auth(node, context)?, spec)
+                .map_err(|error| Draft::error(key.span, error.to_string())),
+            (None, None) => self
+                .inherited_protocol_auth(self.default_auth()?, spec, context)
+                .map_err(|reason| unsent_default_warning(url_key.span, &reason)),
+        };
+        self.ok_or_report(entry.map_err(|draft| draft.link("credentials")))
+    }
+
+    /// Compiles `defaults.auth` without reporting its errors, because a test is valid even if its
+    /// defaults only suit its HTTP workflows.
+    fn inherited_protocol_auth(
+        &mut self,
+        node: &'n Node,
+        spec: &Spec,
+        context: &StepContext<'n>,
+    ) -> Result<(String, JsonTemplate), UnusableAuth> {
+        let real_collector = std::mem::take(&mut self.collector);
+        let auth = self.auth(node, context);
+        let trial_collector = std::mem::replace(&mut self.collector, real_collector);
+
+        match auth {
+            Some(auth) if !trial_collector.has_errors() => protocol_entry(&auth, spec),
+            _ => Err(UnusableAuth::NoValue),
+        }
+    }
+}
+
+/// Recognizes `auth: none`, which is the only scalar that validation accepts.
+const fn is_turned_off(auth: &Node) -> bool {
+    matches!(auth.kind, Kind::Scalar(_))
+}
+
+/// Converts credentials to a key of a protocol. Only some protocols can sign for AWS, and `digest`
+/// is the one scheme that none of them supports.
+fn protocol_entry(auth: &Auth, spec: &Spec) -> Result<(String, JsonTemplate), UnusableAuth> {
+    let protocol = spec.key.name;
+    let can_sign = spec.auth.is_some_and(|support| support.signs);
+    if matches!(auth, Auth::Aws(_)) && !can_sign {
+        return Err(UnusableAuth::Unsupported { protocol, scheme: "aws" });
+    }
+
+    match auth.to_protocol_key() {
+        Some((name, value)) => Ok((name.to_owned(), value)),
+        None => Err(UnusableAuth::Unsupported { protocol, scheme: "digest" }),
+    }
+}
+
+fn unsent_default_warning(span: Span, reason: &UnusableAuth) -> Draft {
+    Draft::warning(span, format!("`defaults.auth` is not sent: {reason}"))
+        .note("give the step its own `auth`, or `auth: none`")
 }

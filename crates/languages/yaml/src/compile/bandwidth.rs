@@ -7,7 +7,8 @@ use std::time::Duration;
 use hyperscale_plan::{Action, Bandwidth, BandwidthLimits, Plan, Workflow, parse_bandwidth, walk};
 use serde_json::Value;
 
-use super::{Compiler, Fields};
+use super::Compiler;
+use super::fields::Fields;
 use crate::diagnostics::{Draft, Span};
 use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
@@ -31,7 +32,8 @@ const UNLIMITED_HTTP: [(&str, &str, &str, &str); 2] = [
 ];
 
 impl<'n> Compiler<'n> {
-    /// Reads the limits of a test whose workflows have been compiled.
+    /// Reads the limits of a test whose workflows have been compiled, and reports the traffic that
+    /// would bypass them. Returns `None` if no workflow is limited.
     pub(super) fn bandwidth_limits(
         &mut self,
         file: Fields<'n>,
@@ -67,7 +69,8 @@ impl<'n> Compiler<'n> {
         }
         self.refuse_unlimited_http(file.below("defaults").below("http"));
 
-        // Workers know a call's timeout only by its length, and one that the user wrote is strict.
+        // The default timeout does not expire while the limit slows a VU down, but one that the
+        // user wrote does. Workers can tell the two apart only by their length.
         let timeout = self.defaults.timeout;
         limits.implied_timeout = (!self.has_written_timeout(file, timeout)).then_some(timeout);
         Some(Box::new(limits))

@@ -1,200 +1,171 @@
-//! Steps of protocols that have keys of their own.
+//! Requests of other protocols than HTTP, such as `sql: { url: …, query: … }`.
+//!
+//! Each protocol describes its keys in a [`Spec`]. The compiler turns the keys of a step into a
+//! JSON object with placeholders, which a worker renders and hands to the protocol.
 
 use std::sync::Arc;
 
 use hyperscale_plan::expr::{Expr, Piece, Value};
 use hyperscale_plan::limits::is_name;
-use hyperscale_plan::{Call, JsonTemplate, Metric, RequestStep, StepIndex};
-use hyperscale_protocol::spec::{Kind, Section};
+use hyperscale_plan::{Call, JsonTemplate, RequestStep, StepIndex};
+use hyperscale_protocol::spec::{Kind, Section, Spec};
 use hyperscale_protocol::{Files, Registered, hidden};
-use hyperscale_protocol_http::{FileChoice, metrics_of};
+use hyperscale_protocol_http::FileChoice;
 
-use super::steps::StepContext;
-use super::values::{BODY_DEPTH_MAX, constant_text};
-use super::{Compiler, Fields, items, items_or_one};
-use crate::diagnostics::{Draft, Span};
+use super::Compiler;
+use super::expressions::fill_placeholders;
+use super::fields::{Fields, items, items_or_one, literal_text};
+use super::step_context::{StepContext, WrittenStep};
+use super::values::{constant_text, fold_constant};
+use crate::diagnostics::Draft;
 use crate::shape::{Consts, has_form};
 use crate::yaml;
 use crate::yaml::Node;
 
+/// The compiled keys below the name of a protocol.
+#[derive(Default)]
+struct CallKeys {
+    values: Vec<(String, JsonTemplate)>,
+    /// The content of the files that the keys name.
+    files: Files,
+}
+
 impl<'n> Compiler<'n> {
-    /// Compiles a protocol step.
     pub(super) fn protocol_request(
         &mut self,
         protocol: &Registered,
-        (key, value): (&'n Node, &'n Node),
-        fields: Fields<'n>,
-        context: &mut StepContext<'n, '_>,
+        step: WrittenStep<'n>,
+        context: &mut StepContext<'n>,
     ) -> Option<RequestStep> {
         let spec = protocol.spec;
-        let name = |_: &mut Self| {
-            let given = Fields::of(value);
-            let action = spec.actions.iter().copied().find(|name| given.get(name).is_some());
-            let title = action.or(spec.title).and_then(|title| given.get(title));
-            let title = title.and_then(|node| items_or_one(node).first()?.as_text());
-            let title = title.filter(|title| !title.contains("${"));
-            let first = || given.iter().next().map(|(name, ..)| name);
-            let title = title.or_else(|| first().filter(|_| action.is_none())).unwrap_or_default();
-            let title = if title.contains('\n') {
-                title.split_whitespace().collect::<Vec<_>>().join(" ")
+        let written = Fields::of(step.value);
+        let default_name = |_: &mut Self| Some(default_step_name(spec, written));
+        let index = self.register_step(default_name, step.key, step.fields, context);
+        let timeout = self.request_timeout(step.fields, context);
+
+        let mut keys = self.written_keys(spec.section, written)?;
+        self.add_derived_keys(spec, step, &mut keys)?;
+        let mut object = fold_constant(JsonTemplate::Object(keys.values.clone()));
+        if let Err(draft) = check_call(protocol, step, &object, &keys.files) {
+            self.collector.push_once(draft);
+        }
+
+        // A step without an index has an error, so any index will do to validate its checks.
+        let checks = self.checks(index.unwrap_or(StepIndex(0)), step.fields.get("check"));
+        // The credentials come before the captures, so that a login in the test's setup does not
+        // inherit credentials that need the token which it is about to capture.
+        if let Some(auth) = self.protocol_auth(spec, step, context) {
+            keys.values.push(auth);
+            object = JsonTemplate::Object(keys.values);
+        }
+        let captures = self.captures(step.fields.below("capture"));
+        let retry = step.fields.get("retry").map(|node| self.retry(node, spec.key.name));
+        self.add_protocol_tag(spec, written, index);
+
+        let index = index?;
+        let files = keys.files.into_keys().collect();
+        let call = Call { protocol: spec.key.name.to_owned(), keys: object, files };
+        self.register_protocol_metrics(&call);
+        Some(RequestStep { step: index, call, checks, captures, timeout, retry })
+    }
+
+    /// Compiles each key for the kind of value that the protocol declares in `section`.
+    fn written_keys(&mut self, section: &Section, written: Fields<'n>) -> Option<CallKeys> {
+        let mut keys = CallKeys::default();
+        for (name, _, node) in written.iter() {
+            if let Some(masked) = literal_text(node).and_then(|text| hidden(name, text)) {
+                self.mask_in_source(node, masked);
+            }
+
+            let declared = section.keys.iter().find(|key| key.name == name);
+            let kind = declared.map_or(&Kind::Json, |key| &key.kind);
+            let mut value = if names_files(kind) {
+                self.attach_files(name, node, &mut keys.files)?
             } else {
-                title.to_owned()
+                self.key_value(kind, node)?
             };
-            let words = [spec.key.name, action.unwrap_or_default()].join(" ");
-            Some(if action.is_some() && title.is_empty() {
-                words
-            } else {
-                format!("{} {title}", words.trim_end())
-            })
-        };
-        let step = self.register_step(name, key, fields, context);
-        let timeout =
-            (self.read(fields.get("timeout"), Consts::positive)).unwrap_or(self.defaults.timeout);
-        *context.longest = timeout.max(*context.longest);
-        let (mut values, mut files) = self.given(spec.section, value)?;
-        let given = Fields::of(value);
-        if let Some(node) = fields.get("template") {
-            values.push(self.template_message(node, spec, given)?);
+            if let Kind::Url(scheme) = kind
+                && let Some(target) = &self.target
+            {
+                prepend_target(&mut value, scheme, target);
+            }
+            keys.values.push((name.to_owned(), value));
         }
-        if let Some((url, path)) = given.get("url").zip(file_in_url(&values, spec.url_files)) {
-            let file = self.attached("url_files", &Node::text(&path, url.span), &mut files)?;
-            values.push(("url_files".to_owned(), file));
+        Some(keys)
+    }
+
+    /// Adds the keys that the user does not write below the name of the protocol.
+    fn add_derived_keys(
+        &mut self,
+        spec: &Spec,
+        step: WrittenStep<'n>,
+        keys: &mut CallKeys,
+    ) -> Option<()> {
+        let written = Fields::of(step.value);
+        if let Some(node) = step.fields.get("template") {
+            keys.values.push(self.template_message(node, spec, written)?);
         }
-        if spec.key.name == "grpc" && self.sends_on_streams && given.get("open").is_some() {
-            // A later step may send the request, so opening must not send an empty one.
-            values.push(("sends_later".to_owned(), JsonTemplate::Constant("true".to_owned())));
-        }
-        let keys = JsonTemplate::Object(values.clone());
-        let keys = constant_text(&keys).map_or(keys, JsonTemplate::Constant);
-        // A missing key or a value that is not a mapping has already been reported.
-        let is_whole = matches!(value.kind, yaml::Kind::Map(_))
-            && spec.section.required.iter().all(|name| given.get(name).is_some());
-        let problem = protocol.lack().or_else(|| match &keys {
-            JsonTemplate::Constant(text) if is_whole => protocol
-                .prepare(&protocol.read_keys(text).unwrap_or_default(), &files)
-                .err()
-                .map(|error| error.to_string()),
-            JsonTemplate::Object(values) => spec.fixed.iter().find_map(|(name, instead)| {
-                let (_, value) = values.iter().find(|(known, _)| known == name)?;
-                let why = || format!("`{name}` cannot have placeholders; {instead}");
-                constant_text(value).is_none().then(why)
-            }),
-            _ => None,
-        });
-        if let Some(why) = problem {
-            let draft = Draft::error(key.span, format!("invalid `{}` step", spec.key.name));
-            self.collector.push_once(draft.note(why).link(spec.section.anchor));
-        }
-        let checks = self.checks(step.unwrap_or(StepIndex(0)), fields.get("check"));
-        // In the setup, the credentials depend on the variables that are assigned before this step.
-        let auth = self.protocol_auth(spec, (fields, given), context);
-        let captures = self.captures(fields.get("capture"));
-        let retry = fields.get("retry").map(|node| self.retry(node, spec.key.name));
-        let keys = match auth {
-            Some(auth) => JsonTemplate::Object(values.into_iter().chain([auth]).collect()),
-            None => keys,
-        };
-        if let Some(tag) = spec.tag
-            && let Some(value) = self.read(given.get(tag), Consts::text).filter(|it| is_name(it))
-            && let Some(step) =
-                self.steps.get_mut(step?.get()).filter(|it| it.tags.get(tag).is_none())
+
+        // A parameter of the URL may name a file, such as a CA certificate, that workers need.
+        if let Some(url) = written.get("url")
+            && let Some(path) = file_in_url(&keys.values, spec.url_files)
         {
+            let path = Node::text(&path, url.span);
+            let file = self.attach_files("url_files", &path, &mut keys.files)?;
+            keys.values.push(("url_files".to_owned(), file));
+        }
+
+        if spec.key.name == "grpc" && self.sends_on_streams && written.has("open") {
+            // A later step may send the request, so opening must not send an empty one.
+            keys.values.push(("sends_later".to_owned(), JsonTemplate::Constant("true".to_owned())));
+        }
+        Some(())
+    }
+
+    /// Some protocols tag a step's metrics with the value of one key. A tag of the test wins.
+    fn add_protocol_tag(&mut self, spec: &Spec, written: Fields<'n>, index: Option<StepIndex>) {
+        let Some(tag) = spec.tag else { return };
+        let Some(value) = self.read(written.get(tag), Consts::text) else { return };
+        let Some(step) = index.and_then(|index| self.steps.get_mut(index.get())) else { return };
+
+        if is_name(&value) && step.tags.get(tag).is_none() {
             step.tags.set(tag, value);
         }
-        let call =
-            Call { protocol: spec.key.name.to_owned(), keys, files: files.into_keys().collect() };
-        let step = step?;
-        self.register_protocol_metrics(&call);
-        Some(RequestStep { step, call, checks, captures, timeout, retry })
     }
 
-    /// Registers the metrics that a call's protocol records.
-    pub(super) fn register_protocol_metrics(&mut self, call: &Call) {
-        for metric in metrics_of(self.options.protocols, call) {
-            if self.metrics.iter().all(|known| known.name != metric.name) {
-                let (name, unit) = (metric.name.to_owned(), metric.unit.clone());
-                self.metrics.push(Metric { name, kind: metric.kind, unit });
-            }
-        }
-    }
+    /// Adds the files of the key `name` to `files`, and returns a list with `[path, hash]` for
+    /// each.
+    fn attach_files(&mut self, name: &str, node: &Node, files: &mut Files) -> Option<JsonTemplate> {
+        // The rows of a data source may choose a payload, but not a schema or a program.
+        let is_payload = ["file", "attachments"].contains(&name);
 
-    /// Replaces a value in the source text that results keep.
-    pub(super) fn mask_in_source(&mut self, node: &Node, shown: String) {
-        self.hidden.insert(node.span, shown);
-    }
-
-    /// The text of a source with the credentials of calls masked.
-    pub(super) fn without_credentials(&self, text: &str, source: u16) -> String {
-        let (mut kept, mut done) = (String::new(), 0);
-        for (&Span { start, end, .. }, shown) in
-            self.hidden.iter().filter(|(it, _)| it.source == source)
-        {
-            kept += text.get(done..start as usize).unwrap_or_default();
-            hyperscale_plan::expr::quote(shown, &mut kept);
-            done = end as usize;
-        }
-        kept + text.get(done..).unwrap_or_default()
-    }
-
-    /// The values of a call's keys, and the files among them.
-    fn given(
-        &mut self,
-        section: &Section,
-        node: &'n Node,
-    ) -> Option<(Vec<(String, JsonTemplate)>, Files)> {
-        let (mut values, mut files) = (Vec::new(), Files::new());
-        for (name, _, node) in Fields::of(node).iter() {
-            let written = node.as_text().filter(|text| !text.contains("${"));
-            if let Some(shown) = written.and_then(|text| hidden(name, text)) {
-                self.mask_in_source(node, shown);
-            }
-            let is_file = section.keys.iter().any(|key| key.name == name && names_files(&key.kind));
-            let value = if is_file {
-                self.attached(name, node, &mut files)?
-            } else {
-                let known = section.keys.iter().find(|key| key.name == name).map(|key| &key.kind);
-                let mut value = self.key_value(known.unwrap_or(&Kind::Json), node)?;
-                if let (Some(Kind::Url(scheme)), Some(target)) = (known, &self.target) {
-                    complete(&mut value, scheme, target);
-                }
-                value
-            };
-            values.push((name.to_owned(), value));
-        }
-        Some((values, files))
-    }
-
-    /// The path and the hash of each file of a key, which are added to `files`.
-    fn attached(&mut self, name: &str, node: &Node, files: &mut Files) -> Option<JsonTemplate> {
-        let mut named = Vec::new();
+        let mut references = Vec::new();
         for item in items_or_one(node) {
-            // Rows choose only what is uploaded: no schema, and no program.
-            let hashes = if ["file", "attachments"].contains(&name) && self.is_runtime_value(item) {
-                let FileChoice { path, files } = self.chosen_file(item)?;
-                let all =
-                    files.iter().map(|(path, hash)| (path.clone(), Value::text(&hash.to_string())));
-                let all = Expr::Literal(Value::Map(Arc::new(all.collect())));
-                let hash =
-                    JsonTemplate::Placeholder(Expr::Index(all.into(), path.to_expr().into()));
-                named.push(JsonTemplate::List(vec![JsonTemplate::Text(path), hash]));
-                files.into_values().collect()
+            let hashes = if is_payload && self.is_runtime_value(item) {
+                let choice = self.chosen_file(item)?;
+                references.push(chosen_file_reference(&choice));
+                choice.files.into_values().collect()
             } else {
-                let (path, hash) =
-                    if name == "file" { self.sent_file(item)? } else { self.body_file(item)? };
-                named.push(JsonTemplate::Constant(
-                    serde_json::json!([path, hash.to_string()]).to_string(),
-                ));
-                vec![hash]
+                // Only `file` could be a `template` instead, so only it warns of placeholders.
+                let file = if name == "file" {
+                    self.store_body_file(item)?
+                } else {
+                    self.store_file(item)?
+                };
+                let reference = serde_json::json!([file.path, file.hash.to_string()]);
+                references.push(JsonTemplate::Constant(reference.to_string()));
+                vec![file.hash]
             };
+
             for hash in hashes {
                 files.insert(hash, self.blobs.get(&hash)?.clone().into());
             }
         }
-        let named = JsonTemplate::List(named);
-        Some(constant_text(&named).map_or(named, JsonTemplate::Constant))
+        Some(fold_constant(JsonTemplate::List(references)))
     }
 
-    /// Compiles the value of a key. Text keys stay text even if YAML reads a number.
+    /// Compiles a value for the `kind` that the protocol declares, so that a string stays a string
+    /// even if YAML reads it as a number. Kinds without a rule of their own are compiled as JSON.
     fn key_value(&mut self, kind: &Kind, node: &Node) -> Option<JsonTemplate> {
         match (kind, &node.kind) {
             (Kind::Template | Kind::Url(_) | Kind::Text, yaml::Kind::Scalar(scalar)) => {
@@ -206,10 +177,12 @@ impl<'n> Compiler<'n> {
             (Kind::Count, _) => self
                 .read(Some(node), Consts::count)
                 .map(|count| JsonTemplate::Constant(count.to_string())),
+
             (Kind::List(kind), yaml::Kind::List(items)) => {
                 let items = items.iter().map(|item| self.key_value(kind, item));
                 items.collect::<Option<_>>().map(JsonTemplate::List)
             }
+            // The user chooses the keys of a map, and all values have the same kind.
             (Kind::Map(kind), yaml::Kind::Map(_)) => {
                 let entries = Fields::of(node).iter().map(|(name, key, value)| {
                     self.refuse_placeholder_in_key(key, name);
@@ -217,6 +190,7 @@ impl<'n> Compiler<'n> {
                 });
                 entries.collect::<Option<_>>().map(JsonTemplate::Object)
             }
+            // A section has fixed keys, each with its own kind.
             (Kind::Section(section), yaml::Kind::Map(_)) => {
                 let known = crate::shape::section(self.options.protocols, section).keys;
                 let entries = Fields::of(node).iter().map(|(name, _, value)| {
@@ -225,13 +199,98 @@ impl<'n> Compiler<'n> {
                 });
                 entries.collect::<Option<_>>().map(JsonTemplate::Object)
             }
+
             (Kind::OneOf(kinds), _) => {
                 let kind = kinds.iter().find(|kind| has_form(kind, node));
                 self.key_value(kind.unwrap_or(&Kind::Json), node)
             }
-            _ => self.json_template(node, BODY_DEPTH_MAX),
+            _ => self.json_template(node),
         }
     }
+}
+
+/// Names a step after its protocol and its main key.
+///
+/// Some protocols have several operations, each with its own key. The name then has that key and
+/// its value. Otherwise, it has the value of the protocol's title key, or the name of the first
+/// key. A value with placeholders is left out, because the name must be the same for all requests.
+fn default_step_name(spec: &Spec, written: Fields<'_>) -> String {
+    let protocol = spec.key.name;
+    let operation = spec.actions.iter().copied().find(|name| written.has(name));
+    let title_node = operation.or(spec.title).and_then(|key| written.get(key));
+    let title = title_node.and_then(|node| literal_text(items_or_one(node).first()?));
+
+    let Some(operation) = operation else {
+        let title = title.or_else(|| written.names().next()).unwrap_or_default();
+        return format!("{protocol} {}", on_one_line(title));
+    };
+    match on_one_line(title.unwrap_or_default()).as_str() {
+        "" => format!("{protocol} {operation}"),
+        title => format!("{protocol} {operation} {title}"),
+    }
+}
+
+fn on_one_line(text: &str) -> String {
+    if text.contains('\n') {
+        text.split_whitespace().collect::<Vec<_>>().join(" ")
+    } else {
+        text.to_owned()
+    }
+}
+
+/// Finds the errors in a call that are already certain before the test runs.
+fn check_call(
+    protocol: &Registered,
+    step: WrittenStep<'_>,
+    keys: &JsonTemplate,
+    files: &Files,
+) -> Result<(), Draft> {
+    let spec = protocol.spec;
+    let invalid = |reason: String| {
+        let message = format!("invalid `{}` step", spec.key.name);
+        Draft::error(step.key.span, message).note(reason).link(spec.section.anchor)
+    };
+    if let Some(missing_from_build) = protocol.lack() {
+        return Err(invalid(missing_from_build));
+    }
+
+    // A missing key or a value that is not a mapping has already been reported.
+    let is_complete = matches!(step.value.kind, yaml::Kind::Map(_))
+        && spec.section.required.iter().all(|name| Fields::of(step.value).has(name));
+    match keys {
+        // Without placeholders, the protocol can prepare the call just as it will on a worker.
+        JsonTemplate::Constant(json) if is_complete => {
+            let values = protocol.read_keys(json).unwrap_or_default();
+            if let Err(error) = protocol.prepare(&values, files) {
+                return Err(invalid(error.to_string()));
+            }
+        }
+        JsonTemplate::Object(values) => {
+            for (name, advice) in spec.fixed {
+                if value_of_key(values, name).is_some_and(|value| constant_text(value).is_none()) {
+                    return Err(invalid(format!("`{name}` cannot have placeholders; {advice}")));
+                }
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn value_of_key<'v>(values: &'v [(String, JsonTemplate)], key: &str) -> Option<&'v JsonTemplate> {
+    values.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+}
+
+/// Returns `[path, hash]`, where the hash is looked up by the rendered path while the test runs.
+fn chosen_file_reference(choice: &FileChoice) -> JsonTemplate {
+    let hashes =
+        choice.files.iter().map(|(path, hash)| (path.clone(), Value::text(&hash.to_string())));
+    let hashes_by_path = Expr::Literal(Value::Map(Arc::new(hashes.collect())));
+    let hash = Expr::Index(hashes_by_path.into(), choice.path.to_expr().into());
+    JsonTemplate::List(vec![
+        JsonTemplate::Text(choice.path.clone()),
+        JsonTemplate::Placeholder(hash),
+    ])
 }
 
 /// Whether a step below a node sends on an open gRPC stream.
@@ -241,23 +300,26 @@ pub(super) fn sends_on_streams(node: &Node) -> bool {
     fields.below("grpc").get("send").is_some() || below.any(sends_on_streams)
 }
 
-/// The path that one of these parameters of the key `url` names, if it is known before the test runs.
+/// Returns the path in one of these query parameters of the key `url`, if it has no placeholder.
 fn file_in_url(values: &[(String, JsonTemplate)], parameters: &[&str]) -> Option<String> {
-    let url: String = match &values.iter().find(|(name, _)| name == "url")?.1 {
+    const PLACEHOLDER_MARK: &str = "\0";
+    let url: String = match value_of_key(values, "url")? {
         JsonTemplate::Constant(json) => serde_json::from_str(json).ok()?,
-        JsonTemplate::Text(template) => (template.0.iter())
-            .map(|piece| if let Piece::Text(text) = piece { text.as_str() } else { "\0" })
-            .collect(),
+        JsonTemplate::Text(template) => fill_placeholders(template, PLACEHOLDER_MARK),
         _ => return None,
     };
-    let mut pairs = url::form_urlencoded::parse(url.rsplit_once('?')?.1.as_bytes());
+
+    let (_, query) = url.rsplit_once('?')?;
+    let mut pairs = url::form_urlencoded::parse(query.as_bytes());
     let (_, path) = pairs.find(|(name, _)| parameters.contains(&&**name))?;
-    // In libpq, `system` stands for the authorities of the system.
-    (!path.is_empty() && path != "system" && !path.contains('\0')).then(|| path.into_owned())
+
+    // In libpq, `system` stands for the CAs of the operating system.
+    let is_file = !path.is_empty() && path != "system" && !path.contains(PLACEHOLDER_MARK);
+    is_file.then(|| path.into_owned())
 }
 
 /// Resolves a URL that begins with `/` against the target.
-fn complete(url: &mut JsonTemplate, scheme: &str, target: &str) {
+fn prepend_target(url: &mut JsonTemplate, scheme: &str, target: &str) {
     // The target's scheme is `http` or `https`, so this keeps the `s`.
     let base = format!("{scheme}{}", target.trim_start_matches("http"));
     match url {

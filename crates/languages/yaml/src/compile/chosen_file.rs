@@ -1,16 +1,17 @@
-//! Files whose paths come from the rows of a data source.
+//! Files whose paths come from the rows of a data source, as in `file: photos/${users.photo}`.
 //!
-//! Workers read no file, so all that the rows can name are found now, and sent with the test.
+//! Workers read no file, so every file that a row can name is read now, and sent with the test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_expr::{EvalError, Render as _, RowIndex, Scope};
+use hyperscale_expr::{EvalError, Render as _, RowError, RowIndex, Scope};
 use hyperscale_model::SplitMix;
 use hyperscale_plan::DataIndex;
 use hyperscale_plan::expr::{Expr, Template, Value, Var};
+use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_protocol_http::FileChoice;
 
-use super::{Compiler, DATA_BYTES_MAX};
+use super::Compiler;
 use crate::diagnostics::Draft;
 use crate::yaml::Node;
 
@@ -20,11 +21,26 @@ const FILES_MAX: usize = 2_000;
 const ONLY_ROWS: &str =
     "the path of a file can only use constants and the fields of one data source";
 
+/// The reason that the possible paths of a file cannot be listed.
+#[derive(Debug, thiserror::Error)]
+enum PathError {
+    #[error("{ONLY_ROWS}")]
+    Unpredictable,
+    #[error(transparent)]
+    MalformedRows(#[from] RowError),
+    #[error("row {row} of `{source_name}`: {cause}")]
+    Evaluation { row: usize, source_name: String, cause: EvalError },
+    #[error("row {row} of `{source_name}`: the path is empty")]
+    Empty { row: usize, source_name: String },
+    #[error("the rows can name up to {FILES_MAX} different files")]
+    TooManyFiles,
+}
+
 /// A scope that has only a row.
 struct RowScope {
     source: DataIndex,
     row: Value,
-    /// Set once a value has been drawn.
+    /// Set once an expression has asked for a random number.
     random: Option<SplitMix>,
 }
 
@@ -41,6 +57,7 @@ impl Scope for RowScope {
     }
 }
 
+/// Returns the first data source that an expression reads.
 fn source_of(expr: &Expr) -> Option<DataIndex> {
     match expr {
         Expr::Var(Var::Row(source)) => Some(*source),
@@ -51,8 +68,10 @@ fn source_of(expr: &Expr) -> Option<DataIndex> {
 impl Compiler<'_> {
     pub(super) fn chosen_file(&mut self, node: &Node) -> Option<FileChoice> {
         let path = self.template(node)?;
-        let paths =
-            self.paths_of(&path).map_err(|why| Draft::error(node.span, why).link("uploads"));
+        let paths = self
+            .paths_of(&path)
+            .map_err(|error| Draft::error(node.span, error.to_string()).link("uploads"));
+
         let mut files = BTreeMap::new();
         for path in self.ok_or_report(paths)? {
             let bytes = self.read_file(node, &path, DATA_BYTES_MAX)?;
@@ -62,33 +81,41 @@ impl Compiler<'_> {
         Some(FileChoice { path, files })
     }
 
-    /// The paths for all rows.
-    fn paths_of(&self, path: &Template) -> Result<BTreeSet<String>, String> {
-        let index = path.placeholders().find_map(source_of).ok_or(ONLY_ROWS)?;
+    /// Renders the path for every row of its data source.
+    fn paths_of(&self, path: &Template) -> Result<BTreeSet<String>, PathError> {
+        let index = path.placeholders().find_map(source_of).ok_or(PathError::Unpredictable)?;
         let mut paths = BTreeSet::new();
         // A source without rows has already been reported.
         let Some(source) = self.data.get(index.get()) else { return Ok(paths) };
         let Some(blob) = self.blobs.get(&source.blob) else { return Ok(paths) };
-        let rows = RowIndex::new(source, blob).map_err(|error| error.to_string())?;
-        for at in 0..rows.count() {
-            let mut scope = RowScope {
-                source: index,
-                row: rows.row(source, blob, at).map_err(|error| error.to_string())?,
-                random: None,
-            };
-            let mut text = String::new();
-            let of_row = |why: &str| format!("row {} of `{}`: {why}", at + 1, source.name);
-            match path.render(&mut scope, &mut text) {
-                Err(EvalError(why)) if why == ONLY_ROWS => return Err(why),
-                Err(EvalError(why)) => return Err(of_row(&why)),
-                Ok(()) if scope.random.is_some() => return Err(ONLY_ROWS.to_owned()),
-                Ok(()) if text.is_empty() => return Err(of_row("the path is empty")),
-                Ok(()) => paths.insert(text),
-            };
+
+        let rows = RowIndex::new(source, blob)?;
+        for position in 0..rows.count() {
+            let row = rows.row(source, blob, position)?;
+            let scope = RowScope { source: index, row, random: None };
+            paths.insert(render_path(path, scope, position + 1, &source.name)?);
             if paths.len() > FILES_MAX {
-                return Err(format!("the rows can name up to {FILES_MAX} different files"));
+                return Err(PathError::TooManyFiles);
             }
         }
         Ok(paths)
+    }
+}
+
+/// Renders the path for one row. The row's number and the source's name are for errors.
+fn render_path(
+    path: &Template,
+    mut scope: RowScope,
+    row: usize,
+    source_name: &str,
+) -> Result<String, PathError> {
+    let mut text = String::new();
+    match path.render(&mut scope, &mut text) {
+        // The scope refuses all other variables, which is not the fault of this row.
+        Err(EvalError(message)) if message == ONLY_ROWS => Err(PathError::Unpredictable),
+        Err(cause) => Err(PathError::Evaluation { row, source_name: source_name.into(), cause }),
+        Ok(()) if scope.random.is_some() => Err(PathError::Unpredictable),
+        Ok(()) if text.is_empty() => Err(PathError::Empty { row, source_name: source_name.into() }),
+        Ok(()) => Ok(text),
     }
 }

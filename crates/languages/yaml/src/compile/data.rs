@@ -1,24 +1,31 @@
-//! Data sources: their rows are compiled into blobs.
+//! `data`: sources of rows for the steps to read.
+//!
+//! The rows of each source are read at compile time, and encoded as a blob that is uploaded to the
+//! workers beside the plan.
 
 mod json;
 mod order;
 mod table;
+mod usage;
 
 use std::collections::BTreeSet;
 
-use super::{Compiler, DATA_BYTES_MAX, Fields, items};
-use crate::diagnostics::Draft;
-use crate::shape::Consts;
-use crate::yaml::Node;
 use hyperscale_charset::Encoding;
 use hyperscale_data_files::TooLarge;
 use hyperscale_expr::SourceNames;
 use hyperscale_plan::expr::functions::Ty;
-use hyperscale_plan::limits::{COLUMNS_MAX, SOURCES_MAX};
-use hyperscale_plan::{DataIndex, DataSource, Datacenters, OnEnd, Per, Pick, Plan};
+use hyperscale_plan::limits::{COLUMNS_MAX, DATA_BYTES_MAX, SOURCES_MAX};
+use hyperscale_plan::{DataSource, OnEnd, Per, Pick};
 
-const ORIGINS: &[&str] = &["csv", "xlsx", "json", "jsonl", "values"];
-/// Keys that only some origins have.
+use super::Compiler;
+use super::fields::{Fields, items};
+use crate::diagnostics::Draft;
+use crate::shape::Consts;
+use crate::yaml::Node;
+
+/// The keys that supply the rows. A source has exactly one of them.
+const FORMATS: &[&str] = &["csv", "xlsx", "json", "jsonl", "values"];
+/// Each option that only some formats have, with those formats.
 const OPTIONS: [(&str, &[&str]); 7] = [
     ("columns", &["csv", "xlsx"]),
     ("skip", &["csv", "xlsx"]),
@@ -28,13 +35,15 @@ const OPTIONS: [(&str, &[&str]); 7] = [
     ("encoding", &["csv", "json", "jsonl"]),
     ("at", &["json"]),
 ];
+
 const BATCH_MAX: u32 = 10_000;
 const TOO_LARGE: TooLarge = TooLarge { bytes_max: DATA_BYTES_MAX };
 
 /// Rows in their blob encoding.
 #[derive(Default)]
 struct Rows {
-    lines: Vec<u8>,
+    /// One line of JSON for each row, or packed rows for a table that is too large for that.
+    blob: Vec<u8>,
     count: u64,
     /// The names of the fields if rows are lists.
     columns: Option<Vec<String>>,
@@ -60,80 +69,114 @@ impl Rows {
             }
             (_, fields) => *fields = None,
         }
-        // JSON strings cannot contain raw line breaks.
+
+        // JSON strings cannot contain raw line breaks, so joining the lines changes no value.
         for line in text.split(['\r', '\n']) {
-            self.lines.extend_from_slice(line.trim_ascii().as_bytes());
+            self.blob.extend_from_slice(line.trim_ascii().as_bytes());
         }
-        self.lines.push(b'\n');
+        self.blob.push(b'\n');
         self.count += 1;
-        if self.lines.len() > DATA_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+        if self.blob.len() > DATA_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
     }
 }
 
+/// How a source hands out its rows.
+struct RowPolicy {
+    pick: Pick,
+    /// What happens when all unique rows have been used.
+    on_end: OnEnd,
+    /// Whether a row is drawn for each iteration or once for each VU.
+    per: Per,
+}
+
 impl<'n> Compiler<'n> {
-    pub(super) fn data_sources(&mut self, file: Fields<'n>) {
+    pub(super) fn read_data_sources(&mut self, file: Fields<'n>) {
         for (_, key, node) in file.below("data").iter() {
             let Some(name) = self.valid_identifier(key, "a data source") else { continue };
             if self.data.len() >= SOURCES_MAX {
                 self.error(key.span, format!("a test can have up to {SOURCES_MAX} data sources"));
                 return;
             }
-            let fields = Fields::of(node);
-            let mut rows = self.rows(key, fields).unwrap_or_default();
-            let mut pick = match self.read_choice(fields.get("pick")).as_deref() {
-                Some("random") => Pick::Random,
-                Some("shuffle") => Pick::Shuffle,
-                Some("unique") => Pick::Unique,
-                _ => Pick::Sequential,
-            };
-            if let Some((key, _)) = fields.entry("on_end")
-                && matches!(pick, Pick::Sequential | Pick::Random)
-            {
-                let message = "`on_end` requires `pick: unique` or `pick: shuffle`";
-                let note = "to use each row once in random order, write `pick: shuffle` and `on_end: stop`";
-                self.collector.push(Draft::error(key.span, message).note(note).link("data"));
-            }
-            let on_end = match self.read_choice(fields.get("on_end")).as_deref() {
-                Some("recycle") => OnEnd::Recycle,
-                _ => OnEnd::Stop,
-            };
-            if pick == Pick::Shuffle && on_end == OnEnd::Stop && fields.get("on_end").is_some() {
-                rows.lines = order::shuffled_rows(&rows.lines);
-                pick = Pick::Unique;
-            }
-            let per = match self.read_choice(fields.get("per")).as_deref() {
-                Some("vu") => Per::Vu,
-                _ => Per::Iteration,
-            };
-            if let (Some((key, _)), Per::Vu) = (fields.entry("on_end"), per) {
-                let message = "`on_end` cannot be combined with `per: vu`";
-                let note = "VUs never share unique rows; with another `pick`, they share rows if there are too few";
-                self.collector.push(Draft::error(key.span, message).note(note).link("data"));
-            }
-            let known = match &rows.columns {
-                Some(columns) => Some(columns.clone()),
-                None => rows.fields.map(|fields| fields.into_iter().collect()),
-            };
-            let ty = if rows.columns.is_some() { Ty::Text } else { Ty::Any };
-            let blob = self.store_blob(key.span, rows.lines);
-            let batch = self.batch(fields, pick);
-            let is_batch = batch.is_some();
-            self.runtime.data.push(SourceNames { name: name.clone(), fields: known, ty, is_batch });
-            self.detected.extend(rows.detected.map(|detected| (name.clone(), detected)));
-            let (count, columns) = (rows.count, rows.columns);
-            self.data.push(DataSource {
-                name,
-                blob,
-                rows: count,
-                columns,
-                pick,
-                on_end,
-                per,
-                batch,
-            });
+            self.add_data_source(name, key, Fields::of(node));
         }
     }
 
+    /// Adds a source to the plan and to the names that expressions can use. A source with errors is
+    /// added too, so that its uses cause no follow-up errors.
+    fn add_data_source(&mut self, name: String, key: &Node, fields: Fields<'n>) {
+        let mut rows = self.rows(key, fields).unwrap_or_default();
+        let RowPolicy { mut pick, on_end, per } = self.row_policy(fields);
+
+        // With a written `on_end: stop`, a shuffle uses each row once. Workers get unique rows
+        // that are already in random order.
+        if pick == Pick::Shuffle && on_end == OnEnd::Stop && fields.has("on_end") {
+            rows.blob = order::shuffled_rows(&rows.blob);
+            pick = Pick::Unique;
+        }
+        let blob = self.store_blob(key.span, rows.blob);
+        let batch = self.batch(fields, pick);
+
+        self.runtime.data.push(SourceNames {
+            name: name.clone(),
+            fields: rows.columns.clone().or_else(|| rows.fields.map(Vec::from_iter)),
+            // The cells of a table are strings, while JSON values keep their types.
+            ty: if rows.columns.is_some() { Ty::Text } else { Ty::Any },
+            is_batch: batch.is_some(),
+        });
+        if let Some(format) = rows.detected {
+            self.detected_formats.insert(name.clone(), format);
+        }
+
+        self.data.push(DataSource {
+            name,
+            blob,
+            rows: rows.count,
+            columns: rows.columns,
+            pick,
+            on_end,
+            per,
+            batch,
+        });
+    }
+
+    /// Reads `pick`, `on_end` and `per`, and refuses an `on_end` that could never take effect.
+    fn row_policy(&mut self, fields: Fields<'n>) -> RowPolicy {
+        let pick = match self.read_choice(fields.get("pick")).as_deref() {
+            Some("random") => Pick::Random,
+            Some("shuffle") => Pick::Shuffle,
+            Some("unique") => Pick::Unique,
+            _ => Pick::Sequential,
+        };
+        if let Some((key, _)) = fields.entry("on_end")
+            && matches!(pick, Pick::Sequential | Pick::Random)
+        {
+            let message = "`on_end` requires `pick: unique` or `pick: shuffle`";
+            let note =
+                "to use each row once in random order, write `pick: shuffle` and `on_end: stop`";
+            self.collector.push(Draft::error(key.span, message).note(note).link("data"));
+        }
+
+        let on_end = match self.read_choice(fields.get("on_end")).as_deref() {
+            Some("recycle") => OnEnd::Recycle,
+            _ => OnEnd::Stop,
+        };
+
+        let per = match self.read_choice(fields.get("per")).as_deref() {
+            Some("vu") => Per::Vu,
+            _ => Per::Iteration,
+        };
+        if let Some((key, _)) = fields.entry("on_end")
+            && per == Per::Vu
+        {
+            let message = "`on_end` cannot be combined with `per: vu`";
+            let note = "VUs never share unique rows; with another `pick`, they share rows if there \
+                        are too few";
+            self.collector.push(Draft::error(key.span, message).note(note).link("data"));
+        }
+        RowPolicy { pick, on_end, per }
+    }
+
+    /// Reads the number of rows that are drawn at once, if the source hands out lists of rows.
     fn batch(&mut self, fields: Fields<'n>, pick: Pick) -> Option<u16> {
         let (key, node) = fields.entry("batch")?;
         if pick == Pick::Unique {
@@ -148,123 +191,74 @@ impl<'n> Compiler<'n> {
             self.collector.push(draft.link("data"));
         }
 
-        let size = self.read(Some(node), |consts, node| consts.count_u32(node, 1, BATCH_MAX))?;
+        let size = self.read_integer(Some(node), 1, BATCH_MAX)?;
         u16::try_from(size).ok()
     }
 
-    /// Reports unused data sources, and those with too few unique rows.
-    pub(super) fn check_data_use(&mut self, file: Fields<'n>, plan: &Plan) {
-        // Unless they are named, only the gate knows the number of datacenters.
-        let datacenters = match &plan.run.datacenters {
-            Datacenters::Named(names) => names.len() as u64,
-            Datacenters::All | Datacenters::Choose(_) => 1,
-        };
-        // After an error, the sizes of sources and loads may be defaults.
-        if !self.collector.has_errors()
-            && let Err(error) = plan.check_vu_rows(datacenters)
-            && let Some((key, _)) = file.below("data").entry(&error.source_name)
-        {
-            let draft = Draft::error(key.span, error.problem).note(error.advice);
-            return self.collector.push(draft.link("data"));
-        }
-        let mut used: BTreeSet<DataIndex> =
-            plan.workflows.iter().flat_map(|it| it.data()).collect();
-        used.extend(plan.workflows.iter().filter_map(|it| Some(it.load.recording()?.data)));
-        for (index, source) in (0..).map(DataIndex).zip(&plan.data) {
-            let Some((key, node)) = file.below("data").entry(&source.name) else { continue };
-            let name = &source.name;
-            if !used.contains(&index) && !self.includes.contains_key(&key.span.source) {
-                let message = format!("the data source `{name}` is never used");
-                self.collector.push(Draft::warning(key.span, message).link("data"));
-            }
-            let readers = plan.iterations_reading(index);
-            if readers.iter().any(|(_, has_own)| *has_own) && Fields::of(node).get("per").is_none()
-            {
-                let message =
-                    format!("iterations get other rows of `{name}` than the setup of their VU");
-                let note =
-                    "set `per: vu` to keep the VU's row, or `per: iteration` if this is intended";
-                self.collector.push(Draft::warning(key.span, message).note(note).link("data"));
-            }
-            if source.pick != Pick::Unique || source.on_end != OnEnd::Stop {
-                continue;
-            }
-            let Some(rows) = plan.rows_to_draw(index) else { continue };
-            let workflows = || readers.iter().filter_map(|(at, _)| plan.workflow(*at));
-            let iterations = workflows().filter_map(|workflow| {
-                let arrivals = || workflow.load.arrivals().map(|arrivals| arrivals.total());
-                workflow.load.iterations().or_else(arrivals)
-            });
-            let planned = iterations.fold(0, u64::saturating_add);
-            if planned > rows {
-                let message = format!("`{name}` has too few rows: {rows}");
-                let each =
-                    format!("the load plans {planned} iterations, and each needs its own row");
-                self.collector.push(
-                    Draft::warning(key.span, message)
-                        .note(each)
-                        .note("VUs without a row stop; set `on_end: recycle` to reuse the rows")
-                        .link("data"),
-                );
-            }
-        }
-    }
-
     fn rows(&mut self, key: &Node, fields: Fields<'n>) -> Option<Rows> {
-        let mut origins = ORIGINS.iter().filter_map(|name| fields.entry(name));
-        let (origin, second) = (origins.next(), origins.next());
-        let Some((origin_key, origin)) = origin else {
-            let name = key.as_text().unwrap_or_default();
-            self.collector.push(
-                Draft::error(key.span, format!("the data source `{name}` has no rows"))
-                    .note("specify one of `csv`, `xlsx`, `json`, `jsonl` and `values`")
-                    .link("data"),
-            );
-            return None;
-        };
-        if let Some((second, _)) = second {
-            let message = format!(
-                "specify only one of `{}` and `{}`",
-                origin_key.as_text().unwrap_or_default(),
-                second.as_text().unwrap_or_default()
-            );
-            self.collector.push(Draft::error(second.span, message).link("data"));
-            return None;
-        }
-        let kind = origin_key.as_text().unwrap_or_default();
-        for (name, origins) in OPTIONS {
-            if let Some((key, _)) = fields.entry(name)
-                && !origins.contains(&kind)
-            {
-                let message = format!("`{name}` requires `{}`", origins.join("` or `"));
-                self.collector.push(Draft::error(key.span, message).link("data"));
-            }
-        }
-        let rows = if kind == "values" {
-            self.values(origin)
-        } else {
-            let path = self.read(Some(origin), Consts::text)?;
-            let bytes = self.read_file(origin, &path, DATA_BYTES_MAX)?;
-            let file = DataFile { node: origin, path: &path, fields };
-            let rows = match kind {
-                "json" => self.json(&bytes, file),
-                "jsonl" => self.json_lines(&bytes, file),
-                _ => self.table(bytes, file),
-            };
-            rows.map_err(|draft| self.collector.push_once(draft.link("data"))).ok()?
+        let format = self.data_format(key, fields)?;
+        self.refuse_options_of_other_formats(format, fields);
+
+        let node = fields.get(format)?;
+        let rows = match format {
+            "values" => self.inline_rows(node),
+            _ => self.rows_from_file(format, node, fields)?,
         };
         if rows.count == 0 {
-            self.collector
-                .push_once(Draft::error(origin.span, "the data source has no rows").link("data"));
+            let draft = Draft::error(node.span, "the data source has no rows");
+            self.collector.push_once(draft.link("data"));
         }
         Some(rows)
     }
 
-    fn values(&mut self, node: &Node) -> Rows {
+    /// Returns the one key among [`FORMATS`] that a source has.
+    fn data_format(&mut self, key: &Node, fields: Fields<'n>) -> Option<&'static str> {
+        let formats: Vec<&str> = FORMATS.iter().copied().filter(|name| fields.has(name)).collect();
+        let draft = match formats[..] {
+            [format] => return Some(format),
+            [] => {
+                let name = key.as_text().unwrap_or_default();
+                Draft::error(key.span, format!("the data source `{name}` has no rows"))
+                    .note("specify one of `csv`, `xlsx`, `json`, `jsonl` and `values`")
+            }
+            [first, second, ..] => {
+                let (key, _) = fields.entry(second)?;
+                Draft::error(key.span, format!("specify only one of `{first}` and `{second}`"))
+            }
+        };
+        self.collector.push(draft.link("data"));
+        None
+    }
+
+    fn refuse_options_of_other_formats(&mut self, format: &str, fields: Fields<'n>) {
+        for (name, formats) in OPTIONS {
+            if let Some((key, _)) = fields.entry(name)
+                && !formats.contains(&format)
+            {
+                let message = format!("`{name}` requires `{}`", formats.join("` or `"));
+                self.collector.push(Draft::error(key.span, message).link("data"));
+            }
+        }
+    }
+
+    fn rows_from_file(&mut self, format: &str, node: &'n Node, fields: Fields<'n>) -> Option<Rows> {
+        let path = self.read(Some(node), Consts::text)?;
+        let bytes = self.read_file(node, &path, DATA_BYTES_MAX)?;
+        let file = DataFile { node, path: &path, fields };
+
+        let rows = match format {
+            "json" => self.json(&bytes, file),
+            "jsonl" => self.json_lines(&bytes, file),
+            _ => self.table(bytes, file),
+        };
+        self.ok_or_report(rows.map_err(|draft| draft.link("data")))
+    }
+
+    fn inline_rows(&mut self, node: &Node) -> Rows {
         let mut rows = Rows::new();
         for item in items(node) {
             let row = self.constant_value(item).and_then(|row| {
-                json::push(&mut rows, &row.json_text())
+                json::push_row(&mut rows, &row.json_text())
                     .map_err(|problem| Draft::error(item.span, problem.to_string()))
             });
             self.ok_or_report(row);

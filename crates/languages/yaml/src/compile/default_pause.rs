@@ -2,7 +2,8 @@
 
 use hyperscale_plan::{Action, Pause, Step};
 
-use super::{Compiler, Fields};
+use super::Compiler;
+use super::fields::Fields;
 use crate::yaml::Node;
 
 impl<'n> Compiler<'n> {

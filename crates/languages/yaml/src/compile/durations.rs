@@ -23,16 +23,19 @@ impl Compiler<'_> {
         match expr {
             Expr::Var(Var::Latency | Var::FirstByte) => Some(SECONDS),
             Expr::Var(Var::Local(local)) => self.duration_units.get(local).copied(),
+            // Timestamps such as `now` are in milliseconds, and so is their difference.
             Expr::Binary(BinaryOp::Subtract, end, start)
                 if is_time(end, times) && is_time(start, times) =>
             {
                 Some(MILLISECONDS)
             }
+
+            // The remaining operations keep the unit of their operands.
             Expr::Binary(BinaryOp::Add | BinaryOp::Subtract, left, right)
             | Expr::Conditional(_, left, right) => {
                 self.duration_unit(left).or_else(|| self.duration_unit(right))
             }
-            // This is an average, because the divisor is too small to convert a unit.
+            // This is an average, because converting a unit of time divides by at least 60.
             Expr::Binary(BinaryOp::Divide, sum, count)
                 if matches!(**count, Expr::Literal(Value::Int(1..60))) =>
             {

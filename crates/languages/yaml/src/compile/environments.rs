@@ -2,9 +2,10 @@
 
 use hyperscale_plan::units::shorten;
 
+use super::fields::{Fields, items_or_one};
 use super::include::Includes;
 use super::merge::{are_equal, mapping_of, merge, remove_entry};
-use super::{Compiler, Fields, items_or_one};
+use super::names::unknown_name;
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::TEST;
 use crate::shape::expected;
@@ -21,39 +22,55 @@ pub(super) struct ChosenEnvironment {
     pub(super) names_test: bool,
 }
 
-/// Replaces `environments` with the values of the one that the file or an override chooses.
+/// Removes `environments` from the tree, and merges in the values of the chosen one. Returns `None`
+/// if no environment is chosen, or after reporting an unknown one.
 pub(super) fn apply(
     root: &mut Node,
     sets: &[(String, String)],
     includes: &Includes,
     collector: &mut Collector,
 ) -> Option<ChosenEnvironment> {
-    let all = remove_entry(root, "environments").map(|(_, all)| all);
-    all.iter().for_each(|all| validate(all, collector));
-    let set = (1..).zip(sets).filter(|(_, (path, _))| path == "environment").last();
-    let (name, span) = match set {
-        Some((source, (_, name))) => (name.clone(), Err(Span { source, ..Span::default() })),
-        None => {
-            let node = Fields::of(root).get("environment")?;
-            (node.as_text()?.to_owned(), Ok(node.span))
+    let section = remove_entry(root, "environments").map(|(_, section)| section);
+    if let Some(section) = &section {
+        validate(section, collector);
+    }
+    let environments = section.as_ref().map_or(Fields::EMPTY, Fields::of);
+
+    let Requested { name, span } = requested_environment(root, sets)?;
+    let Some((key, values)) = environments.entry(&name) else {
+        let mut draft =
+            unknown_name(span.unwrap_or_default(), "environment", &name, environments.names());
+        if span.is_none() {
+            draft = draft.nowhere();
         }
-    };
-    let all = all.as_ref().map_or(Fields(&[]), Fields::of);
-    let Some((key, values)) = all.entry(&name) else {
-        let known = all.iter().map(|(name, ..)| name);
-        let draft = Compiler::unknown(span.unwrap_or_else(|it| it), "environment", &name, known);
-        collector.push(if span.is_ok() { draft } else { draft.nowhere() }.link("environments"));
+        collector.push(draft.link("environments"));
         return None;
     };
-
     warn_of_replaced_thresholds(root, &name, values, includes, collector);
 
+    // The test gets the label `environment: NAME`, which the environment's own labels may replace.
     let text = |text| Node::text(text, key.span);
     let label = mapping_of(text("labels"), mapping_of(text("environment"), text(&name)));
-    for over in [label, values.clone()] {
-        merge(root, over, &mut Vec::new(), &mut |_, _, _| {});
+    for overlay in [label, values.clone()] {
+        merge(root, overlay, &mut Vec::new(), &mut |_, _, _| {});
     }
-    Some(ChosenEnvironment { names_test: Fields::of(values).get("name").is_some(), name })
+    Some(ChosenEnvironment { names_test: Fields::of(values).has("name"), name })
+}
+
+/// The name of the environment that a run asks for.
+struct Requested {
+    name: String,
+    /// `None` if the name comes from the command line.
+    span: Option<Span>,
+}
+
+/// The last override of `environment` wins over the key in the file.
+fn requested_environment(root: &Node, sets: &[(String, String)]) -> Option<Requested> {
+    if let Some((_, name)) = sets.iter().rfind(|(path, _)| path == "environment") {
+        return Some(Requested { name: name.clone(), span: None });
+    }
+    let node = Fields::of(root).get("environment")?;
+    Some(Requested { name: node.as_text()?.to_owned(), span: Some(node.span) })
 }
 
 /// Names the thresholds that no longer apply, because the environment `name` has its own. The
@@ -94,6 +111,8 @@ fn validate(all: &Node, collector: &mut Collector) {
     if !matches!(all.kind, Kind::Map(_)) {
         refuse(expected(all, "a mapping").note("write `staging: { target: … }` below it"));
     }
+
+    // An environment can have the top-level keys of a test, except those that lead to its choice.
     let allowed = || {
         let names = TEST.keys.iter().map(|key| key.name);
         names.filter(|name| !EARLY_KEYS.contains(name) && *name != "environment")
@@ -106,7 +125,7 @@ fn validate(all: &Node, collector: &mut Collector) {
             if TEST.has(name) && allowed().all(|known| known != name) {
                 refuse(Draft::error(key.span, format!("an environment cannot have `{name}`")));
             } else if !TEST.has(name) {
-                let draft = Compiler::unknown(key.span, "key", name, allowed());
+                let draft = unknown_name(key.span, "key", name, allowed());
                 refuse(
                     draft.note(format!("for a constant, write `vars: {{ {}: … }}`", shorten(name))),
                 );
@@ -115,11 +134,11 @@ fn validate(all: &Node, collector: &mut Collector) {
     }
 }
 
-/// Refuses overrides that would come too late to have an effect.
+/// Refuses overrides that would come too late to have an effect. The file's own [`EARLY_KEYS`] have
+/// been removed by now, so any that are in the tree come from an override.
 pub(super) fn refuse_late_keys(root: &mut Node, collector: &mut Collector) {
-    for (name, (key, _)) in
-        EARLY_KEYS.into_iter().filter_map(|it| Some((it, remove_entry(root, it)?)))
-    {
+    for name in EARLY_KEYS {
+        let Some((key, _)) = remove_entry(root, name) else { continue };
         let draft = Draft::error(key.span, format!("`{name}` cannot be overridden"));
         collector.push(draft.note("override the value itself, such as `target`").link(name));
     }

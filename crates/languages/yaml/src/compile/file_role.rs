@@ -1,10 +1,14 @@
 //! Tells the tests in a folder from the files that they include.
 
-use super::{Fields, ReadFile, decode, include};
+use super::fields::Fields;
+use super::files::decode_source;
+use super::interface::ReadFile;
+use super::{TEST_FILE_SOURCE, include};
 use crate::diagnostics::Collector;
 use crate::foreign::foreign_kind;
 use crate::keys::TEST;
-use crate::yaml::{self, Kind, Node};
+use crate::yaml;
+use crate::yaml::{Kind, Node};
 
 /// What a YAML file is to a suite.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,10 +36,11 @@ pub fn file_role(
     }
 
     let mut collector = Collector::default();
-    let Ok(mut root) = yaml::parse(0, &decode(text, (name, 0), &mut collector)) else {
+    let text = decode_source(text, name, TEST_FILE_SOURCE, &mut collector);
+    let Ok(mut root) = yaml::parse(TEST_FILE_SOURCE, &text) else {
         return FileRole::Test;
     };
-    include::resolve(&mut root, (name, 1), read_file, &mut collector);
+    include::resolve(&mut root, name, TEST_FILE_SOURCE + 1, read_file, &mut collector);
 
     let file = Fields::of(&root);
     let is_broken =
@@ -62,7 +67,8 @@ fn has_unknown_key(fields: Fields<'_>) -> bool {
     fields.iter().any(|(name, ..)| !TEST.has(name))
 }
 
-/// A workflow without steps only adjusts its namesake in the including file, for example its load.
+/// A workflow without steps does not count. It only adjusts the workflow of the same name in the
+/// including file, for example its load.
 fn defines_workflow(environment: Fields<'_>) -> bool {
     let mut workflows = environment.below("workflows").iter();
     workflows.any(|(_, _, workflow)| Fields::of(workflow).get("steps").is_some())

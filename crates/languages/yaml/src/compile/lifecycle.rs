@@ -7,8 +7,9 @@ use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, After, LocalIndex, Policies, Publish, Step, Workflow, walk};
 
+use super::Compiler;
+use super::fields::{Fields, items};
 use super::merge::{mapping_of, remove_entry};
-use super::{Compiler, Fields, items};
 use crate::diagnostics::{Collector, Draft};
 use crate::keys::LIFECYCLE;
 use crate::yaml::{Kind, Node};
@@ -98,10 +99,11 @@ fn workflow_entry(file: Fields<'_>, name: &str, collector: &mut Collector) -> Op
     let steps =
         remove_entry(&mut mapping, "steps").filter(|(_, steps)| !items(steps).is_empty())?;
 
-    if let Some((namesake, _)) = file.below("workflows").entry(name) {
+    if let Some((workflow_key, _)) = file.below("workflows").entry(name) {
         let message = format!("the test has both a top-level `{name}` and a workflow of that name");
         let advice = format!("rename this workflow, or move its steps to the top-level `{name}`");
-        collector.push(Draft::error(namesake.span, message).note(advice).link(LIFECYCLE.anchor));
+        collector
+            .push(Draft::error(workflow_key.span, message).note(advice).link(LIFECYCLE.anchor));
         return None;
     }
 
@@ -168,7 +170,7 @@ impl Compiler<'_> {
             Kind::List(values) => values.iter().any(|value| self.awaits_setup(value)),
             Kind::Map(entries) => entries.iter().any(|(_, value)| self.awaits_setup(value)),
             // The request reports an invalid template when it inherits it.
-            Kind::Scalar(scalar) => compile_template(&scalar.text, &self.names(false))
+            Kind::Scalar(scalar) => compile_template(&scalar.text, &self.names())
                 .is_ok_and(|text| text.placeholders().any(|expr| self.reads_unassigned(expr))),
         }
     }

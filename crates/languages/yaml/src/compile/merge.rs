@@ -1,11 +1,11 @@
-//! Lays one file's keys over those of another, for `include` and `environments`.
+//! Merges one YAML tree into another, for `include` and `environments`.
 
 use std::collections::BTreeMap;
 
 use crate::yaml::{Kind, Node};
 
 /// Called with the path of a value that is replaced, the old value, and the new one.
-pub(super) type Replaced<'a> = &'a mut dyn FnMut(&[String], &Node, &mut Node);
+pub(super) type OnReplace<'a> = &'a mut dyn FnMut(&[String], &Node, &mut Node);
 
 /// Whether the mapping at a path is merged key by key. Others, such as a `load`, a data source, or
 /// `auth`, only make sense as a whole.
@@ -19,8 +19,8 @@ fn is_merged(path: &[&str]) -> bool {
     }
 }
 
-/// The name under which a key meets its namesake.
-fn identity(path: &[String], key: &Node) -> String {
+/// Normalizes a key for comparison. Header names ignore case.
+fn normalized_key(path: &[String], key: &Node) -> String {
     let name = key.as_text().unwrap_or_default();
     match path {
         [.., last] if last == "headers" => name.to_ascii_lowercase(),
@@ -28,36 +28,50 @@ fn identity(path: &[String], key: &Node) -> String {
     }
 }
 
-/// Adds the entries of the mapping `over` to the mapping `base`.
-pub(super) fn merge(base: &mut Node, over: Node, path: &mut Vec<String>, replaced: Replaced<'_>) {
-    let (Kind::Map(entries), Kind::Map(others)) = (&mut base.kind, over.kind) else { return };
-    let places: BTreeMap<String, usize> =
-        entries.iter().enumerate().map(|(at, (key, _))| (identity(path, key), at)).collect();
-    for (key, mut value) in others {
-        let name = identity(path, &key);
-        let Some(old) = places.get(&name).and_then(|at| entries.get_mut(*at)) else {
+/// Adds the entries of the mapping `overlay` to the mapping `base`, which is at `path` in its tree.
+/// If both have a key, the value of `overlay` wins.
+pub(super) fn merge(
+    base: &mut Node,
+    overlay: Node,
+    path: &mut Vec<String>,
+    on_replace: OnReplace<'_>,
+) {
+    let Kind::Map(entries) = &mut base.kind else { return };
+    let Kind::Map(new_entries) = overlay.kind else { return };
+    let positions: BTreeMap<String, usize> =
+        entries.iter().map(|(key, _)| normalized_key(path, key)).zip(0..).collect();
+
+    for (key, mut value) in new_entries {
+        let name = normalized_key(path, &key);
+        let Some(&position) = positions.get(&name) else {
             entries.push((key, value));
             continue;
         };
+        let (old_key, old_value) = &mut entries[position];
+
         path.push(name);
-        let are_maps = matches!((&old.1.kind, &value.kind), (Kind::Map(_), Kind::Map(_)));
-        if are_maps && is_merged(&path.iter().map(String::as_str).collect::<Vec<_>>()) {
-            merge(&mut old.1, value, path, replaced);
+        let are_mappings = matches!((&old_value.kind, &value.kind), (Kind::Map(_), Kind::Map(_)));
+        if are_mappings && is_merged(&path.iter().map(String::as_str).collect::<Vec<_>>()) {
+            merge(old_value, value, path, on_replace);
         } else {
-            replaced(path, &old.1, &mut value);
-            *old = (key, value);
+            on_replace(path, old_value, &mut value);
+            *old_key = key;
+            *old_value = value;
         }
         path.pop();
     }
 }
 
-/// The value at a path that [`merge`] reported.
-pub(super) fn find<'n>(root: &'n Node, path: &[String]) -> Option<&'n Node> {
-    (0..path.len()).try_fold(root, |node, depth| {
+/// Returns the value at a path that [`merge`] reported.
+pub(super) fn value_at<'n>(root: &'n Node, path: &[String]) -> Option<&'n Node> {
+    let mut node = root;
+    for (depth, name) in path.iter().enumerate() {
         let Kind::Map(entries) = &node.kind else { return None };
-        let is_it = |key: &Node| identity(&path[..depth], key) == path[depth];
-        entries.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value)
-    })
+        let (_, value) =
+            entries.iter().find(|(key, _)| normalized_key(&path[..depth], key) == *name)?;
+        node = value;
+    }
+    Some(node)
 }
 
 /// Removes an entry from a mapping.
@@ -80,10 +94,10 @@ pub(super) fn are_equal(a: &Node, b: &Node) -> bool {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| are_equal(a, b))
         }
         (Kind::Map(a), Kind::Map(b)) => {
-            let is_same = |(a, b): (&(Node, Node), &(Node, Node))| {
-                are_equal(&a.0, &b.0) && are_equal(&a.1, &b.1)
-            };
-            a.len() == b.len() && a.iter().zip(b).all(is_same)
+            a.len() == b.len()
+                && a.iter().zip(b).all(|((a_key, a_value), (b_key, b_value))| {
+                    are_equal(a_key, b_key) && are_equal(a_value, b_value)
+                })
         }
         _ => false,
     }

@@ -1,21 +1,17 @@
 //! `observe`: traces, and the target's own metrics.
 
-use hyperscale_plan::Observe;
-use hyperscale_plan::Plan;
-use hyperscale_plan::Scrape;
-use hyperscale_protocol_http::check_scrape_url;
-use hyperscale_protocol_http::check_trace_link;
-use hyperscale_protocol_http::sampled;
+use hyperscale_plan::{Observe, Plan, Scrape};
+use hyperscale_protocol_http::{check_scrape_url, check_trace_link, sampled};
 
 use super::Compiler;
-use super::Fields;
-use super::items_or_one;
+use super::fields::{Fields, items_or_one};
 use crate::diagnostics::Draft;
 use crate::shape::Consts;
-use crate::yaml::Node;
+use crate::yaml::{Kind, Node};
 
 impl<'n> Compiler<'n> {
-    /// The value of the HTTP setting `traces`.
+    /// Returns how many requests are marked as sampled, or `None` if no `traceparent` header is
+    /// sent. Any other key about traces turns the header on by default.
     pub(super) fn traces(&mut self, file: Fields<'n>) -> Option<u32> {
         let fields = file.below("observe");
         let is_on = self.read(fields.get("traceparent"), Consts::bool);
@@ -27,44 +23,63 @@ impl<'n> Compiler<'n> {
     pub(super) fn observe(&mut self, file: Fields<'n>, plan: &Plan) -> Observe {
         let Some((key, node)) = file.entry("observe") else { return Observe::default() };
         let fields = Fields::of(node);
-        let trace_link = fields.get("trace_link").and_then(|node| {
-            let link = self.read_choice(Some(node))?;
-            self.checked(node, check_trace_link(&link)).map(|()| link)
-        });
+        let trace_link = fields.get("trace_link").and_then(|node| self.trace_link(node));
         let endpoints = fields.get("scrape").map(items_or_one).unwrap_or_default();
         let scrape = endpoints.iter().filter_map(|node| self.scrape(node, plan)).collect();
+
         let observe = Observe { trace_link, scrape };
-        let validity = observe.check().map_err(|error| error.to_string());
-        self.checked(key, validity).map(|()| observe).unwrap_or_default()
+        if let Err(error) = observe.check() {
+            self.observe_error(key, &error.to_string());
+            return Observe::default();
+        }
+        observe
     }
 
+    fn trace_link(&mut self, node: &Node) -> Option<String> {
+        let link = self.read(Some(node), Consts::text)?;
+        if let Err(error) = check_trace_link(&link) {
+            self.observe_error(node, &error.to_string());
+            return None;
+        }
+        Some(link)
+    }
+
+    /// Reads an endpoint with metrics of the target: a URL, or a mapping with `url` and options.
     fn scrape(&mut self, node: &'n Node, plan: &Plan) -> Option<Scrape> {
         let fields = Fields::of(node);
-        let place = fields.get("url").or(node.as_text().map(|_| node))?;
-        let mut url = self.read_choice(Some(place))?;
-        if let Some(target) = self.target.as_ref().filter(|_| url.starts_with('/')) {
+        let url_node = if let Kind::Scalar(_) = node.kind { node } else { fields.get("url")? };
+        let mut url = self.read(Some(url_node), Consts::text)?;
+        if url.starts_with('/')
+            && let Some(target) = &self.target
+        {
             url.insert_str(0, target);
         }
-        self.checked(place, check_scrape_url(&url))?;
+        if let Err(error) = check_scrape_url(&url) {
+            self.observe_error(url_node, &error.to_string());
+            return None;
+        }
+
         let metrics = self.read(fields.get("metrics"), Consts::texts).unwrap_or_default();
-        let bearer = fields.get("bearer").and_then(|node| {
-            let is_it = |name: &&String| node.as_text() == Some(&format!("${{secrets.{name}}}"));
-            let problem = "`bearer` must be a declared secret, written as `${secrets.NAME}`";
-            self.checked(node, plan.secrets.iter().find(is_it).cloned().ok_or(problem.to_owned()))
-        });
         Some(Scrape {
             url,
             metrics: metrics.into_iter().map(|(name, _)| name).collect(),
+            bearer: fields.get("bearer").and_then(|node| self.bearer_secret(node, plan)),
             every: self.read(fields.get("every"), Consts::positive).unwrap_or(Scrape::EVERY_MIN),
-            bearer,
         })
     }
 
-    fn checked<T>(&mut self, node: &Node, result: Result<T, impl std::fmt::Display>) -> Option<T> {
-        result
-            .map_err(|error| {
-                self.collector.push(Draft::error(node.span, error.to_string()).link("observe"))
-            })
-            .ok()
+    /// Returns the name of the secret that holds the token of an endpoint.
+    fn bearer_secret(&mut self, node: &Node, plan: &Plan) -> Option<String> {
+        let written = node.as_text().unwrap_or_default();
+        let secret = plan.secrets.iter().find(|name| written == format!("${{secrets.{name}}}"));
+        if secret.is_none() {
+            let message = "`bearer` must be a declared secret, written as `${secrets.NAME}`";
+            self.observe_error(node, message);
+        }
+        secret.cloned()
+    }
+
+    fn observe_error(&mut self, node: &Node, message: &str) {
+        self.collector.push(Draft::error(node.span, message).link("observe"));
     }
 }

@@ -3,7 +3,8 @@
 use hyperscale_plan::expr::Template;
 use hyperscale_plan::{Action, OnError, Step, StopScope, Workflow, walk};
 
-use super::{Compiler, Fields};
+use super::Compiler;
+use super::fields::Fields;
 use crate::diagnostics::Draft;
 
 impl<'n> Compiler<'n> {

@@ -8,7 +8,8 @@ use hyperscale_plan::expr::{BinaryOp, Expr, Piece, Template, Value, Var};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Action, Load, Step, Workflow};
 
-use super::{Compiler, Fields, items};
+use super::Compiler;
+use super::fields::{Fields, items};
 use crate::diagnostics::Draft;
 use crate::keys::RENDEZVOUS;
 use crate::shape::Consts;

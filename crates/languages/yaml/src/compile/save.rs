@@ -4,7 +4,8 @@ use hyperscale_plan::expr::Expr;
 use hyperscale_plan::limits::COLUMNS_MAX;
 use hyperscale_plan::{Action, SaveStep, SavedFile, SavedFormat};
 
-use super::{Compiler, Fields, items_or_one};
+use super::Compiler;
+use super::fields::{Fields, items_or_one};
 use crate::diagnostics::{Draft, Span};
 use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
@@ -70,7 +71,7 @@ impl Compiler<'_> {
     /// Accepts both `id`, as in `set`, and `${id}`, as in a body.
     fn saved_value(&mut self, node: &Node) -> Option<Expr> {
         if node.as_text().is_some_and(|text| !text.contains("${")) {
-            self.expression_in(node, false).map(|typed| typed.expr)
+            self.expression(node).map(|typed| typed.expr)
         } else {
             self.value_expr(node)
         }

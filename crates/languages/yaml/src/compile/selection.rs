@@ -95,7 +95,8 @@ fn running_workflows(plan: &Plan, named: &BTreeSet<WorkflowIndex>) -> BTreeSet<W
 
     for (index, workflow) in indexed(plan) {
         let dependencies = plan.dependencies_of(index);
-        // A cleanup runs once and prepares no load. It follows a load, or runs even after a failure.
+        // A cleanup runs once and prepares no load. It follows a load, or runs even after a
+        // failure.
         let is_cleanup = !is_load(workflow)
             && !preparations.contains(&index)
             && (workflow.after.any_end || !dependencies.is_disjoint(&loads));

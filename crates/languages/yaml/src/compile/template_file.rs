@@ -8,10 +8,14 @@ use hyperscale_plan::units::shorten;
 use hyperscale_protocol::spec::{Kind, Spec};
 use hyperscale_protocol_http::Body;
 
+use super::Compiler;
+use super::fields::{Fields, items, items_or_one};
+use super::files::cannot_read;
+use super::headers::{Headers, has_own_header};
 use super::include::Includes;
-use super::{CompileOptions, Compiler, Fields, cannot_read, items, items_or_one};
+use super::interface::CompileOptions;
+use super::steps::is_http;
 use crate::diagnostics::{Draft, SourceText};
-use crate::keys::METHODS;
 use crate::shape::Consts;
 use crate::yaml::Node;
 
@@ -74,14 +78,14 @@ impl Compiler<'_> {
         &mut self,
         node: &Node,
         step: Fields<'_>,
-        headers: &mut Vec<(String, Template)>,
+        headers: &mut Headers,
     ) -> Option<Body> {
         let file = self.read_template(node, step.get("charset"))?;
         let is_type = |name: &str| name.eq_ignore_ascii_case("content-type");
 
         // A type from `defaults` is usually JSON, under which no server parses an XML file.
         let implied = Template::literal(file.content_type());
-        let has_own_type = step.below("headers").iter().any(|(name, ..)| is_type(name));
+        let has_own_type = has_own_header(step, "content-type");
         if !has_own_type && let Some(syntax) = syntax_of(&implied) {
             headers.retain(|(name, value)| {
                 !is_type(name) || syntax_of(value).is_none_or(|inherited| inherited == syntax)
@@ -103,6 +107,8 @@ impl Compiler<'_> {
         given: Fields<'_>,
     ) -> Option<(String, JsonTemplate)> {
         let file = self.read_template(node, None)?;
+
+        // Protocols name their payload differently, so the first of these keys that exists is used.
         let text_key = if file.content_type() == HTML { "html" } else { "text" };
         let key = ["message", "send", text_key]
             .into_iter()
@@ -119,6 +125,7 @@ impl Compiler<'_> {
             return None;
         }
 
+        // A key that takes JSON needs a value, so the rendered text is parsed for each request.
         let message = if matches!(key.kind, Kind::Json) {
             let json = Template::literal("application/json");
             let text = self.compile_template_file(node, &file, Some(&json))?.to_expr();
@@ -149,7 +156,9 @@ impl Compiler<'_> {
             .map_err(|error| cannot_read(node, &path, error).note("save the template as UTF-8"));
         let file = TemplateFile { path, text: self.ok_or_report(decoded)?.text.into_owned() };
 
-        if let Some(encoding) = file.other_encoding().filter(|_| charset.is_none()) {
+        if let Some(encoding) = file.other_encoding()
+            && charset.is_none()
+        {
             let message = format!(
                 "`{}` declares the encoding {}, but is sent as UTF-8",
                 file.path,
@@ -177,12 +186,13 @@ impl Compiler<'_> {
         let text =
             if syntax == BodySyntax::Form { file.text.trim_end() } else { file.text.as_str() };
 
+        // Diagnostics point into the template file instead of the step.
         let source = SourceText::new(&file.path, text);
         let located = |draft: Draft, problem: ExprError| {
             let draft = draft.shown_in(&source, problem.at).link("expressions");
             problem.notes.into_iter().fold(draft, Draft::note)
         };
-        let body = compile_body(text, syntax, &self.names(false)).map_err(|error| {
+        let body = compile_body(text, syntax, &self.names()).map_err(|error| {
             located(Draft::error(node.span, error.message.clone()), error)
                 .note("to send `${` as it is, write `$${`")
         });
@@ -197,7 +207,7 @@ impl Compiler<'_> {
 
     /// Finds a known name in the syntax of another tool: `{{name}}`, or Gatling's `#{name}`.
     fn foreign_placeholder(&self, text: &str) -> Option<ExprError> {
-        let names = self.names(false);
+        let names = self.names();
         text.match_indices("{{").chain(text.match_indices("#{")).find_map(|(start, opening)| {
             let rest = &text[start + opening.len()..];
             let (name, _) = rest[..rest.floor_char_boundary(NAME_CHARS_MAX)].split_once('}')?;
@@ -218,10 +228,11 @@ impl Compiler<'_> {
         if bytes.len() > TEMPLATE_BYTES_MAX || !bytes.contains(&b'$') {
             return;
         }
-        // A file that cannot be decoded is binary.
+
+        // A file that cannot be decoded, or that contains a NUL, is binary.
         let Ok(decoded) = hyperscale_charset::decode_or_guess(bytes) else { return };
         let text: &str = &decoded.text;
-        let Some(at) = find_placeholder(text, &self.names(false)) else { return };
+        let Some(at) = find_placeholder(text, &self.names()) else { return };
         if text.contains('\0') {
             return;
         }
@@ -284,6 +295,8 @@ pub(super) fn template_expressions(
     Some(expressions)
 }
 
+/// Collects the `template` of each request and multipart part below a node. It skips `vars`, `with`
+/// and the bodies of requests, in which a key of that name is only the user's data.
 fn find_template_paths<'n>(
     node: &'n Node,
     options: &CompileOptions<'_>,
@@ -297,11 +310,8 @@ fn find_template_paths<'n>(
 
     for item in items(node) {
         let step = Fields::of(item);
-        let is_request = step.iter().any(|(name, ..)| {
-            METHODS.contains(&name)
-                || ["http", "submit"].contains(&name)
-                || options.protocols.find(name).is_some()
-        });
+        let is_request =
+            step.iter().any(|(name, ..)| is_http(name) || options.protocols.find(name).is_some());
         if is_request {
             let parts = step.below("multipart").iter().flat_map(|(.., parts)| items_or_one(parts));
             paths.extend(parts.chain([item]).filter_map(|owner| Fields::of(owner).get("template")));

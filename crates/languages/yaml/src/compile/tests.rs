@@ -981,7 +981,7 @@ fn dat_01_workflows_that_share_rows_are_warned_if_they_need_more_together() {
 
 #[test]
 fn passwords_in_urls_are_not_kept_with_the_results() {
-    let kept = super::without_passwords(
+    let kept = storage::without_passwords(
         "a: http://me:s3cret@db:8086/x?y=1\nb: 'https://me:${env.PASSWORD}@db' # http://x:p@ss@y ://\nc: http://h:80/@",
     );
 

@@ -8,8 +8,9 @@ use hyperscale_plan::limits::VUS_MAX;
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan, ThinkTime, Workflow};
 
+use super::Compiler;
+use super::fields::Fields;
 use super::load::{DEFAULT_VUS_MAX, ceil_u32};
-use super::{Compiler, Fields};
 use crate::diagnostics::{Draft, Span};
 
 /// The number of points in time at which a load is searched for its busiest period.

@@ -1,20 +1,20 @@
 //! Values of a test file: constants and JSON. What YAML reads as a number keeps its text.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hyperscale_expr::{compile_template, compile_whole};
+use hyperscale_expr::{ExprError, compile_template, compile_whole};
 use hyperscale_plan::JsonTemplate;
 use hyperscale_plan::expr::{Expr, Value, quote};
 use hyperscale_plan::units::shorten;
 
-use super::{Compiler, Fields};
+use super::Compiler;
+use super::fields::Fields;
 use crate::diagnostics::Draft;
 use crate::shape::expr_error;
 use crate::yaml::{Kind, Node, Plain, Scalar};
 
 /// Maximum nesting of a body with placeholders.
-pub(super) const BODY_DEPTH_MAX: usize = 24;
+const BODY_DEPTH_MAX: usize = 24;
 
 fn scalar_value(scalar: &Scalar) -> Value {
     match scalar.meaning() {
@@ -25,39 +25,30 @@ fn scalar_value(scalar: &Scalar) -> Value {
     }
 }
 
-/// The names of all data sources and variables of a file.
-pub(super) fn declared_names(node: &Node, found: &mut BTreeSet<String>) {
-    for (name, _, value) in Fields::of(node).iter() {
-        if ["data", "capture", "set", "with"].contains(&name) {
-            found.extend(Fields::of(value).iter().map(|(name, ..)| name.to_owned()));
-        }
-        if name == "for_each" {
-            found.extend(
-                super::steps::loop_variables(value)
-                    .filter_map(|it| it.as_text().map(str::to_owned)),
-            );
-        }
-        declared_names(value, found);
-    }
-    super::items(node).iter().for_each(|item| declared_names(item, found));
+/// Serializes a template now if it has no placeholders, so that no request has to render it.
+pub(super) fn fold_constant(template: JsonTemplate) -> JsonTemplate {
+    constant_text(&template).map_or(template, JsonTemplate::Constant)
 }
 
-/// Serializes JSON without placeholders, preserving member order.
+/// Serializes JSON, preserving member order. Returns `None` if it has placeholders.
 pub(super) fn constant_text(template: &JsonTemplate) -> Option<String> {
-    let (brackets, parts): (_, Option<Vec<String>>) = match template {
-        JsonTemplate::Constant(text) => return Some(text.clone()),
-        JsonTemplate::Text(_) | JsonTemplate::Placeholder(_) => return None,
-        JsonTemplate::List(items) => (('[', ']'), items.iter().map(constant_text).collect()),
-        JsonTemplate::Object(entries) => {
-            let member = |(name, value): &(String, JsonTemplate)| {
-                let mut text = String::new();
-                quote(name, &mut text);
-                Some(text + ":" + &constant_text(value)?)
-            };
-            (('{', '}'), entries.iter().map(member).collect())
+    match template {
+        JsonTemplate::Constant(text) => Some(text.clone()),
+        JsonTemplate::Text(_) | JsonTemplate::Placeholder(_) => None,
+        JsonTemplate::List(items) => {
+            let texts: Vec<String> = items.iter().map(constant_text).collect::<Option<_>>()?;
+            Some(format!("[{}]", texts.join(",")))
         }
-    };
-    Some(format!("{}{}{}", brackets.0, parts?.join(","), brackets.1))
+        JsonTemplate::Object(entries) => {
+            let mut members = Vec::new();
+            for (name, value) in entries {
+                let mut quoted_name = String::new();
+                quote(name, &mut quoted_name);
+                members.push(format!("{quoted_name}:{}", constant_text(value)?));
+            }
+            Some(format!("{{{}}}", members.join(",")))
+        }
+    }
 }
 
 fn has_placeholder(node: &Node) -> bool {
@@ -84,19 +75,8 @@ impl Compiler<'_> {
                 Ok(Value::Map(Arc::new(entries.collect::<Result<_, Draft>>()?)))
             }
             Kind::Scalar(scalar) if scalar.text.contains("${") => {
-                let names = self.consts.names();
-                let known =
-                    match compile_whole(&scalar.text, &names).map_err(|e| expr_error(node, e))? {
-                        Some(whole) => match whole.expr {
-                            Expr::Literal(value) => Some(value),
-                            _ => None,
-                        },
-                        None => compile_template(&scalar.text, &names)
-                            .map_err(|e| expr_error(node, e))?
-                            .as_literal()
-                            .map(Value::text),
-                    };
-                known.ok_or_else(|| {
+                let value = self.evaluate_placeholders(&scalar.text);
+                value.map_err(|error| expr_error(node, error))?.ok_or_else(|| {
                     Draft::error(node.span, "the value must be known before the test runs")
                 })
             }
@@ -104,18 +84,30 @@ impl Compiler<'_> {
         }
     }
 
+    /// Returns `None` if the value is not a constant. A text that is exactly one placeholder keeps
+    /// the type of its value, and any other text is a string.
+    fn evaluate_placeholders(&self, text: &str) -> Result<Option<Value>, ExprError> {
+        let names = self.consts.names();
+        Ok(match compile_whole(text, &names)?.map(|typed| typed.expr) {
+            Some(Expr::Literal(value)) => Some(value),
+            Some(_) => None,
+            None => compile_template(text, &names)?.as_literal().map(Value::text),
+        })
+    }
+
     /// Whether a value is only known while the test runs.
     pub(super) fn is_runtime_value(&self, node: &Node) -> bool {
         node.as_text().is_some_and(|text| text.contains("${")) && self.consts.text(node).is_err()
     }
 
-    /// Compiles a value whose placeholders are evaluated while the test runs. One that is a whole
-    /// value keeps its type.
+    /// Compiles a value whose placeholders are evaluated while the test runs. A scalar that is
+    /// exactly one placeholder keeps the type of its value.
     pub(super) fn value_expr(&mut self, node: &Node) -> Option<Expr> {
         if !has_placeholder(node) {
             let value = self.constant_value(node);
             return self.ok_or_report(value).map(Expr::Literal);
         }
+
         match &node.kind {
             Kind::List(items) => items
                 .iter()
@@ -124,12 +116,12 @@ impl Compiler<'_> {
                 .map(Expr::List),
             Kind::Map(_) => {
                 let entries = Fields::of(node).iter();
-                let entries =
-                    entries.map(|(name, _, it)| Some((name.to_owned(), self.value_expr(it)?)));
+                let entries = entries
+                    .map(|(name, _, value)| Some((name.to_owned(), self.value_expr(value)?)));
                 entries.collect::<Option<_>>().map(Expr::Map)
             }
             Kind::Scalar(scalar) => {
-                let whole = compile_whole(&scalar.text, &self.names(false));
+                let whole = compile_whole(&scalar.text, &self.names());
                 let whole = self.ok_or_report(whole.map_err(|error| expr_error(node, error)))?;
                 whole.map(|typed| typed.expr).or_else(|| Some(self.template(node)?.to_expr()))
             }
@@ -151,30 +143,37 @@ impl Compiler<'_> {
     }
 
     /// Compiles a JSON body. Parts without placeholders are serialized at compile time.
-    pub(super) fn json_template(&mut self, node: &Node, depth: usize) -> Option<JsonTemplate> {
-        if depth == 0 {
+    pub(super) fn json_template(&mut self, node: &Node) -> Option<JsonTemplate> {
+        self.nested_json(node, BODY_DEPTH_MAX)
+    }
+
+    /// Only levels with placeholders count against `levels_left`. The others become plain text, and
+    /// add no nesting to the plan.
+    fn nested_json(&mut self, node: &Node, levels_left: usize) -> Option<JsonTemplate> {
+        if levels_left == 0 {
             let message =
                 format!("a body with placeholders can have up to {BODY_DEPTH_MAX} levels");
             self.collector.push_once(Draft::error(node.span, message).link("limits"));
             return None;
         }
-        let depth = if has_placeholder(node) { depth - 1 } else { depth };
+        let levels_left = if has_placeholder(node) { levels_left - 1 } else { levels_left };
+
         let template = match &node.kind {
             Kind::List(items) => {
-                let items = items.iter().map(|item| self.json_template(item, depth));
+                let items = items.iter().map(|item| self.nested_json(item, levels_left));
                 JsonTemplate::List(items.collect::<Option<_>>()?)
             }
             Kind::Map(_) => {
                 let members = Fields::of(node).iter().map(|(name, key, value)| {
                     self.refuse_placeholder_in_key(key, name);
                     self.warn_of_missing_value(key, value);
-                    Some((name.to_owned(), self.json_template(value, depth)?))
+                    Some((name.to_owned(), self.nested_json(value, levels_left)?))
                 });
                 JsonTemplate::Object(members.collect::<Option<_>>()?)
             }
             Kind::Scalar(scalar) => return self.json_scalar(node, scalar),
         };
-        Some(constant_text(&template).map_or(template, JsonTemplate::Constant))
+        Some(fold_constant(template))
     }
 
     fn json_scalar(&mut self, node: &Node, scalar: &Scalar) -> Option<JsonTemplate> {
@@ -191,7 +190,9 @@ impl Compiler<'_> {
             }
             return Some(JsonTemplate::Constant(value.json_text()));
         }
-        let whole = compile_whole(&scalar.text, &self.names(false));
+
+        // A scalar that is exactly one placeholder keeps the type of its value.
+        let whole = compile_whole(&scalar.text, &self.names());
         match self
             .ok_or_report(whole.map_err(|error| expr_error(node, error)))?
             .map(|typed| typed.expr)
@@ -204,8 +205,7 @@ impl Compiler<'_> {
 
     /// Compiles a node as a JSON string, even if it looks like another type.
     pub(super) fn json_string(&mut self, node: &Node) -> Option<JsonTemplate> {
-        let template = compile_template(node.as_text()?, &self.names(false));
-        let template = self.ok_or_report(template.map_err(|error| expr_error(node, error)))?;
+        let template = self.template_without_warnings(node)?;
         Some(match template.as_literal() {
             Some(text) => JsonTemplate::Constant(Value::text(text).json_text()),
             None => JsonTemplate::Text(template),

@@ -1,14 +1,17 @@
-//! `vars`: constants, which may read each other in any order.
+//! `env` and `vars`: the constants of a test. The `vars` may read each other in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_expr::{Note, nearest};
 use hyperscale_plan::expr::Value;
 
+use super::Compiler;
+use super::fields::Fields;
 use super::include::Includes;
+use super::interface::CompileOptions;
 use super::template_file::template_expressions;
-use super::{CompileOptions, Compiler, Fields};
 use crate::diagnostics::{Collector, Draft};
+use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// The names after `vars.` in a text.
@@ -17,11 +20,11 @@ pub(super) fn mentioned(text: &str) -> impl Iterator<Item = &str> {
     text.split("vars.").skip(1).filter_map(move |rest| rest.split(is_end).next())
 }
 
-fn read_by<'n>(node: &'n Node, found: &mut Vec<&'n str>) {
+fn collect_mentioned<'n>(node: &'n Node, found: &mut Vec<&'n str>) {
     match &node.kind {
         Kind::Scalar(scalar) => found.extend(mentioned(&scalar.text)),
-        Kind::List(items) => items.iter().for_each(|item| read_by(item, found)),
-        Kind::Map(entries) => entries.iter().for_each(|(_, value)| read_by(value, found)),
+        Kind::List(items) => items.iter().for_each(|item| collect_mentioned(item, found)),
+        Kind::Map(entries) => entries.iter().for_each(|(_, value)| collect_mentioned(value, found)),
     }
 }
 
@@ -41,8 +44,9 @@ pub(super) fn warn_of_unread(
 ) {
     let Some(in_templates) = template_expressions(root, includes, options) else { return };
     let mut read: Vec<&str> = mentioned(&in_templates).collect();
-    read_by(root, &mut read);
+    collect_mentioned(root, &mut read);
     let known: BTreeSet<&str> = declared.iter().map(String::as_str).chain(read).collect();
+
     let vars = Fields::of(root).below("vars").iter();
     for (name, key, _) in vars.filter(|(name, ..)| !known.contains(name)) {
         let draft = Draft::warning(key.span, format!("nothing reads `vars.{name}`"));
@@ -55,21 +59,25 @@ pub(super) fn warn_of_unread(
     }
 }
 
-/// The entries in the order of the file, except that each follows those that it reads. One in a
-/// cycle then reads a name that is not known yet, which is an error.
-fn in_order(vars: Fields<'_>) -> Vec<&(Node, Node)> {
-    let mut unseen: BTreeMap<&str, &(Node, Node)> =
-        vars.iter().map(|(name, ..)| name).zip(vars.0).collect();
-    let mut names: Vec<&str> = vars.iter().map(|(name, ..)| name).collect();
-    names.reverse();
-    // Each waits until the stack of names is back at its height.
-    let (mut waiting, mut ordered) = (Vec::new(), Vec::new());
-    while let Some(name) = names.pop() {
-        if let Some(entry) = unseen.remove(name) {
-            waiting.push((names.len(), entry));
-            read_by(&entry.1, &mut names);
+/// Returns the entries in the order of the file, except that each follows those that it reads. An
+/// entry in a cycle then reads a name that is not known yet, which is an error.
+///
+/// This is a depth-first search with its own stack, as a chain can be as long as the file.
+fn in_dependency_order(vars: Fields<'_>) -> Vec<&(Node, Node)> {
+    let mut unvisited: BTreeMap<&str, &(Node, Node)> = vars.names().zip(vars.0).collect();
+    let mut to_visit: Vec<&str> = vars.names().collect();
+    to_visit.reverse();
+
+    // An entry waits with the height that `to_visit` had before its dependencies were pushed. When
+    // the stack is back at that height, they have all been visited.
+    let mut waiting = Vec::new();
+    let mut ordered = Vec::new();
+    while let Some(name) = to_visit.pop() {
+        if let Some(entry @ (_, value)) = unvisited.remove(name) {
+            waiting.push((to_visit.len(), entry));
+            collect_mentioned(value, &mut to_visit);
         }
-        while let Some((_, entry)) = waiting.pop_if(|(height, _)| *height == names.len()) {
+        while let Some((_, entry)) = waiting.pop_if(|(height, _)| *height == to_visit.len()) {
             ordered.push(entry);
         }
     }
@@ -77,8 +85,29 @@ fn in_order(vars: Fields<'_>) -> Vec<&(Node, Node)> {
 }
 
 impl<'n> Compiler<'n> {
-    pub(super) fn vars(&mut self, file: Fields<'n>) {
-        for (key, node) in in_order(file.below("vars")) {
+    /// Looks up the environment variables that `env` declares.
+    pub(super) fn read_env(&mut self, file: Fields<'n>) {
+        for (name, key, node) in file.below("env").iter() {
+            if self.valid_field_name(key, "an environment variable").is_none() {
+                continue;
+            }
+
+            let default = self.read(Fields::of(node).get("default"), Consts::text);
+            let value = (self.options.environment)(name).or(default);
+            if value.is_none() {
+                self.collector.push(
+                    Draft::error(key.span, format!("the environment variable `{name}` is not set"))
+                        .note(format!("set it, or specify a default: `{name}: {{ default: … }}`"))
+                        .link("environment"),
+                );
+                self.unset_env.push(format!("env.{name}"));
+            }
+            self.consts.env.insert(name.to_owned(), value.unwrap_or_default());
+        }
+    }
+
+    pub(super) fn read_vars(&mut self, file: Fields<'n>) {
+        for (key, node) in in_dependency_order(file.below("vars")) {
             let Some(name) = self.valid_field_name(key, "a constant") else { continue };
             self.warn_of_missing_value(key, node);
             let value = self.constant_value(node);
@@ -95,7 +124,8 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    /// The source in which the beginning of a value is written.
+    /// Returns the source in which the beginning of a value is written. For `${vars.folder}/a.csv`,
+    /// that is the file that defines `folder`.
     fn origin(&self, node: &Node) -> u16 {
         let text = node.as_text().filter(|text| text.starts_with("${vars."));
         let origin = text.and_then(|text| self.var_origins.get(mentioned(text).next()?));

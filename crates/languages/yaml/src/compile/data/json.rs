@@ -3,40 +3,66 @@
 use std::borrow::Cow;
 
 use hyperscale_charset::{Encoding, decode_as, decode_or_guess};
-use hyperscale_data_files::{Doubt, ReadError};
-use hyperscale_expr::{JsonIndex, JsonPath};
+use hyperscale_data_files::{Doubt, ReadError, TooLarge};
+use hyperscale_expr::{EvalError, JsonError, JsonIndex, JsonPath};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{Compiler, DataFile, Rows};
+use super::{DataFile, Rows};
+use crate::compile::Compiler;
 use crate::diagnostics::Draft;
 
 /// Maximum number of values in one row's tree; each takes about 100 bytes.
 const TREE_VALUES_MAX: usize = 2_000_000;
 
-type Problem = Box<dyn std::error::Error>;
+/// The reason that a JSON value cannot become a row.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JsonRowError {
+    #[error("more than {TREE_VALUES_MAX} values are in one row; select the rows with `at`")]
+    TooManyValues,
+    #[error(transparent)]
+    InvalidJson(#[from] serde_json::Error),
+    #[error(transparent)]
+    SourceTooLarge(#[from] TooLarge),
+}
+
+/// The reason that the rows of a JSON document cannot be selected.
+#[derive(Debug, thiserror::Error)]
+enum SelectError {
+    #[error(transparent)]
+    Document(#[from] JsonError),
+    #[error(transparent)]
+    Evaluation(#[from] EvalError),
+    #[error("row {number}: {cause}")]
+    Row { number: u64, cause: JsonRowError },
+}
 
 impl<'n> Compiler<'n> {
+    /// Reads the rows that the JSONPath in `at` selects from a document.
     pub(super) fn json(&mut self, bytes: &[u8], file: DataFile<'_, 'n>) -> Result<Rows, Draft> {
-        let at = file.fields.get("at");
-        let path = at.map_or(Ok("$".to_owned()), |node| self.consts.text(node))?;
+        let path_node = file.fields.get("at");
+        let path = path_node.map_or(Ok("$".to_owned()), |node| self.consts.text(node))?;
         let path = JsonPath::new(&path).map_err(|error| {
-            let why = format!("invalid JSONPath `{path}`: {error}");
-            at.map_or_else(|| file.error(&why), |node| Draft::error(node.span, &why))
+            let message = format!("invalid JSONPath `{path}`: {error}");
+            path_node.map_or_else(|| file.error(&message), |node| Draft::error(node.span, &message))
         })?;
+
         let (text, encoding) = self.json_text(bytes, file)?;
         let root: &RawValue = serde_json::from_str(&text).map_err(|error| {
-            let draft = file.error(syntax(&error, &text, 1));
-            let mut values = serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>();
-            match (values.next(), values.next()) {
-                (Some(Ok(_)), Some(Ok(_))) => draft.note("for JSON lines, use `jsonl`"),
-                _ => draft,
+            let draft = file.error(describe_syntax_error(&error, &text, 1));
+            if has_several_documents(&text) {
+                draft.note("for JSON lines, use `jsonl`")
+            } else {
+                draft
             }
         })?;
+
         let mut rows = Rows { detected: Some(format!("JSON in {encoding}")), ..Rows::new() };
-        select(&path, root.get(), &mut rows).map(|()| rows).map_err(|problem| file.error(problem))
+        select(&path, root.get(), &mut rows).map_err(|error| file.error(error))?;
+        Ok(rows)
     }
 
+    /// Reads one row from each line that is not blank.
     pub(super) fn json_lines(
         &mut self,
         bytes: &[u8],
@@ -44,22 +70,24 @@ impl<'n> Compiler<'n> {
     ) -> Result<Rows, Draft> {
         let (text, encoding) = self.json_text(bytes, file)?;
         let mut rows = Rows { detected: Some(format!("JSON lines in {encoding}")), ..Rows::new() };
+
         for (line, number) in text.lines().zip(1..) {
             // Concatenated files have byte order marks in the middle.
             let line = line.trim_start_matches('\u{feff}');
             if line.trim().is_empty() {
                 continue;
             }
-            push(&mut rows, line).map_err(|problem| {
-                let draft = file.error(match problem.downcast_ref() {
-                    Some(error) => syntax(error, line, number),
-                    None => format!("line {number}: {problem}"),
+
+            if let Err(error) = push_row(&mut rows, line) {
+                let mut draft = file.error(match error {
+                    JsonRowError::InvalidJson(error) => describe_syntax_error(&error, line, number),
+                    other => format!("line {number}: {other}"),
                 });
-                match serde_json::from_str::<&RawValue>(&text) {
-                    Ok(_) => draft.note("for one JSON document, use `json`"),
-                    Err(_) => draft,
+                if serde_json::from_str::<&RawValue>(&text).is_ok() {
+                    draft = draft.note("for one JSON document, use `json`");
                 }
-            })?;
+                return Err(draft);
+            }
         }
         Ok(rows)
     }
@@ -75,6 +103,7 @@ impl<'n> Compiler<'n> {
         };
         let text = text.map_err(|error| file.error(ReadError::Encoding(error)))?;
         Doubt::of_encoding(&text).iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
+
         let encoding = text.encoding;
         // Avoid copying a large file only to normalize `\r\n`.
         Ok((if text.text.contains('\n') { text.text } else { text.with_line_feeds() }, encoding))
@@ -83,14 +112,17 @@ impl<'n> Compiler<'n> {
 
 /// Describes a syntax error in text that starts at `first_line` of its file, and recognizes common
 /// mistakes such as comments and trailing commas.
-fn syntax(error: &serde_json::Error, text: &str, first_line: usize) -> String {
+fn describe_syntax_error(error: &serde_json::Error, text: &str, first_line: usize) -> String {
     if text.trim().is_empty() {
         return "it is empty".to_owned();
     }
-    let (line, column) = (error.line(), error.column());
+
+    let line = error.line();
+    let column = error.column();
     let lines_before = text.split_inclusive('\n').take(line.saturating_sub(1));
-    let at = lines_before.map(str::len).sum::<usize>() + column.saturating_sub(1);
-    let (before, rest) = text.split_at(text.floor_char_boundary(at));
+    let offset = lines_before.map(str::len).sum::<usize>() + column.saturating_sub(1);
+    let (before, rest) = text.split_at(text.floor_char_boundary(offset));
+
     let message = error.to_string();
     let cause = match rest.chars().next() {
         _ if error.is_eof() => "it ends in the middle of a value",
@@ -100,6 +132,7 @@ fn syntax(error: &serde_json::Error, text: &str, first_line: usize) -> String {
         Some(']' | '}') if before.trim_end().ends_with(',') => {
             "JSON has no comma after the last item"
         }
+        // The parser's own position is relative to `text`, and not to the file.
         _ => message.strip_suffix(&format!(" at line {line} column {column}")).unwrap_or(&message),
     };
     format!(
@@ -108,21 +141,26 @@ fn syntax(error: &serde_json::Error, text: &str, first_line: usize) -> String {
     )
 }
 
-pub(super) fn push(rows: &mut Rows, text: &str) -> Result<(), Problem> {
+fn has_several_documents(text: &str) -> bool {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
+    matches!((values.next(), values.next()), (Some(Ok(_)), Some(Ok(_))))
+}
+
+pub(super) fn push_row(rows: &mut Rows, text: &str) -> Result<(), JsonRowError> {
+    // One of these bytes precedes each nested value, which bounds the tree before it is built.
     if text.bytes().filter(|byte| b",[{".contains(byte)).count() > TREE_VALUES_MAX {
-        let advice = "select the rows with `at`";
-        return Err(format!("more than {TREE_VALUES_MAX} values are in one row; {advice}").into());
+        return Err(JsonRowError::TooManyValues);
     }
     Ok(rows.push_text(text, &serde_json::from_str::<Value>(text)?)?)
 }
 
 /// Adds all matches of a path as rows, or the items if it names a single list.
-fn select(path: &JsonPath, text: &str, rows: &mut Rows) -> Result<(), Problem> {
+fn select(path: &JsonPath, text: &str, rows: &mut Rows) -> Result<(), SelectError> {
     let index = JsonIndex::of(text)?;
     let found = path.all(index.root(text))?;
     let mut add = |row: hyperscale_expr::Json<'_>| {
         let number = rows.count + 1;
-        push(rows, row.text()).map_err(|problem| format!("row {number}: {problem}").into())
+        push_row(rows, row.text()).map_err(|cause| SelectError::Row { number, cause })
     };
     match found[..] {
         [list] if list.is_list() && path.is_singular() => {
@@ -139,7 +177,7 @@ mod tests {
     fn lines(path: &str, json: &str) -> String {
         let mut rows = Rows::new();
         select(&JsonPath::new(path).unwrap(), json, &mut rows).unwrap();
-        String::from_utf8(rows.lines).unwrap()
+        String::from_utf8(rows.blob).unwrap()
     }
 
     #[test]
@@ -164,7 +202,7 @@ mod tests {
         ] {
             let error = serde_json::from_str::<&RawValue>(text).unwrap_err();
 
-            assert_eq!(syntax(&error, text, 5), format!("invalid JSON in {wanted}"));
+            assert_eq!(describe_syntax_error(&error, text, 5), format!("invalid JSON in {wanted}"));
         }
     }
 

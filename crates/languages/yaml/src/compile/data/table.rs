@@ -4,12 +4,24 @@ use hyperscale_data_files::Options;
 use hyperscale_plan::limits::{COLUMNS_MAX, DATA_BYTES_MAX};
 use hyperscale_plan::packed_rows;
 
-use super::{Compiler, DataFile, Fields, Rows, TOO_LARGE};
+use super::{DataFile, Rows, TOO_LARGE};
+use crate::compile::Compiler;
+use crate::compile::fields::Fields;
 use crate::diagnostics::Draft;
+
+/// The reason that packed rows cannot be converted to JSON.
+#[derive(Debug, thiserror::Error)]
+enum ConversionError {
+    #[error(transparent)]
+    InvalidText(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    Serialization(#[from] serde_json::Error),
+}
 
 impl<'n> Compiler<'n> {
     pub(super) fn table(&mut self, bytes: Vec<u8>, file: DataFile<'_, 'n>) -> Result<Rows, Draft> {
-        let (mut packed, mut count) = (Vec::new(), 0);
+        let mut packed = Vec::new();
+        let mut count = 0;
         let table =
             hyperscale_data_files::read(&bytes, &self.table_options(file.fields)?, &mut |row| {
                 packed_rows::push(&mut packed, row);
@@ -18,15 +30,18 @@ impl<'n> Compiler<'n> {
             });
         // Never hold the file, the packed rows, and their JSON in memory together.
         drop(bytes);
+
         let table = table.map_err(|error| file.error(error))?;
         if table.columns.len() > COLUMNS_MAX {
             return Err(file.error(format!("it has more than {COLUMNS_MAX} columns")));
         }
         table.doubts.iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
-        // Workers of all releases read JSON lines.
-        let lines = json_lines(&packed).map_err(|error| file.error(error))?.unwrap_or(packed);
-        let (columns, detected) = (Some(table.columns), Some(table.detected.to_string()));
-        Ok(Rows { lines, count, columns, fields: None, detected })
+
+        // Workers of all releases read JSON lines, so the compact packed form is only kept for a
+        // table that would otherwise be too large.
+        let blob = json_lines(&packed).map_err(|error| file.error(error))?.unwrap_or(packed);
+        let detected = Some(table.detected.to_string());
+        Ok(Rows { blob, count, columns: Some(table.columns), fields: None, detected })
     }
 
     fn table_options(&self, fields: Fields<'n>) -> Result<Options, Draft> {
@@ -39,6 +54,7 @@ impl<'n> Compiler<'n> {
                 "the delimiter must be one ASCII character, and no quote or line break",
             )),
         };
+
         let columns = fields.get("columns").map(|node| consts.texts(node)).transpose()?;
         let skip = fields.get("skip").map(|node| consts.count_u32(node, 0, u32::MAX));
         Ok(Options {
@@ -53,7 +69,9 @@ impl<'n> Compiler<'n> {
 }
 
 /// The rows as JSON arrays, one per line; `None` if that exceeds the blob limit.
-fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, Box<dyn std::error::Error>> {
+fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, ConversionError> {
+    // The size is computed first, so that nothing is allocated for a table that does not fit. The
+    // comma after the last value of a row accounts for its closing bracket.
     let mut size = 0;
     for start in packed_rows::starts(packed) {
         size += "[\n".len();
@@ -64,7 +82,9 @@ fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, Box<dyn std::error::Erro
     if size > DATA_BYTES_MAX {
         return Ok(None);
     }
-    let (mut lines, mut row) = (Vec::with_capacity(size), Vec::new());
+
+    let mut lines = Vec::with_capacity(size);
+    let mut row = Vec::new();
     for start in packed_rows::starts(packed) {
         row.clear();
         for value in packed_rows::values(&packed[start..]) {
@@ -92,7 +112,8 @@ mod tests {
 
     #[test]
     fn the_size_of_json_is_known_before_it_is_written() {
-        let (all, mut packed): (String, _) = (('\0'..='ü').collect(), Vec::new());
+        let all: String = ('\0'..='ü').collect();
+        let mut packed = Vec::new();
         packed_rows::push(&mut packed, &[&all, ""]);
 
         let lines = json_lines(&packed).unwrap().unwrap();
