@@ -46,7 +46,7 @@ impl Compiler<'_> {
         let series = series.as_deref();
         if metric == BuiltIn::Checks.definition().name && matches!(series, Some([])) {
             let draft = Draft::error(span, "the test has no checks")
-                .note("add `check` to a step, or use `failed` for the share of failed requests");
+                .note("add `check` to a step, or use `failed` for the error rate");
             self.collector.push(draft.link("thresholds"));
             return;
         }

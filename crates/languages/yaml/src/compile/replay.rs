@@ -78,7 +78,7 @@ impl<'n> Compiler<'n> {
             Some((_, source))
                 if source.pick != Pick::Sequential || source.per != Per::Iteration =>
             {
-                let message = format!("the times of `{name}` choose its rows");
+                let message = format!("a replay reads the rows of `{name}` in time order");
                 Draft::error(node.span, message)
                     .note("remove `pick` and `per` from the data source")
             }

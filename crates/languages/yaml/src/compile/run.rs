@@ -167,7 +167,7 @@ impl<'n> Compiler<'n> {
         let sum = shares.values().copied().fold(0, u32::saturating_add);
         if sum != WHOLE_LOAD && !self.collector.has_errors() {
             let percent = f64::from(sum) / 100.0;
-            let message = format!("the shares add up to {percent}%, not 100%");
+            let message = format!("the percentages add up to {percent}%, not 100%");
             self.collector.push(Draft::error(key.span, message).link("run"));
         }
         shares

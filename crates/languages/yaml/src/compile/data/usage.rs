@@ -46,8 +46,7 @@ impl Compiler<'_> {
     /// A VU that logs in with one row in its setup rarely means to use other rows afterward.
     fn warn_of_changing_row(&mut self, plan: &Plan, index: DataIndex, name: &str, span: Span) {
         if plan.iterations_reading(index).iter().any(|(_, vu_has_own_row)| *vu_has_own_row) {
-            let message =
-                format!("iterations get other rows of `{name}` than the setup of their VU");
+            let message = format!("a VU's setup and its iterations get different rows of `{name}`");
             let note =
                 "set `per: vu` to keep the VU's row, or `per: iteration` if this is intended";
             self.collector.push(Draft::warning(span, message).note(note).link("data"));
