@@ -3,12 +3,13 @@
 use hyperscale_plan::expr::Template;
 use hyperscale_plan::{Action, OnError, Step, StopScope, Workflow, walk};
 
-use super::{Compiler, Fields};
+use super::Compiler;
+use super::fields::Fields;
 use crate::diagnostics::Draft;
 
 impl<'n> Compiler<'n> {
     pub(super) fn on_error(&mut self, fields: Fields<'n>) -> Option<OnError> {
-        Some(match self.word(fields.get("on_error"))?.as_str() {
+        Some(match self.read_choice(fields.get("on_error"))?.as_str() {
             "end-iteration" => OnError::EndIteration,
             "end-vu" => OnError::EndVu,
             "abort" => OnError::Abort,
