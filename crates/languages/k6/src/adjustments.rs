@@ -5,9 +5,9 @@ use hyperscale_plan::{InvalidPlan, Plan, asks_for_load};
 use hyperscale_yaml::{ThresholdError, built_in_threshold};
 use serde_json::{Value, json};
 
-use crate::load::{SHORTCUTS, derived};
-use crate::options::Script;
-use crate::read::Loaded;
+use crate::compile::Script;
+use crate::loaded::Loaded;
+use crate::scenario::{SHORTCUTS, derived};
 use crate::settings::Notice;
 use crate::threshold::{scenario_tag, thresholds};
 

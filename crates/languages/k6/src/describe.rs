@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::duration::time;
 use crate::form::Form;
-use crate::load::{KEYS, keys_of, recase};
+use crate::scenario::{KEYS, keys_of, recase};
 use crate::segment_bounds::Bounds;
 use crate::table::{SETTINGS, Scope, Values};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_plan::{Load, Stage};
 
-use crate::load::Scenario;
+use crate::scenario::Scenario;
 
 /// Number of VUs, and the start and end of their reservation.
 type Reservation = (u32, Duration, Duration);

@@ -5,14 +5,14 @@
 //! either runs all users or coordinates those on workers. `docs/internals/python.md` has the design.
 
 mod description;
-mod first;
+mod first_process;
 mod launch;
 mod load;
 mod plan;
 mod process;
 
 pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Order, Pace};
-pub use crate::first::{Invocation, LoadError, Locustfile, Options};
+pub use crate::first_process::{Invocation, LoadError, Locustfile, Options};
 pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, take_offered};
 pub use crate::plan::{NAME_TAG, PlanOptions, compile};
 pub use crate::process::{Process, Spawn};

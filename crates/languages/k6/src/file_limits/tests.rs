@@ -4,8 +4,8 @@ use std::fs::File;
 
 use hyperscale_script::Bundle;
 
+use crate::attachments::Cargo;
 use crate::inspect::Inspection;
-use crate::travel::Cargo;
 use crate::{Loaded, Settings};
 
 #[test]

@@ -20,19 +20,19 @@ use hyperscale_yaml::{CompileOptions, Compiled, ScriptCode, compile as compile_t
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
+use crate::attachments::Cargo;
 use crate::bundle::{ComputedImports, Fetch, bundle};
 use crate::capabilities::needs_of;
 use crate::duration::time;
 use crate::files::Files;
 use crate::inspect::{Disk, Inspection, inspect, try_vus};
-use crate::load::Scenario;
+use crate::loaded::{CompileError, Loaded};
 use crate::policies::script_policies;
-use crate::read::{CompileError, Loaded};
+use crate::scenario::Scenario;
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings};
 use crate::threshold::{refusals, thresholds, watched};
-use crate::travel::Cargo;
-use crate::{describe, load, secrets, travel};
+use crate::{attachments, describe, scenario, secrets};
 
 /// The name under which `setup()` publishes what it returns.
 const SETUP_DATA: &str = "data";
@@ -130,7 +130,7 @@ pub fn compile(
 ) -> Result<(Compiled, Script), CompileError> {
     let segment = Segment::of(&loaded.options)?;
     let summary_timeout = loaded.summary_timeout()?;
-    let mut scenarios = load::part(loaded.scenarios()?, segment.as_ref());
+    let mut scenarios = scenario::part(loaded.scenarios()?, segment.as_ref());
     let Loaded {
         mut notices,
         settings,
@@ -155,7 +155,7 @@ pub fn compile(
             )));
         }
     }
-    let mut derived = load::derived(&options);
+    let mut derived = scenario::derived(&options);
     if segment.is_some() {
         warnings.extend(segment_warnings(&made, &scenarios));
         // Workers read only this number from the scenario options.
@@ -217,7 +217,7 @@ pub fn compile(
         Cargo::for_gate(&inspected)
     };
     if cargo == Cargo::Files {
-        let most = travel::SUBMITTED_BYTES_MAX >> 20;
+        let most = attachments::SUBMITTED_BYTES_MAX >> 20;
         warnings.push(format!(
             "the SharedArrays do not travel: with the files, they exceed {most} MiB"
         ));
@@ -229,7 +229,7 @@ pub fn compile(
     let code = serde_json::to_vec(&made).map_err(|error| error.to_string())?;
     let script = hyperscale_plan::Script {
         files: blobs.keys().copied().collect(),
-        bundle: travel::add(&mut blobs, code),
+        bundle: attachments::add(&mut blobs, code),
         has_additions: inspected.needs_network
             || has_ramp_of_k6
             || !made.arrays.is_empty()

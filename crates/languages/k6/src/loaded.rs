@@ -13,11 +13,11 @@ use crate::archive::{Contents, Unpacked, is_archive};
 use crate::bundle::{ComputedImports, Fetch, MISSING, bundle};
 use crate::environment::Variables;
 use crate::inspect::{Disk, Inspection, inspect};
-use crate::load::{Scenario, scenarios};
+use crate::scenario::{Scenario, scenarios};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings};
 use crate::table::{Scope, Values};
-use crate::{describe, load, requirements};
+use crate::{describe, requirements, scenario};
 
 /// Maximum number of computed `require()` names. Each can cost another run of the init code.
 const COMPUTED_MAX: usize = 200;
@@ -204,10 +204,10 @@ impl Loaded {
     ///
     /// If the options are wrong.
     pub fn requirements(&self) -> Result<Values, CompileError> {
-        let scenarios = load::part(self.scenarios()?, Segment::of(&self.options)?.as_ref());
+        let scenarios = scenario::part(self.scenarios()?, Segment::of(&self.options)?.as_ref());
         let (duration, vus) = requirements::of(&scenarios);
         let mut options = self.options.clone();
-        options.insert("scenarios".to_owned(), Value::Object(load::derived(&self.options)));
+        options.insert("scenarios".to_owned(), Value::Object(scenario::derived(&self.options)));
         let mut options = describe::with_defaults(options);
         options.insert("totalDuration".to_owned(), json!(describe::duration(duration)));
         options.insert("maxVUs".to_owned(), json!(vus));
