@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::launch::Launch;
 
-/// The exit code by which Locust tells `hyperscale run` that requests have failed. It is unusual, so
-/// that it differs from the codes that locustfiles set.
+/// The exit code by which Locust tells `hyperscale run` that requests have failed. It is unusual,
+/// so that it differs from the codes that locustfiles set.
 pub const EXIT_CODE_OF_FAILURES: u8 = 199;
 
 /// The settings that Locust has no flags for.
 #[derive(Debug, Clone, Serialize)]
+// RENAME: RunSettings
 pub struct Order {
     /// The number of processes on this machine; `None` on a cluster.
     pub processes: Option<u32>,
@@ -55,19 +56,22 @@ pub struct Description {
     pub(crate) classes: Vec<UserClass>,
     /// The value of `--users`, if it is given.
     pub(crate) users: Option<u32>,
+    /// The duration of the load.
     pub(crate) seconds: f64,
+    /// How long a user that is stopped has to finish its task.
     pub(crate) stop_seconds: f64,
     pub(crate) warmup_seconds: f64,
     /// How cores get their processes.
     pub launch: Launch,
     /// The value of the secret [`crate::PRIVATE_SETTINGS`].
     pub(crate) private: String,
-    /// The variables and own options that the file reads. Some may need masking.
+    /// The variables and custom options that the file reads. Some may need masking.
     pub(crate) values: BTreeMap<String, String>,
     /// The sizes of the files that workers on other machines get, by path.
     pub(crate) files: BTreeMap<String, usize>,
-    /// For the user.
+    /// Warnings to show before the test starts.
     pub warnings: Vec<String>,
+    /// The zip file with those files, if the test runs on a cluster.
     #[serde(skip)]
     pub(crate) archive: Option<Vec<u8>>,
 }
@@ -76,9 +80,23 @@ pub struct Description {
 pub(crate) struct UserClass {
     pub(crate) name: String,
     pub(crate) weight: f64,
+    /// The number of its users, or 0 if the weight decides it.
     pub(crate) fixed_count: u32,
     /// The number of its distinct tasks.
     pub(crate) tasks: u64,
-    /// Each second at which its number of users changes, with the new number.
-    pub(crate) changes: Vec<(f64, u32)>,
+    /// The changes of its number of users, in order of time.
+    pub(crate) changes: Vec<UserCount>,
+}
+
+impl UserClass {
+    pub(crate) fn peak_users(&self) -> u64 {
+        self.changes.iter().map(|change| u64::from(change.users)).max().unwrap_or(0)
+    }
+}
+
+/// A number of users at a time of the test. Python sends it as the list `[seconds, users]`.
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub(crate) struct UserCount {
+    pub(crate) seconds: f64,
+    pub(crate) users: u32,
 }

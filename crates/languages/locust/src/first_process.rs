@@ -1,10 +1,15 @@
-//! The dialog with the first process, in lines of JSON: its options, our order, its description.
+//! The first Python process, which imports the locustfile on the client.
+//!
+//! The client talks to it in lines of JSON. The process sends the options that Locust has parsed,
+//! gets the settings of the run, and responds with a description of the test.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -12,7 +17,11 @@ use serde_json::json;
 
 use crate::description::{Description, Order};
 use crate::launch::{Place, offer};
-use crate::process::{Process, Spawn};
+use crate::process::{ARCHIVE_FILE, Process, Spawn, SpawnError};
+
+/// How often, and at what interval, the client checks that the last output has been logged.
+const LOGGER_POLLS_MAX: u32 = 100;
+const LOGGER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A command line of Locust.
 #[derive(Debug, Clone, Default)]
@@ -32,39 +41,61 @@ pub struct Invocation {
 #[derive(Debug, Deserialize)]
 pub struct Options {
     /// The flags of Hyperscale with their values, unless the file defines them itself.
+    // RENAME: hyperscale_flags
     pub own: Vec<String>,
     /// The value of `--processes`; -1 for all cores.
     pub processes: Option<i32>,
 }
 
-/// Why a locustfile gives no test.
+/// Why a locustfile gives no test. Python sends the first three variants, with its own messages.
 #[derive(Debug, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum LoadError {
     /// A flag, the environment, or a part of the file is not supported.
     #[error("{0}")]
     Refused(String),
-    /// The file raised an exception or crashed.
+    /// The file raised an exception.
     #[error("{0}")]
     Code(String),
-    /// Locust has said all that there is to say, as after `--help`.
+    /// Locust has exited by itself with this code, as after `--help`.
     #[error("Locust ended with exit code {0} before the test began")]
     Ended(u8),
+    /// Python cannot be started.
+    #[error(transparent)]
+    #[serde(skip)]
+    Spawn(SpawnError),
+    /// The connection to Python failed, or a message was malformed.
+    #[error("cannot talk to Python: {0}")]
+    #[serde(skip)]
+    Io(io::Error),
+    /// Python ended without a response.
+    #[error("Python ended{location} while it loaded the file ({status})")]
+    #[serde(skip)]
+    Crashed {
+        /// ` at FILE:LINE`, or empty if the line is unknown.
+        location: String,
+        /// The exit status of the process.
+        status: ExitStatus,
+    },
 }
 
 /// The process that has imported a locustfile.
 #[derive(Debug)]
 pub struct Locustfile {
     process: Arc<Process>,
+    /// The socket for the engine, until it is handed to the local worker.
     link: Option<UnixStream>,
+    /// The socket for the lines of JSON.
     control: BufReader<UnixStream>,
+    /// The thread that forwards what the process prints.
     logger: Option<JoinHandle<()>>,
+    /// Where the users run, once the test is described.
     place: Option<Place>,
 }
 
 impl From<io::Error> for LoadError {
     fn from(error: io::Error) -> Self {
-        Self::Refused(format!("cannot talk to Python: {error}"))
+        Self::Io(error)
     }
 }
 
@@ -84,10 +115,16 @@ impl Locustfile {
             "own_flags": own_flags,
             "variables": variables,
         });
+
         let spawn = Spawn { settings, variables, output, ..Spawn::default() };
-        let (process, [link, control]) = Process::spawn(spawn).map_err(LoadError::Refused)?;
-        let (process, control) = (Arc::new(process), BufReader::new(control));
-        let mut file = Self { process, link: Some(link), control, logger, place: None };
+        let (process, [link, control]) = Process::spawn(spawn).map_err(LoadError::Spawn)?;
+        let mut file = Self {
+            process: Arc::new(process),
+            link: Some(link),
+            control: BufReader::new(control),
+            logger,
+            place: None,
+        };
         let options = file.read()?;
         Ok((file, options))
     }
@@ -96,25 +133,26 @@ impl Locustfile {
     ///
     /// # Errors
     ///
-    /// If the file fails, or cannot run as ordered.
+    /// If the file fails, or cannot run with these settings.
     pub fn describe(&mut self, order: &Order) -> Result<Description, LoadError> {
         self.control.get_mut().write_all(format!("{}\n", json!(order)).as_bytes())?;
         let mut test: Description = self.read()?;
         if test.launch.place == Place::Cluster {
-            test.archive = Some(std::fs::read(self.process.file("files.zip"))?);
+            test.archive = Some(std::fs::read(self.process.file(ARCHIVE_FILE))?);
         }
         self.place = Some(test.launch.place);
         Ok(test)
     }
 
+    /// Reads the next line, which is a serialized `Result<T, LoadError>`.
     fn read<T: DeserializeOwned>(&mut self) -> Result<T, LoadError> {
         let mut line = String::new();
         if self.control.read_line(&mut line)? > 0 {
             return serde_json::from_str(&line).map_err(io::Error::from)?;
         }
+
         let status = self.process.wait()?;
-        let place = self.process.take_place();
-        Err(LoadError::Code(format!("Python ended{place} while it loaded the file ({status})")))
+        Err(LoadError::Crashed { location: self.process.take_place(), status })
     }
 
     /// Whether it runs the users itself.
@@ -135,7 +173,7 @@ impl Locustfile {
         self.control.get_ref().try_clone()
     }
 
-    /// For its exit status.
+    /// Returns the process, for example to read its exit status.
     #[must_use]
     pub fn process(&self) -> &Process {
         &self.process
@@ -146,15 +184,23 @@ impl Drop for Locustfile {
     fn drop(&mut self) {
         self.process.end();
         if self.link.is_none() {
+            // The worker may never have taken the process.
             offer(None);
         }
-        // Its last lines belong before ours, but a daemon that it has started may hold the pipe.
-        for _ in (0..100).take_while(|_| self.logger.as_ref().is_some_and(|it| !it.is_finished())) {
-            std::thread::park_timeout(std::time::Duration::from_millis(5));
+
+        // The last lines of the process belong before ours. The wait is limited, because a daemon
+        // that the file has started may keep the pipe open.
+        let Some(logger) = &self.logger else { return };
+        for _ in 0..LOGGER_POLLS_MAX {
+            if logger.is_finished() {
+                break;
+            }
+            std::thread::park_timeout(LOGGER_POLL_INTERVAL);
         }
     }
 }
 
+/// Starts a thread that passes each line of the returned pipe to `log`.
 fn start_logger(log: fn(&str)) -> io::Result<(io::PipeWriter, JoinHandle<()>)> {
     let (reader, writer) = io::pipe()?;
     let lines = BufReader::new(reader).split(b'\n').map_while(Result::ok);

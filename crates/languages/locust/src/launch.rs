@@ -38,6 +38,7 @@ pub struct Launch {
     pub settings: Value,
 }
 
+/// Leaves the first process for the local worker to take. `None` withdraws the offer.
 pub(crate) fn offer(process: Option<(Arc<Process>, UnixStream)>) {
     *OFFERED.lock().unwrap_or_else(PoisonError::into_inner) = process;
 }

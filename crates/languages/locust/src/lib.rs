@@ -2,7 +2,13 @@
 //!
 //! The real `locust` package reads the flags, imports the file, and runs its users. The modules in
 //! `python/` connect it to the engine. The [first process](Locustfile) describes the test, and then
-//! either runs all users or coordinates those on workers. `docs/internals/python.md` has the design.
+//! either runs all users or coordinates those on workers. `docs/internals/python.md` has the
+//! design.
+//!
+//! [`Locustfile::open`] starts that process, and [`Locustfile::describe`] asks it for a
+//! [`Description`] of the user classes and their load. [`compile`] turns the description into a
+//! plan. On workers, `hyperscale-locust-runtime` reads the plan's [`Launch`] settings to get a
+//! [`Process`].
 
 mod description;
 mod first_process;
@@ -14,8 +20,8 @@ mod process;
 pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Order, Pace};
 pub use crate::first_process::{Invocation, LoadError, Locustfile, Options};
 pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, take_offered};
-pub use crate::plan::{NAME_TAG, PlanOptions, compile};
-pub use crate::process::{Process, Spawn};
+pub use crate::plan::{NAME_TAG, PlanError, PlanOptions, compile};
+pub use crate::process::{Process, Spawn, SpawnError};
 
 /// The file that `hyperscale new locustfile.py` writes.
 pub const TEMPLATE: &str = include_str!("../../../../examples/locust/locustfile.py");

@@ -3,95 +3,150 @@
 use hyperscale_plan::limits::STAGES_MAX;
 use serde_json::{Value, json};
 
-use crate::description::{Description, Pace, UserClass};
+use crate::description::{Description, Pace, UserClass, UserCount};
 
-/// A duration of a test file.
-pub(crate) fn time(seconds: f64) -> String {
+/// Writes a duration as a test file has it.
+pub(crate) fn duration_text(seconds: f64) -> String {
     format!("{:.0}ms", seconds * 1e3)
 }
 
-/// The classes that have any load, each with its `load`.
-pub(crate) fn of_classes(test: &Description, pace: Pace) -> Vec<(&UserClass, Value)> {
-    let peak =
-        |class: &UserClass| class.changes.iter().map(|it| u64::from(it.1)).max().unwrap_or(0);
-    let users: u64 = test.classes.iter().map(peak).sum();
-    let weights: f64 =
-        test.classes.iter().filter(|it| it.fixed_count == 0).map(|it| it.weight).sum();
-    let (duration, mut users_before) = (time(test.seconds), 0);
-    let mut load = |class: &UserClass| match pace {
-        Pace::Users => (peak(class) > 0).then(|| ramp(&class.changes, test.seconds)),
-        Pace::Once => {
-            Some(json!({ "executor": "per-vu-iterations", "vus": 1, "iterations": class.tasks }))
-        }
-        Pace::Iterations(all) => {
-            let until = |count: u64| all.saturating_mul(count) / users.max(1);
-            let total = until(users_before + peak(class)) - until(users_before);
-            users_before += peak(class);
-            (total > 0).then(|| {
-                json!({
-                    "executor": "shared-iterations",
-                    "vus": peak(class).min(total),
-                    "total": total,
-                    "max_duration": duration,
-                })
-            })
-        }
-        Pace::Rate(_) if class.fixed_count > 0 => {
-            Some(json!({ "vus": class.fixed_count, "duration": duration }))
-        }
-        Pace::Rate(rate) => {
-            let rate = format!("{}/s", rate * class.weight / weights);
-            let mut load =
-                json!({ "executor": "constant-arrival-rate", "rate": rate, "duration": duration });
-            if test.users.is_some() {
-                load["max_vus"] = json!(peak(class).max(1));
-            }
-            Some(load)
-        }
-    };
-    test.classes.iter().filter_map(|class| Some((class, load(class)?))).collect()
+/// A user class, with the value of its workflow's key `load`.
+pub(crate) struct ClassLoad<'a> {
+    pub(crate) class: &'a UserClass,
+    pub(crate) load: Value,
 }
 
-/// Locust adds users in steps. If those are too many for a plan, lines replace some of them.
-fn ramp(changes: &[(f64, u32)], end: f64) -> Value {
-    let start = changes.iter().take_while(|it| it.0 <= 0.0).last().map_or(0, |it| it.1);
-    let (mut corners, mut users) = (vec![(0.0, start)], start);
-    for &(at, to) in changes.iter().filter(|it| it.0 > 0.0) {
-        // Whole milliseconds, so that the stages add up.
-        let at = (at * 1e3).round() / 1e3;
-        corners.extend([(at, std::mem::replace(&mut users, to)), (at, to)]);
+/// Returns the classes that have any load.
+pub(crate) fn class_loads(test: &Description, pace: Pace) -> Vec<ClassLoad<'_>> {
+    let mut loads = Vec::new();
+    for (index, class) in test.classes.iter().enumerate() {
+        let load = match pace {
+            Pace::Users if class.peak_users() == 0 => continue,
+            Pace::Users => ramp(&class.changes, test.seconds),
+            Pace::Once => {
+                json!({ "executor": "per-vu-iterations", "vus": 1, "iterations": class.tasks })
+            }
+            Pace::Iterations(total) => match iterations_of_class(&test.classes, index, total) {
+                0 => continue,
+                iterations => shared_iterations(test, class, iterations),
+            },
+            Pace::Rate(rate) => arrival_rate(test, class, rate),
+        };
+        loads.push(ClassLoad { class, load });
+    }
+    loads
+}
+
+/// Divides `total` iterations in proportion to the peak users, and returns the part of one class.
+fn iterations_of_class(classes: &[UserClass], index: usize, total: u64) -> u64 {
+    let users = |classes: &[UserClass]| classes.iter().map(UserClass::peak_users).sum::<u64>();
+    let all_users = users(classes).max(1);
+
+    // Rounding the running sum, and not each part, makes the parts add up to the total.
+    let start = total.saturating_mul(users(&classes[..index])) / all_users;
+    let end = total.saturating_mul(users(&classes[..=index])) / all_users;
+    end - start
+}
+
+fn shared_iterations(test: &Description, class: &UserClass, iterations: u64) -> Value {
+    json!({
+        "executor": "shared-iterations",
+        "vus": class.peak_users().min(iterations),
+        "total": iterations,
+        "max_duration": duration_text(test.seconds),
+    })
+}
+
+/// Divides the rate by weight. A class with a `fixed_count` keeps its users, and gets none of it.
+fn arrival_rate(test: &Description, class: &UserClass, total_rate: f64) -> Value {
+    let duration = duration_text(test.seconds);
+    if class.fixed_count > 0 {
+        return json!({ "vus": class.fixed_count, "duration": duration });
+    }
+
+    let weighted = test.classes.iter().filter(|class| class.fixed_count == 0);
+    let total_weight: f64 = weighted.map(|class| class.weight).sum();
+    let rate = format!("{}/s", total_rate * class.weight / total_weight);
+    let mut load =
+        json!({ "executor": "constant-arrival-rate", "rate": rate, "duration": duration });
+    // With a rate, `--users` is the limit on concurrency.
+    if test.users.is_some() {
+        load["max_vus"] = json!(class.peak_users().max(1));
+    }
+    load
+}
+
+/// Returns the load that follows the `changes` in the number of users until `end_seconds`.
+///
+/// Locust adds users in steps, so the graph of users over time is a staircase. Each line between
+/// two of its corners becomes a stage. If those are too many for a plan, slopes replace some steps.
+fn ramp(changes: &[UserCount], end_seconds: f64) -> Value {
+    let at_start = changes.iter().take_while(|change| change.seconds <= 0.0).last();
+    let start_users = at_start.map_or(0, |change| change.users);
+
+    let mut users = start_users;
+    let mut corners = vec![UserCount { seconds: 0.0, users }];
+    for change in changes.iter().filter(|change| change.seconds > 0.0) {
+        // Stages have whole milliseconds. Rounding here keeps their errors from adding up.
+        let seconds = (change.seconds * 1e3).round() / 1e3;
+        corners.push(UserCount { seconds, users });
+        users = change.users;
+        corners.push(UserCount { seconds, users });
     }
     if corners.len() == 1 {
-        return json!({ "vus": start, "duration": time(end) });
+        return json!({ "vus": start_users, "duration": duration_text(end_seconds) });
     }
-    corners.push((end, users));
-    let (mut kept, mut tolerance) = (corners.clone(), 1.0);
-    while kept.len() > STAGES_MAX {
-        kept = simplified(&corners, tolerance);
-        tolerance *= 2.0;
-    }
-    let stages =
-        kept.windows(2).map(|it| json!({ "to": it[1].1, "over": time(it[1].0 - it[0].0) }));
-    json!({ "executor": "ramping-vus", "start_vus": start, "stages": stages.collect::<Value>() })
+    corners.push(UserCount { seconds: end_seconds, users });
+
+    json!({ "executor": "ramping-vus", "start_vus": start_users, "stages": stages(&corners) })
 }
 
-/// The corners of lines that miss no other corner by more than `tolerance` users.
-fn simplified(corners: &[(f64, u32)], tolerance: f64) -> Vec<(f64, u32)> {
-    let (mut kept, mut from) = (vec![corners[0]], corners[0]);
-    let mut slopes = f64::NEG_INFINITY..=f64::INFINITY;
-    for pair in corners.windows(2) {
-        let slope = |from: (f64, u32), off: f64| {
-            (f64::from(pair[1].1) + off - f64::from(from.1)) / (pair[1].0 - from.0).max(1e-9)
-        };
-        if !slopes.contains(&slope(from, 0.0)) {
-            (from, slopes) = (pair[0], f64::NEG_INFINITY..=f64::INFINITY);
-            kept.push(from);
-        }
-        slopes =
-            slopes.start().max(slope(from, -tolerance))..=slopes.end().min(slope(from, tolerance));
+/// Connects the corners with stages, and simplifies the graph until they fit into a plan.
+fn stages(corners: &[UserCount]) -> Vec<Value> {
+    let mut kept = corners.to_vec();
+    let mut tolerance = 1.0;
+    while kept.len() > STAGES_MAX {
+        kept = simplify(corners, tolerance);
+        tolerance *= 2.0;
     }
+
+    let mut stages = Vec::new();
+    for (from, to) in kept.iter().zip(&kept[1..]) {
+        stages.push(json!({ "to": to.users, "over": duration_text(to.seconds - from.seconds) }));
+    }
+    stages
+}
+
+/// Returns the corners of lines that miss no other corner by more than `tolerance` users.
+///
+/// Each corner that a line skips narrows the range of slopes that the line can have. When the next
+/// corner is outside of that range, the line ends at the previous corner, and a new one starts.
+fn simplify(corners: &[UserCount], tolerance: f64) -> Vec<UserCount> {
+    let mut line_start = corners[0];
+    let mut kept = vec![line_start];
+    let mut min_slope = f64::NEG_INFINITY;
+    let mut max_slope = f64::INFINITY;
+
+    for (&previous, &corner) in corners.iter().zip(&corners[1..]) {
+        if !(min_slope..=max_slope).contains(&slope(line_start, corner, 0.0)) {
+            kept.push(previous);
+            line_start = previous;
+            min_slope = f64::NEG_INFINITY;
+            max_slope = f64::INFINITY;
+        }
+        min_slope = min_slope.max(slope(line_start, corner, -tolerance));
+        max_slope = max_slope.min(slope(line_start, corner, tolerance));
+    }
+
     kept.extend(corners.last());
     kept
+}
+
+/// Returns the users per second of the line that ends `offset` users above `to`.
+fn slope(from: UserCount, to: UserCount, offset: f64) -> f64 {
+    // The two corners of a step have the same time.
+    let seconds = (to.seconds - from.seconds).max(1e-9);
+    (f64::from(to.users) + offset - f64::from(from.users)) / seconds
 }
 
 #[cfg(test)]
@@ -102,7 +157,10 @@ mod tests {
     fn a_long_ramp_fits_into_a_plan_and_keeps_its_spike() {
         let mut changes: Vec<_> = (0..5_000).map(|at| (f64::from(at), at + 1)).collect();
         changes.extend([(6_000.0, 9_000), (6_001.0, 10)]);
+        let changes: Vec<UserCount> = serde_json::from_value(json!(changes)).unwrap();
+
         let load = ramp(&changes, 7_000.0);
+
         let stages = load["stages"].as_array().unwrap();
         assert!(stages.len() <= STAGES_MAX);
         let (mut total, mut area, mut users) = (0.0, 0.0, 1.0);

@@ -1,32 +1,34 @@
 //! From a description to a plan. A generated test file has one workflow per class, so loads,
 //! thresholds, and `--set` are compiled as for any test. Tasks then replace its steps.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
-    Action, Capabilities, CoreSpread, Load, LocustStep, Policies, Step, TimeBase,
+    Action, Capabilities, CoreSpread, InvalidPlan, Load, LocustStep, Plan, Policies, Step, TimeBase,
 };
 use hyperscale_protocol::Registry;
-use hyperscale_yaml::{CompileOptions, Compiled, no_scripts};
+use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, no_scripts};
 use serde_json::{Map, Value, json};
 
 use crate::description::{Description, Pace};
 use crate::launch::PRIVATE_SETTINGS;
-use crate::load::{self, time};
+use crate::load::{ClassLoad, class_loads, duration_text};
 
 /// The tag with which a threshold selects the requests of one name.
 pub const NAME_TAG: &str = "name";
 /// Time beyond the load for installing packages, and for the listeners of the start and the stop.
 const DEADLINE_MARGIN_S: f64 = 1_800.0;
+/// Each request has its own timeouts. Without any, Python waits about as long as the kernel.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// The settings of a plan that do not come from Locust.
 #[derive(Debug, Clone, Copy)]
 pub struct PlanOptions<'a> {
-    /// As in the order.
+    /// When tasks start, as it was sent to the first process.
     pub pace: Pace,
-    /// As in a test file.
+    /// Thresholds in the syntax of test files.
     pub thresholds: &'a [String],
     /// The paths and values of `--set`.
     pub sets: &'a [(String, String)],
@@ -34,59 +36,142 @@ pub struct PlanOptions<'a> {
     pub is_secret: fn(&str, &str) -> bool,
 }
 
+/// Why a locustfile with its flags does not make a plan.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    /// No user class has any load.
+    #[error("the test has no users; see --users, or what its shape returns")]
+    NoUsers,
+    /// A threshold selects requests by a name with a wildcard.
+    #[error("a threshold needs the whole name of a request, not `{0}`")]
+    WildcardName(String),
+    /// A load, a threshold or an override is invalid.
+    #[error("{}", without_excerpts(.0))]
+    Invalid(Diagnostics),
+    /// The flags limit the bandwidth.
+    #[error(
+        "a locustfile cannot have a bandwidth limit, because Python opens its own sockets; remove \
+         the limit, or use a YAML test or a k6 script"
+    )]
+    BandwidthLimit,
+    /// An override has added this workflow, or replaced its steps.
+    #[error("--set: `{0}` is not a user class with load")]
+    NotAUserClass(String),
+    /// The finished plan fails validation.
+    #[error(transparent)]
+    Plan(InvalidPlan),
+}
+
+/// Writes each error on one line, because the user has never seen the generated test file.
+fn without_excerpts(errors: &Diagnostics) -> String {
+    errors.items.iter().map(|error| error.one_line()).collect::<Vec<_>>().join("\n")
+}
+
 /// Compiles the description of a locustfile.
 ///
 /// # Errors
 ///
 /// If it has no load, or a threshold or an override is invalid.
-pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compiled, String> {
-    let archive = test.archive.take();
-    let loads = load::of_classes(&test, options.pace);
+pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compiled, PlanError> {
+    let file = generate_test_file(&test, options)?;
+    let mut compiled = compile_file(&file.content, options.sets)?;
+
+    let launch = attach_blob(&mut compiled, json!(test.launch).to_string().into());
+    let archive = test.archive.take().map(|bytes| attach_blob(&mut compiled, bytes));
+    replace_placeholders(&mut compiled.plan, &file.classes, launch, archive)?;
+    apply_locust_rules(&mut compiled.plan, &test);
+    compiled.files = test.files;
+
+    let masked = test.values.into_iter().filter(|(name, value)| (options.is_secret)(name, value));
+    for (name, value) in masked.chain([(PRIVATE_SETTINGS.to_owned(), test.private)]) {
+        compiled.plan.secrets.push(name.clone());
+        compiled.secrets.0.insert(name, value);
+    }
+
+    compiled.plan.validate().map_err(PlanError::Plan)?;
+    Ok(compiled)
+}
+
+struct GeneratedFile {
+    content: Value,
+    /// The name of the Python class, by the name of its workflow.
+    classes: BTreeMap<String, String>,
+}
+
+/// Writes a test file with the thresholds, and a workflow of placeholder steps for each user class.
+fn generate_test_file(
+    test: &Description,
+    options: PlanOptions<'_>,
+) -> Result<GeneratedFile, PlanError> {
+    let loads = class_loads(test, options.pace);
     if loads.is_empty() {
-        return Err("the test has no users; see --users, or what its shape returns".to_owned());
+        return Err(PlanError::NoUsers);
     }
-    let names = names_in(options.thresholds)?;
-    // Only the run can show that a name is misspelled, and its threshold must not pass then.
-    let are_sent = names.iter().map(|name| format!("requests.count{{{NAME_TAG}={name}}} > 0"));
-    let thresholds: Value = options.thresholds.iter().cloned().chain(are_sent).collect();
-    let (steps, mut workflows) = (placeholders(&names), Map::new());
-    let mut classes = Vec::new();
-    for (class, load) in loads {
+
+    // Only the run can show that a request name is misspelled, and the test must not pass then.
+    let names = request_names(options.thresholds)?;
+    let mut thresholds = options.thresholds.to_vec();
+    for name in &names {
+        thresholds.push(format!("requests.count{{{NAME_TAG}={name}}} > 0"));
+    }
+
+    let steps = placeholders(&names);
+    let graceful_stop = duration_text(test.stop_seconds);
+    let mut workflows = Map::new();
+    let mut classes = BTreeMap::new();
+    for ClassLoad { class, load } in loads {
         let name = workflow_name(&class.name, &workflows);
-        let stop = time(test.stop_seconds);
-        workflows
-            .insert(name.clone(), json!({ "load": load, "graceful_stop": stop, "steps": steps }));
-        classes.push((name, class.name.clone()));
+        let workflow = json!({ "load": load, "graceful_stop": graceful_stop, "steps": steps });
+        workflows.insert(name.clone(), workflow);
+        classes.insert(name, class.name.clone());
     }
-    let file = json!({
+
+    let content = json!({
         "name": test.name,
         "defaults": { "http": { "version": "1.1" } },
-        "run": { "deadline": time(test.seconds + DEADLINE_MARGIN_S) },
+        "run": { "deadline": duration_text(test.seconds + DEADLINE_MARGIN_S) },
         "workflows": workflows,
         "thresholds": thresholds,
     });
-    let mut compiled = compile_file(&file, options.sets)?;
-    compiled.files = test.files;
-    let Compiled { plan, secrets, blobs, .. } = &mut compiled;
-    let mut attach = |bytes: Vec<u8>| {
-        let hash = BlobHash::of(&bytes);
-        blobs.push((hash, bytes));
-        hash
-    };
-    let (launch, archive) = (attach(json!(test.launch).to_string().into()), archive.map(attach));
+    Ok(GeneratedFile { content, classes })
+}
+
+fn attach_blob(compiled: &mut Compiled, bytes: Vec<u8>) -> BlobHash {
+    let hash = BlobHash::of(&bytes);
+    compiled.blobs.push((hash, bytes));
+    hash
+}
+
+/// Gives each workflow a single step that runs the tasks of its class. The plan keeps the names and
+/// tags of the placeholders, under which the requests are counted.
+fn replace_placeholders(
+    plan: &mut Plan,
+    classes: &BTreeMap<String, String>,
+    launch: BlobHash,
+    archive: Option<BlobHash>,
+) -> Result<(), PlanError> {
     for workflow in &mut plan.workflows {
-        let class = classes.iter().find(|(name, _)| *name == workflow.name);
-        let (Some((_, class)), Some(Action::Request(first))) =
-            (class, workflow.steps.first().map(|it| &it.action))
-        else {
-            return Err(format!("--set: `{}` is not a user class with load", workflow.name));
+        let class = classes.get(&workflow.name);
+        let first_action = workflow.steps.first().map(|step| &step.action);
+        let (Some(class), Some(Action::Request(first))) = (class, first_action) else {
+            return Err(PlanError::NotAUserClass(workflow.name.clone()));
         };
+
         let task = LocustStep { step: first.step, class: class.clone(), launch, archive };
         workflow.steps = vec![Step { when: None, name: None, action: Action::Locust(task.into()) }];
+    }
+    Ok(())
+}
+
+/// Replaces the defaults of test files where Locust behaves differently.
+fn apply_locust_rules(plan: &mut Plan, test: &Description) {
+    // Locust has one stop timeout, both for ramping down and for the end of the test.
+    for workflow in &mut plan.workflows {
         if let Load::RampingVus { graceful_ramp_down, .. } = &mut workflow.load {
             *graceful_ramp_down = workflow.graceful_stop;
         }
     }
+
     plan.stated_policies = Some(Policies {
         runs_until_stopped: !test.has_end,
         short_ramp: test.short_ramp,
@@ -94,16 +179,8 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
     });
     plan.needs.insert(Capabilities::PYTHON);
     plan.run.warmup = plan.run.warmup.max(Duration::from_secs_f64(test.warmup_seconds));
-    // Each request has its own timeouts. Without any, Python waits about as long as the kernel.
-    plan.net.connect_timeout = Duration::from_secs(130);
-    plan.net.tls_timeout = plan.net.connect_timeout;
-    let hidden = test.values.into_iter().filter(|(name, value)| (options.is_secret)(name, value));
-    for (name, value) in hidden.chain([(PRIVATE_SETTINGS.to_owned(), test.private)]) {
-        plan.secrets.push(name.clone());
-        secrets.0.insert(name, value);
-    }
-    plan.validate().map_err(|error| error.to_string())?;
-    Ok(compiled)
+    plan.net.connect_timeout = CONNECT_TIMEOUT;
+    plan.net.tls_timeout = CONNECT_TIMEOUT;
 }
 
 /// Returns the rules that spread and count users as Locust does.
@@ -118,7 +195,7 @@ fn locustfile_policies() -> Policies {
     }
 }
 
-fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, String> {
+fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, PlanError> {
     let options = CompileOptions {
         protocols: Registry::default(),
         name: "the flags",
@@ -127,30 +204,33 @@ fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, Str
         read_file: &|path, _| std::fs::read(path).map_err(|error| error.to_string()),
         read_script: &no_scripts,
     };
-    let mut compiled =
-        hyperscale_yaml::compile(file.to_string().as_bytes(), &options).map_err(|errors| {
-            errors.items.iter().map(|it| it.one_line()).collect::<Vec<_>>().join("\n")
-        })?;
+    let mut compiled = hyperscale_yaml::compile(file.to_string().as_bytes(), &options)
+        .map_err(PlanError::Invalid)?;
     if compiled.plan.net.bandwidth.is_some() {
-        return Err("a locustfile cannot have a bandwidth limit, because Python opens its own \
-                    sockets; remove the limit, or use a YAML test or a k6 script"
-            .to_owned());
+        return Err(PlanError::BandwidthLimit);
     }
+
+    // The generated text would mean nothing to the user.
     compiled.plan.source = None;
     compiled.warnings.iter_mut().for_each(|warning| warning.location = None);
     Ok(compiled)
 }
 
-/// The names of requests that thresholds select or exclude.
-fn names_in(thresholds: &[String]) -> Result<BTreeSet<&str>, String> {
-    let filters =
-        thresholds.iter().filter_map(|it| Some(it.split_once('{')?.1.rsplit_once('}')?.0));
-    let pairs = filters.flat_map(|it| it.split(',')).filter_map(|it| it.split_once(['=', ':']));
-    let names = pairs.filter(|(key, _)| key.trim() == NAME_TAG);
-    let names: BTreeSet<&str> =
-        names.map(|(_, name)| name.trim().trim_start_matches('!')).collect();
+/// The names of requests that thresholds select with `{name=X}`, or exclude with `{name=!X}`.
+fn request_names(thresholds: &[String]) -> Result<BTreeSet<&str>, PlanError> {
+    let mut names = BTreeSet::new();
+    for threshold in thresholds {
+        let Some((_, rest)) = threshold.split_once('{') else { continue };
+        let Some((filter, _)) = rest.rsplit_once('}') else { continue };
+        for (key, value) in filter.split(',').filter_map(|tag| tag.split_once(['=', ':'])) {
+            if key.trim() == NAME_TAG {
+                names.insert(value.trim().trim_start_matches('!'));
+            }
+        }
+    }
+
     if let Some(name) = names.iter().find(|name| name.contains('*')) {
-        return Err(format!("a threshold needs the whole name of a request, not `{name}`"));
+        return Err(PlanError::WildcardName((*name).to_owned()));
     }
     Ok(names)
 }
@@ -160,17 +240,19 @@ fn names_in(thresholds: &[String]) -> Result<BTreeSet<&str>, String> {
 fn placeholders(names: &BTreeSet<&str>) -> Value {
     let request =
         |name: String, tags| json!({ "name": name, "get": "http://localhost/", "tags": tags });
-    let named = names
-        .iter()
-        .zip(2..)
-        .map(|(name, at)| request(format!("requests {at}"), json!({ NAME_TAG: name })));
-    let all = [request("requests".to_owned(), json!({}))].into_iter().chain(named);
-    all.chain([json!({ "fail": "exception" })]).collect()
+
+    let mut steps = vec![request("requests".to_owned(), json!({}))];
+    for name in names {
+        let number = steps.len() + 1;
+        steps.push(request(format!("requests {number}"), json!({ NAME_TAG: name })));
+    }
+    steps.push(json!({ "fail": "exception" }));
+    Value::Array(steps)
 }
 
 /// Python allows more characters in a name than a test file does.
 fn workflow_name(class: &str, taken: &Map<String, Value>) -> String {
-    let mut name = class.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+    let mut name = class.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     while taken.contains_key(&name) {
         name.push('_');
     }

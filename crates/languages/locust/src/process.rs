@@ -1,9 +1,8 @@
 //! A Python process with its own directory and process group.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io::{self, PipeWriter, Write as _};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
@@ -31,6 +30,8 @@ const MODULES: &[(&str, &str)] = modules!(
 );
 /// Python writes its stack here when it crashes, or is asked to.
 const STACK_FILE: &str = "stack.txt";
+/// The files of a test that runs on a cluster.
+pub(crate) const ARCHIVE_FILE: &str = "files.zip";
 
 /// Held while descriptors are inheritable, so that no other Python process gets them.
 static SPAWNING: Mutex<()> = Mutex::new(());
@@ -50,10 +51,31 @@ pub struct Spawn<'a> {
     pub output: Option<PipeWriter>,
 }
 
-/// Dropping it kills its process group. The group also kills itself when this process ends.
+/// Why Python cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub enum SpawnError {
+    /// This machine has no Python.
+    #[error(
+        "a locustfile needs Python, but there is no `python3` on the PATH; install Python or uv, \
+         set HYPERSCALE_PYTHON, or use the image with Python"
+    )]
+    NoInterpreter,
+    /// The process, its directory or its sockets cannot be created.
+    #[error("cannot start Python ({interpreter}): {cause}")]
+    Start {
+        /// The path of Python.
+        interpreter: PathBuf,
+        /// The error of the operating system.
+        cause: io::Error,
+    },
+}
+
+/// A running Python. Dropping it kills its process group, and the group also kills itself when
+/// Hyperscale ends.
 #[derive(Debug)]
 pub struct Process {
     child: Mutex<Child>,
+    /// The socket to the watchdog in `guard.py`, which kills the group when this socket closes.
     guard: UnixStream,
     directory: TempDir,
 }
@@ -64,42 +86,37 @@ impl Process {
     /// # Errors
     ///
     /// If there is no Python, or it cannot be started.
-    pub fn spawn<const N: usize>(spawn: Spawn<'_>) -> Result<(Self, [UnixStream; N]), String> {
-        let interpreter = spawn.interpreter.map_or_else(find_interpreter, |it| Ok(it.into()))?;
-        Self::start(&interpreter, spawn)
-            .map_err(|error| format!("cannot start Python ({}): {error}", interpreter.display()))
+    pub fn spawn<const N: usize>(spawn: Spawn<'_>) -> Result<(Self, [UnixStream; N]), SpawnError> {
+        let interpreter = match spawn.interpreter {
+            Some(path) => PathBuf::from(path),
+            None => find_interpreter().ok_or(SpawnError::NoInterpreter)?,
+        };
+        Self::start(&interpreter, spawn).map_err(|cause| SpawnError::Start { interpreter, cause })
     }
 
+    /// Writes our Python code and its settings into a new directory, and runs that directory.
     fn start<const N: usize>(
         interpreter: &Path,
         Spawn { mut settings, archive, variables, output, .. }: Spawn<'_>,
     ) -> io::Result<(Self, [UnixStream; N])> {
         let directory = write_package()?;
         if let Some(archive) = archive {
-            std::fs::write(directory.path().join("files.zip"), archive)?;
+            std::fs::write(directory.path().join(ARCHIVE_FILE), archive)?;
         }
-        let mut command = Command::new(interpreter);
-        command.arg(directory.path()).process_group(0).stdin(Stdio::null());
-        if let Some(output) = output {
-            command.stdout(output.try_clone()?).stderr(output);
-        }
-        // These hold the tokens and keys of the cluster.
-        let is_own = |name: &OsString| name.as_encoded_bytes().starts_with(b"HYPERSCALE_");
-        for (name, _) in std::env::vars_os().filter(|(name, _)| is_own(name)) {
-            command.env_remove(name);
-        }
+        let mut command = python_command(interpreter, directory.path(), output)?;
+
+        // `inherited` is declared after the lock, so its descriptors close before the lock is
+        // released.
         let _spawning = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
         let mut inherited = Vec::new();
-        let mut connect = || -> io::Result<UnixStream> {
-            let (ours, theirs) = UnixStream::pair()?;
-            inherited.push(rustix::io::dup(theirs)?); // A duplicate survives `exec`.
-            Ok(ours)
-        };
-        let guard = connect()?;
+        let guard = socket_to_child(&mut inherited)?;
         guard.set_nonblocking(true)?;
-        let sockets: Vec<_> = (0..N).map(|_| connect()).collect::<io::Result<_>>()?;
+        let sockets: Vec<_> =
+            (0..N).map(|_| socket_to_child(&mut inherited)).collect::<io::Result<_>>()?;
         let sockets = sockets.try_into().map_err(|_few| io::Error::other("a socket is missing"))?;
-        settings["sockets"] = inherited.iter().map(|it| json!(it.as_raw_fd())).collect();
+
+        // Python finds its ends by their descriptor numbers. The first belongs to the watchdog.
+        settings["sockets"] = inherited.iter().map(|socket| json!(socket.as_raw_fd())).collect();
         std::fs::write(directory.path().join("settings.json"), settings.to_string())?;
         let child = Mutex::new(command.envs(variables).spawn()?);
         Ok((Self { child, guard, directory }, sockets))
@@ -114,6 +131,7 @@ impl Process {
     }
 
     /// Makes the process kill itself after this time, unless it gets a new one.
+    // RENAME: renew_lease
     pub fn limit_life(&self, time: Duration) {
         if let Err(error) = (&self.guard).write_all(&time.as_secs_f64().to_le_bytes()) {
             // It has ended, or will at its earlier limit.
@@ -135,18 +153,28 @@ impl Process {
         self.child().wait()
     }
 
-    /// Makes the process write its stack, for [`Self::take_place`], even if it is blocked.
+    /// Makes the process write its stack, for [`Self::take_stack_location`], even if it is blocked.
     pub fn ask_for_stack(&self) {
         let _ended = kill_process(Pid::from_child(&self.child()), Signal::USR2);
     }
 
-    /// The innermost line of the test's own code in the stack that it has written, as ` at …`.
+    /// Reads and clears the stack that the process has written. Returns the innermost line of the
+    /// test's own code as ` at FILE:LINE`, or else an empty string.
+    // RENAME: take_stack_location
     pub fn take_place(&self) -> String {
-        let path = self.file(STACK_FILE);
-        let stack = std::fs::read(&path).and_then(|it| std::fs::write(&path, "").map(|()| it));
         // Without the file, the process has ended before it ran any of the test.
-        let place = own_place(&String::from_utf8_lossy(&stack.unwrap_or_default()));
-        place.map_or_else(String::new, |place| format!(" at {place}"))
+        let stack = self.take_stack().unwrap_or_default();
+        match String::from_utf8_lossy(&stack).lines().find_map(location_in_test) {
+            Some(location) => format!(" at {location}"),
+            None => String::new(),
+        }
+    }
+
+    fn take_stack(&self) -> io::Result<Vec<u8>> {
+        let path = self.file(STACK_FILE);
+        let stack = std::fs::read(&path)?;
+        std::fs::write(&path, "")?;
+        Ok(stack)
     }
 
     /// Kills the process and all that it has started.
@@ -172,6 +200,36 @@ impl Drop for Process {
     }
 }
 
+/// Returns the command that runs `directory` in a new process group.
+fn python_command(
+    interpreter: &Path,
+    directory: &Path,
+    output: Option<PipeWriter>,
+) -> io::Result<Command> {
+    let mut command = Command::new(interpreter);
+    command.arg(directory).process_group(0).stdin(Stdio::null());
+    if let Some(output) = output {
+        command.stdout(output.try_clone()?).stderr(output);
+    }
+
+    // Hyperscale's variables hold the tokens and keys of the cluster, which a test must not read.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"HYPERSCALE_") {
+            command.env_remove(name);
+        }
+    }
+    Ok(command)
+}
+
+/// Returns our end of a new socket pair, and adds the end for the child to `inherited`.
+fn socket_to_child(inherited: &mut Vec<OwnedFd>) -> io::Result<UnixStream> {
+    let (ours, theirs) = UnixStream::pair()?;
+    // Unlike the original, a duplicate stays open across `exec`.
+    inherited.push(rustix::io::dup(theirs)?);
+    Ok(ours)
+}
+
+/// Writes our Python modules and a `__main__.py` into a private temporary directory.
 fn write_package() -> io::Result<TempDir> {
     let private = std::fs::Permissions::from_mode(0o700);
     let directory =
@@ -186,34 +244,43 @@ fn write_package() -> io::Result<TempDir> {
 }
 
 /// Any Python will do: `install.py` changes to one that has Locust.
-fn find_interpreter() -> Result<PathBuf, String> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
-    let on_path = |name: &str| {
-        std::env::split_paths(&variable("PATH")?).map(|it| it.join(name)).find(|it| it.is_file())
-    };
-    let of_uv = || {
-        let mut uv = Command::new(on_path("uv")?);
-        uv.args(["run", "--no-project", "python", "-c", "import sys; print(sys.executable)"]);
-        let found = uv.stderr(Stdio::inherit()).output().ok().filter(|it| it.status.success())?;
-        Some(PathBuf::from(String::from_utf8_lossy(&found.stdout).trim()))
-    };
-    let found = variable("HYPERSCALE_PYTHON")
-        .or_else(|| Some(variable("VIRTUAL_ENV")?.join("bin/python")))
-        .or_else(|| on_path("python3"))
-        .or_else(of_uv);
-    found.ok_or_else(|| {
-        "a locustfile needs Python, but there is no `python3` on the PATH; install Python or uv, \
-         set HYPERSCALE_PYTHON, or use the image with Python"
-            .to_owned()
-    })
+fn find_interpreter() -> Option<PathBuf> {
+    path_variable("HYPERSCALE_PYTHON")
+        .or_else(|| Some(path_variable("VIRTUAL_ENV")?.join("bin/python")))
+        .or_else(|| find_on_path("python3"))
+        .or_else(interpreter_from_uv)
 }
 
-/// `file:line` of the first frame outside of libraries, in the format of Python's `faulthandler`.
-fn own_place(stack: &str) -> Option<String> {
-    stack.lines().find_map(|line| {
-        let (path, rest) = line.trim_start().strip_prefix("File \"")?.rsplit_once("\", line ")?;
-        let libraries = ["-packages/", "/lib/python3", "/lib64/python3", PACKAGE, "__main__", "<"];
-        let (name, number) = (path.rsplit('/').next()?, rest.split(' ').next()?);
-        (!libraries.iter().any(|it| path.contains(it))).then(|| format!("{name}:{number}"))
-    })
+fn path_variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn find_on_path(program: &str) -> Option<PathBuf> {
+    std::env::split_paths(&path_variable("PATH")?)
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file())
+}
+
+fn interpreter_from_uv() -> Option<PathBuf> {
+    let mut uv = Command::new(find_on_path("uv")?);
+    uv.args(["run", "--no-project", "python", "-c", "import sys; print(sys.executable)"]);
+    let output = uv.stderr(Stdio::inherit()).output().ok()?;
+    if !output.status.success() {
+        return None;
+    }
+    Some(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()))
+}
+
+/// Returns `FILE:LINE` of a stack frame, unless it is in a library. Python's `faulthandler` writes
+/// a frame as `File "PATH", line NUMBER in FUNCTION`.
+fn location_in_test(frame: &str) -> Option<String> {
+    let (path, rest) = frame.trim_start().strip_prefix("File \"")?.rsplit_once("\", line ")?;
+    let library_marks = ["-packages/", "/lib/python3", "/lib64/python3", PACKAGE, "__main__", "<"];
+    if library_marks.iter().any(|mark| path.contains(mark)) {
+        return None;
+    }
+
+    let file = path.rsplit('/').next()?;
+    let line = rest.split(' ').next()?;
+    Some(format!("{file}:{line}"))
 }
