@@ -5,27 +5,32 @@ use hyperscale_plan::{InvalidPlan, Plan, asks_for_load};
 use hyperscale_yaml::{ThresholdError, built_in_threshold};
 use serde_json::{Value, json};
 
-use crate::compile::Script;
 use crate::loaded::Loaded;
-use crate::scenario::{SHORTCUTS, derived};
-use crate::settings::Notice;
-use crate::threshold::{scenario_tag, thresholds};
-
-/// The keys that a scenario keeps when flags replace its load.
-const KEPT_KEYS: [&str; 5] = ["exec", "env", "tags", "options", "gracefulStop"];
+use crate::scenario::{LOAD_DEFINITIONS, definitions};
+use crate::script::Script;
+use crate::selection::{UnknownScenario, is_workload_key, retain_scenarios};
+use crate::settings::{Notice, REPLACES_SCENARIOS};
+use crate::threshold::{InvalidThreshold, scenario_tag, thresholds};
 
 /// The reason that a flag cannot be applied to a script.
 #[derive(Debug, thiserror::Error)]
 pub enum AdjustError {
-    /// The first name is not among the scenarios, which the second string lists.
-    #[error("--workflow: the script has no scenario `{0}`; choose from: {1}")]
-    UnknownScenario(String, String),
+    /// A name is not among the scenarios.
+    #[error(
+        "--workflow: the script has no scenario `{}`; choose from: {}",
+        .0.name,
+        .0.known.join(", ")
+    )]
+    UnknownScenario(UnknownScenario),
     /// Load flags were given with several selected scenarios.
     #[error("flags can replace the load of only one scenario; write --workflow {0} alone")]
     SeveralLoads(String),
     /// A threshold in k6's syntax is invalid.
     #[error("--threshold: {0}")]
-    K6Threshold(String),
+    K6Threshold(InvalidThreshold),
+    /// A threshold selects a scenario that does not run.
+    #[error("--threshold: the scenario `{0}` does not run")]
+    AbsentScenario(String),
     /// A threshold in the syntax of test files is invalid, or not available for scripts.
     #[error(
         "--threshold `{0}`: {1}\nfor k6's metrics, custom metrics and tags, use k6's syntax: \
@@ -46,42 +51,42 @@ impl Loaded {
     pub fn select_workflows(&mut self, names: &[String]) -> Result<Vec<String>, AdjustError> {
         let Some(first) = names.first() else { return Ok(Vec::new()) };
 
-        // As in k6, load flags have replaced all scenarios with one that is called `default`.
-        let merged = derived(&self.options);
-        let written = derived(&self.of_script);
-        let is_replaced = self.of_script.contains_key("scenarios") && merged != written;
+        // As in k6, load flags have replaced all scenarios with one that is called `default`. The
+        // names refer to the scenarios as written, and the selected one then gets that new load.
+        let merged = definitions(&self.options);
+        let written = definitions(&self.script_options);
+        let is_replaced = self.script_options.contains_key("scenarios") && merged != written;
         let new_load = merged.get("default").filter(|_| is_replaced).cloned();
         let mut scenarios = if new_load.is_some() { written } else { merged };
 
-        let mut others: Vec<String> = scenarios.keys().cloned().collect();
-        if let Some(unknown) = names.iter().find(|name| !others.contains(name)) {
-            return Err(AdjustError::UnknownScenario(unknown.clone(), others.join(", ")));
-        }
-        others.retain(|name| !names.contains(name));
-        scenarios.retain(|name, _| names.contains(name));
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let others =
+            retain_scenarios(&mut scenarios, &names).map_err(AdjustError::UnknownScenario)?;
 
         if let Some(Value::Object(mut load)) = new_load {
             if scenarios.len() > 1 {
                 return Err(AdjustError::SeveralLoads(first.clone()));
             }
             let mut kept = scenarios[first].as_object().cloned().unwrap_or_default();
-            kept.retain(|key, _| KEPT_KEYS.iter().any(|known| known.eq_ignore_ascii_case(key)));
+            kept.retain(|key, _| is_workload_key(key) || key.eq_ignore_ascii_case("gracefulStop"));
             load.extend(kept);
             scenarios.insert(first.clone(), Value::Object(load));
             self.notices.retain(|notice| !is_about_replaced_scenarios(notice));
         }
 
-        self.options.retain(|key, _| !SHORTCUTS.contains(&key.as_str()));
+        self.options.retain(|key, _| !LOAD_DEFINITIONS.contains(&key.as_str()));
         self.options.insert("scenarios".to_owned(), Value::Object(scenarios));
         Ok(others)
     }
 }
 
 fn is_about_replaced_scenarios(notice: &Notice) -> bool {
-    matches!(notice, Notice::Warning(text) if text.ends_with("replaces all `scenarios`"))
+    matches!(notice, Notice::Warning(text) if text.ends_with(REPLACES_SCENARIOS))
 }
 
 /// Removes the thresholds that need the `absent` scenarios, and returns a warning for each.
+///
+/// Unlike k6's `--scenario`, this also removes minimums on the total load, such as `count>1000`.
 pub fn leave_out_thresholds(plan: &mut Plan, absent: &[String]) -> Vec<Notice> {
     let mut warnings = Vec::new();
     plan.thresholds.retain(|threshold| {
@@ -116,9 +121,7 @@ impl Script {
             let running: Vec<&str> =
                 plan.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
             if let Some(name) = scenario_tag(metric).filter(|name| !running.contains(name)) {
-                return Err(AdjustError::K6Threshold(format!(
-                    "the scenario `{name}` does not run"
-                )));
+                return Err(AdjustError::AbsentScenario(name.to_owned()));
             }
 
             let options = json!({ "thresholds": { metric: [condition] } });
@@ -142,7 +145,8 @@ impl Script {
             ..Threshold::of(BuiltIn::Failed, Aggregate::Count, equal, 0.0, "script_errors == 0")
         }];
 
-        // Under k6's rules this threshold passes without checks, but the summary then has a warning.
+        // Under k6's rules this threshold passes without checks, but the summary then has a
+        // warning.
         let may_check = |code: &str| ["check", "expect"].iter().any(|word| code.contains(word));
         if self.bundle.modules.values().any(|module| may_check(&module.code)) {
             all.push(Threshold {

@@ -1,14 +1,14 @@
-//! The data that travels with a script: the files that it opens, and its `SharedArray`s.
+//! The data that is uploaded with a script: the files that it opens, and its `SharedArray`s.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::BlobHash;
 use hyperscale_plan::limits::DATA_BYTES_MAX;
-use hyperscale_script::Bundle;
+use hyperscale_script::{Bundle, SharedArrayError};
 use hyperscale_yaml::Compiled;
 
-use crate::file_limits::check_upload;
+use crate::file_limits::{FileLimitError, check_upload};
 use crate::inspect::Inspection;
 
 /// What a gate accepts in one submission by default, with room for the code.
@@ -17,28 +17,38 @@ pub(crate) const SUBMITTED_BYTES_MAX: usize = 64 << 20;
 /// Blobs by their hashes.
 pub(crate) type Blobs = BTreeMap<BlobHash, Vec<u8>>;
 
-/// What travels.
+/// Why the data of a script cannot be uploaded.
+#[derive(Debug, thiserror::Error)]
+pub enum AttachError {
+    #[error(transparent)]
+    File(#[from] FileLimitError),
+    #[error(transparent)]
+    Array(#[from] SharedArrayError),
+}
+
+/// Which data is uploaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cargo {
+pub(crate) enum Attachments {
+    /// All files and all arrays.
     All,
     /// The arrays, and the files that are opened outside of their functions.
     Arrays,
-    /// Workers build the arrays again.
+    /// Only the files, from which workers build the arrays again.
     Files,
 }
 
-impl Cargo {
+impl Attachments {
     /// A local run limits only the size of each file.
     pub(crate) fn for_this_machine(inspected: &Inspection) -> Self {
         let all_fit = inspected.files.values().all(|bytes| bytes.len() <= DATA_BYTES_MAX);
         if all_fit { Self::All } else { Self::Arrays }
     }
 
-    /// The most that a gate accepts.
+    /// Chooses the most that a gate accepts. Without arrays, nothing can be left out.
     pub(crate) fn for_gate(inspected: &Inspection) -> Self {
-        let arrays: usize = inspected.arrays.all().values().map(|it| it.bytes()).sum();
-        let fits = |cargo: &Self| {
-            let files: usize = cargo.files(inspected).map(|(_, bytes)| bytes.len()).sum();
+        let arrays: usize = inspected.arrays.all().values().map(|array| array.bytes()).sum();
+        let fits = |attachments: &Self| {
+            let files: usize = attachments.files(inspected).map(|(_, bytes)| bytes.len()).sum();
             arrays == 0 || files + arrays <= SUBMITTED_BYTES_MAX
         };
         [Self::All, Self::Arrays].into_iter().find(fits).unwrap_or(Self::Files)
@@ -57,22 +67,26 @@ impl Cargo {
         bundle: &mut Bundle,
         inspected: &Inspection,
         key: Option<&str>,
-    ) -> Result<Blobs, String> {
+    ) -> Result<Blobs, AttachError> {
         let mut blobs = Blobs::new();
         for (name, bytes) in self.files(inspected) {
             let path = name.split_once('\n').map_or(name.as_str(), |(_module, path)| path);
-            check_upload(path, bytes.len() as u64).map_err(|error| error.to_string())?;
-            bundle.files.insert(name.clone(), add(&mut blobs, bytes.clone()).to_string());
+            check_upload(path, bytes.len() as u64)?;
+            bundle.files.insert(name.clone(), add_blob(&mut blobs, bytes.clone()).to_string());
         }
-        for (name, array) in inspected.arrays.all().into_iter().filter(|_| self != Self::Files) {
-            let chunks = array.pack(key).map_err(|error| error.to_string())?.into_iter();
-            bundle.arrays.insert(name, chunks.map(|it| add(&mut blobs, it).to_string()).collect());
+
+        if self != Self::Files {
+            for (name, array) in inspected.arrays.all() {
+                let chunks = array.pack(key)?.into_iter();
+                let hashes = chunks.map(|chunk| add_blob(&mut blobs, chunk).to_string());
+                bundle.arrays.insert(name, hashes.collect());
+            }
         }
         Ok(blobs)
     }
 }
 
-/// Returns the sizes of the modules and files that the scripts of a test take along, by path.
+/// Returns the sizes of the modules and files that are uploaded with a test's scripts, by path.
 ///
 /// # Errors
 ///
@@ -103,7 +117,7 @@ pub fn bundled_files(test: &Compiled) -> serde_json::Result<BTreeMap<String, usi
     Ok(sizes)
 }
 
-pub(crate) fn add(blobs: &mut Blobs, bytes: Vec<u8>) -> BlobHash {
+pub(crate) fn add_blob(blobs: &mut Blobs, bytes: Vec<u8>) -> BlobHash {
     let hash = BlobHash::of(&bytes);
     blobs.insert(hash, bytes);
     hash
@@ -117,17 +131,17 @@ mod tests {
 
     #[test]
     fn files_that_only_arrays_need_are_the_first_to_stay_behind() {
-        let cargo = |array_mib: usize, file_mib: usize, is_opened_by_vus: bool| {
+        let attachments = |array_mib: usize, file_mib: usize, is_opened_by_vus: bool| {
             let mut inspected = Inspection::default();
             inspected.files.insert("rows".to_owned(), vec![0; file_mib << 20]);
             inspected.opened_by_vus.extend(is_opened_by_vus.then(|| "rows".to_owned()));
             let array = SharedArray::unpack(vec![vec![0; array_mib << 20].into()], None).unwrap();
             inspected.arrays.add("rows".to_owned(), array).unwrap();
-            Cargo::for_gate(&inspected)
+            Attachments::for_gate(&inspected)
         };
 
-        let found = [cargo(1, 63, true), cargo(2, 63, false), cargo(2, 63, true)];
+        let found = [attachments(1, 63, true), attachments(2, 63, false), attachments(2, 63, true)];
 
-        assert_eq!(found, [Cargo::All, Cargo::Arrays, Cargo::Files]);
+        assert_eq!(found, [Attachments::All, Attachments::Arrays, Attachments::Files]);
     }
 }

@@ -6,17 +6,21 @@ use std::time::Duration;
 use hyperscale_script::Dialect;
 use serde_json::{Value, json};
 
-use crate::duration::time;
+use crate::duration::parse_duration;
 use crate::form::Form;
-use crate::scenario::{KEYS, keys_of, recase};
+use crate::scenario::{COMMON_KEYS, SHORTCUTS, executor_keys, normalize_case};
 use crate::segment_bounds::Bounds;
 use crate::table::{SETTINGS, Scope, Values};
 
-/// Nested keys whose values are durations; `COUNTS` lists those with whole numbers.
+/// Nested keys whose values are durations.
 const TIMES: &[&str] =
     &["startTime", "gracefulStop", "duration", "maxDuration", "timeUnit", "gracefulRampDown"];
+/// Nested keys whose values are numbers, which a script may give as strings.
 const COUNTS: &[&str] =
     &["vus", "startVUs", "iterations", "rate", "startRate", "preAllocatedVUs", "maxVUs", "target"];
+
+/// The default of `summaryTrendStats`.
+pub(crate) const TREND_STATS: &[&str] = &["avg", "min", "med", "max", "p(90)", "p(95)"];
 
 /// The default of `systemTags`.
 const SYSTEM_TAGS: &str = "check error error_code expected_response group method name proto scenario \
@@ -34,9 +38,7 @@ pub(crate) fn with_defaults(mut given: Values) -> Values {
 pub(crate) fn for_script(given: &Values, dialect: Dialect) -> Value {
     let mut shown = with_defaults(given.clone());
     match dialect {
-        Dialect::K6 => {
-            shown.retain(|key, _| !["vus", "iterations", "duration", "stages"].contains(&&**key))
-        }
+        Dialect::K6 => shown.retain(|key, _| !SHORTCUTS.contains(&key.as_str())),
         Dialect::Own => {
             for (key, value) in given {
                 shown.entry(key).or_insert_with(|| value.clone());
@@ -47,6 +49,7 @@ pub(crate) fn for_script(given: &Values, dialect: Dialect) -> Value {
     Value::Object(shown)
 }
 
+/// Returns every option that a script can have. Only `cloud` is left out if it is not set.
 pub(crate) fn options(given: &Values) -> Values {
     let all = SETTINGS.iter().filter(|setting| setting.scope == Scope::Script);
     let all = all.filter(|setting| setting.key != "cloud" || given.contains_key("cloud"));
@@ -57,28 +60,25 @@ pub(crate) fn options(given: &Values) -> Values {
     .collect()
 }
 
+/// Writes one option in k6's canonical form. An invalid value stays as it is.
 fn option(key: &str, form: Form, value: &Value) -> Value {
-    let each = |shown: fn(&Value) -> Value| match value {
-        Value::Object(all) => {
-            let mut all: Values = all.iter().map(|(name, it)| (name.clone(), shown(it))).collect();
-            all.sort_keys();
-            Value::Object(all)
-        }
-        other => other.clone(),
-    };
     match (key, form, value) {
+        // `dns` has its keys even if it is not set.
         (_, Form::Dns, _) => with_keys(value, &["ttl", "select", "policy"]),
         (_, _, Value::Null) => Value::Null,
         (_, Form::Time, _) => field("duration", value),
         (_, Form::Stages, _) => field("stages", value),
-        (_, Form::Segment, _) => Bounds::of_segment(value)
-            .map_or_else(|_invalid| value.clone(), |it| json!(it.to_string().replace(',', ":"))),
+        (_, Form::Segment, _) => Bounds::of_segment(value).map_or_else(
+            |_invalid| value.clone(),
+            |bounds| json!(bounds.to_string().replace(',', ":")),
+        ),
         (_, Form::Sequence, _) => match Bounds::of_sequence(value) {
             Ok(Some(bounds)) => json!(bounds.to_string()),
             Ok(None) | Err(_) => value.clone(),
         },
-        ("scenarios", ..) => each(scenario),
-        ("thresholds", ..) => each(conditions),
+
+        ("scenarios", ..) => map_sorted(value, scenario),
+        ("thresholds", ..) => map_sorted(value, conditions),
         ("tlsVersion", _, Value::String(_)) => json!({ "min": value, "max": value }),
         ("systemTags", _, Value::Array(tags)) => {
             let mut tags = tags.clone();
@@ -89,10 +89,21 @@ fn option(key: &str, form: Form, value: &Value) -> Value {
     }
 }
 
+/// Applies `describe` to each value of an object, and sorts its keys.
+fn map_sorted(value: &Value, describe: fn(&Value) -> Value) -> Value {
+    let Value::Object(entries) = value else { return value.clone() };
+    let mut described: Values =
+        entries.iter().map(|(name, entry)| (name.clone(), describe(entry))).collect();
+    described.sort_keys();
+    Value::Object(described)
+}
+
+/// Writes a scenario with all keys of its executor.
 fn scenario(value: &Value) -> Value {
     let Some(mut fields) = value.as_object().cloned() else { return value.clone() };
-    let mut keys = [KEYS, keys_of(value["executor"].as_str().unwrap_or_default())].concat();
-    recase(&mut fields, &keys);
+    let mut keys =
+        [COMMON_KEYS, executor_keys(value["executor"].as_str().unwrap_or_default())].concat();
+    normalize_case(&mut fields, &keys);
     keys.retain(|key| *key != "options" || fields.contains_key("options"));
     if value["executor"] == "externally-controlled" && !fields.contains_key("maxVUs") {
         fields.insert("maxVUs".to_owned(), value["vus"].clone());
@@ -100,6 +111,7 @@ fn scenario(value: &Value) -> Value {
     with_keys(&Value::Object(fields), &keys)
 }
 
+/// Writes the thresholds of a metric as a list. Only those that abort the test remain objects.
 fn conditions(value: &Value) -> Value {
     let condition = |condition: &Value| match condition.get("threshold") {
         Some(text) if condition["abortOnFail"] == true => json!({
@@ -114,6 +126,7 @@ fn conditions(value: &Value) -> Value {
     all.iter().map(condition).collect()
 }
 
+/// Returns an object with exactly these keys, in this order.
 fn with_keys(value: &Value, keys: &[&str]) -> Value {
     keys.iter().map(|&key| (key, field(key, &value[key]))).collect()
 }
@@ -121,24 +134,20 @@ fn with_keys(value: &Value, keys: &[&str]) -> Value {
 fn field(key: &str, value: &Value) -> Value {
     let shown = match (key, value) {
         ("stages", Value::Array(stages)) => {
-            Ok(stages.iter().map(|stage| with_keys(stage, &["duration", "target"])).collect())
+            Some(stages.iter().map(|stage| with_keys(stage, &["duration", "target"])).collect())
         }
-        _ if TIMES.contains(&key) => time(value).map(|time| json!(duration(time))),
-        (_, Value::String(text)) if COUNTS.contains(&key) => Form::Count.of_variable(text),
-        _ => Ok(value.clone()),
+        _ if TIMES.contains(&key) => parse_duration(value).ok().map(|time| json!(duration(time))),
+        (_, Value::String(text)) if COUNTS.contains(&key) => Form::Count.of_variable(text).ok(),
+        _ => None,
     };
     // Keep invalid values, so that the run that reads them reports the error.
-    shown.unwrap_or_else(|_invalid| value.clone())
+    shown.unwrap_or_else(|| value.clone())
 }
 
 /// A duration as Go writes it: `1h0m0s`, `1.5s`, `250ms`.
 pub(crate) fn duration(time: Duration) -> String {
-    let decimal = |nanos: u128, digits: usize| {
-        let text = format!("{nanos:0>width$}", width = digits + 1);
-        let (whole, decimals) = text.split_at(text.len() - digits);
-        format!("{whole}.{}", decimals.trim_end_matches('0')).trim_end_matches('.').to_owned()
-    };
-    let (nanos, minutes) = (time.as_nanos(), time.as_secs() / 60);
+    let nanos = time.as_nanos();
+    let minutes = time.as_secs() / 60;
     let seconds = decimal(nanos % 60_000_000_000, 9);
     match nanos {
         1..1_000 => format!("{nanos}ns"),
@@ -150,4 +159,12 @@ pub(crate) fn duration(time: Duration) -> String {
     }
 }
 
-pub(crate) const TREND_STATS: &[&str] = &["avg", "min", "med", "max", "p(90)", "p(95)"];
+/// Writes `number` with a decimal point before its last `digits`, and without trailing zeros.
+fn decimal(number: u128, digits: usize) -> String {
+    let text = format!("{number:0>width$}", width = digits + 1);
+    let (whole, decimals) = text.split_at(text.len() - digits);
+    match decimals.trim_end_matches('0') {
+        "" => whole.to_owned(),
+        decimals => format!("{whole}.{decimals}"),
+    }
+}

@@ -5,8 +5,28 @@ use std::time::Duration;
 use hyperscale_plan::units;
 use serde_json::Value;
 
-/// Parses a duration: text such as `1m30s`, or a number of milliseconds.
-pub(crate) fn time(value: &Value) -> Result<Duration, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("invalid duration {0}")]
+pub struct InvalidDuration(Value);
+
+/// An invalid duration, with the name of the option that has it.
+#[derive(Debug, thiserror::Error)]
+#[error("{name}: {cause}")]
+pub struct InvalidDurationOption {
+    name: &'static str,
+    cause: InvalidDuration,
+}
+
+/// Like [`parse_duration`], with an error that names the option.
+pub(crate) fn parse_duration_option(
+    name: &'static str,
+    value: &Value,
+) -> Result<Duration, InvalidDurationOption> {
+    parse_duration(value).map_err(|cause| InvalidDurationOption { name, cause })
+}
+
+/// Parses a duration: a string such as `1m30s`, or a number of milliseconds.
+pub(crate) fn parse_duration(value: &Value) -> Result<Duration, InvalidDuration> {
     let parsed = match value {
         Value::Number(number) => {
             number.as_f64().and_then(|ms| Duration::try_from_secs_f64(ms / 1e3).ok())
@@ -18,5 +38,5 @@ pub(crate) fn time(value: &Value) -> Result<Duration, String> {
         },
         _ => None,
     };
-    parsed.ok_or_else(|| format!("invalid duration {value}"))
+    parsed.ok_or_else(|| InvalidDuration(value.clone()))
 }

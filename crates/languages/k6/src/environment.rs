@@ -1,13 +1,11 @@
 //! Which environment variables a script gets.
 //!
-//! Those that its code names travel with the test. A script that may compute names also gets all
+//! Those that its code names are sent with the test. A script that may compute names also gets all
 //! others if it runs on this machine. For a cluster, it gets only their names, to report a miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_script::Bundle;
-
-use crate::settings::Settings;
 
 /// How a script uses `__ENV`, as far as its code shows.
 #[derive(Debug, Default)]
@@ -30,44 +28,58 @@ impl Usage {
         };
         let upper = code.split(|char| !is_part(char)).filter(is_upper);
         let quoted = code.split(['"', '\'', '`']).filter(|word| word.chars().all(is_part));
-        self.names.extend(upper.chain(quoted).filter(|it| it.len() > 1).map(str::to_owned));
+        self.names.extend(upper.chain(quoted).filter(|word| word.len() > 1).map(str::to_owned));
     }
 }
 
 /// The values of `__ENV`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Variables {
-    /// Those of `-e`, and those that the script names.
+    /// The variables of `-e`, and those that the script names.
     pub(crate) named: BTreeMap<String, String>,
-    /// The others of the environment, if the script may read them.
+    /// The rest of the environment, if the script may compute names.
     pub(crate) others: BTreeMap<String, String>,
 }
 
 impl Variables {
-    /// `named` has those of an archive.
-    pub(crate) fn of(
-        settings: &Settings,
+    /// Collects the variables. The environment overrides those of an archive, and `-e` overrides
+    /// both.
+    pub(crate) fn new(
+        archived: BTreeMap<String, String>,
+        environment: &BTreeMap<String, String>,
+        from_flags: &BTreeMap<String, String>,
         usage: &Usage,
-        mut named: BTreeMap<String, String>,
     ) -> Self {
-        let (system, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            settings.system.clone().into_iter().partition(|(name, _)| usage.names.contains(name));
-        named.extend(system.into_iter().chain(settings.env.clone()));
+        let (used, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            environment.clone().into_iter().partition(|(name, _)| usage.names.contains(name));
+
+        let mut named = archived;
+        named.extend(used);
+        named.extend(from_flags.clone());
         others.retain(|name, _| usage.reads_any && !named.contains_key(name));
         Self { named, others }
     }
 
-    /// Those that the VUs get.
-    pub(crate) fn for_vus(&self, is_local: bool) -> BTreeMap<String, String> {
-        let others = self.others.clone().into_iter().filter(|_| is_local);
-        others.chain(self.named.clone()).collect()
+    /// Returns the variables of code that runs on this machine.
+    pub(crate) fn all(&self) -> BTreeMap<String, String> {
+        self.others.clone().into_iter().chain(self.named.clone()).collect()
     }
 
-    /// Whether a script may look for a variable in a list or a copy of `__ENV`: its name starts with
-    /// a word such as `HEADER_`, or it is a word or a value followed by a word such as `_HOST`.
+    /// Returns the variables that the VUs get.
+    pub(crate) fn for_vus(&self, is_local: bool) -> BTreeMap<String, String> {
+        if is_local { self.all() } else { self.named.clone() }
+    }
+
+    /// Whether a script may look for a variable in a list or a copy of `__ENV`: its name starts
+    /// with a word such as `HEADER_`, or it is a word or a value followed by a word such as
+    /// `_HOST`.
     fn is_likely(&self, name: &str, usage: &Usage) -> bool {
         let is_known = |start: &str| {
-            usage.names.iter().chain(self.named.values()).any(|it| it.eq_ignore_ascii_case(start))
+            usage
+                .names
+                .iter()
+                .chain(self.named.values())
+                .any(|word| word.eq_ignore_ascii_case(start))
         };
         name.match_indices('_').any(|(at, _)| {
             (at > 1 && usage.names.contains(&name[..=at]))
@@ -75,11 +87,12 @@ impl Variables {
         })
     }
 
-    /// Tells a bundle which variables it lacks.
-    pub(crate) fn guard(&self, bundle: &mut Bundle, usage: &Usage, is_local: bool) {
+    /// Lists in the bundle the variables that its VUs do not get, so that they can report a miss.
+    pub(crate) fn record_withheld(&self, bundle: &mut Bundle, usage: &Usage, is_local: bool) {
         let environment = &mut bundle.environment;
         environment.is_guarded = usage.reads_any || usage.writes;
-        environment.withheld = self.others.keys().filter(|_| !is_local).cloned().collect();
+        environment.withheld =
+            if is_local { Vec::new() } else { self.others.keys().cloned().collect() };
         let likely = environment.withheld.iter().filter(|name| self.is_likely(name, usage));
         environment.likely = likely.cloned().collect();
     }

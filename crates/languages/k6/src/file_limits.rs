@@ -7,7 +7,7 @@ const TOTAL_BYTES_MAX: usize = 256 << 20;
 
 /// A file that a script cannot use.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum FileLimitError {
+pub enum FileLimitError {
     #[error("cannot use the file `{path}`: {size}; split it, or use a smaller file")]
     Upload { path: String, size: FileTooLarge },
     #[error(

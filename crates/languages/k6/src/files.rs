@@ -11,12 +11,19 @@ use oxc_resolver::{FileMetadata, FileSystem, FileSystemOs, ResolveError};
 /// Virtual folder of uploaded files. It is not `/`, so that `../a.js` differs from `a.js`.
 const FOLDER: &str = "/upload";
 
+/// Two uploaded files have the same path.
+#[derive(Debug, thiserror::Error)]
+#[error("two files have the path `{path}`; rename or remove one")]
+pub struct DuplicatePath {
+    path: String,
+}
+
 /// The files that a script can import and open.
 #[derive(Debug, Clone, Default)]
 pub struct Files {
-    /// Scripts import each as `hyperscale/NAME`.
+    /// The protocols, which scripts import as `hyperscale/NAME`.
     pub protocols: Registry,
-    /// If set, no other file exists.
+    /// The uploaded files by absolute path. If set, no other file exists.
     sent: Option<Arc<BTreeMap<PathBuf, Vec<u8>>>>,
 }
 
@@ -31,15 +38,16 @@ impl Files {
     ///
     /// # Errors
     ///
-    /// Returns the first path that names the same file as an earlier one.
+    /// If a path names the same file as an earlier one.
+    // RENAME: in_memory
     pub fn only(
         protocols: Registry,
         files: impl IntoIterator<Item = (String, Vec<u8>)>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, DuplicatePath> {
         let mut sent = BTreeMap::new();
         for (path, bytes) in files {
             if sent.insert(absolute(Path::new(&path)), bytes).is_some() {
-                return Err(path);
+                return Err(DuplicatePath { path });
             }
         }
         Ok(Self { protocols, sent: Some(Arc::new(sent)) })
@@ -95,8 +103,11 @@ impl FileSystem for Files {
         let Some(sent) = &self.sent else { return FileSystemOs::metadata(path) };
         let path = absolute(path);
         // The contents of a folder sort directly after it.
-        let first = sent.range(path.clone()..).next().filter(|(it, _)| it.starts_with(&path));
-        let is_file = *first.ok_or_else(not_sent)?.0 == path;
+        let (first, _) = sent.range(path.clone()..).next().ok_or_else(not_sent)?;
+        if !first.starts_with(&path) {
+            return Err(not_sent());
+        }
+        let is_file = *first == path;
         Ok(FileMetadata::new(is_file, !is_file, false))
     }
 
@@ -123,6 +134,7 @@ fn not_sent() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "it was not sent with the test")
 }
 
+/// Resolves a path against the virtual folder, and removes `.` and `..`.
 fn absolute(path: &Path) -> PathBuf {
     let mut whole = PathBuf::from(FOLDER);
     for part in path.components() {

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde_json::{Map, Value, json};
 
-use crate::duration::time;
-use crate::segment_bounds::Bounds;
+use crate::duration::{InvalidDuration, parse_duration};
+use crate::segment_bounds::{Bounds, BoundsError};
 
 /// Maximum number of addresses in `--local-ips`, because the plan lists each one.
 const ADDRESSES_MAX: u128 = 65_536;
@@ -15,11 +15,11 @@ const ADDRESSES_MAX: u128 = 65_536;
 pub enum Form {
     /// `true` or `false`.
     Switch,
-    /// A whole number.
+    /// A number from 0.
     Count,
     /// A duration.
     Time,
-    /// Any text.
+    /// Any string.
     Text,
     /// One of these words.
     OneOf(&'static [&'static str]),
@@ -47,13 +47,64 @@ pub enum Form {
     Structure,
 }
 
+/// A value that does not have the syntax of its setting.
+#[derive(Debug, thiserror::Error)]
+pub enum FormError {
+    /// The text of a flag or a variable cannot be parsed.
+    #[error("expected {expected}, not `{text}`")]
+    Syntax {
+        /// A description of the valid values.
+        expected: &'static str,
+        /// What was given.
+        text: String,
+    },
+    /// A JSON value has the wrong type or content.
+    #[error("expected {expected}, not {value}")]
+    Mismatch {
+        /// A description of the valid values.
+        expected: String,
+        /// What was given.
+        value: Value,
+    },
+    /// An item lacks its name or its value.
+    #[error("expected NAME{separator}VALUE, not `{text}`")]
+    Pair {
+        /// The character between a name and its value.
+        separator: char,
+        /// What was given.
+        text: String,
+    },
+    /// A duration in a flag is a bare number.
+    #[error("`{0}` has no unit; write {0}s")]
+    NoUnit(String),
+    /// A stage is not `DURATION:VUS`.
+    #[error("invalid stages `{0}`; write 10s:20,1m:0")]
+    Stages(String),
+    /// The ranges and networks have too many addresses together.
+    #[error("expected at most {ADDRESSES_MAX} addresses")]
+    TooManyAddresses,
+    /// A duration is invalid.
+    #[error(transparent)]
+    Duration(InvalidDuration),
+    /// An execution segment or a sequence of them is invalid.
+    #[error(transparent)]
+    Bounds(BoundsError),
+}
+
+impl FormError {
+    fn syntax(expected: &'static str, text: &str) -> Self {
+        Self::Syntax { expected, text: text.to_owned() }
+    }
+}
+
 impl Form {
     /// Parses a flag from the text of each of its occurrences.
     ///
     /// # Errors
     ///
-    /// Returns a message with the expected syntax.
-    pub fn of_flag(self, texts: &[&str]) -> Result<Value, String> {
+    /// If the text does not have this form.
+    // RENAME: parse_flag
+    pub fn of_flag(self, texts: &[&str]) -> Result<Value, FormError> {
         let last = texts.last().copied().unwrap_or_default();
         let value = match self {
             Self::Each => json!(texts),
@@ -61,7 +112,7 @@ impl Form {
             Self::Tags => pairs(texts.iter().copied(), '=')?,
             // In a variable, a bare number would mean milliseconds.
             Self::Time if last != "0" && last.parse::<f64>().is_ok() => {
-                return Err(format!("`{last}` has no unit; write {last}s"));
+                return Err(FormError::NoUnit(last.to_owned()));
             }
             _ => self.of_variable(last)?,
         };
@@ -73,17 +124,18 @@ impl Form {
     /// # Errors
     ///
     /// If the text cannot be parsed.
-    pub fn of_variable(self, text: &str) -> Result<Value, String> {
+    // RENAME: parse_variable
+    pub fn of_variable(self, text: &str) -> Result<Value, FormError> {
         let parts = || text.split(',').map(str::trim).filter(|part| !part.is_empty());
         match self {
             Self::Switch => match text.trim().to_ascii_lowercase().as_str() {
                 "1" | "t" | "true" => Ok(json!(true)),
                 "0" | "f" | "false" => Ok(json!(false)),
-                _ => Err(format!("expected true or false, not `{text}`")),
+                _ => Err(FormError::syntax("true or false", text)),
             },
             Self::Count => serde_json::from_str(text.trim())
                 .map(Value::Number)
-                .map_err(|_other| format!("expected a number, not `{text}`")),
+                .map_err(|_other| FormError::syntax("a number", text)),
             Self::List | Self::Each | Self::Networks | Self::Stats => Ok(parts().collect()),
             Self::Addresses => Ok(json!(addresses(parts())?)),
             Self::Stages => stages(text),
@@ -99,51 +151,66 @@ impl Form {
     }
 
     /// Validates a value against this form.
-    pub(crate) fn check(self, value: &Value) -> Result<(), String> {
-        let all = |is_good: fn(&str) -> bool| {
-            let is_good = |item: &Value| item.as_str().is_some_and(is_good);
-            value.as_array().is_some_and(|items| items.iter().all(is_good))
-        };
-        let text = value.as_str();
-        let (fits, expected) = match self {
-            Self::Switch => (value.is_boolean(), "true or false".to_owned()),
-            Self::Count => (value.as_f64() >= Some(0.0), "a number from 0".to_owned()),
-            Self::Time => return time(value).map(drop),
-            Self::Text => (text.is_some(), "text".to_owned()),
-            Self::OneOf(words) => (
-                text.is_some_and(|text| text.is_empty() || words.contains(&text)),
-                words.join(" or "),
-            ),
-            Self::List | Self::Each | Self::Addresses => (all(|_| true), "a list".to_owned()),
-            Self::Networks => {
-                (all(|it| network(it).is_some()), "networks such as 10.0.0.0/8".to_owned())
+    pub(crate) fn check(self, value: &Value) -> Result<(), FormError> {
+        let require = |is_valid: bool, expected: &str| {
+            if is_valid {
+                return Ok(());
             }
-            Self::Stats => (all(is_stat), "avg, min, med, max, count or p(N)".to_owned()),
-            Self::Stages => (value.is_array(), "a list of stages".to_owned()),
-            Self::Tags => (value.is_object(), "an object".to_owned()),
-            Self::Dns => {
-                let is_known = |key: &String| ["ttl", "select", "policy"].contains(&key.as_str());
-                let fits = value.as_object().is_some_and(|all| all.keys().all(is_known));
-                (fits, "ttl, select and policy".to_owned())
-            }
-            Self::Segment => return Bounds::of_segment(value).map(drop),
-            Self::Sequence => return Bounds::of_sequence(value).map(drop),
-            Self::Structure => return Ok(()),
+            Err(FormError::Mismatch { expected: expected.to_owned(), value: value.clone() })
         };
-        if fits { Ok(()) } else { Err(format!("expected {expected}, not {value}")) }
+
+        match self {
+            Self::Switch => require(value.is_boolean(), "true or false"),
+            Self::Count => require(value.as_f64() >= Some(0.0), "a number from 0"),
+            Self::Time => parse_duration(value).map(drop).map_err(FormError::Duration),
+            Self::Text => require(value.is_string(), "a string"),
+            Self::OneOf(words) => {
+                // An empty string selects the default.
+                let is_allowed = |text: &str| text.is_empty() || words.contains(&text);
+                require(value.as_str().is_some_and(is_allowed), &words.join(" or "))
+            }
+
+            Self::List | Self::Each | Self::Addresses => {
+                require(is_list_of(value, |_| true), "a list")
+            }
+            Self::Networks => require(is_list_of(value, is_network), "networks such as 10.0.0.0/8"),
+            Self::Stats => require(is_list_of(value, is_stat), "avg, min, med, max, count or p(N)"),
+            Self::Stages => require(value.is_array(), "a list of stages"),
+
+            Self::Tags => require(value.is_object(), "an object"),
+            Self::Dns => require(is_dns_object(value), "ttl, select and policy"),
+            Self::Segment => Bounds::of_segment(value).map(drop).map_err(FormError::Bounds),
+            Self::Sequence => Bounds::of_sequence(value).map(drop).map_err(FormError::Bounds),
+            Self::Structure => Ok(()),
+        }
     }
+}
+
+/// Whether a value is a list of strings that are all valid.
+fn is_list_of(value: &Value, is_valid: fn(&str) -> bool) -> bool {
+    let Value::Array(items) = value else { return false };
+    items.iter().all(|item| item.as_str().is_some_and(is_valid))
+}
+
+fn is_dns_object(value: &Value) -> bool {
+    let Value::Object(dns) = value else { return false };
+    dns.keys().all(|key| ["ttl", "select", "policy"].contains(&key.as_str()))
+}
+
+fn is_network(text: &str) -> bool {
+    AddressRange::parse_network(text).is_some()
 }
 
 fn is_stat(text: &str) -> bool {
     hyperscale_metrics::Aggregate::of_trend_stat(text).is_some()
 }
 
-fn pairs<'a>(texts: impl Iterator<Item = &'a str>, sign: char) -> Result<Value, String> {
-    let pair = |text: &str| match text.split_once(sign) {
+fn pairs<'a>(texts: impl Iterator<Item = &'a str>, separator: char) -> Result<Value, FormError> {
+    let pair = |text: &str| match text.split_once(separator) {
         Some((name, value)) if !name.is_empty() && !value.is_empty() => {
             Ok((name.trim().to_owned(), json!(value.trim())))
         }
-        Some(_) | None => Err(format!("expected NAME{sign}VALUE, not `{text}`")),
+        Some(_) | None => Err(FormError::Pair { separator, text: text.to_owned() }),
     };
     texts.map(pair).collect::<Result<Map<_, _>, _>>().map(Value::Object)
 }
@@ -153,13 +220,14 @@ fn pairs<'a>(texts: impl Iterator<Item = &'a str>, sign: char) -> Result<Value, 
 /// # Errors
 ///
 /// If a stage is not `DURATION:VUS`.
-pub fn stages(text: &str) -> Result<Value, String> {
+// RENAME: parse_stages
+pub fn stages(text: &str) -> Result<Value, FormError> {
     let stage = |stage: &str| {
         let (duration, target) = stage.trim().split_once(':')?;
         Some(json!({ "duration": duration, "target": target.trim().parse::<u64>().ok()? }))
     };
     let all: Option<Vec<Value>> = text.split(',').map(stage).collect();
-    all.map(Value::Array).ok_or_else(|| format!("invalid stages `{text}`; write 10s:20,1m:0"))
+    all.map(Value::Array).ok_or_else(|| FormError::Stages(text.to_owned()))
 }
 
 fn number_of(address: IpAddr) -> u128 {
@@ -169,41 +237,64 @@ fn number_of(address: IpAddr) -> u128 {
     }
 }
 
-/// Parses a network such as `10.0.0.0/8` into its address, and its first and last address as
-/// numbers.
-fn network(text: &str) -> Option<(IpAddr, u128, u128)> {
-    let (address, prefix) = text.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    let free = (if address.is_ipv4() { 32u32 } else { 128 }).checked_sub(prefix.parse().ok()?)?;
-    let mask = 1u128.checked_shl(free).map_or(u128::MAX, |size| size - 1);
-    Some((address, number_of(address) & !mask, number_of(address) | mask))
+/// Consecutive IP addresses as numbers, including both ends.
+struct AddressRange {
+    is_ipv4: bool,
+    first: u128,
+    last: u128,
 }
 
-fn addresses<'a>(blocks: impl Iterator<Item = &'a str>) -> Result<Vec<IpAddr>, String> {
-    let range = |block: &str| {
-        if let Some((address, first, last)) = network(block) {
-            // Skip the network and broadcast addresses of IPv4.
-            let margin = u128::from(address.is_ipv4() && last - first > 1);
-            return Some((address, first + margin, last - margin));
+impl AddressRange {
+    /// Parses a network such as `10.0.0.0/8`.
+    fn parse_network(text: &str) -> Option<Self> {
+        let (address, prefix) = text.split_once('/')?;
+        let address: IpAddr = address.parse().ok()?;
+        let is_ipv4 = address.is_ipv4();
+
+        let address_bits: u32 = if is_ipv4 { 32 } else { 128 };
+        let host_bits = address_bits.checked_sub(prefix.parse().ok()?)?;
+        let host_mask = 1u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1);
+        let number = number_of(address);
+        Some(Self { is_ipv4, first: number & !host_mask, last: number | host_mask })
+    }
+
+    /// Parses a network, `FIRST-LAST` or a single address into the addresses that a host can have.
+    fn parse_hosts(text: &str) -> Option<Self> {
+        if let Some(mut network) = Self::parse_network(text) {
+            // Skip the network and broadcast addresses of IPv4, which /31 and /32 do not have.
+            if network.is_ipv4 && network.last - network.first > 1 {
+                network.first += 1;
+                network.last -= 1;
+            }
+            return Some(network);
         }
-        let (first, last) = block.split_once('-').unwrap_or((block, block));
-        let (first, last): (IpAddr, IpAddr) = (first.parse().ok()?, last.parse().ok()?);
-        (first.is_ipv4() == last.is_ipv4() && first <= last)
-            .then(|| (first, number_of(first), number_of(last)))
-    };
-    let mut all = Vec::new();
-    for block in blocks {
-        let (sample, first, last) = range(block)
-            .ok_or_else(|| format!("expected an address, a range or a network, not `{block}`"))?;
-        if (last - first).saturating_add(all.len() as u128) >= ADDRESSES_MAX {
-            return Err(format!("expected at most {ADDRESSES_MAX} addresses"));
+
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        let first: IpAddr = first.parse().ok()?;
+        let last: IpAddr = last.parse().ok()?;
+        if first.is_ipv4() != last.is_ipv4() || first > last {
+            return None;
         }
-        all.extend((first..=last).map(|number| match u32::try_from(number) {
-            Ok(bits) if sample.is_ipv4() => IpAddr::V4(Ipv4Addr::from_bits(bits)),
+        Some(Self { is_ipv4: first.is_ipv4(), first: number_of(first), last: number_of(last) })
+    }
+}
+
+/// Lists every address of the items of `--local-ips`.
+fn addresses<'a>(items: impl Iterator<Item = &'a str>) -> Result<Vec<IpAddr>, FormError> {
+    let mut addresses = Vec::new();
+    for item in items {
+        let AddressRange { is_ipv4, first, last } = AddressRange::parse_hosts(item)
+            .ok_or_else(|| FormError::syntax("an address, a range or a network", item))?;
+        if (last - first).saturating_add(addresses.len() as u128) >= ADDRESSES_MAX {
+            return Err(FormError::TooManyAddresses);
+        }
+
+        addresses.extend((first..=last).map(|number| match u32::try_from(number) {
+            Ok(bits) if is_ipv4 => IpAddr::V4(Ipv4Addr::from_bits(bits)),
             Ok(_) | Err(_) => IpAddr::V6(Ipv6Addr::from_bits(number)),
         }));
     }
-    Ok(all)
+    Ok(addresses)
 }
 
 #[cfg(test)]
@@ -215,7 +306,7 @@ mod tests {
         let expected =
             json!([{ "duration": "10s", "target": 20 }, { "duration": "1m", "target": 0 }]);
         assert_eq!(stages("10s:20, 1m:0").unwrap(), expected);
-        assert!(stages("10s").unwrap_err().contains("10s:20"));
+        assert!(stages("10s").unwrap_err().to_string().contains("10s:20"));
     }
 
     #[test]
@@ -223,7 +314,7 @@ mod tests {
         let read = |text| Form::Addresses.of_variable(text);
 
         let expected = json!(["::1", "127.0.0.8", "127.0.0.9", "127.0.1.1", "127.0.1.2"]);
-        assert_eq!(read("::1,127.0.0.8-127.0.0.9,127.0.1.0/30"), Ok(expected));
+        assert_eq!(read("::1,127.0.0.8-127.0.0.9,127.0.1.0/30").unwrap(), expected);
         for bad in ["::/0", "127.0.0.9-127.0.0.8", "127.0.0.1-::1", "127.0.0.1/33"] {
             assert!(read(bad).is_err(), "{bad}");
         }

@@ -1,329 +1,105 @@
 //! Runs a script's init code once to discover its options, functions, metrics, and opened files.
+//!
+//! The same kind of VU, which runs on the client and records no metrics, also calls functions such
+//! as `handleSummary()`.
 
-use std::cell::{Cell, RefCell};
+mod host;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_script::{
-    Ask, Bundle, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits,
-    Next, Operation, Place, Program, Reply, ScenarioInfo, SharedArrays, Tags, Thrown, Vu,
+    Ask, Bundle, HttpRequest, Level, LoadError, Next, Operation, Program, RealmError, Reply,
+    SharedArrays, Thrown, Vu,
 };
 use serde_json::Value;
 
-use crate::CompileError;
-use crate::archive::within;
+use self::host::Inspector;
+pub use self::host::ScriptIo;
+pub(crate) use self::host::{CustomMetric, Disk};
 use crate::bundle::ComputedImports;
-use crate::file_limits::{FileLimitError, check_total, check_upload};
-use crate::files::Files;
+use crate::file_limits::FileLimitError;
 
-/// Maximum number of lines that the functions of `SharedArray`s can log.
-const LOG_LINES_MAX: usize = 1_000;
+/// Why code that runs on the client has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    #[error(transparent)]
+    Realm(#[from] RealmError),
+    #[error(transparent)]
+    Start(#[from] std::io::Error),
+    #[error("{0}")]
+    Thrown(Thrown),
+    #[error(transparent)]
+    InvalidResult(#[from] serde_json::Error),
+}
+
+/// Why the init code prevents the test.
+pub(crate) enum InitError {
+    Failed(RunError),
+    /// The code called `exec.test.abort()` with this message.
+    Aborted(String),
+    FileLimit(FileLimitError),
+}
 
 /// The results of running a script's init code.
 #[derive(Debug, Default)]
 pub(crate) struct Inspection {
+    /// The exported `options`, or `null`.
     pub(crate) options: Value,
     /// Functions that it exports.
     pub(crate) functions: Vec<String>,
-    /// Its metrics: name, kind, and whether the values are times.
-    pub(crate) metrics: Vec<(String, Kind, bool)>,
-    /// Contents by `module`, a line break, and the path as the script has it.
+    pub(crate) metrics: Vec<CustomMetric>,
+    /// The contents of the opened files. A key is the name of the calling module, a line break, and
+    /// the argument of `open()`.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// Resolved path of each file, under the same keys.
     pub(crate) paths: BTreeMap<String, PathBuf>,
     /// The keys of the files that it opens outside of the function of a `SharedArray`.
     pub(crate) opened_by_vus: BTreeSet<String>,
-    /// Whether its init code has left calls to a worker.
+    /// Whether the init code makes network calls, which only a worker can do.
     pub(crate) needs_network: bool,
     pub(crate) arrays: Arc<SharedArrays>,
-    /// What those functions have logged. No VU calls them again.
+    /// What the functions of the arrays have logged. No VU calls them again.
     pub(crate) log_of_arrays: Vec<(Level, String)>,
 }
 
-/// Where the files of a script are.
-#[derive(Debug, Default)]
-pub(crate) struct Disk {
-    /// The folder of each module that is a file.
-    pub(crate) folders: BTreeMap<String, PathBuf>,
-    /// The folder that corresponds to `/`, if the script is in an archive.
-    pub(crate) root: Option<PathBuf>,
-    pub(crate) files: Files,
-    /// Whether the files that VUs open will be sent to workers, which limits their size.
-    pub(crate) is_uploaded: bool,
-}
-
-impl Disk {
-    fn place(&self, folder: &Path, path: &str) -> PathBuf {
-        let path = folder.join(path);
-        match &self.root {
-            Some(root) => within(root, path.strip_prefix(root).unwrap_or(&path)),
-            None => path,
-        }
-    }
-}
-
-/// The services available to a script that runs outside of any load.
-pub trait ScriptIo {
-    /// Sends a request and follows redirects.
-    fn send(&self, request: HttpRequest) -> HttpResponse;
-    /// Writes a line of the script's console output.
-    fn log(&self, text: &str);
-}
-
-/// The host of a VU outside of any load. As in k6, all counters except the VU number are 0.
-#[derive(Default)]
-struct Inspector {
-    vu: u64,
-    /// The message of `exec.test.abort()`.
-    aborted: RefCell<Option<String>>,
-    /// A file that workers cannot get. It fails the test even if the script catches the exception.
-    refused_file: RefCell<Option<FileLimitError>>,
-    outside: Option<Rc<dyn ScriptIo>>,
-    disk: Disk,
-    paths: RefCell<BTreeMap<String, PathBuf>>,
-    lacking: RefCell<ComputedImports>,
-    entry: String,
-    limits: Limits,
-    metrics: RefCell<Vec<(String, Kind, bool)>>,
-    files: RefCell<BTreeMap<String, Vec<u8>>>,
-    secrets: BTreeMap<String, String>,
-    is_building: Cell<bool>,
-    needs_network: Cell<bool>,
-    opened_by_vus: RefCell<BTreeSet<String>>,
-    log_of_arrays: RefCell<Vec<(Level, String)>>,
-}
-
-impl Inspector {
-    fn new(bundle: &Bundle, variables: &BTreeMap<String, String>) -> Self {
-        Self { entry: bundle.entry.clone(), secrets: variables.clone(), ..Self::default() }
-    }
-
-    /// Reads the first readable file among the places that `path` can mean.
-    fn read_first(&self, path: &str, places: &[PathBuf]) -> Result<(PathBuf, Vec<u8>), String> {
-        for place in places {
-            let Ok(size) = self.disk.files.size(place) else { continue };
-            self.check_size(path, size).map_err(|error| error.to_string())?;
-
-            let Ok(bytes) = self.disk.files.read(place) else { continue };
-            // The size of a pipe is known only now.
-            self.check_size(path, bytes.len() as u64).map_err(|error| error.to_string())?;
-            return Ok((place.clone(), bytes));
-        }
-
-        let tried: Vec<_> = places.iter().map(|place| place.display().to_string()).collect();
-        Err(format!("open(): cannot read {path:?}: there is no {}", tried.join(", nor ")))
-    }
-
-    fn check_size(&self, path: &str, bytes: u64) -> Result<(), FileLimitError> {
-        let opened_bytes: usize = self.files.borrow().values().map(Vec::len).sum();
-        check_total(path, bytes, opened_bytes)?;
-
-        // Workers can get a `SharedArray` without the file that it was built from.
-        if !self.disk.is_uploaded || self.is_building.get() {
-            return Ok(());
-        }
-        check_upload(path, bytes)
-            .inspect_err(|error| *self.refused_file.borrow_mut() = Some(error.clone()))
-    }
-
-    /// Classifies a failure of the init code as an abort or an exception.
-    fn failure(&self, why: String) -> CompileError {
-        self.aborted.take().map_or(CompileError::Code(why), CompileError::Aborted)
-    }
-}
-
-impl Host for Inspector {
-    fn place(&self) -> Place {
-        Place { vu: self.vu, ..Place::default() }
-    }
-
-    fn scenario(&self) -> ScenarioInfo {
-        ScenarioInfo::default()
-    }
-
-    fn instance(&self) -> InstanceInfo {
-        InstanceInfo::default()
-    }
-
-    fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, HostError> {
-        let mut metrics = self.metrics.borrow_mut();
-        metrics.push((name.to_owned(), kind, is_time));
-        Ok(metrics.len() - 1)
-    }
-
-    fn record(&self, _: usize, _: f64, _: &Tags<'_>) {}
-
-    fn check(&self, _: &str, _: bool, _: &Tags<'_>) {}
-
-    fn group_ended(&self, _: f64, _: &Tags<'_>) {}
-
-    fn log(&self, level: Level, text: &str) {
-        // Output during inspection is dropped: the VUs log it again.
-        if let Some(outside) = self.outside.as_ref().filter(|_| level > Level::Debug) {
-            outside.log(text);
-        }
-        let mut lines = self.log_of_arrays.borrow_mut();
-        if self.is_building.get() && level > Level::Debug && lines.len() < LOG_LINES_MAX {
-            lines.push((level, text.to_owned()));
-        }
-    }
-
-    fn leaves_to_workers(&self) -> bool {
-        self.needs_network.set(true);
-        true
-    }
-
-    fn on_building(&self, is_building: bool) {
-        self.is_building.set(is_building);
-    }
-
-    fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
-        let name = format!("{module}\n{path}");
-        if !self.is_building.get() {
-            self.opened_by_vus.borrow_mut().insert(name.clone());
-        }
-        if let Some(known) = self.files.borrow().get(&name) {
-            return Ok(known.clone());
-        }
-        let relative = path.strip_prefix("file://").unwrap_or(path);
-        // Relative to the module that opens it, or else to the script.
-        let folders =
-            [module, &self.entry].into_iter().filter_map(|name| self.disk.folders.get(name));
-        let mut tried: Vec<PathBuf> =
-            folders.map(|folder| self.disk.place(folder, relative)).collect();
-        tried.dedup();
-        let (found, bytes) = self.read_first(path, &tried)?;
-        self.paths.borrow_mut().insert(name.clone(), found);
-        self.files.borrow_mut().insert(name, bytes.clone());
-        Ok(bytes)
-    }
-
-    fn lacks_module(&self, module: &str, wanted: &str) {
-        self.lacking.borrow_mut().insert((module.to_owned(), wanted.to_owned()));
-    }
-
-    fn secret(&self, name: &str) -> Option<String> {
-        self.secrets.get(name).cloned()
-    }
-
-    fn options(&self) -> String {
-        "{}".to_owned()
-    }
-
-    fn abort(&self, why: &str) {
-        self.aborted.borrow_mut().get_or_insert_with(|| why.to_owned());
-    }
-
-    fn fail(&self, _: &str) {}
-}
-
-/// Drives a call to completion. Sleeps return at once.
-fn finish(vu: &mut Vu, outside: Option<&dyn ScriptIo>) -> Result<Option<String>, Thrown> {
-    let send = |requests: Vec<HttpRequest>| match outside {
-        Some(outside) => {
-            Reply::Http(requests.into_iter().map(|it| Box::new(outside.send(it))).collect())
-        }
-        None => no_network(),
-    };
-    let (mut reply, mut ended) = (Reply::Done, VecDeque::new());
-    loop {
-        reply = match vu.step(reply) {
-            Next::Over(result) => return result,
-            Next::Asks(Ask::Turn | Ask::Sleep(_)) => Reply::Done,
-            Next::Asks(Ask::Cookies { .. }) => Reply::Cookies(Vec::new()),
-            Next::Asks(Ask::Http(requests)) => send(requests),
-            Next::Asks(Ask::Call(_)) => no_network(),
-            Next::Asks(Ask::Start(id, operation)) => {
-                let reply = match *operation {
-                    Operation::Http(request) => send(vec![request]),
-                    Operation::Call(_) => no_network(),
-                };
-                ended.push_back(Reply::Ended(id, Box::new(reply)));
-                Reply::Done
-            }
-            Next::Asks(Ask::Wait(_)) => ended.pop_front().unwrap_or(Reply::Done),
-        };
-    }
-}
-
-fn no_network() -> Reply {
-    Reply::Refused("there is no network here".to_owned())
-}
-
-fn started(
-    bundle: &Rc<Bundle>,
-    inspector: Rc<Inspector>,
-    variables: &BTreeMap<String, String>,
-    shared: Arc<SharedArrays>,
-) -> Result<Vu, String> {
-    let program = Program::new(bundle, inspector.limits, shared);
-    let program = program.map_err(|error| error.to_string())?;
-    let mut vu = program.vu(inspector).map_err(|error| error.to_string())?;
-    let environment = serde_json::json!(variables).to_string();
-    vu.load(environment.into()).map_err(|error| error.to_string())?;
-    finish(&mut vu, None).map_err(|thrown| thrown.to_string())?;
-    Ok(vu)
-}
-
-/// Also returns the required modules that the bundle lacks.
+/// Runs the init code as VU 0. Also returns the required modules that the bundle lacks, even after
+/// a failure, which their absence may have caused.
 pub(crate) fn inspect(
     bundle: &Rc<Bundle>,
     disk: Disk,
     variables: &BTreeMap<String, String>,
-) -> (Result<Inspection, CompileError>, ComputedImports) {
+) -> (Result<Inspection, InitError>, ComputedImports) {
     let inspector = Rc::new(Inspector { disk, ..Inspector::new(bundle, variables) });
-    let read = read(bundle, &inspector, variables).map_err(|why| inspector.failure(why));
+    let inspection =
+        run_inspection(bundle, &inspector).map_err(|error| init_error(&inspector, error));
+
     if let Some(refusal) = inspector.refused_file.take() {
-        return (Err(CompileError::Options(refusal.to_string())), ComputedImports::new());
+        return (Err(InitError::FileLimit(refusal)), ComputedImports::new());
     }
-    (read, inspector.lacking.take())
+    (inspection, inspector.missing_imports.take())
 }
 
-/// Runs the init code as the first and the last VU, if it reads `__VU`. Returns its exception, if
-/// any.
-pub(crate) fn try_vus(
-    bundle: &Bundle,
-    Inspection { files, arrays, .. }: &Inspection,
-    variables: &BTreeMap<String, String>,
-    last: u64,
-) -> Result<Option<String>, CompileError> {
-    if last == 0 || !bundle.modules.values().any(|module| module.code.contains("__VU")) {
-        return Ok(None);
-    }
-    let bundle = Rc::new(bundle.clone());
-    for vu in BTreeSet::from([1, last]) {
-        let files = RefCell::new(files.clone());
-        let inspector = Rc::new(Inspector { vu, files, ..Inspector::new(&bundle, variables) });
-        if let Err(why) = started(&bundle, Rc::clone(&inspector), variables, Arc::clone(arrays)) {
-            return match inspector.failure(why) {
-                CompileError::Code(why) => Ok(Some(format!("VU {vu}: {why}"))),
-                aborted => Err(aborted),
-            };
-        }
-    }
-    Ok(None)
-}
-
-fn read(
-    bundle: &Rc<Bundle>,
-    inspector: &Rc<Inspector>,
-    variables: &BTreeMap<String, String>,
-) -> Result<Inspection, String> {
+/// Runs the init code, reads the exports, and collects what the host has observed meanwhile.
+fn run_inspection(bundle: &Rc<Bundle>, inspector: &Rc<Inspector>) -> Result<Inspection, RunError> {
     let arrays = Arc::<SharedArrays>::default();
-    let mut vu = started(bundle, Rc::clone(inspector), variables, Arc::clone(&arrays))?;
-    vu.export("options").map_err(|error| error.to_string())?;
-    let options = match finish(&mut vu, None).map_err(|thrown| thrown.to_string())? {
-        Some(json) => serde_json::from_str(&json).map_err(|error| error.to_string())?,
+    let mut vu = start_vu(bundle, Rc::clone(inspector), &arrays)?;
+
+    vu.export("options")?;
+    let options = match finish_call(&mut vu, None)? {
+        Some(json) => serde_json::from_str(&json)?,
         None => Value::Null,
     };
-    vu.functions().map_err(|error| error.to_string())?;
-    let functions = finish(&mut vu, None).map_err(|thrown| thrown.to_string())?.unwrap_or_default();
-    let functions: Vec<String> =
-        serde_json::from_str(&functions).map_err(|error| error.to_string())?;
+
+    vu.functions()?;
+    let functions = serde_json::from_str(&finish_call(&mut vu, None)?.unwrap_or_default())?;
     drop(vu);
+
     Ok(Inspection {
         options,
         functions,
@@ -337,23 +113,120 @@ fn read(
     })
 }
 
-/// Calls a script function outside of any load, and returns its result as JSON.
-pub(crate) fn call(
-    bundle: &Rc<Bundle>,
-    Inspection { files, arrays, .. }: &Inspection,
+/// Runs the init code as the first and the last VU, and returns the text of its exception, if any.
+/// VU 0 has succeeded already, so only code that reads `__VU` is tried again.
+pub(crate) fn find_init_failure(
+    bundle: &Bundle,
+    inspected: &Inspection,
     variables: &BTreeMap<String, String>,
-    (function, stretch): (&str, Duration),
-    argument: &Value,
-    outside: Option<Rc<dyn ScriptIo>>,
-) -> Result<Option<String>, String> {
-    let inspector = Rc::new(Inspector {
-        outside: outside.clone(),
-        limits: Limits { stretch, ..Limits::default() },
-        files: RefCell::new(files.clone()),
-        ..Inspector::new(bundle, variables)
-    });
-    let mut vu = started(bundle, inspector, variables, Arc::clone(arrays))?;
-    let argument = Some(Arc::from(argument.to_string()));
-    vu.call(function, argument, true).map_err(|error| error.to_string())?;
-    finish(&mut vu, outside.as_deref()).map_err(|thrown| thrown.to_string())
+    last_vu: u64,
+) -> Result<Option<String>, InitError> {
+    if last_vu == 0 || !bundle.modules.values().any(|module| module.code.contains("__VU")) {
+        return Ok(None);
+    }
+
+    let bundle = Rc::new(bundle.clone());
+    for vu in BTreeSet::from([1, last_vu]) {
+        let files = inspected.files.clone().into();
+        let inspector = Rc::new(Inspector { vu, files, ..Inspector::new(&bundle, variables) });
+        if let Err(error) = start_vu(&bundle, Rc::clone(&inspector), &inspected.arrays) {
+            return match init_error(&inspector, error) {
+                InitError::Failed(cause) => Ok(Some(format!("VU {vu}: {cause}"))),
+                aborted => Err(aborted),
+            };
+        }
+    }
+    Ok(None)
+}
+
+/// A call of an exported function outside of any load.
+pub(crate) struct Call<'a> {
+    pub(crate) function: &'a str,
+    pub(crate) argument: &'a Value,
+    /// How long the code can compute without waiting.
+    pub(crate) compute_time_max: Duration,
+    /// Without this, the function has neither a network nor a console.
+    pub(crate) io: Option<Rc<dyn ScriptIo>>,
+}
+
+impl Call<'_> {
+    /// Calls the function in a new VU, and returns its result as JSON.
+    pub(crate) fn run(
+        self,
+        bundle: &Rc<Bundle>,
+        inspected: &Inspection,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<Option<String>, RunError> {
+        let mut inspector = Inspector::new(bundle, variables);
+        inspector.io = self.io.clone();
+        inspector.limits.stretch = self.compute_time_max;
+        inspector.files = inspected.files.clone().into();
+        let mut vu = start_vu(bundle, Rc::new(inspector), &inspected.arrays)?;
+
+        let wants_result = true;
+        vu.call(self.function, Some(Arc::from(self.argument.to_string())), wants_result)?;
+        finish_call(&mut vu, self.io.as_deref())
+    }
+}
+
+/// Classifies a failure of the init code as an abort or an exception.
+fn init_error(inspector: &Inspector, error: RunError) -> InitError {
+    inspector.aborted.take().map_or(InitError::Failed(error), InitError::Aborted)
+}
+
+/// Creates a VU, and runs its init code.
+fn start_vu(
+    bundle: &Rc<Bundle>,
+    inspector: Rc<Inspector>,
+    arrays: &Arc<SharedArrays>,
+) -> Result<Vu, RunError> {
+    let environment = serde_json::json!(inspector.variables).to_string();
+    let program = Program::new(bundle, inspector.limits, Arc::clone(arrays))?;
+    let mut vu = program.vu(inspector)?;
+
+    vu.load(environment.into())?;
+    finish_call(&mut vu, None)?;
+    Ok(vu)
+}
+
+/// Drives the VU's current call to completion, and returns its result as JSON.
+///
+/// The VU pauses whenever it needs something from its host. Sleeps return at once, the cookie jar
+/// is empty, and HTTP is the only protocol.
+fn finish_call(vu: &mut Vu, io: Option<&dyn ScriptIo>) -> Result<Option<String>, RunError> {
+    // Asynchronous operations run at once. Their replies stay here until the script waits for one.
+    let mut completed = VecDeque::new();
+
+    let mut reply = Reply::Done;
+    loop {
+        let ask = match vu.step(reply) {
+            Next::Over(result) => return result.map_err(RunError::Thrown),
+            Next::Asks(ask) => ask,
+        };
+
+        reply = match ask {
+            Ask::Turn | Ask::Sleep(_) => Reply::Done,
+            Ask::Cookies { .. } => Reply::Cookies(Vec::new()),
+            Ask::Http(requests) => send_requests(requests, io),
+            Ask::Call(_) => no_network(),
+            Ask::Start(id, operation) => {
+                let outcome = match *operation {
+                    Operation::Http(request) => send_requests(vec![request], io),
+                    Operation::Call(_) => no_network(),
+                };
+                completed.push_back(Reply::Ended(id, Box::new(outcome)));
+                Reply::Done
+            }
+            Ask::Wait(_) => completed.pop_front().unwrap_or(Reply::Done),
+        };
+    }
+}
+
+fn send_requests(requests: Vec<HttpRequest>, io: Option<&dyn ScriptIo>) -> Reply {
+    let Some(io) = io else { return no_network() };
+    Reply::Http(requests.into_iter().map(|request| Box::new(io.send(request))).collect())
+}
+
+fn no_network() -> Reply {
+    Reply::Refused("there is no network here".to_owned())
 }

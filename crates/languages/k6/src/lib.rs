@@ -3,6 +3,19 @@
 //! A script becomes an ordinary plan. Each scenario is a workflow, and `setup()` is one that runs
 //! once before them and publishes its return value. The code and the files that it opens are sent
 //! as blobs, so workers need no file or network access to load it.
+//!
+//! A script passes through these types:
+//!
+//! 1. [`Settings`] collects the flags, the `K6_*` variables and the configuration file. The table
+//!    [`SETTINGS`] says what Hyperscale does with each of them.
+//! 2. [`Loaded`] bundles the script with its imports, and runs its init code once to learn its
+//!    options, its metrics and the files that it opens.
+//! 3. [`compile()`] makes the plan, and a [`Script`] that stays on the client.
+//! 4. After the test, [`text_summary`], [`export`] and [`handle_summary`] present the result.
+//!
+//! The [`Dialect`] of a script decides whether it behaves exactly as in k6, or has Hyperscale's
+//! more lenient defaults. This crate sends no load: `hyperscale-k6-runtime` does that on the
+//! workers.
 
 mod adjustments;
 mod archive;
@@ -13,6 +26,7 @@ mod compile;
 mod describe;
 mod duration;
 mod environment;
+mod error;
 mod features;
 mod file_limits;
 mod files;
@@ -23,6 +37,8 @@ mod machine_readable;
 mod policies;
 mod requirements;
 mod scenario;
+mod script;
+mod script_step;
 mod secrets;
 mod segment;
 mod segment_bounds;
@@ -33,18 +49,24 @@ mod summary;
 mod table;
 mod threshold;
 
-pub use crate::attachments::bundled_files;
-pub use crate::secrets::is_secret;
 pub use adjustments::{AdjustError, leave_out_thresholds};
 pub use archive::K6_VERSION;
+pub use attachments::bundled_files;
+pub use bundle::variables;
 pub use capabilities::supported_capabilities;
-pub use compile::{HttpDebug, Script, code, compile, variables};
-pub use files::Files;
-pub use form::{Form, stages};
+pub use compile::compile;
+pub use error::CompileError;
+pub use files::{DuplicatePath, Files};
+pub use form::{Form, FormError, stages};
 pub use hyperscale_script::{Dialect, HttpOptions, HttpRequest, HttpResponse, Level};
 pub use inspect::ScriptIo;
-pub use loaded::{CompileError, Loaded};
+pub use loaded::Loaded;
+pub use script::{HttpDebug, Script};
+pub use script_step::code;
+pub use secrets::is_secret;
 pub use settings::{Notice, Settings, SettingsError};
-pub use standalone_http::{fetch, send};
-pub use summary::{ScriptFailures, SummaryOptions, export, handle_summary, text_summary};
+pub use standalone_http::{FetchError, fetch, send};
+pub use summary::{
+    ScriptFailures, SummaryError, SummaryOptions, export, handle_summary, text_summary,
+};
 pub use table::{Effect, SETTINGS, Scope, Setting, Values};

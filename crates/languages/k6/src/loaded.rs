@@ -10,43 +10,21 @@ use hyperscale_script::Bundle;
 use serde_json::{Value, json};
 
 use crate::archive::{Contents, Unpacked, is_archive};
-use crate::bundle::{ComputedImports, Fetch, MISSING, bundle};
+use crate::bundle::{Bundled, ComputedImports, MISSING, bundle};
+use crate::duration::parse_duration_option;
 use crate::environment::Variables;
+use crate::error::{CompileError, MissingFunction, OptionsError, SourceError};
 use crate::inspect::{Disk, Inspection, inspect};
+use crate::requirements::Requirements;
 use crate::scenario::{Scenario, scenarios};
 use crate::segment::Segment;
 use crate::settings::{Notice, Settings};
+use crate::standalone_http::Fetch;
 use crate::table::{Scope, Values};
-use crate::{describe, requirements, scenario};
+use crate::{describe, scenario};
 
 /// Maximum number of computed `require()` names. Each can cost another run of the init code.
 const COMPUTED_MAX: usize = 200;
-
-/// An error in loading or compiling a script.
-#[derive(Debug, thiserror::Error)]
-pub enum CompileError {
-    /// It or one of its imports is missing, or has a syntax error.
-    #[error("{0}")]
-    Unreadable(String),
-    /// Its init code throws.
-    #[error("{0}")]
-    Code(String),
-    /// The init code called `exec.test.abort()`.
-    #[error("{0}")]
-    Aborted(String),
-    /// It exports no function at all.
-    #[error("{0}")]
-    Empty(String),
-    /// Its options are invalid.
-    #[error("{0}")]
-    Options(String),
-}
-
-impl From<String> for CompileError {
-    fn from(why: String) -> Self {
-        Self::Options(why)
-    }
-}
 
 /// A bundled script whose init code has run once.
 #[derive(Debug)]
@@ -60,12 +38,13 @@ pub struct Loaded {
     pub(crate) variables: Variables,
     /// The options from all sources.
     pub(crate) options: Values,
-    pub(crate) of_script: Values,
+    /// Only the options that the script exports, or that its archive has.
+    pub(crate) script_options: Values,
     /// The script's text, if it is not in a file.
-    text: Option<String>,
+    piped_text: Option<String>,
     /// The folder of each module that is a file.
     folders: BTreeMap<String, PathBuf>,
-    /// Modules by URL.
+    /// The code of the remote modules, by URL.
     remote: BTreeMap<String, String>,
     archive: Option<Unpacked>,
 }
@@ -82,75 +61,29 @@ impl Loaded {
         settings: Settings,
         fetch: Fetch<'_>,
     ) -> Result<Self, CompileError> {
-        let unreadable = |what: &str, error: std::io::Error| {
-            CompileError::Unreadable(format!("{}: {what}{error}", path.display()))
-        };
-        let is_piped = piped.is_some();
-        let files = &settings.files;
-        let bytes = piped.map_or_else(|| files.read(path), Ok).map_err(|it| unreadable("", it))?;
-        let is_packed = settings.text("type").map_or(is_archive(&bytes), |it| it == "archive");
-        let archive = is_packed.then(|| Unpacked::new(&bytes)).transpose();
-        let archive = archive.map_err(|error| unreadable("invalid archive: ", error))?;
-        // A pipe that has a path, such as /dev/stdin, cannot be read again.
-        let text = (!is_packed && (is_piped || !files.is_file(path)))
-            .then(|| String::from_utf8_lossy(&bytes).into_owned());
-        let entry = archive.as_ref().map_or(path, |archive| &archive.entry);
-
-        let remote = RefCell::new(BTreeMap::new());
-        let recording = |url: &str| {
-            let code = archive.as_ref().map_or_else(|| fetch(url), |it| it.fetch(url))?;
-            remote.borrow_mut().insert(url.to_owned(), code.clone());
-            Ok(code)
-        };
-        // Only running the init code shows which modules it requires by computed names.
-        let mut computed = ComputedImports::new();
-        let (bundled, variables, mut inspected) = loop {
-            let mut bundled = bundle(entry, text.as_deref(), files, &recording, &computed)
-                .map_err(CompileError::Unreadable)?;
-            let packed = archive.as_ref().map(|it| it.env.clone()).unwrap_or_default();
-            let variables = Variables::of(&settings, &bundled.usage, packed);
-            variables.guard(&mut bundled.bundle, &bundled.usage, settings.is_local);
-            let root = archive.as_ref().map(|archive| archive.root.clone());
-            let disk = Disk {
-                folders: bundled.folders.clone(),
-                root,
-                files: files.clone(),
-                is_uploaded: !settings.never_runs,
-            };
-            let values = variables.for_vus(settings.is_local);
-            let (inspected, lacking) = inspect(&Rc::new(bundled.bundle.clone()), disk, &values);
-            if lacking.is_subset(&computed) {
-                break (bundled, variables, inspected?);
-            }
-            computed.extend(lacking);
-            if computed.len() > COMPUTED_MAX {
-                let why = format!(
-                    "the script requires more than {COMPUTED_MAX} modules by computed names"
-                );
-                return Err(CompileError::Unreadable(why));
-            }
-        };
+        let input = Input::read(path, piped, &settings)?;
+        let Initialized { bundled, variables, mut inspected, remote } =
+            input.initialize(&settings, fetch)?;
 
         let mut notices = settings.notices(|name| bundled.usage.names.contains(name));
-        let exported = match (&archive, inspected.options.take()) {
-            (Some(archive), _) => archive.options.clone(),
-            (None, Value::Object(options)) => options,
-            (None, Value::Null) => Values::new(),
-            (None, other) => return Err(format!("`options` must be an object, not {other}").into()),
-        };
-        let mut warn = |text: &str| notices.push(Notice::Warning(text.to_owned()));
-        let code = bundled.bundle.modules.get(&bundled.bundle.entry).map(|entry| &entry.code);
-        if exported.is_empty() && code.is_some_and(|code| declares_options(code)) {
-            warn("`options` is not exported and has no effect; write `export const options`");
+        let exported = input.options(inspected.options.take())?;
+        let entry = bundled.bundle.modules.get(&bundled.bundle.entry);
+        if exported.is_empty() && entry.is_some_and(|entry| declares_options(&entry.code)) {
+            let text = "`options` is not exported and has no effect; write `export const options`";
+            notices.push(Notice::Warning(text.to_owned()));
         }
-        let of_script = settings.known(exported, "the script", &[Scope::Script], &mut notices);
-        let mut options = settings.options(&of_script, &mut notices);
+
+        let script_options =
+            settings.normalize_options(exported, "the script", &[Scope::Script], &mut notices);
+        let mut options = settings.merge_options(&script_options, &mut notices);
+        // `--scenario` and `--once` run only a part of the load.
         if let Some(selection) = settings.selection() {
-            let warnings = selection.apply(&mut options).map_err(|error| error.to_string())?;
+            let warnings = selection.apply(&mut options).map_err(OptionsError::Selection)?;
             notices.extend(warnings.into_iter().map(Notice::Warning));
         }
 
-        let name = entry.file_stem().map_or("script".into(), |it| it.to_string_lossy().into());
+        let name =
+            input.entry.file_stem().map_or("script".into(), |stem| stem.to_string_lossy().into());
         Ok(Self {
             notices,
             settings,
@@ -159,43 +92,52 @@ impl Loaded {
             inspected,
             variables,
             options,
-            of_script,
-            text,
+            script_options,
+            piped_text: input.piped_text,
             folders: bundled.folders,
-            remote: remote.into_inner(),
-            archive,
+            remote,
+            archive: input.archive,
         })
     }
 
-    /// The scenarios of the whole test, each with a function that the script exports.
+    /// Returns the scenarios of the whole test, each with a function that the script exports.
     pub(crate) fn scenarios(&self) -> Result<Vec<Scenario>, CompileError> {
-        let (all, functions) = (scenarios(&self.options)?, &self.inspected.functions);
-        let Some(Scenario { name, function, .. }) =
-            all.iter().find(|scenario| !functions.contains(&scenario.function))
+        let scenarios = scenarios(&self.options).map_err(OptionsError::Scenarios)?;
+        let exported = &self.inspected.functions;
+        let Some(invalid) =
+            scenarios.iter().find(|scenario| !exported.contains(&scenario.function))
         else {
-            return Ok(all);
+            return Ok(scenarios);
         };
-        let start = match function.as_str() {
-            "default" => "export default function ()".to_owned(),
-            name => format!("export function {name}()"),
-        };
-        let why = format!(
-            "scenario {name}: the script exports no function `{function}`; write `{start} {{ … }}`"
-        );
-        Err(if functions.is_empty() { CompileError::Empty(why) } else { why.into() })
+
+        let missing =
+            MissingFunction { scenario: invalid.name.clone(), function: invalid.function.clone() };
+        if exported.is_empty() {
+            return Err(CompileError::Empty(missing));
+        }
+        Err(OptionsError::MissingFunction(missing).into())
     }
 
-    /// The option `handleSummaryTimeout`, which `exec.test.options` of k6 1.2 does not have.
-    pub(crate) fn summary_timeout(&self) -> Result<Option<Duration>, String> {
+    /// Returns the execution segment to run, or `None` for the whole test.
+    pub(crate) fn segment(&self) -> Result<Option<Segment>, OptionsError> {
+        Segment::from_options(&self.options).map_err(OptionsError::Segment)
+    }
+
+    /// Returns `handleSummaryTimeout`. It is not among the merged options, because
+    /// `exec.test.options` of k6 1.2 does not have it.
+    pub(crate) fn summary_timeout(&self) -> Result<Option<Duration>, OptionsError> {
         const KEY: &str = "handleSummaryTimeout";
-        let given = self.settings.get(KEY).or_else(|| self.of_script.get(KEY));
-        given.map(crate::duration::time).transpose().map_err(|why| format!("{KEY}: {why}"))
+        match self.settings.get(KEY).or_else(|| self.script_options.get(KEY)) {
+            Some(value) => Ok(Some(parse_duration_option(KEY, value)?)),
+            None => Ok(None),
+        }
     }
 
     /// The script's own options, as `k6 inspect` prints them.
     #[must_use]
+    // RENAME: describe_options
     pub fn described(&self) -> Values {
-        describe::options(&self.of_script)
+        describe::options(&self.script_options)
     }
 
     /// The options from all sources with their scenarios, `totalDuration` and `maxVUs`.
@@ -204,10 +146,11 @@ impl Loaded {
     ///
     /// If the options are wrong.
     pub fn requirements(&self) -> Result<Values, CompileError> {
-        let scenarios = scenario::part(self.scenarios()?, Segment::of(&self.options)?.as_ref());
-        let (duration, vus) = requirements::of(&scenarios);
+        let scenarios = scenario::scale_to_segment(self.scenarios()?, self.segment()?.as_ref());
+        let Requirements { duration, vus } = Requirements::of(&scenarios);
+
         let mut options = self.options.clone();
-        options.insert("scenarios".to_owned(), Value::Object(scenario::derived(&self.options)));
+        options.insert("scenarios".to_owned(), Value::Object(scenario::definitions(&self.options)));
         let mut options = describe::with_defaults(options);
         options.insert("totalDuration".to_owned(), json!(describe::duration(duration)));
         options.insert("maxVUs".to_owned(), json!(vus));
@@ -220,52 +163,192 @@ impl Loaded {
     ///
     /// If the options are wrong, or k6 could not run the archive.
     pub fn archive(&mut self, has_env: bool, fetch: Fetch<'_>) -> Result<Vec<u8>, CompileError> {
+        // These calls only validate the options.
         self.scenarios()?;
-        Segment::of(&self.options)?;
-        let unreadable = CompileError::Unreadable;
+        self.segment()?;
         if self.archive.is_some() {
-            return Err(unreadable("it is an archive already".to_owned()));
+            return Err(SourceError::AlreadyArchived.into());
         }
+
+        let remote = self.remote_modules_for_k6(fetch)?;
+        let entry = &self.bundle.entry;
+        let entry = self.folders.get(entry).map(|folder| module_path(folder, entry));
+        let contents = Contents {
+            entry: &entry.unwrap_or_default(),
+            options: describe::options(&self.options),
+            env: if has_env { self.variables.named.clone() } else { BTreeMap::new() },
+            files: self.local_files()?,
+            remote,
+        };
+        Ok(contents.pack().map_err(SourceError::Pack)?)
+    }
+
+    /// Returns the code of all modules that k6 would fetch, by URL. Refuses imports of packages,
+    /// which k6 cannot resolve.
+    fn remote_modules_for_k6(
+        &mut self,
+        fetch: Fetch<'_>,
+    ) -> Result<BTreeMap<String, String>, SourceError> {
         let mut remote = self.remote.clone();
-        for (want, name) in self.bundle.modules.values().flat_map(|module| &module.imports) {
-            let is_url = want.contains("://");
-            match self.bundle.modules.contains_key(name) {
-                true if name.starts_with(MISSING) => {}
-                true if !is_url && !want.starts_with(['.', '/']) => {
-                    return Err(unreadable(format!(
-                        "an archive cannot contain the package {want:?}; bundle the script first"
-                    )));
-                }
-                false if is_url && !remote.contains_key(want) => match fetch(want) {
-                    Ok(code) => drop(remote.insert(want.clone(), code)),
-                    Err(why) => self.notices.push(Notice::Warning(format!(
-                        "the archive lacks a library that Hyperscale has and k6 does not: {why}"
+        for (specifier, target) in self.bundle.modules.values().flat_map(|module| &module.imports) {
+            let is_url = specifier.contains("://");
+            let is_built_in = !self.bundle.modules.contains_key(target);
+            let is_package = !is_built_in && !is_url && !specifier.starts_with(['.', '/']);
+            // A package that is not installed throws when it is required, in k6 as well.
+            if is_package && !target.starts_with(MISSING) {
+                return Err(SourceError::PackageInArchive(specifier.clone()));
+            }
+
+            if is_built_in && is_url && !remote.contains_key(specifier) {
+                match fetch(specifier) {
+                    Ok(code) => {
+                        remote.insert(specifier.clone(), code);
+                    }
+                    Err(error) => self.notices.push(Notice::Warning(format!(
+                        "the archive lacks a library that Hyperscale has and k6 does not: {error}"
                     ))),
-                },
-                true | false => {}
+                }
             }
         }
-        let (mut files, mut entry) = (BTreeMap::new(), PathBuf::new());
+        Ok(remote)
+    }
+
+    /// Returns the sources of the local modules and the files that they open, by absolute path.
+    fn local_files(&self) -> Result<BTreeMap<PathBuf, Vec<u8>>, SourceError> {
+        let mut files = BTreeMap::new();
         for (name, folder) in &self.folders {
-            let path = folder.join(Path::new(name).file_name().unwrap_or_default());
-            let is_entry = *name == self.bundle.entry;
-            let bytes = match self.text.clone().filter(|_| is_entry) {
-                Some(text) => text.into_bytes(),
-                None => std::fs::read(&path).map_err(|it| unreadable(format!("{name}: {it}")))?,
+            let path = module_path(folder, name);
+            let bytes = match &self.piped_text {
+                Some(text) if *name == self.bundle.entry => text.clone().into_bytes(),
+                _ => std::fs::read(&path)
+                    .map_err(|cause| SourceError::Read { path: name.into(), cause })?,
             };
-            if is_entry {
-                entry.clone_from(&path);
-            }
             files.insert(path, bytes);
         }
-        for (name, path) in &self.inspected.paths {
-            files.extend(self.inspected.files.get(name).map(|bytes| (path.clone(), bytes.clone())));
+
+        for (key, path) in &self.inspected.paths {
+            if let Some(bytes) = self.inspected.files.get(key) {
+                files.insert(path.clone(), bytes.clone());
+            }
         }
-        let env = if has_env { self.variables.named.clone() } else { BTreeMap::new() };
-        let options = describe::options(&self.options);
-        let contents = Contents { entry: &entry, options, env, files, remote };
-        contents.pack().map_err(|error| unreadable(format!("cannot pack it: {error}")))
+        Ok(files)
     }
+}
+
+/// What the user has passed: a script in a file, a script from a pipe, or an archive.
+struct Input {
+    /// The path of the script, which may be in the unpacked archive.
+    entry: PathBuf,
+    piped_text: Option<String>,
+    archive: Option<Unpacked>,
+}
+
+/// A complete bundle, with the results of its init code.
+struct Initialized {
+    bundled: Bundled,
+    variables: Variables,
+    inspected: Inspection,
+    /// The code of the remote modules, by URL.
+    remote: BTreeMap<String, String>,
+}
+
+impl Input {
+    fn read(path: &Path, piped: Option<Vec<u8>>, settings: &Settings) -> Result<Self, SourceError> {
+        let files = &settings.files;
+        let is_piped = piped.is_some();
+        let bytes = match piped {
+            Some(bytes) => bytes,
+            None => files
+                .read(path)
+                .map_err(|cause| SourceError::Read { path: path.to_owned(), cause })?,
+        };
+
+        // The flag `--type` overrides the detection by content.
+        if settings.text("type").map_or(is_archive(&bytes), |kind| kind == "archive") {
+            let archive = Unpacked::new(&bytes)
+                .map_err(|cause| SourceError::InvalidArchive { path: path.to_owned(), cause })?;
+            return Ok(Self {
+                entry: archive.entry.clone(),
+                piped_text: None,
+                archive: Some(archive),
+            });
+        }
+
+        // A pipe that has a path, such as /dev/stdin, cannot be read again either.
+        let is_pipe = is_piped || !files.is_file(path);
+        let piped_text = is_pipe.then(|| String::from_utf8_lossy(&bytes).into_owned());
+        Ok(Self { entry: path.to_owned(), piped_text, archive: None })
+    }
+
+    /// Bundles the script and runs its init code.
+    ///
+    /// Only running the code shows which modules it requires by computed names, so both steps
+    /// repeat until a run asks for no new module. Only the error of that last run counts.
+    fn initialize(
+        &self,
+        settings: &Settings,
+        fetch: Fetch<'_>,
+    ) -> Result<Initialized, CompileError> {
+        // The bundle has only compiled code, but `k6 archive` needs the sources.
+        let remote = RefCell::new(BTreeMap::new());
+        let fetch_and_keep = |url: &str| {
+            let code = match &self.archive {
+                Some(archive) => archive.fetch(url)?,
+                None => fetch(url)?,
+            };
+            remote.borrow_mut().insert(url.to_owned(), code.clone());
+            Ok(code)
+        };
+
+        let piped_text = self.piped_text.as_deref();
+        let mut computed = ComputedImports::new();
+        while computed.len() <= COMPUTED_MAX {
+            let mut bundled =
+                bundle(&self.entry, piped_text, &settings.files, &fetch_and_keep, &computed)
+                    .map_err(SourceError::Bundle)?;
+
+            let archived =
+                self.archive.as_ref().map(|archive| archive.env.clone()).unwrap_or_default();
+            let variables =
+                Variables::new(archived, &settings.system, &settings.env, &bundled.usage);
+            variables.record_withheld(&mut bundled.bundle, &bundled.usage, settings.is_local);
+
+            let disk = Disk {
+                folders: bundled.folders.clone(),
+                root: self.archive.as_ref().map(|archive| archive.root.clone()),
+                files: settings.files.clone(),
+                is_uploaded: !settings.never_runs,
+            };
+            let values = variables.for_vus(settings.is_local);
+            let (inspected, missing) = inspect(&Rc::new(bundled.bundle.clone()), disk, &values);
+
+            if missing.is_subset(&computed) {
+                return Ok(Initialized {
+                    bundled,
+                    variables,
+                    inspected: inspected?,
+                    remote: remote.take(),
+                });
+            }
+            computed.extend(missing);
+        }
+        Err(SourceError::TooManyComputedImports { max: COMPUTED_MAX }.into())
+    }
+
+    /// Returns the options of the archive, or else those that the script has `exported`.
+    fn options(&self, exported: Value) -> Result<Values, OptionsError> {
+        match (&self.archive, exported) {
+            (Some(archive), _) => Ok(archive.options.clone()),
+            (None, Value::Object(options)) => Ok(options),
+            (None, Value::Null) => Ok(Values::new()),
+            (None, other) => Err(OptionsError::NotAnObject(other)),
+        }
+    }
+}
+
+/// Returns the absolute path of a local module, whose name is relative to the script.
+fn module_path(folder: &Path, name: &str) -> PathBuf {
+    folder.join(Path::new(name).file_name().unwrap_or_default())
 }
 
 /// Whether compiled code has a variable `options` that describes a load.
@@ -278,6 +361,7 @@ fn declares_options(code: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::standalone_http::no_fetch;
 
     #[test]
     fn an_archive_has_the_modules_of_urls_and_needs_no_network() {
@@ -291,9 +375,9 @@ mod tests {
         let fetch = |url: &str| Ok(format!("// {url}"));
         let bytes = load(code.into_bytes(), &fetch).archive(true, &fetch).unwrap();
 
-        let unpacked = load(bytes, &|_| Err("no network here".to_owned()));
+        let unpacked = load(bytes, &no_fetch);
 
         assert_eq!(unpacked.bundle.modules.len(), 2);
-        assert_eq!(unpacked.archive.unwrap().fetch(library), fetch(library));
+        assert_eq!(unpacked.archive.unwrap().fetch(library).unwrap(), fetch(library).unwrap());
     }
 }

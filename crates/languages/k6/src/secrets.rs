@@ -19,35 +19,74 @@ pub fn is_secret(name: &str, value: &str) -> bool {
         || (!is_setting && SECRET_WORDS.iter().any(|word| name.contains(word)))
 }
 
-/// The secrets of `mock=NAME=VALUE,…` and `file=PATH`, whose lines are `NAME=VALUE`. Those of a
-/// source with `name=SOURCE` are called `SOURCE/NAME`.
-pub(crate) fn of_sources(sources: &[&str]) -> Result<Vec<(String, String)>, String> {
-    let mut all = Vec::new();
-    for source in sources {
-        let invalid = || format!("--secret-source `{source}`: write mock=NAME=VALUE or file=PATH");
-        let (kind, given) = source.split_once('=').ok_or_else(invalid)?;
-        let is_setting = |part: &&str| *part == "default" || part.starts_with("name=");
-        let (settings, parts): (Vec<&str>, Vec<&str>) = given.split(',').partition(is_setting);
-        let source_name = settings.iter().find_map(|setting| setting.strip_prefix("name="));
-        let is_default =
-            source_name.is_none() || sources.len() == 1 || settings.contains(&"default");
+/// Why a `--secret-source` cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretSourceError {
+    #[error("--secret-source `{0}`: write mock=NAME=VALUE or file=PATH")]
+    Syntax(String),
+    #[error("{path}: {cause}")]
+    Read { path: String, cause: std::io::Error },
+}
+
+/// Returns the names and values of the secrets of all `--secret-source` flags.
+///
+/// The secrets of a source with `name=SOURCE` are called `SOURCE/NAME`. Those of a default source
+/// are also available as `NAME`.
+pub(crate) fn read_sources(arguments: &[&str]) -> Result<Vec<(String, String)>, SecretSourceError> {
+    let mut secrets = Vec::new();
+    for &argument in arguments {
+        let source = SecretSource::read(argument)?;
+        let is_default = source.is_marked_default || source.name.is_none() || arguments.len() == 1;
+
+        for line in source.text.lines().filter(|line| !line.trim().is_empty()) {
+            let Some((name, value)) = line.split_once('=') else {
+                return Err(SecretSourceError::Syntax(argument.to_owned()));
+            };
+            let name = name.trim();
+            let value = value.trim().trim_matches('"');
+
+            if is_default {
+                secrets.push((name.to_owned(), value.to_owned()));
+            }
+            if let Some(source_name) = source.name {
+                secrets.push((format!("{source_name}/{name}"), value.to_owned()));
+            }
+        }
+    }
+    Ok(secrets)
+}
+
+struct SecretSource<'a> {
+    name: Option<&'a str>,
+    is_marked_default: bool,
+    /// Lines of `NAME=VALUE`.
+    text: String,
+}
+
+impl<'a> SecretSource<'a> {
+    /// Reads `mock=NAME=VALUE,…` or `file=PATH`. Both can have the items `name=SOURCE` and
+    /// `default`.
+    fn read(argument: &'a str) -> Result<Self, SecretSourceError> {
+        let invalid = || SecretSourceError::Syntax(argument.to_owned());
+        let (kind, items) = argument.split_once('=').ok_or_else(invalid)?;
+        let is_setting = |item: &&str| *item == "default" || item.starts_with("name=");
+        let (settings, content): (Vec<&str>, Vec<&str>) = items.split(',').partition(is_setting);
+
         let text = match kind {
-            "mock" => parts.join("\n"),
+            "mock" => content.join("\n"),
             "file" => {
-                let path = parts.join(",");
+                // The remaining commas belong to the path.
+                let path = content.join(",");
                 let path = path.strip_prefix("filename=").unwrap_or(&path);
-                hyperscale_charset::read(path).map_err(|error| format!("{path}: {error}"))?
+                hyperscale_charset::read(path)
+                    .map_err(|cause| SecretSourceError::Read { path: path.to_owned(), cause })?
             }
             _ => return Err(invalid()),
         };
-        for line in text.lines().filter(|line| !line.trim().is_empty()) {
-            let (name, value) = line.split_once('=').ok_or_else(invalid)?;
-            let (name, value) = (name.trim(), value.trim().trim_matches('"'));
-            all.extend(is_default.then(|| (name.to_owned(), value.to_owned())));
-            all.extend(source_name.map(|source| (format!("{source}/{name}"), value.to_owned())));
-        }
+
+        let name = settings.iter().find_map(|setting| setting.strip_prefix("name="));
+        Ok(Self { name, is_marked_default: settings.contains(&"default"), text })
     }
-    Ok(all)
 }
 
 #[cfg(test)]

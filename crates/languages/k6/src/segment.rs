@@ -9,59 +9,85 @@ use std::cmp::Reverse;
 use hyperscale_plan::Load;
 use serde_json::Value;
 
-use crate::segment_bounds::Bounds;
+use crate::segment_bounds::{Bounds, BoundsError};
 use crate::table::Values;
+
+/// Why the options do not select a segment.
+#[derive(Debug, thiserror::Error)]
+pub enum SegmentError {
+    #[error("executionSegment: {0}")]
+    Segment(BoundsError),
+    #[error("executionSegmentSequence: {0}")]
+    Sequence(BoundsError),
+    #[error("the segment {segment} is not in the sequence {sequence}")]
+    NotInSequence { segment: String, sequence: String },
+}
 
 /// One of the segments of a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Segment {
-    /// The sizes of all segments.
+    /// The relative sizes of all segments.
     weights: Vec<u128>,
-    own: usize,
+    /// The position of this segment in `weights`.
+    index: usize,
 }
 
 impl Segment {
-    /// The segment selected by the options; `None` for the whole test.
-    pub(crate) fn of(options: &Values) -> Result<Option<Self>, String> {
-        let whole = Value::from("");
-        let own = Bounds::of_segment(options.get("executionSegment").unwrap_or(&whole))
-            .map_err(|why| format!("executionSegment: {why}"))?;
-        let all = Bounds::of_sequence(options.get("executionSegmentSequence").unwrap_or(&whole))
-            .map_err(|why| format!("executionSegmentSequence: {why}"))?
-            .unwrap_or_else(|| own.clone());
-        let at = all.points().windows(2).position(|pair| pair == own.points());
-        let at = at.ok_or_else(|| {
-            format!("the segment {} is not in the sequence {all}", own.points().join(":"))
-        })?;
-        // What the sequence leaves out at either end is a segment too.
-        let points = [&[0][..], &all.numerators, &[all.denominator]].concat();
+    /// Returns the segment that the options select, or `None` for the whole test.
+    pub(crate) fn from_options(options: &Values) -> Result<Option<Self>, SegmentError> {
+        let unset = Value::from("");
+        let option = |key: &str| options.get(key).unwrap_or(&unset);
+        let segment =
+            Bounds::of_segment(option("executionSegment")).map_err(SegmentError::Segment)?;
+        let sequence = Bounds::of_sequence(option("executionSegmentSequence"))
+            .map_err(SegmentError::Sequence)?
+            .unwrap_or_else(|| segment.clone());
+
+        let ends = segment.points();
+        let Some(position) = sequence.points().windows(2).position(|pair| pair == ends) else {
+            return Err(SegmentError::NotInSequence {
+                segment: ends.join(":"),
+                sequence: sequence.to_string(),
+            });
+        };
+
+        // What the sequence leaves out at either end is a segment too, which may be empty.
+        let points = [&[0][..], &sequence.numerators, &[sequence.denominator]].concat();
         let weights: Vec<u128> = points.windows(2).map(|pair| pair[1] - pair[0]).collect();
-        Ok((weights[at + 1] < all.denominator).then_some(Self { weights, own: at + 1 }))
+        let index = position + 1;
+        let is_partial = weights[index] < sequence.denominator;
+        Ok(is_partial.then_some(Self { weights, index }))
     }
 
-    /// How many of the first `total` numbers each segment gets. A number goes to the largest
-    /// segment that is not ahead of its share.
+    /// Returns how many of the first `total` numbers each segment gets. A number goes to the
+    /// largest segment that is not ahead of its share.
     fn deal(&self, total: u64) -> Vec<u128> {
-        let (total, round) = (u128::from(total), self.weights.iter().sum::<u128>().max(1));
-        let mut order: Vec<usize> = (0..self.weights.len()).collect();
-        order.retain(|&at| self.weights[at] > 0);
-        order.sort_by_key(|&at| Reverse(self.weights[at]));
+        let total = u128::from(total);
+        let mut largest_first: Vec<usize> = (0..self.weights.len()).collect();
+        largest_first.retain(|&index| self.weights[index] > 0);
+        largest_first.sort_by_key(|&index| Reverse(self.weights[index]));
+
+        // A full round gives each segment exactly its weight, so only the numbers of the last,
+        // partial round are dealt one by one.
+        let round = self.weights.iter().sum::<u128>().max(1);
         let mut dealt = vec![0; self.weights.len()];
         for number in 0..total % round {
-            let next = order.iter().find(|&&at| dealt[at] * round <= number * self.weights[at]);
-            if let Some(&at) = next {
-                dealt[at] += 1;
+            let is_due = |&index: &usize| dealt[index] * round <= number * self.weights[index];
+            if let Some(index) = largest_first.iter().copied().find(is_due) {
+                dealt[index] += 1;
             }
         }
+
+        let full_rounds = total / round;
+        for (count, weight) in dealt.iter_mut().zip(&self.weights) {
+            *count += full_rounds * weight;
+        }
         dealt
-            .iter()
-            .zip(&self.weights)
-            .map(|(rest, weight)| total / round * weight + rest)
-            .collect()
     }
 
+    /// This segment's share of `total` numbers.
     fn count(&self, total: u64) -> u64 {
-        u64::try_from(self.deal(total)[self.own]).unwrap_or(total)
+        u64::try_from(self.deal(total)[self.index]).unwrap_or(total)
     }
 
     /// This segment's share of a number of VUs.
@@ -71,15 +97,18 @@ impl Segment {
 
     /// This segment's share of shared work, in proportion to its VUs.
     fn work(&self, vus: u32, total: u64) -> u64 {
-        Self { weights: self.deal(vus.into()), own: self.own }.count(total)
+        Self { weights: self.deal(vus.into()), index: self.index }.count(total)
     }
 
-    /// This segment's share of a load; `None` if it is empty.
+    /// Scales the VUs, iterations and rates of a load to this segment. Returns `None` if nothing of
+    /// the load is left.
     pub(crate) fn load(&self, whole: &Load) -> Option<Load> {
+        // Rates are scaled so that this segment gets a whole number of the arrivals.
         let arrivals = whole.arrivals().map(|arrivals| arrivals.total()).filter(|total| *total > 0);
         #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
         let share =
             arrivals.map_or(1.0, |total| self.work(whole.vus_max(), total) as f64 / total as f64);
+
         let mut load = whole.clone();
         match &mut load {
             Load::ConstantVus { vus, .. } | Load::PerVuIterations { vus, .. } => {
@@ -90,20 +119,26 @@ impl Segment {
                 stages.iter_mut().for_each(|stage| stage.to = self.vus(stage.to));
             }
             Load::SharedIterations { vus, total, .. } => {
-                (*vus, *total) = (self.vus(*vus), self.work(*vus, *total));
+                *total = self.work(*vus, *total);
+                *vus = self.vus(*vus);
             }
+
             Load::ConstantArrivalRate { rate, max_vus, .. } => {
-                (*rate, *max_vus) = (*rate * share, self.vus(*max_vus));
+                *rate *= share;
+                *max_vus = self.vus(*max_vus);
             }
             Load::RampingArrivalRate { start_rate, stages, max_vus, .. } => {
-                (*start_rate, *max_vus) = (*start_rate * share, self.vus(*max_vus));
+                *start_rate *= share;
+                *max_vus = self.vus(*max_vus);
                 stages.iter_mut().for_each(|stage| stage.to *= share);
             }
             Load::ExternallyControlled { vus, max_vus, .. } => {
-                (*vus, *max_vus) = (self.vus(*vus), self.vus(*max_vus));
+                *vus = self.vus(*vus);
+                *max_vus = self.vus(*max_vus);
             }
             Load::Once { .. } => {}
         }
+
         (load.vus_max() > 0 && share > 0.0).then_some(load)
     }
 }
@@ -117,9 +152,9 @@ mod tests {
 
     use super::*;
 
-    fn segment(own: &str, all: &str) -> Result<Option<Segment>, String> {
+    fn segment(own: &str, all: &str) -> Result<Option<Segment>, SegmentError> {
         let options = json!({ "executionSegment": own, "executionSegmentSequence": all });
-        Segment::of(options.as_object().unwrap())
+        Segment::from_options(options.as_object().unwrap())
     }
 
     #[test]
@@ -153,6 +188,6 @@ mod tests {
         for (own, all) in [("2", ""), ("1/2:1/2", ""), ("1/0", ""), ("x", ""), ("1/2", "0,1/3,1")] {
             assert!(segment(own, all).is_err(), "{own} of {all}");
         }
-        assert_eq!(segment("100%", ""), Ok(None));
+        assert_eq!(segment("100%", "").unwrap(), None);
     }
 }

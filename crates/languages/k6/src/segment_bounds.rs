@@ -7,6 +7,19 @@ use serde_json::Value;
 /// The largest common denominator. Products of two such numbers fit into 128 bits.
 const DENOMINATOR_MAX: u128 = 1 << 62;
 
+/// Why a value is neither a segment nor a sequence.
+#[derive(Debug, thiserror::Error)]
+pub enum BoundsError {
+    #[error("expected a string, not {0}")]
+    NotAString(Value),
+    #[error("expected a fraction from 0 to 1, such as 25%, 0.25 or 1/4, not `{0}`")]
+    NotAFraction(String),
+    #[error("`{0}` has too many digits")]
+    TooPrecise(String),
+    #[error("expected two or more ascending fractions, not {}", .0.join(","))]
+    NotAscending(Vec<String>),
+}
+
 /// Ascending points from 0 to 1, as fractions with one denominator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Bounds {
@@ -15,38 +28,46 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// `1/3:2/3`, or `25%` for the first quarter.
-    pub(crate) fn of_segment(value: &Value) -> Result<Self, String> {
-        let text = value.as_str().ok_or_else(|| format!("expected text, not {value}"))?;
+    /// Parses `1/3:2/3`, or `25%` for the first quarter. An empty string means the whole test.
+    pub(crate) fn of_segment(value: &Value) -> Result<Self, BoundsError> {
+        let text = value.as_str().ok_or_else(|| BoundsError::NotAString(value.clone()))?;
         let end = if text.is_empty() { "1" } else { text };
         let (from, to) = text.split_once(':').unwrap_or(("0", end));
-        Self::new(&[from, to])
+        Self::parse_points(&[from, to])
     }
 
-    /// `0,1/3,1`; `None` if it is empty.
-    pub(crate) fn of_sequence(value: &Value) -> Result<Option<Self>, String> {
-        let text = value.as_str().ok_or_else(|| format!("expected text, not {value}"))?;
-        (!text.is_empty()).then(|| Self::new(&text.split(',').collect::<Vec<_>>())).transpose()
+    /// Parses `0,1/3,1`. Returns `None` if the string is empty.
+    pub(crate) fn of_sequence(value: &Value) -> Result<Option<Self>, BoundsError> {
+        let text = value.as_str().ok_or_else(|| BoundsError::NotAString(value.clone()))?;
+        if text.is_empty() {
+            return Ok(None);
+        }
+        let points: Vec<&str> = text.split(',').collect();
+        Self::parse_points(&points).map(Some)
     }
 
-    fn new(texts: &[&str]) -> Result<Self, String> {
+    fn parse_points(points: &[&str]) -> Result<Self, BoundsError> {
         let mut bounds = Self { numerators: Vec::new(), denominator: 1 };
-        for text in texts {
-            let (numerator, denominator) = fraction(text.trim()).ok_or_else(|| {
-                format!("expected a share from 0 to 1, such as 25%, 0.25 or 1/4, not `{text}`")
-            })?;
+        for &text in points {
+            let Fraction { numerator, denominator } = parse_fraction(text.trim())
+                .ok_or_else(|| BoundsError::NotAFraction(text.to_owned()))?;
+
+            // Expand all points to the least common multiple of the denominators.
             let factor = denominator / gcd(bounds.denominator, denominator);
             bounds.denominator *= factor;
             if bounds.denominator > DENOMINATOR_MAX {
-                return Err(format!("`{text}` has too many digits"));
+                return Err(BoundsError::TooPrecise(text.to_owned()));
             }
-            bounds.numerators.iter_mut().for_each(|known| *known *= factor);
+            for earlier in &mut bounds.numerators {
+                *earlier *= factor;
+            }
             bounds.numerators.push(numerator * (bounds.denominator / denominator));
         }
-        match bounds.numerators.len() > 1 && bounds.numerators.is_sorted_by(|a, b| a < b) {
-            true => Ok(bounds),
-            false => Err(format!("expected two or more ascending shares, not {bounds}")),
+
+        if bounds.numerators.len() < 2 || !bounds.numerators.is_sorted_by(|a, b| a < b) {
+            return Err(BoundsError::NotAscending(bounds.points()));
         }
+        Ok(bounds)
     }
 
     /// Each point in lowest terms.
@@ -68,8 +89,13 @@ impl fmt::Display for Bounds {
     }
 }
 
-/// A share from 0 to 1, in lowest terms.
-fn fraction(text: &str) -> Option<(u128, u128)> {
+struct Fraction {
+    numerator: u128,
+    denominator: u128,
+}
+
+/// Parses `25%`, `1/4` or `0.25` into lowest terms. The value must be from 0 to 1.
+fn parse_fraction(text: &str) -> Option<Fraction> {
     let number = |digits: &str| digits.parse::<u64>().ok().map(u128::from);
     let (numerator, denominator) = match (text.strip_suffix('%'), text.split_once('/')) {
         (Some(percent), _) => (number(percent)?, 100),
@@ -80,9 +106,12 @@ fn fraction(text: &str) -> Option<(u128, u128)> {
             (number(&format!("{whole}{decimals}"))?, denominator.into())
         }
     };
+    if denominator == 0 || numerator > denominator {
+        return None;
+    }
+
     let divisor = gcd(numerator, denominator);
-    (denominator > 0 && numerator <= denominator)
-        .then(|| (numerator / divisor, denominator / divisor))
+    Some(Fraction { numerator: numerator / divisor, denominator: denominator / divisor })
 }
 
 const fn gcd(mut a: u128, mut b: u128) -> u128 {

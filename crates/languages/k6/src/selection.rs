@@ -1,31 +1,40 @@
 //! The flags `--scenario` and `--once`, which run a part of a script's load.
+//!
+//! `--workflow` of `hyperscale run` shares [`retain_scenarios`] and [`is_workload_key`] with them.
 
 use serde_json::{Value, json};
 
-use crate::table::{Setting, Values};
+use crate::scenario::SHORTCUTS;
+use crate::table::{Setting, Values, is_true};
 use crate::threshold::scenario_tag;
-
-/// Options that describe a load without `scenarios`.
-pub(crate) const LOAD_OPTIONS: [&str; 4] = ["vus", "duration", "iterations", "stages"];
-/// The keys of a scenario that say what it runs, as opposed to how much and when.
-const KEPT_BY_ONCE: [&str; 4] = ["exec", "env", "tags", "options"];
 
 /// Why the selected load cannot run.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SelectionError {
+pub enum SelectionError {
     #[error("--{selecting} and --{other} both decide the load; remove one of them")]
     Conflict { selecting: &'static str, other: &'static str },
     #[error("--scenario needs a script with `options.scenarios`; run this one without the flag")]
     NoScenarios,
     #[error("--scenario needs a name; the script has these scenarios: {}", .0.join(", "))]
     NoName(Vec<String>),
-    #[error("--scenario: there is no scenario `{name}`; the script has: {}", .known.join(", "))]
-    Unknown { name: String, known: Vec<String> },
+    #[error(
+        "--scenario: there is no scenario `{}`; the script has: {}",
+        .0.name,
+        .0.known.join(", ")
+    )]
+    Unknown(UnknownScenario),
     #[error(
         "the script has several scenarios, so name those to run once: --once --scenario {}",
         .0.join(",")
     )]
     Ambiguous(Vec<String>),
+}
+
+/// A selected name that none of the script's scenarios has.
+#[derive(Debug)]
+pub struct UnknownScenario {
+    pub(crate) name: String,
+    pub(crate) known: Vec<String>,
 }
 
 /// The part of the load that the command line selects.
@@ -42,7 +51,7 @@ impl<'a> Selection<'a> {
         let listed = flags.get("scenario").and_then(Value::as_array);
         let names: Option<Vec<&str>> =
             listed.map(|names| names.iter().filter_map(Value::as_str).collect());
-        let is_once = flags.get("once") == Some(&Value::Bool(true));
+        let is_once = is_true(flags, "once");
         (is_once || names.is_some()).then_some(Self { flags, names, is_once })
     }
 
@@ -53,12 +62,12 @@ impl<'a> Selection<'a> {
         self.check_load_flags()?;
         self.check_names(&scenarios)?;
 
-        let mut excluded = Vec::new();
-        if let Some(names) = &self.names {
-            excluded
-                .extend(scenarios.keys().filter(|name| !names.contains(&name.as_str())).cloned());
-            scenarios.retain(|name, _| names.contains(&name.as_str()));
-        }
+        let excluded = match &self.names {
+            Some(names) => {
+                retain_scenarios(&mut scenarios, names).map_err(SelectionError::Unknown)?
+            }
+            None => Vec::new(),
+        };
 
         if self.is_once {
             if scenarios.is_empty() {
@@ -72,7 +81,7 @@ impl<'a> Selection<'a> {
     }
 
     fn check_load_flags(&self) -> Result<(), SelectionError> {
-        let given = LOAD_OPTIONS.into_iter().find(|key| self.flags.contains_key(*key));
+        let given = SHORTCUTS.into_iter().find(|key| self.flags.contains_key(*key));
         let Some(setting) = given.and_then(Setting::of_key) else { return Ok(()) };
         let selecting = if self.is_once { "once" } else { "scenario" };
         Err(SelectionError::Conflict { selecting, other: setting.flag })
@@ -85,16 +94,32 @@ impl<'a> Selection<'a> {
             None => Ok(()),
             Some(_) if known.is_empty() => Err(SelectionError::NoScenarios),
             Some([]) => Err(SelectionError::NoName(known)),
-            Some(names) => match names.iter().find(|name| !scenarios.contains_key(**name)) {
-                Some(&name) => Err(SelectionError::Unknown { name: name.to_owned(), known }),
-                None => Ok(()),
-            },
+            Some(_) => Ok(()),
         }
     }
 }
 
+/// Keeps only the named scenarios, and returns the names of the others.
+pub(crate) fn retain_scenarios(
+    scenarios: &mut Values,
+    names: &[&str],
+) -> Result<Vec<String>, UnknownScenario> {
+    let known: Vec<String> = scenarios.keys().cloned().collect();
+    if let Some(&name) = names.iter().find(|name| !scenarios.contains_key(**name)) {
+        return Err(UnknownScenario { name: name.to_owned(), known });
+    }
+
+    scenarios.retain(|name, _| names.contains(&name.as_str()));
+    Ok(known.into_iter().filter(|name| !scenarios.contains_key(name)).collect())
+}
+
+/// Whether a key of a scenario says what it runs, as opposed to how much and when.
+pub(crate) fn is_workload_key(key: &str) -> bool {
+    ["exec", "env", "tags", "options"].iter().any(|known| known.eq_ignore_ascii_case(key))
+}
+
 fn set_one_iteration(scenario: &mut Values) {
-    scenario.retain(|key, _| KEPT_BY_ONCE.iter().any(|kept| kept.eq_ignore_ascii_case(key)));
+    scenario.retain(|key, _| is_workload_key(key));
     scenario.insert("executor".to_owned(), json!("shared-iterations"));
     scenario.insert("vus".to_owned(), json!(1));
     scenario.insert("iterations".to_owned(), json!(1));

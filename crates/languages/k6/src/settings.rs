@@ -2,6 +2,12 @@
 //!
 //! Precedence, highest first: flags, variables, the script, the file. Every setting that is not
 //! applied becomes a [`Notice`].
+//!
+//! An *option* is a setting that a script can export ([`Scope::Script`]). The other settings, such
+//! as `--out`, configure the command. [`SETTINGS`] lists both kinds.
+
+mod error;
+mod notice;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,37 +16,24 @@ use hyperscale_protocol::Registry;
 use hyperscale_script::Dialect;
 use serde_json::Value;
 
-use crate::features::{MERGE_RUN_TAGS, MERGE_RUN_TAGS_MARK, why_unapplied};
+use self::error::InvalidSetting;
+pub use self::error::SettingsError;
+pub use self::notice::Notice;
+use self::notice::notice_for;
+use crate::features::{MERGE_RUN_TAGS, MERGE_RUN_TAGS_MARK};
 use crate::files::Files;
-use crate::form::Form;
-use crate::scenario::{SHORTCUTS, recase};
-use crate::selection::{LOAD_OPTIONS, Selection};
+use crate::form::{Form, FormError};
+use crate::scenario::{LOAD_DEFINITIONS, SHORTCUTS, normalize_case};
+use crate::selection::Selection;
 use crate::table::{Effect, SETTINGS, Scope, Setting, Values};
 
-/// A message about a setting that was given but is not applied.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Notice {
-    /// Ignoring the setting does not change the test.
-    Warning(String),
-    /// Ignoring the setting would change the test, so `hyperscale k6` refuses to run it.
-    Refusal(String),
-}
-
-/// An invalid setting, by its source.
-#[derive(Debug, thiserror::Error)]
-pub enum SettingsError {
-    /// A flag, or a variable that is not an option.
-    #[error("{0}")]
-    Usage(String),
-    /// An option, or the configuration file.
-    #[error("{0}")]
-    Options(String),
-}
+/// The end of the warning that a source with higher precedence has replaced the scenarios.
+pub(crate) const REPLACES_SCENARIOS: &str = "replaces all `scenarios`";
 
 /// The settings of one command, by source.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
-    /// The command that runs the script.
+    /// The dialect of the command: that of k6 for `hyperscale k6`, which is as strict as k6.
     pub dialect: Dialect,
     /// Set by `--like-k6`, which gives the script k6's dialect whatever the command.
     pub is_like_k6: bool,
@@ -60,9 +53,9 @@ pub struct Settings {
     /// The environment, if the script may see it.
     pub(crate) system: BTreeMap<String, String>,
     /// Notices about variables, by name. They are dropped if the script reads the variable.
-    unapplied: Vec<(String, Notice)>,
+    variable_notices: Vec<(String, Notice)>,
     /// The variables of outputs that are set, each with the kind of its output.
-    of_outputs: Vec<(String, &'static str)>,
+    output_variables: Vec<(String, &'static str)>,
     notices: Vec<Notice>,
 }
 
@@ -85,16 +78,26 @@ impl Settings {
         for (key, value) in &settings.flags {
             let Some(setting) = Setting::of_key(key) else { continue };
             let subject = format!("--{}", setting.flag);
-            settings.notices.extend(notice(dialect, setting, &subject, value));
+            settings.notices.extend(notice_for(dialect, setting, &subject, value));
         }
-        let env = settings.list("env").into_iter().map(|pair| variable_of(dialect, pair));
-        settings.env = env.collect::<Result<_, _>>()?;
-        let mut all = environment.clone();
-        // As in k6, where `-e` changes the environment that `run` reads its options from.
-        all.extend(settings.env.clone().into_iter().filter(|_| shares_environment));
-        for (name, text) in all.iter().filter(|(name, _)| name.starts_with("K6_")) {
-            settings.read_variable(name, text)?;
+
+        let env = settings.list("env").into_iter().map(|pair| parse_env_flag(dialect, pair));
+        settings.env = env.collect::<Result<_, _>>().map_err(SettingsError::Usage)?;
+
+        let mut variables = environment.clone();
+        if shares_environment {
+            // As in k6, where `-e` changes the environment that `run` reads its options from.
+            variables.extend(settings.env.clone());
         }
+        for (name, text) in variables {
+            if name.starts_with("K6_")
+                && !text.is_empty()
+                && let Some(notice) = settings.read_variable(&name, &text)?
+            {
+                settings.variable_notices.push((name, notice));
+            }
+        }
+
         let is_shared = settings.get("includeSystemEnvVars").and_then(Value::as_bool);
         if is_shared.unwrap_or(shares_environment) {
             settings.system = environment;
@@ -102,111 +105,123 @@ impl Settings {
         Ok(settings)
     }
 
-    fn read_variable(&mut self, name: &str, text: &str) -> Result<(), SettingsError> {
-        let subject = format!("the variable {name}");
-        let warning = |why: &str| Some(Notice::Warning(format!("{subject} has no effect{why}")));
-        let notice = match Setting::of_variable(name) {
-            _ if text.is_empty() => None,
-            None => warning(": k6 2.3 does not know it"),
-            Some(Setting { scope: Scope::Output, .. }) if self.env.contains_key(name) => {
-                warning(" on outputs if -e gives it; set it in the environment")
-            }
-            Some(Setting { scope: Scope::Output, key, .. }) => {
-                self.of_outputs.push((name.to_owned(), key));
-                None
-            }
-            Some(Setting { form: Form::Structure, effect: Effect::Applied(_), key, .. }) => {
-                warning(&format!(" here; use the option `{key}`"))
-            }
-            // k6 accepts 1, 0, and capitals only in flags and other variables.
-            Some(Setting { form: Form::Switch, scope: Scope::Script, .. })
-                if self.dialect == Dialect::K6 && !["true", "false"].contains(&text) =>
-            {
-                let why = format!("{name}: expected true or false, not `{text}`");
-                return Err(SettingsError::Options(why));
-            }
-            Some(setting) => match (value_of(setting, text), setting.scope, self.dialect) {
-                (Ok(value), ..) => {
-                    let notice = notice(self.dialect, setting, &subject, &value);
-                    // A notice about one feature does not disable the others.
-                    if notice.is_none()
-                        || setting.scope == Scope::Script
-                        || setting.key == "features"
-                    {
-                        self.variables.insert(setting.key.to_owned(), value);
-                    }
-                    notice
-                }
-                (Err(why), Scope::Script, _) => {
-                    return Err(SettingsError::Options(format!("{name}: {why}")));
-                }
-                (Err(why), _, Dialect::K6) => {
-                    return Err(SettingsError::Usage(format!("{name}: {why}")));
-                }
-                (Err(why), _, Dialect::Own) => warning(&format!(": {why}")),
-            },
+    /// Reads a `K6_*` variable. Returns a notice if it is not applied.
+    fn read_variable(&mut self, name: &str, text: &str) -> Result<Option<Notice>, SettingsError> {
+        let Some(setting) = Setting::of_variable(name) else {
+            return Ok(Some(no_effect(name, ": k6 2.3 does not know it")));
         };
-        self.unapplied.extend(notice.map(|notice| (name.to_owned(), notice)));
-        Ok(())
+
+        // Outputs read their variables themselves, from the environment of the process.
+        if setting.scope == Scope::Output {
+            if self.env.contains_key(name) {
+                let reason = " on outputs if -e gives it; set it in the environment";
+                return Ok(Some(no_effect(name, reason)));
+            }
+            self.output_variables.push((name.to_owned(), setting.key));
+            return Ok(None);
+        }
+
+        // Structures such as `thresholds` have no syntax for variables.
+        if setting.form == Form::Structure && matches!(setting.effect, Effect::Applied(_)) {
+            return Ok(Some(no_effect(name, &format!(" here; use the option `{}`", setting.key))));
+        }
+
+        // An invalid option is always an error, but other settings are errors only for `hyperscale
+        // k6`.
+        let invalid = |cause| InvalidSetting::Variable { name: name.to_owned(), cause };
+        match parse_variable(self.dialect, setting, text) {
+            Ok(value) => Ok(self.store_variable(name, setting, value)),
+            Err(cause) if setting.scope == Scope::Script => {
+                Err(SettingsError::Options(invalid(cause)))
+            }
+            Err(cause) if self.dialect == Dialect::K6 => Err(SettingsError::Usage(invalid(cause))),
+            Err(cause) => Ok(Some(no_effect(name, &format!(": {cause}")))),
+        }
     }
 
-    /// Reads the file given by `--config`, or else the default file `usual` if it exists.
+    /// Keeps the value of a variable if it is applied or is an option, and returns its notice.
+    fn store_variable(&mut self, name: &str, setting: &Setting, value: Value) -> Option<Notice> {
+        let notice = notice_for(self.dialect, setting, &format!("the variable {name}"), &value);
+        // A notice about one feature does not disable the others.
+        if notice.is_none() || setting.scope == Scope::Script || setting.key == "features" {
+            self.variables.insert(setting.key.to_owned(), value);
+        }
+        notice
+    }
+
+    /// Reads the file given by `--config`, or else the `default` file if it exists.
     ///
     /// # Errors
     ///
     /// If it cannot be read, or is not a JSON object.
-    pub fn read_file(&mut self, usual: Option<&Path>) -> Result<(), SettingsError> {
-        let path = self.text("config").map(Path::new).or(usual.filter(|path| path.exists()));
+    pub fn read_file(&mut self, default: Option<&Path>) -> Result<(), SettingsError> {
+        let path = self.text("config").map(Path::new).or(default.filter(|path| path.exists()));
         let Some(path) = path else { return Ok(()) };
-        let invalid = |why: String| SettingsError::Options(format!("{}: {why}", path.display()));
-        let text = hyperscale_charset::read(path).map_err(|error| invalid(error.to_string()))?;
-        let given = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
-        let (owner, scopes) = (path.display().to_string(), [Scope::Script, Scope::Run]);
+        let given = read_json_object(path).map_err(SettingsError::Options)?;
+
+        let source = path.display().to_string();
         let mut notices = Vec::new();
-        self.file = self.known(given, &owner, &scopes, &mut notices);
+        self.file =
+            self.normalize_options(given, &source, &[Scope::Script, Scope::Run], &mut notices);
         self.notices.append(&mut notices);
         Ok(())
     }
 
-    /// Keeps the known options of a script or file, in their documented case and without `null`.
-    pub(crate) fn known(
+    /// Keeps the known options of a script or a configuration file, in their documented case and
+    /// without `null`. `scopes` are the kinds of settings that this `source` can have.
+    pub(crate) fn normalize_options(
         &self,
         mut given: Values,
-        owner: &str,
+        source: &str,
         scopes: &[Scope],
         notices: &mut Vec<Notice>,
     ) -> Values {
-        let is_here = |it: &&Setting| scopes.contains(&it.scope) || it.scope == Scope::Later;
-        let keys: Vec<&str> = SETTINGS.iter().filter(is_here).map(|it| it.key).collect();
+        // Settings that k6 added after version 1.2 are accepted in any source.
+        let known: Vec<&str> = SETTINGS
+            .iter()
+            .filter(|setting| scopes.contains(&setting.scope) || setting.scope == Scope::Later)
+            .map(|setting| setting.key)
+            .collect();
         given.retain(|_, value| !value.is_null());
-        for name in recase(&mut given, &keys) {
+        for name in normalize_case(&mut given, &known) {
             given.shift_remove(&name);
-            notices.push(Notice::Warning(format!("{owner} has an unknown option `{name}`")));
+            notices.push(Notice::Warning(format!("{source} has an unknown option `{name}`")));
         }
+
+        // Archives write an unset `dns` as an object of `null`s.
         if let Some(Value::Object(dns)) = given.get_mut("dns") {
             dns.retain(|_, value| !value.is_null());
+            if dns.is_empty() {
+                given.shift_remove("dns");
+            }
         }
-        given.retain(|key, dns| key != "dns" || dns.as_object().is_none_or(|it| !it.is_empty()));
+
         for (key, value) in &mut given {
             let Some(setting) = Setting::of_key(key) else { continue };
             // Values from `__ENV` are strings.
-            if let (Form::Count, Some(Ok(number))) =
-                (setting.form, value.as_str().map(|text| Form::Count.of_variable(text)))
+            if setting.form == Form::Count
+                && let Some(text) = value.as_str()
+                && let Ok(number) = Form::Count.of_variable(text)
             {
                 *value = number;
             }
-
-            let subject = format!("the option `{key}`");
-            let use_flag = format!("{subject} has no effect; use the flag --{}", setting.flag);
-            notices.extend(match setting.key {
-                "once" | "scenario" if value.as_bool() != Some(false) => {
-                    Some(Notice::Refusal(use_flag))
-                }
-                "features" if !scopes.contains(&Scope::Run) => Some(Notice::Warning(use_flag)),
-                _ => notice(self.dialect, setting, &subject, value),
-            });
+            notices.extend(self.option_notice(setting, value, scopes));
         }
         given
+    }
+
+    /// Returns the notice for an entry of a script's options or of the configuration file.
+    fn option_notice(&self, setting: &Setting, value: &Value, scopes: &[Scope]) -> Option<Notice> {
+        let subject = format!("the option `{}`", setting.key);
+        let use_flag = format!("{subject} has no effect; use the flag --{}", setting.flag);
+        let is_in_script = !scopes.contains(&Scope::Run);
+        match setting.key {
+            "once" | "scenario" if value.as_bool() != Some(false) => {
+                Some(Notice::Refusal(use_flag))
+            }
+            "features" if is_in_script => Some(Notice::Warning(use_flag)),
+            _ => notice_for(self.dialect, setting, &subject, value),
+        }
     }
 
     /// The value of a setting that is not a script option.
@@ -237,16 +252,17 @@ impl Settings {
     /// All notices, except those about unknown variables that the script reads itself.
     pub(crate) fn notices(&self, is_read: impl Fn(&str) -> bool) -> Vec<Notice> {
         let is_own = |name: &str| Setting::of_variable(name).is_none() && is_read(name);
-        let of_variables = self.unapplied.iter().filter(|(name, _)| !is_own(name));
+        let of_variables = self.variable_notices.iter().filter(|(name, _)| !is_own(name));
         self.notices.iter().chain(of_variables.map(|(_, notice)| notice)).cloned().collect()
     }
 
     /// Warnings about the variables of outputs that are not among `outs`, which are
     /// `KIND=ARGUMENT`.
     #[must_use]
+    // RENAME: unused_output_warnings
     pub fn without_output(&self, outs: &[String]) -> Vec<Notice> {
         let is_used = |kind| outs.iter().any(|out| out.split('=').next() == Some(kind));
-        let unused = self.of_outputs.iter().filter(|(_, kind)| !is_used(kind));
+        let unused = self.output_variables.iter().filter(|(_, kind)| !is_used(kind));
         let text = |(name, kind): &(String, &str)| match self.dialect {
             Dialect::Own => format!("the variable {name} has no effect without --out {kind}"),
             Dialect::K6 => format!("the variable {name} has no effect without its output"),
@@ -268,7 +284,7 @@ impl Settings {
     ) -> Values {
         let mut kept = given.clone();
         if self.selection().is_some() {
-            kept.retain(|key, _| !LOAD_OPTIONS.contains(&key.as_str()));
+            kept.retain(|key, _| !SHORTCUTS.contains(&key.as_str()));
         }
         if kept.len() < given.len() && !self.is_on("once") {
             let text = format!("the load from {source} has no effect with --scenario");
@@ -277,14 +293,19 @@ impl Settings {
         kept
     }
 
-    /// Merges the script's options with those of the other sources.
-    pub(crate) fn options(&self, of_script: &Values, notices: &mut Vec<Notice>) -> Values {
+    /// Merges the script's options with those of the other sources, from lowest precedence up.
+    pub(crate) fn merge_options(
+        &self,
+        script_options: &Values,
+        notices: &mut Vec<Notice>,
+    ) -> Values {
         let layers = [
             ("the configuration file", &self.file),
-            ("the script", of_script),
+            ("the script", script_options),
             ("variables", &self.variables),
             ("flags", &self.flags),
         ];
+
         let mut options = Values::new();
         let merges_tags = self.list("features").contains(&MERGE_RUN_TAGS);
         if merges_tags {
@@ -293,98 +314,111 @@ impl Settings {
 
         for (name, layer) in layers {
             let layer = self.applicable_options(name, layer, notices);
-            // A layer that defines the load replaces all load options of the lower layers.
-            if SHORTCUTS.iter().any(|key| layer.contains_key(*key)) {
-                if options.contains_key("scenarios") {
-                    let text = format!("the load from {name} replaces all `scenarios`");
-                    notices.push(Notice::Warning(text));
-                }
-                options.retain(|key, _| !SHORTCUTS.contains(&key.as_str()));
-            }
-            let is_option = |key| Setting::of_key(key).is_some_and(|it| it.scope == Scope::Script);
-            for (key, value) in layer.iter().filter(|(key, _)| is_option(key.as_str())) {
-                match (options.get_mut(key), value) {
-                    (Some(Value::Object(lower)), Value::Object(higher))
-                        if key == "dns" || (key == "tags" && merges_tags) =>
-                    {
-                        lower.extend(higher.clone());
-                    }
-                    _ => drop(options.insert(key.clone(), value.clone())),
-                }
-            }
+            remove_replaced_load(&mut options, name, &layer, notices);
+            merge_layer(&mut options, layer, merges_tags);
         }
-        let has = |key: &str| options.contains_key(key);
-        let is_given = self.flags.contains_key("vus") || self.variables.contains_key("vus");
-        if is_given && has("vus") && has("scenarios") {
-            notices
-                .push(Notice::Warning("--vus has no effect on `scenarios`, as in k6".to_owned()));
-        } else if options.get("vus").is_some_and(|vus| vus != 1)
-            && !SHORTCUTS.iter().any(|it| has(it))
-        {
-            let text = "`vus` has no effect without `duration`, `iterations` or `stages`, as in k6";
-            notices.push(Notice::Warning(text.to_owned()));
-        }
+
+        notices.extend(self.unused_vus_warning(&options));
         options
+    }
+
+    /// Warns if the merged options have `vus`, but no load that uses it.
+    fn unused_vus_warning(&self, options: &Values) -> Option<Notice> {
+        let vus = options.get("vus")?;
+        let is_override = self.flags.contains_key("vus") || self.variables.contains_key("vus");
+        let text = if is_override && options.contains_key("scenarios") {
+            "--vus has no effect on `scenarios`, as in k6"
+        } else if vus != 1 && !defines_load(options) {
+            "`vus` has no effect without `duration`, `iterations` or `stages`, as in k6"
+        } else {
+            return None;
+        };
+        Some(Notice::Warning(text.to_owned()))
     }
 }
 
+fn defines_load(options: &Values) -> bool {
+    LOAD_DEFINITIONS.iter().any(|key| options.contains_key(*key))
+}
+
+/// Removes the load of the lower layers from `options`, if `layer` defines one.
+fn remove_replaced_load(
+    options: &mut Values,
+    source: &str,
+    layer: &Values,
+    notices: &mut Vec<Notice>,
+) {
+    if !defines_load(layer) {
+        return;
+    }
+    if options.contains_key("scenarios") {
+        notices.push(Notice::Warning(format!("the load from {source} {REPLACES_SCENARIOS}")));
+    }
+    options.retain(|key, _| !LOAD_DEFINITIONS.contains(&key.as_str()));
+}
+
+/// Overrides `options` with those of a higher layer, and skips that layer's other settings.
+fn merge_layer(options: &mut Values, layer: Values, merges_tags: bool) {
+    for (key, value) in layer {
+        if Setting::of_key(&key).is_none_or(|setting| setting.scope != Scope::Script) {
+            continue;
+        }
+
+        let is_merged_by_key = key == "dns" || (key == "tags" && merges_tags);
+        match (options.get_mut(&key), value) {
+            (Some(Value::Object(lower)), Value::Object(higher)) if is_merged_by_key => {
+                lower.extend(higher)
+            }
+            (_, value) => {
+                options.insert(key, value);
+            }
+        }
+    }
+}
+
+/// Returns a warning about a variable. `reason` continues the sentence.
+fn no_effect(variable: &str, reason: &str) -> Notice {
+    Notice::Warning(format!("the variable {variable} has no effect{reason}"))
+}
+
+fn read_json_object(path: &Path) -> Result<Values, InvalidSetting> {
+    let text = hyperscale_charset::read(path)
+        .map_err(|cause| InvalidSetting::UnreadableFile { path: path.to_owned(), cause })?;
+    serde_json::from_str(&text)
+        .map_err(|cause| InvalidSetting::MalformedFile { path: path.to_owned(), cause })
+}
+
 /// Parses a variable. Script options are validated later, together with the others.
-fn value_of(setting: &Setting, text: &str) -> Result<Value, String> {
+fn parse_variable(dialect: Dialect, setting: &Setting, text: &str) -> Result<Value, FormError> {
+    // k6 accepts 1, 0, and capitals only in flags, and in variables that are not options.
+    let is_option = setting.scope == Scope::Script;
+    let is_strict_switch = dialect == Dialect::K6 && is_option && setting.form == Form::Switch;
+    if is_strict_switch && !["true", "false"].contains(&text) {
+        return Err(FormError::Syntax { expected: "true or false", text: text.to_owned() });
+    }
+
     match setting.key {
         // By convention, any value turns colors off.
         "noColor" => Ok(Value::Bool(true)),
         // A secret source contains commas, so it must not be split.
         "secretSource" => setting.form.of_flag(&[text]),
-        key if key == "out" || setting.scope == Scope::Script => setting.form.of_variable(text),
+        key if key == "out" || is_option => setting.form.of_variable(text),
         _ => setting.form.of_flag(&[text]),
     }
 }
 
-/// The name and the value of `-e`.
-fn variable_of(dialect: Dialect, pair: &str) -> Result<(String, String), SettingsError> {
-    let invalid = |why: &str| Err(SettingsError::Usage(format!("--env `{pair}` {why}")));
+/// Splits the argument of `-e` into its name and its value.
+fn parse_env_flag(dialect: Dialect, pair: &str) -> Result<(String, String), InvalidSetting> {
     let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
     let is_name = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     match dialect {
-        Dialect::Own if !pair.contains('=') => invalid("has no value; write NAME=VALUE"),
-        Dialect::K6 if !is_name => invalid("needs a name of letters, digits and `_`"),
+        Dialect::Own if !pair.contains('=') => {
+            Err(InvalidSetting::EnvWithoutValue(pair.to_owned()))
+        }
+        Dialect::K6 if !is_name => Err(InvalidSetting::EnvName(pair.to_owned())),
         Dialect::Own | Dialect::K6 => Ok((name.to_owned(), value.to_owned())),
     }
-}
-
-/// The notice for a value, unless it is applied.
-fn notice(dialect: Dialect, setting: &Setting, subject: &str, value: &Value) -> Option<Notice> {
-    if let Err(why) = setting.form.check(value) {
-        return Some(Notice::Refusal(format!("{subject} is invalid: {why}")));
-    }
-    // These values request the default behavior.
-    let is_off = value == false || ["", "none", "extended"].iter().any(|word| value == word);
-    let text = |why: &str| format!("{subject} has no effect here; {why}");
-    match (setting.effect, dialect) {
-        _ if setting.key == "summaryMode" && value == "legacy" => {
-            Some(Notice::Warning(format!("{subject}: `legacy` shows the compact summary here")))
-        }
-        _ if is_off => None,
-        _ if setting.key == "features" => features_notice(subject, value),
-        (Effect::Applied(_), _) | (Effect::AppliedInK6(_), Dialect::K6) => None,
-        (Effect::AppliedInK6(_), Dialect::Own) => {
-            Some(Notice::Warning(text("it applies to `hyperscale k6 run`")))
-        }
-        (Effect::Ignored(why), _) => Some(Notice::Warning(text(why))),
-        (Effect::Refused(why), _) => Some(Notice::Refusal(text(why))),
-    }
-}
-
-/// The notice for those of a list of features that are not applied.
-fn features_notice(subject: &str, list: &Value) -> Option<Notice> {
-    let features: Vec<&str> = list.as_array()?.iter().filter_map(Value::as_str).collect();
-    let reasons: Vec<String> = features.iter().copied().filter_map(why_unapplied).collect();
-    if reasons.is_empty() {
-        return None;
-    }
-
-    Some(Notice::Warning(format!("{subject}: {}", reasons.join("; "))))
 }
 
 #[cfg(test)]

@@ -4,22 +4,81 @@ use std::time::Duration;
 
 use hyperscale_plan::{NetSettings, Secrets};
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace, readable_body};
-use hyperscale_protocol_http::{Address, HttpSettings, PlainRequest, Protocols, Ready, Sessions};
+use hyperscale_protocol_http::{
+    Address, HttpSettings, PlainRequest, Protocols, Ready, RequestError, Sessions,
+};
 use hyperscale_script::{HttpOptions, HttpRequest, HttpResponse};
 use tokio::task::LocalSet;
 
 /// Maximum time to fetch a remote module.
 const FETCH_MAX: Duration = Duration::from_secs(30);
 
-/// Default limit for requests outside of any load.
+/// The timeout of a request that sets none.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The limit on redirects of a request that sets none.
 const REDIRECTS_MAX: u32 = 10;
+
+/// Returns the code of a module by its URL.
+pub(crate) type Fetch<'a> = &'a dyn Fn(&str) -> Result<String, FetchError>;
+
+/// Why a module that is imported by its URL is not available.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// The server did not respond.
+    #[error("cannot fetch {url}: {cause}")]
+    NoResponse {
+        /// The URL of the module.
+        url: String,
+        /// Why the request failed.
+        cause: SendError,
+    },
+    /// The status of the response is not 2xx.
+    #[error("cannot fetch {url}: status {status}")]
+    Status {
+        /// The URL of the module.
+        url: String,
+        /// The status after all redirects.
+        status: u16,
+    },
+    /// The script is in an archive, which must contain all of its modules.
+    #[error("the archive does not contain {url}")]
+    NotInArchive {
+        /// The URL of the module.
+        url: String,
+    },
+    /// The script is compiled on a gate, where it must not cause requests.
+    #[error(
+        "cannot import {url}: a gate fetches no modules; import a copy that is sent with the \
+         script, or use `hyperscale submit`"
+    )]
+    OnGate {
+        /// The URL of the module.
+        url: String,
+    },
+}
+
+/// Why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Runtime(std::io::Error),
+    /// The HTTP client failed, and has described why.
+    #[error("{0}")]
+    Exchange(String),
+    #[error("no response within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("the request panicked")]
+    Panicked,
+}
 
 /// Fetches a module by URL.
 ///
 /// # Errors
 ///
 /// If there is no response, or its status is not 2xx.
-pub fn fetch(url: &str) -> Result<String, String> {
+pub fn fetch(url: &str) -> Result<String, FetchError> {
     let more = HttpOptions { timeout: Some(FETCH_MAX), ..HttpOptions::default() };
     let request = HttpRequest {
         method: "GET".to_owned(),
@@ -27,47 +86,75 @@ pub fn fetch(url: &str) -> Result<String, String> {
         body: Vec::new(),
         more: Some(Box::new(more)),
     };
-    let response = send(request, false);
-    match response.status {
-        200..300 => Ok(String::from_utf8_lossy(&response.body).into_owned()),
-        0 => Err(format!("cannot fetch {url}: {}", response.error)),
-        status => Err(format!("cannot fetch {url}: status {status}")),
+
+    let url = url.to_owned();
+    match send_on_thread(&request, false) {
+        Ok(Received { status: 200..300, body, .. }) => {
+            Ok(String::from_utf8_lossy(&body).into_owned())
+        }
+        Ok(Received { status, .. }) => Err(FetchError::Status { url, status }),
+        Err(cause) => Err(FetchError::NoResponse { url, cause }),
     }
 }
 
-/// Sends a request outside of any load. It uses its own thread, because the caller may be an async
-/// task.
+/// A [`Fetch`] for tests that must not use the network.
+#[cfg(test)]
+pub(crate) fn no_fetch(url: &str) -> Result<String, FetchError> {
+    Err(FetchError::OnGate { url: url.to_owned() })
+}
+
+/// Sends a request outside of any load. As in k6, a failure is a response with an `error`.
 pub fn send(request: HttpRequest, is_insecure: bool) -> HttpResponse {
-    let more = request.more.as_deref().cloned().unwrap_or_default();
-    let timeout = more.timeout.unwrap_or(Duration::from_secs(60));
-    let work = || {
-        let plain = PlainRequest {
-            uses_go_cookies: false,
-            method: &request.method,
-            headers: more.headers.clone(),
-            body: request.body.clone(),
-            is_digest: more.auth.as_deref() == Some("digest"),
-            replaced_cookies: Vec::new(),
-        };
-        let ready = Address::parse(&request.url)
-            .and_then(|address| Ready::plain(&address, plain))
-            .map_err(|error| error.to_string())?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| error.to_string())?;
-        let exchange = exchange(ready, more.redirects.unwrap_or(REDIRECTS_MAX), is_insecure);
-        LocalSet::new()
-            .block_on(&runtime, async { tokio::time::timeout(timeout, exchange).await })
-            .map_err(|_late| format!("no response within {} s", timeout.as_secs()))?
-    };
-    let received = std::thread::scope(|scope| scope.spawn(work).join());
-    let body_as = more.body_as.unwrap_or_default();
+    let received = send_on_thread(&request, is_insecure);
+
+    let body_as = request.more.as_ref().and_then(|options| options.body_as).unwrap_or_default();
     let response = HttpResponse { request, body_as, ..HttpResponse::default() };
-    match received.unwrap_or_else(|_panic| Err("the request panicked".to_owned())) {
+    match received {
         Ok(Received { url, status, head, body }) => {
             HttpResponse { url, status, head, body, ..response }
         }
-        Err(error) => HttpResponse { error, error_code: 1_000, ..response },
+        // 1000 is k6's code for an error without a more specific one.
+        Err(error) => HttpResponse { error: error.to_string(), error_code: 1_000, ..response },
     }
+}
+
+/// Uses another thread, because the caller may be an async task, which cannot block on a runtime.
+fn send_on_thread(request: &HttpRequest, is_insecure: bool) -> Result<Received, SendError> {
+    let options = request.more.as_deref().cloned().unwrap_or_default();
+    let plain = PlainRequest {
+        uses_go_cookies: false,
+        method: &request.method,
+        headers: options.headers,
+        body: request.body.clone(),
+        is_digest: options.auth.as_deref() == Some("digest"),
+        replaced_cookies: Vec::new(),
+    };
+    let redirects = options.redirects.unwrap_or(REDIRECTS_MAX);
+    let timeout = options.timeout.unwrap_or(DEFAULT_TIMEOUT);
+
+    let url = request.url.as_str();
+    let send = || {
+        let call = Ready::plain(&Address::parse(url)?, plain)?;
+        send_blocking(call, redirects, timeout, is_insecure)
+    };
+    std::thread::scope(|scope| scope.spawn(send).join()).unwrap_or(Err(SendError::Panicked))
+}
+
+fn send_blocking(
+    call: Ready,
+    redirects: u32,
+    timeout: Duration,
+    is_insecure: bool,
+) -> Result<Received, SendError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(SendError::Runtime)?;
+
+    let exchange = exchange(call, redirects, is_insecure);
+    LocalSet::new()
+        .block_on(&runtime, async { tokio::time::timeout(timeout, exchange).await })
+        .map_err(|_elapsed| SendError::Timeout(timeout))?
 }
 
 /// The last response of an exchange.
@@ -78,31 +165,40 @@ struct Received {
     body: Vec<u8>,
 }
 
+/// Sends a request and follows its redirects. At the limit, the redirect itself is the response.
 async fn exchange(
-    mut ready: Ready,
-    mut redirects: u32,
+    mut request: Ready,
+    mut redirects_left: u32,
     is_insecure: bool,
-) -> Result<Received, String> {
-    let (mut settings, secrets) = (NetSettings::default(), Secrets::default());
+) -> Result<Received, SendError> {
+    let mut settings = NetSettings::default();
     settings.tls.insecure = is_insecure;
-    let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &secrets);
+    let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &Secrets::default());
     protocols.dialer().use_environment();
-    let (mut kept, mut sessions) = (KeptResponse::default(), Sessions::default());
+
+    let mut response = KeptResponse::default();
+    let mut sessions = Sessions::default();
     loop {
+        // The call writes its status into `trace`, and its headers and body into `response`.
         let trace = Trace::default();
-        kept.clear();
-        let mut response = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
-        let called = ready.call(&protocols, &mut sessions, &mut response).await;
-        called.map_err(|failure| failure.message)?;
+        response.clear();
+        let mut sink = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut response, None);
+        request
+            .call(&protocols, &mut sessions, &mut sink)
+            .await
+            .map_err(|failure| SendError::Exchange(failure.message))?;
+
         let status = trace.status.get().unwrap_or(0);
-        match ready.redirected(status, &kept).filter(|_| redirects > 0) {
-            Some(next) => ready = next.map_err(|error| error.to_string())?,
-            None => {
-                let url = ready.method_and_url().map_or("", |(_, url)| url).to_owned();
-                let body = readable_body(&kept).0.into_owned();
-                return Ok(Received { url, status, head: kept.head.clone(), body });
+        match request.redirected(status, &response) {
+            Some(next) if redirects_left > 0 => {
+                request = next?;
+                redirects_left -= 1;
+            }
+            _ => {
+                let url = request.method_and_url().map_or("", |(_, url)| url).to_owned();
+                let body = readable_body(&response).0.into_owned();
+                return Ok(Received { url, status, head: response.head.clone(), body });
             }
         }
-        redirects -= 1;
     }
 }

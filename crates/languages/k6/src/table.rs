@@ -10,6 +10,25 @@ use crate::form::Form;
 /// Values by the keys of their settings.
 pub type Values = Map<String, Value>;
 
+/// Whether a switch is set to `true`.
+pub(crate) fn is_true(values: &Values, key: &str) -> bool {
+    values.get(key) == Some(&Value::Bool(true))
+}
+
+/// Returns the entries of the object under `key`, or none if there is no such object.
+pub(crate) fn entries<'a>(
+    values: &'a Values,
+    key: &str,
+) -> impl Iterator<Item = (&'a String, &'a Value)> {
+    values.get(key).and_then(Value::as_object).into_iter().flatten()
+}
+
+/// Returns the entries of an object such as `tags`, with each value as a string.
+pub(crate) fn string_entries(values: &Values, key: &str) -> Vec<(String, String)> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    entries(values, key).map(|(name, value)| (name.clone(), text(value))).collect()
+}
+
 /// A k6 option, flag, or environment variable.
 #[derive(Debug, Clone, Copy)]
 pub struct Setting {

@@ -1,4 +1,6 @@
 //! k6's thresholds: `metric{tag:value}` with conditions such as `p(95)<500`.
+//!
+//! A metric with tags is a *submetric*, which has only the samples with those tags.
 
 use std::time::Duration;
 
@@ -9,10 +11,11 @@ use hyperscale_plan::Metric;
 use hyperscale_script::Kind;
 use serde_json::Value;
 
-use crate::duration::time;
+use crate::duration::{InvalidDuration, parse_duration};
+use crate::inspect::CustomMetric;
 
 /// k6's built-in metrics: name, kind, and whether the values are times.
-const KNOWN: &[(&str, MetricKind, bool)] = &[
+const BUILT_IN_METRICS: &[(&str, MetricKind, bool)] = &[
     ("browser_data_received", MetricKind::Counter, false),
     ("browser_data_sent", MetricKind::Counter, false),
     ("browser_http_req_duration", MetricKind::Distribution, true),
@@ -54,7 +57,7 @@ const KNOWN: &[(&str, MetricKind, bool)] = &[
 ];
 
 /// Comparison operators, longer ones first.
-const SIGNS: &[(&str, Comparison)] = &[
+const OPERATORS: &[(&str, Comparison)] = &[
     ("===", Comparison::Equal),
     ("==", Comparison::Equal),
     ("!=", Comparison::NotEqual),
@@ -64,20 +67,36 @@ const SIGNS: &[(&str, Comparison)] = &[
     (">", Comparison::Greater),
 ];
 
+/// What is wrong with an entry of the option `thresholds`.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidThreshold {
+    #[error("threshold on {metric}: invalid tags; write {}{{name:value}}", base_name(.metric))]
+    Tags { metric: String },
+    #[error("the threshold on {metric} names the unknown metric \"{}\"", base_name(.metric))]
+    UnknownMetric { metric: String },
+    #[error("threshold on {metric}: {value} is not a condition")]
+    NotACondition { metric: String, value: Value },
+    #[error("threshold on {metric}: cannot read {text:?}; write one such as 'p(95)<500'")]
+    Syntax { metric: String, text: String },
+    #[error("invalid threshold expression {text:?} for {metric}: it has no such value")]
+    Aggregation { metric: String, text: String },
+    #[error(transparent)]
+    Delay(#[from] InvalidDuration),
+}
+
 /// All thresholds of the options.
 pub(crate) fn thresholds(
     options: &Value,
-    own: &[(String, Kind, bool)],
-) -> Result<Vec<Threshold>, String> {
+    custom: &[CustomMetric],
+) -> Result<Vec<Threshold>, InvalidThreshold> {
     let mut all = Vec::new();
-    let metrics = options.get("thresholds").and_then(Value::as_object).into_iter().flatten();
-    for (metric, conditions) in metrics {
+    for (metric, conditions) in conditions_by_metric(options) {
         let conditions = match conditions {
             Value::Array(list) => list.as_slice(),
             single => std::slice::from_ref(single),
         };
         for condition in conditions {
-            all.push(threshold(metric, condition, own)?);
+            all.push(parse_threshold(metric, condition, custom)?);
         }
     }
     Ok(all)
@@ -85,18 +104,28 @@ pub(crate) fn thresholds(
 
 /// Errors for thresholds that we could interpret but k6 rejects.
 pub(crate) fn refusals(options: &Value, ignores_conditions: bool) -> Vec<String> {
-    let metrics = options.get("thresholds").and_then(Value::as_object).into_iter().flatten();
-    let refusal = |(metric, conditions): (&String, &Value)| {
-        let has_no_value = |tag: &str| tag.split_once(':').is_none_or(|it| it.1.is_empty());
+    let has_no_value = |tag: &str| tag.split_once(':').is_none_or(|(_, value)| value.is_empty());
+
+    let mut refusals = Vec::new();
+    for (metric, conditions) in conditions_by_metric(options) {
         if !conditions.is_array() && !conditions.is_null() {
-            Some(format!("threshold on {metric}: k6 needs a list; write [{conditions}]"))
-        } else if !ignores_conditions && tags_of(metric)?.split(',').any(has_no_value) {
-            Some(format!("threshold on {metric}: k6 needs a value for each tag"))
-        } else {
-            None
+            refusals.push(format!("threshold on {metric}: k6 needs a list; write [{conditions}]"));
+        } else if !ignores_conditions
+            && tags_of(metric).is_some_and(|tags| tags.split(',').any(has_no_value))
+        {
+            refusals.push(format!("threshold on {metric}: k6 needs a value for each tag"));
         }
-    };
-    metrics.filter_map(refusal).collect()
+    }
+    refusals
+}
+
+fn conditions_by_metric(options: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    options.get("thresholds").and_then(Value::as_object).into_iter().flatten()
+}
+
+/// The name before the braces of `metric{tag:value}`.
+fn base_name(metric: &str) -> &str {
+    metric.split('{').next().unwrap_or_default().trim()
 }
 
 /// The text between the braces of `metric{tag:value}`.
@@ -116,88 +145,107 @@ pub(crate) fn scenario_tag(metric: &str) -> Option<&str> {
 /// `ignores_conditions`, all that it lists.
 pub(crate) fn watched(
     options: &Value,
-    own: &[(String, Kind, bool)],
+    custom: &[CustomMetric],
     ignores_conditions: bool,
-) -> Result<Vec<Metric>, String> {
-    let metrics = options.get("thresholds").and_then(Value::as_object).into_iter().flatten();
-    let is_watched = |name: &str, conditions: &Value| match ignores_conditions {
-        true => kind_of(name, own).is_ok(),
-        false => conditions.as_array().is_some_and(Vec::is_empty),
-    };
-    let watched = metrics.filter(|(name, conditions)| is_watched(name, conditions));
-    watched
-        .map(|(name, _)| {
-            let (kind, is_time) = kind_of(name, own)?;
-            let unit = match is_time {
-                true => Unit::SECONDS,
-                false if name.starts_with("data_") => Unit::BYTES,
-                false => Unit::NONE,
-            };
-            Ok(Metric { name: name.clone(), kind, unit })
-        })
-        .collect()
+) -> Result<Vec<Metric>, InvalidThreshold> {
+    let mut watched = Vec::new();
+    for (name, conditions) in conditions_by_metric(options) {
+        if !ignores_conditions && !conditions.as_array().is_some_and(Vec::is_empty) {
+            continue;
+        }
+        let MetricType { kind, is_time } = match metric_type(name, custom) {
+            Ok(found) => found,
+            // With `--no-thresholds`, an invalid threshold must not prevent the test.
+            Err(_) if ignores_conditions => continue,
+            Err(error) => return Err(error),
+        };
+
+        let unit = if is_time {
+            Unit::SECONDS
+        } else if name.starts_with("data_") {
+            Unit::BYTES
+        } else {
+            Unit::NONE
+        };
+        watched.push(Metric { name: name.clone(), kind, unit });
+    }
+    Ok(watched)
 }
 
-/// The kind of a metric or submetric, and whether its values are times.
-fn kind_of(metric: &str, own: &[(String, Kind, bool)]) -> Result<(MetricKind, bool), String> {
-    let base = metric.split('{').next().unwrap_or_default().trim();
-    // No value would ever match, and the threshold would pass.
+struct MetricType {
+    kind: MetricKind,
+    is_time: bool,
+}
+
+/// Looks up a metric or submetric among k6's metrics, and then among those of the script.
+fn metric_type(metric: &str, custom: &[CustomMetric]) -> Result<MetricType, InvalidThreshold> {
+    // No sample would match malformed tags, and a threshold without samples passes.
     let is_pair = |tag: &str| tag.contains(':') || tag.trim().is_empty();
     if metric.contains('{') && !tags_of(metric).is_some_and(|tags| tags.split(',').all(is_pair)) {
-        return Err(format!("threshold on {metric}: invalid tags; write {base}{{name:value}}"));
+        return Err(InvalidThreshold::Tags { metric: metric.to_owned() });
     }
-    let known = KNOWN.iter().find(|(name, ..)| *name == base).map(|(_, kind, time)| (*kind, *time));
-    let of_script = || {
-        let (_, kind, is_time) = own.iter().find(|(name, ..)| name == base)?;
-        let kind = match kind {
-            Kind::Counter => MetricKind::Counter,
-            Kind::Gauge => MetricKind::Gauge,
-            Kind::Rate => MetricKind::Rate,
-            Kind::Trend => MetricKind::Distribution,
-        };
-        // Counters and rates are never times, even if the script declares so.
-        Some((kind, *is_time && matches!(kind, MetricKind::Gauge | MetricKind::Distribution)))
+
+    let base = base_name(metric);
+    if let Some(&(_, kind, is_time)) = BUILT_IN_METRICS.iter().find(|(name, ..)| *name == base) {
+        return Ok(MetricType { kind, is_time });
+    }
+
+    let Some(declared) = custom.iter().find(|declared| declared.name == base) else {
+        return Err(InvalidThreshold::UnknownMetric { metric: metric.to_owned() });
     };
-    known
-        .or_else(of_script)
-        .ok_or_else(|| format!("the threshold on {metric} names the unknown metric \"{base}\""))
+    let kind = match declared.kind {
+        Kind::Counter => MetricKind::Counter,
+        Kind::Gauge => MetricKind::Gauge,
+        Kind::Rate => MetricKind::Rate,
+        Kind::Trend => MetricKind::Distribution,
+    };
+    // Counters and rates are never times, even if the script declares so.
+    let is_time = declared.is_time && matches!(kind, MetricKind::Gauge | MetricKind::Distribution);
+    Ok(MetricType { kind, is_time })
 }
 
-fn threshold(
+/// Parses one condition, which is a string or `{ threshold, abortOnFail, delayAbortEval }`.
+fn parse_threshold(
     metric: &str,
     condition: &Value,
-    own: &[(String, Kind, bool)],
-) -> Result<Threshold, String> {
-    let text = condition.as_str().or_else(|| condition.get("threshold")?.as_str());
-    let text =
-        text.ok_or_else(|| format!("threshold on {metric}: {condition} is not a condition"))?;
-    let base = metric.split('{').next().unwrap_or_default().trim();
-    let (kind, is_time) = kind_of(metric, own)?;
-    let (aggregate, op, value) = parse(text).ok_or_else(|| {
-        format!("threshold on {metric}: cannot read {text:?}; write one such as 'p(95)<500'")
-    })?;
-    let aggregate = of_kind(aggregate, kind).ok_or_else(|| {
-        format!("invalid threshold expression {text:?} for {metric}: it has no such value")
-    })?;
-    let unit = if is_time { Unit::SECONDS } else { Unit::NONE };
-    let is_timed = is_time && aggregate != Aggregate::Count;
-    let name = match base {
-        "checks" | "vus" if metric == base => base.to_owned(),
-        _ if metric == base => series_of_script(base),
-        _ => metric.to_owned(),
+    custom: &[CustomMetric],
+) -> Result<Threshold, InvalidThreshold> {
+    let Some(text) = condition.as_str().or_else(|| condition["threshold"].as_str()) else {
+        return Err(InvalidThreshold::NotACondition {
+            metric: metric.to_owned(),
+            value: condition.clone(),
+        });
     };
-    let field = |name: &str| condition.get(name).filter(|value| !value.is_null());
+    let MetricType { kind, is_time } = metric_type(metric, custom)?;
+
+    let Some(Expression { method, op, value }) = parse_expression(text) else {
+        return Err(InvalidThreshold::Syntax { metric: metric.to_owned(), text: text.to_owned() });
+    };
+    let Some(aggregate) = parse_aggregate(method, kind) else {
+        return Err(InvalidThreshold::Aggregation {
+            metric: metric.to_owned(),
+            text: text.to_owned(),
+        });
+    };
+    let abort_delay = match &condition["delayAbortEval"] {
+        Value::Null => Duration::ZERO,
+        delay => parse_duration(delay)?,
+    };
+
+    // k6 measures times in milliseconds, and Hyperscale in seconds.
+    let unit = if is_time { Unit::SECONDS } else { Unit::NONE };
+    let value = if is_time && aggregate != Aggregate::Count { value / 1e3 } else { value };
+
     Ok(Threshold {
         expression: format!("{metric}: {text}"),
-        metric: name,
+        metric: series_name(metric),
         aggregate,
         op,
-        // k6 measures times in milliseconds.
-        value: if is_timed { value / 1e3 } else { value },
+        value,
         unit: aggregate.unit(kind, &unit),
         filter: Filter::default(),
-        abort: field("abortOnFail") == Some(&Value::Bool(true)),
-        after: field("delayAbortEval").map(time).transpose()?.unwrap_or(Duration::ZERO),
+        abort: condition["abortOnFail"] == true,
+        after: abort_delay,
         during: None,
         for_at_least: Duration::ZERO,
         uses_k6_rules: true,
@@ -205,16 +253,32 @@ fn threshold(
     })
 }
 
-/// Splits a condition into method, operator, and value.
-fn parse(text: &str) -> Option<(&str, Comparison, f64)> {
-    let (at, sign, op) =
-        SIGNS.iter().find_map(|(sign, op)| Some((text.find(sign)?, *sign, *op)))?;
-    let value = text[at + sign.len()..].trim().parse().ok()?;
-    Some((text[..at].trim(), op, value))
+/// Returns the name under which the samples of a metric are recorded.
+fn series_name(metric: &str) -> String {
+    // A submetric is a series of its own, and scripts share `checks` and `vus` with all tests.
+    // Other names must be kept apart from Hyperscale's built-in metrics.
+    if metric != base_name(metric) || matches!(metric, "checks" | "vus") {
+        metric.to_owned()
+    } else {
+        series_of_script(metric)
+    }
+}
+
+/// The three parts of `p(95)<500`.
+struct Expression<'a> {
+    method: &'a str,
+    op: Comparison,
+    value: f64,
+}
+
+fn parse_expression(text: &str) -> Option<Expression<'_>> {
+    let &(sign, op) = OPERATORS.iter().find(|(sign, _)| text.contains(sign))?;
+    let (method, value) = text.split_once(sign)?;
+    Some(Expression { method: method.trim(), op, value: value.trim().parse().ok()? })
 }
 
 /// Maps a k6 aggregation method to ours, if this kind of metric supports it.
-fn of_kind(method: &str, kind: MetricKind) -> Option<Aggregate> {
+fn parse_aggregate(method: &str, kind: MetricKind) -> Option<Aggregate> {
     match (kind, method) {
         (MetricKind::Counter, "count") => Some(Aggregate::Count),
         (MetricKind::Counter, "rate") => Some(Aggregate::Rate),

@@ -4,8 +4,9 @@ use std::fs::File;
 
 use hyperscale_script::Bundle;
 
-use crate::attachments::Cargo;
+use crate::attachments::Attachments;
 use crate::inspect::Inspection;
+use crate::standalone_http::no_fetch;
 use crate::{Loaded, Settings};
 
 #[test]
@@ -21,7 +22,7 @@ fn a_large_file_is_refused_by_name_before_it_is_read() {
         std::fs::write(&script, format!("{code} export default () => {{}}")).unwrap();
         File::create(folder.path().join("video.mp4")).unwrap().set_len(bytes).unwrap();
 
-        let loaded = Loaded::new(&script, None, Settings::default(), &|_| Err(String::new()));
+        let loaded = Loaded::new(&script, None, Settings::default(), &no_fetch);
 
         let message = loaded.map(drop).unwrap_err().to_string();
         assert!(message.contains(&format!("`video.mp4`: it has {bytes} bytes")), "{message}");
@@ -34,11 +35,15 @@ fn a_large_file_stays_on_the_client_if_only_a_shared_array_reads_it() {
     let key = "test.js\nrows.csv";
     let mut inspected = Inspection::default();
     inspected.files.insert(key.to_owned(), vec![0; 65 << 20]);
-    let cargo = Cargo::for_this_machine(&inspected);
+    let attachments = Attachments::for_this_machine(&inspected);
 
-    assert!(cargo.pack(&mut Bundle::default(), &inspected, None).unwrap().is_empty());
+    assert!(attachments.pack(&mut Bundle::default(), &inspected, None).unwrap().is_empty());
 
     inspected.opened_by_vus.insert(key.to_owned());
-    let message = cargo.pack(&mut Bundle::default(), &inspected, None).map(drop).unwrap_err();
+    let message = attachments
+        .pack(&mut Bundle::default(), &inspected, None)
+        .map(drop)
+        .unwrap_err()
+        .to_string();
     assert!(message.contains("`rows.csv`: it has 68157440 bytes"), "{message}");
 }

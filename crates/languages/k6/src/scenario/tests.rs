@@ -1,6 +1,8 @@
 use super::*;
 
-fn of(options: Value) -> Result<Vec<Scenario>, String> {
+const SECOND: Duration = Duration::from_secs(1);
+
+fn of(options: Value) -> Result<Vec<Scenario>, ScenariosError> {
     scenarios(options.as_object().unwrap())
 }
 
@@ -73,7 +75,7 @@ fn errors_name_the_scenario() {
         (json!({ "iterations": 1, "stages": [{}] }), "`iterations` and `stages`"),
     ];
     for (options, expected) in rows {
-        let why = of(options.clone()).unwrap_err();
+        let why = of(options.clone()).unwrap_err().to_string();
         assert!(why.contains(expected), "{options}: {why}");
     }
 }

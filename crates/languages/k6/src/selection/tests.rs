@@ -6,6 +6,7 @@ use hyperscale_protocol::Registry;
 use hyperscale_script::Dialect;
 use serde_json::{Value, json};
 
+use crate::standalone_http::no_fetch;
 use crate::{CompileError, Loaded, Notice, Settings};
 
 const TWO_SCENARIOS: &str = "
@@ -23,7 +24,7 @@ fn load(options: &str, flags: Value) -> Result<Loaded, CompileError> {
     );
     let flags = flags.as_object().unwrap().clone();
     let settings = Settings::new(Dialect::K6, Registry::default(), flags, [].into(), true).unwrap();
-    Loaded::new(Path::new("a.js"), Some(code.into_bytes()), settings, &|_| Err(String::new()))
+    Loaded::new(Path::new("a.js"), Some(code.into_bytes()), settings, &no_fetch)
 }
 
 #[test]

@@ -16,7 +16,8 @@ fn settings(flags: Value, environment: &[(&str, &str)]) -> Settings {
 fn a_duration_flag_replaces_the_variable_for_iterations() {
     let flags = json!({ "duration": "2s", "env": ["K6_VUS=3"] });
 
-    let options = settings(flags, &[("K6_ITERATIONS", "4")]).options(&Values::new(), &mut vec![]);
+    let options =
+        settings(flags, &[("K6_ITERATIONS", "4")]).merge_options(&Values::new(), &mut vec![]);
 
     assert_eq!(options, values(json!({ "vus": 3, "duration": "2s" })));
 }
@@ -27,7 +28,7 @@ fn variables_are_options_and_dns_is_merged_by_key() {
         [("K6_BLACKLIST_IPS", "10.0.0.0/8,192.168.0.1/32"), ("K6_DNS", "ttl=0"), ("K6_THROW", "1")];
     let of_script = values(json!({ "dns": { "ttl": "1m", "select": "first" } }));
 
-    let options = settings(json!({}), &environment).options(&of_script, &mut vec![]);
+    let options = settings(json!({}), &environment).merge_options(&of_script, &mut vec![]);
 
     let expected = json!({
         "blacklistIPs": ["10.0.0.0/8", "192.168.0.1/32"], "throw": true,

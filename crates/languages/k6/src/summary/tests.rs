@@ -1,6 +1,7 @@
 use std::path::Path;
+use std::time::Duration;
 
-use hyperscale_metrics::{Recorder, SeriesKey, Tags};
+use hyperscale_metrics::{MetricKind, Recorder, SeriesKey, Stats, Tags, Unit};
 use hyperscale_model::{EndStatus, JobId, Verdict};
 use hyperscale_results::{
     Charts, GeneratorSaturation, SeriesPoint, Summary, SummaryInput, ThresholdView,
@@ -10,11 +11,11 @@ use super::*;
 use crate::compile::compile;
 use crate::loaded::Loaded;
 use crate::settings::Settings;
+use crate::standalone_http::no_fetch;
 
 /// The result of a script that sent one request within a group.
 fn ended(code: &str) -> (JobResult, Script) {
-    let fetch = |_: &str| Err("no network here".to_owned());
-    let loaded = Loaded::new(Path::new("x.js"), Some(code.into()), Settings::default(), &fetch);
+    let loaded = Loaded::new(Path::new("x.js"), Some(code.into()), Settings::default(), &no_fetch);
     let (compiled, script) = compile(loaded.unwrap(), &[]).unwrap();
     let plan = compiled.plan;
     let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
@@ -101,7 +102,7 @@ fn data_has_the_metrics_that_the_options_name_even_without_samples() {
          export default () => {}",
     );
 
-    let data = data(&result, Some(&script));
+    let data = summary_data(&result, Some(&script));
 
     let metrics = data["metrics"].as_object().unwrap();
     for name in ["own", "own{a:b}", "http_reqs{name:x}", "http_reqs", "data_sent", "vus"] {

@@ -2,8 +2,11 @@ use serde_json::json;
 
 use super::*;
 
-fn of(metric: &str, condition: Value) -> Result<Threshold, String> {
-    let own = [("sold".to_owned(), Kind::Trend, false), ("latency".to_owned(), Kind::Trend, true)];
+fn of(metric: &str, condition: Value) -> Result<Threshold, InvalidThreshold> {
+    let own = [
+        CustomMetric { name: "sold".to_owned(), kind: Kind::Trend, is_time: false },
+        CustomMetric { name: "latency".to_owned(), kind: Kind::Trend, is_time: true },
+    ];
     thresholds(&json!({ "thresholds": { metric: condition } }), &own).map(|mut all| all.remove(0))
 }
 
@@ -33,7 +36,7 @@ fn submetrics_without_conditions_are_watched() {
     let options = json!({ "thresholds": {
         "http_req_duration{group:::login}": [], "http_reqs": ["count>0"], "sold": [],
     } });
-    let own = [("sold".to_owned(), Kind::Rate, false)];
+    let own = [CustomMetric { name: "sold".to_owned(), kind: Kind::Rate, is_time: false }];
 
     let watched = watched(&options, &own, false).unwrap();
 
@@ -50,7 +53,7 @@ fn invalid_thresholds_are_rejected() {
         ("http_reqs", "p(95)<1", "it has no such value"),
         ("http_reqs", "many", "cannot read"),
     ] {
-        let why = of(metric, json!([condition])).unwrap_err();
+        let why = of(metric, json!([condition])).unwrap_err().to_string();
         assert!(why.contains(expected), "{why}");
     }
 }

@@ -1,0 +1,59 @@
+//! Scripts whose functions are steps of a YAML test file. The test file defines the load, so their
+//! options are ignored.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
+
+use hyperscale_yaml::ScriptCode;
+use serde_json::json;
+
+use crate::attachments::Attachments;
+use crate::bundle::{Bundled, ComputedImports, bundle};
+use crate::capabilities::needs_of;
+use crate::error::{CompileError, OptionsError, SourceError};
+use crate::files::Files;
+use crate::inspect::{Disk, inspect};
+use crate::standalone_http::Fetch;
+
+/// Bundles a script for a test file, and runs its init code to find its functions and its data.
+///
+/// # Errors
+///
+/// If the script cannot be bundled, or its init code throws.
+// RENAME: compile_step_script
+pub fn code(
+    path: &Path,
+    files: &Files,
+    environment: &dyn Fn(&str) -> Option<String>,
+    fetch: Fetch<'_>,
+) -> Result<ScriptCode, CompileError> {
+    let Bundled { mut bundle, usage, folders } =
+        bundle(path, None, files, fetch, &ComputedImports::new()).map_err(SourceError::Bundle)?;
+
+    let mut variables = BTreeMap::new();
+    for name in usage.names {
+        if let Some(value) = environment(&name) {
+            variables.insert(name, value);
+        }
+    }
+    let disk = Disk { folders, root: None, files: files.clone(), is_uploaded: true };
+    let (inspected, _missing_imports) = inspect(&Rc::new(bundle.clone()), disk, &variables);
+    let inspected = inspected?;
+
+    // The test file may declare any variable secret, and a `SharedArray` may contain its value. So
+    // if there are variables, only the files are uploaded, and workers build the arrays again.
+    let attachments =
+        if variables.is_empty() { Attachments::for_gate(&inspected) } else { Attachments::Files };
+    let blobs = attachments.pack(&mut bundle, &inspected, None).map_err(OptionsError::Attach)?;
+    bundle.options = json!({});
+
+    Ok(ScriptCode {
+        bundle: serde_json::to_vec(&bundle).map_err(OptionsError::SerializeBundle)?,
+        files: blobs.into_values().collect(),
+        // A worker of release 0.2.0 would ignore uploaded arrays.
+        has_additions: !bundle.arrays.is_empty(),
+        needs: needs_of(&bundle, files.protocols),
+        functions: inspected.functions,
+    })
+}

@@ -1,0 +1,65 @@
+//! Messages about settings that were given but are not applied.
+
+use hyperscale_script::Dialect;
+use serde_json::Value;
+
+use crate::features::why_unapplied;
+use crate::table::{Effect, Setting};
+
+/// A message about a setting that was given but is not applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Notice {
+    /// Ignoring the setting does not change the test.
+    Warning(String),
+    /// Ignoring the setting would change the test, so `hyperscale k6` refuses to run it.
+    Refusal(String),
+}
+
+/// Returns the notice for a value, unless it is applied. `subject` names the setting as the user
+/// gave it, such as `--linger`, and `dialect` is that of the command.
+pub(super) fn notice_for(
+    dialect: Dialect,
+    setting: &Setting,
+    subject: &str,
+    value: &Value,
+) -> Option<Notice> {
+    if let Err(why) = setting.form.check(value) {
+        return Some(Notice::Refusal(format!("{subject} is invalid: {why}")));
+    }
+
+    let requests_default =
+        value == false || ["", "none", "extended"].iter().any(|word| value == word);
+    if requests_default {
+        return None;
+    }
+
+    // These two settings are applied only for some of their values.
+    if setting.key == "summaryMode" && value == "legacy" {
+        let text = format!("{subject}: `legacy` shows the compact summary here");
+        return Some(Notice::Warning(text));
+    }
+    if setting.key == "features" {
+        return features_notice(subject, value);
+    }
+
+    let text = |why: &str| format!("{subject} has no effect here; {why}");
+    match (setting.effect, dialect) {
+        (Effect::Applied(_), _) | (Effect::AppliedInK6(_), Dialect::K6) => None,
+        (Effect::AppliedInK6(_), Dialect::Own) => {
+            Some(Notice::Warning(text("it applies to `hyperscale k6 run`")))
+        }
+        (Effect::Ignored(why), _) => Some(Notice::Warning(text(why))),
+        (Effect::Refused(why), _) => Some(Notice::Refusal(text(why))),
+    }
+}
+
+/// The notice for those of a list of features that are not applied.
+fn features_notice(subject: &str, list: &Value) -> Option<Notice> {
+    let features: Vec<&str> = list.as_array()?.iter().filter_map(Value::as_str).collect();
+    let reasons: Vec<String> = features.iter().copied().filter_map(why_unapplied).collect();
+    if reasons.is_empty() {
+        return None;
+    }
+
+    Some(Notice::Warning(format!("{subject}: {}", reasons.join("; "))))
+}
