@@ -1,13 +1,18 @@
 //! Compiles tests with the files and variables of this machine, or with those of an [`Upload`]. It
 //! knows no flags, so any front end can use it.
+//!
+//! The compiler of YAML test files does no I/O and knows no JavaScript. [`test_file`] connects it
+//! to the disk, the environment and the k6 bundler, and [`Upload::compile`] does the same with
+//! uploaded files. [`Test`] holds a compiled test of any language.
 
+mod files;
 mod upload;
 
-use hyperscale_protocol::Registry;
-use std::io::Read as _;
 use std::path::Path;
 
 use hyperscale_k6::{Files, Script};
+use hyperscale_net::TlsConfigError;
+use hyperscale_protocol::Registry;
 use hyperscale_yaml::{
     Adjustments, CompileOptions, Compiled, Diagnostics, FileRole, compile, compile_adjusted,
 };
@@ -44,7 +49,7 @@ pub enum LoadError {
     Invalid(Diagnostics),
     /// Its client certificate cannot be used.
     #[error("error: {0}")]
-    Certificate(String),
+    Certificate(TlsConfigError),
 }
 
 /// Why a test file is compiled.
@@ -105,11 +110,14 @@ pub fn changed_test_file(
     changes: Changes<'_>,
 ) -> Result<Compiled, LoadError> {
     let Changes { sets, variable, adjustments } = changes;
-    let read_file = |path: &str, bytes_max| read(directory, path, bytes_max);
+    let read_file = |path: &str, bytes_max| {
+        files::read_local(directory, path, bytes_max).map_err(|error| error.to_string())
+    };
     let environment = &|name: &str| match variable {
         Some((known, value)) if known == name => Some(value.to_owned()),
         Some(_) | None => std::env::var(name).ok(),
     };
+
     let options = CompileOptions {
         protocols,
         name,
@@ -119,6 +127,7 @@ pub fn changed_test_file(
         read_script: &|path| {
             let files = Files::local(protocols);
             hyperscale_k6::code(&directory.join(path), &files, environment, &hyperscale_k6::fetch)
+                .map_err(|error| error.to_string())
         },
     };
 
@@ -132,26 +141,10 @@ pub fn changed_test_file(
 
 /// Returns whether a file in `directory` is a test in the chosen `environment`.
 pub fn file_role(text: &[u8], name: &str, directory: &Path, environment: Option<&str>) -> FileRole {
-    let read_file = |path: &str, bytes_max| read(directory, path, bytes_max);
+    let read_file = |path: &str, bytes_max| {
+        files::read_local(directory, path, bytes_max).map_err(|error| error.to_string())
+    };
     hyperscale_yaml::file_role(text, name, environment, &read_file)
-}
-
-fn read(directory: &Path, path: &str, bytes_max: usize) -> Result<Vec<u8>, String> {
-    let file = std::fs::File::open(directory.join(path))
-        .map_err(|error| format!("{error}; paths are relative to the test file"))?;
-    // Pipes and the files of /proc have no size, so reading is limited too.
-    let size = file.metadata().map_or(0, |metadata| metadata.len());
-    let size = usize::try_from(size)
-        .ok()
-        .filter(|size| *size <= bytes_max)
-        .ok_or_else(|| hyperscale_yaml::FileTooLarge { bytes: size, bytes_max }.to_string())?;
-    let mut bytes = Vec::with_capacity(size);
-    let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
-    file.take(limit).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if bytes.len() > bytes_max {
-        return Err(format!("it has more than {bytes_max} bytes"));
-    }
-    Ok(bytes)
 }
 
 fn compile_file(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, LoadError> {
@@ -160,7 +153,7 @@ fn compile_file(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, L
 
 fn with_valid_certificate(compiled: Compiled) -> Result<Compiled, LoadError> {
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
-        .map_err(|error| LoadError::Certificate(error.to_string()))?;
+        .map_err(LoadError::Certificate)?;
     Ok(compiled)
 }
 

@@ -8,13 +8,31 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use hyperscale_k6::{Dialect, Files, Loaded, Notice, Settings, Values};
+use hyperscale_k6::{
+    CompileError, Dialect, FetchError, Files, Loaded, Notice, Settings, SettingsError, Values,
+};
+use hyperscale_net::TlsConfigError;
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{
     CompileOptions, Compiled, Diagnostic, Diagnostics, Location, Severity, is_k6_script,
 };
 
+use crate::files::read_uploaded;
 use crate::{LoadError, compile_file, is_script};
+
+/// Why an uploaded script cannot run.
+#[derive(Debug, thiserror::Error)]
+enum ScriptError {
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    #[error(transparent)]
+    Compile(#[from] CompileError),
+    #[error(transparent)]
+    Certificate(#[from] TlsConfigError),
+    /// The text of a [`Notice::Refusal`].
+    #[error("{0}")]
+    RefusedSetting(String),
+}
 
 /// A test with everything that it may read.
 #[derive(Debug, Clone, Default)]
@@ -45,22 +63,22 @@ impl Upload {
         protocols: Registry,
     ) -> (Result<Compiled, Diagnostics>, BTreeSet<String>) {
         self.variables.retain(|_, value| !value.is_empty());
-        let own = (self.name().to_owned(), self.text.clone().into_bytes());
-        let sent: Vec<String> = self.files.keys().cloned().collect();
-        match Files::only(protocols, std::mem::take(&mut self.files).into_iter().chain([own])) {
-            Err(path) => {
-                let message = format!("two files have the path `{path}`; rename or remove one");
-                (Err(self.refusal(&message)), BTreeSet::new())
-            }
-            Ok(_) if hyperscale_locust::is_locustfile(self.name()) => {
-                let why = "a gate does not run Python; start a locustfile with `hyperscale submit`";
-                (Err(self.refusal(why)), BTreeSet::new())
-            }
-            Ok(files) if is_script(self.name()) => {
-                let names = hyperscale_k6::variables(Path::new(self.name()), &files, &no_fetch);
-                (self.script(files).map_err(|why| self.refusal(&why)), names)
-            }
-            Ok(files) => self.test_file(&files, &sent),
+        let sent_paths: Vec<String> = self.files.keys().cloned().collect();
+        let test = (self.name().to_owned(), self.text.clone().into_bytes());
+        let contents = std::mem::take(&mut self.files).into_iter().chain([test]);
+        let files = match Files::only(protocols, contents) {
+            Ok(files) => files,
+            Err(error) => return (Err(self.refusal(&error.to_string())), BTreeSet::new()),
+        };
+
+        if hyperscale_locust::is_locustfile(self.name()) {
+            let why = "a gate does not run Python; start a locustfile with `hyperscale submit`";
+            (Err(self.refusal(why)), BTreeSet::new())
+        } else if is_script(self.name()) {
+            let names = hyperscale_k6::variables(Path::new(self.name()), &files, &no_fetch);
+            (self.compile_script(files).map_err(|error| self.refusal(&error.to_string())), names)
+        } else {
+            self.compile_test_file(&files, &sent_paths)
         }
     }
 
@@ -72,10 +90,11 @@ impl Upload {
         }
     }
 
-    fn test_file(
+    /// Compiles a YAML test, and records the names of the variables that the compiler asks for.
+    fn compile_test_file(
         &self,
         files: &Files,
-        sent: &[String],
+        sent_paths: &[String],
     ) -> (Result<Compiled, Diagnostics>, BTreeSet<String>) {
         let folder = Path::new(self.name()).parent().unwrap_or(Path::new(""));
         let requested = RefCell::new(BTreeSet::new());
@@ -84,18 +103,10 @@ impl Upload {
             self.variables.get(name).cloned()
         };
         let read_file = &|path: &str, bytes_max: usize| {
-            let is_namesake =
-                |other: &&String| Path::new(other).file_name() == Path::new(path).file_name();
-            match (files.read(&folder.join(path)), sent.iter().find(is_namesake)) {
-                (Ok(bytes), _) if bytes.len() <= bytes_max => Ok(bytes),
-                (Ok(content), _) => {
-                    let bytes = content.len() as u64;
-                    Err(hyperscale_yaml::FileTooLarge { bytes, bytes_max }.to_string())
-                }
-                (Err(error), None) => Err(error.to_string()),
-                (Err(_), Some(other)) => Err(format!("it was sent with another path, `{other}`")),
-            }
+            read_uploaded(files, sent_paths, folder, path, bytes_max)
+                .map_err(|error| error.to_string())
         };
+
         let options = CompileOptions {
             protocols: files.protocols,
             name: self.name(),
@@ -104,28 +115,61 @@ impl Upload {
             read_file,
             read_script: &|path| {
                 hyperscale_k6::code(&folder.join(path), files, environment, &no_fetch)
+                    .map_err(|error| error.to_string())
             },
         };
+
         let mut compiled =
             compile_file(self.text.as_bytes(), &options).map_err(|error| match error {
                 LoadError::Invalid(errors) => errors,
-                LoadError::Certificate(why) => self.refusal(&why),
+                LoadError::Certificate(cause) => self.refusal(&cause.to_string()),
             });
-        let all = match &mut compiled {
+        self.move_foreign_locations(match &mut compiled {
             Ok(compiled) => &mut compiled.warnings,
             Err(errors) => &mut errors.items,
-        };
-        // Clients mark positions in the test's text, so those in other files become words.
-        for diagnostic in all {
-            if let Some(at) = diagnostic.location.take_if(|at| at.file != self.name()) {
-                diagnostic.message =
-                    format!("{}:{}:{}: {}", at.file, at.line, at.column, diagnostic.message);
-            }
-        }
+        });
         (compiled, requested.take())
     }
 
-    fn script(&self, files: Files) -> Result<Compiled, String> {
+    /// Moves locations in other files into the messages, because clients mark every location in the
+    /// text of the test itself.
+    fn move_foreign_locations(&self, diagnostics: &mut [Diagnostic]) {
+        for diagnostic in diagnostics {
+            let foreign = diagnostic.location.take_if(|location| location.file != self.name());
+            if let Some(Location { file, line, column, .. }) = foreign {
+                diagnostic.message = format!("{file}:{line}:{column}: {}", diagnostic.message);
+            }
+        }
+    }
+
+    /// Compiles a k6 script, and turns the notices about its settings into warnings.
+    fn compile_script(&self, files: Files) -> Result<Compiled, ScriptError> {
+        let settings = self.script_settings(files)?;
+        let loaded = Loaded::new(Path::new(self.name()), None, settings, &no_fetch)?;
+        let (mut compiled, script) = hyperscale_k6::compile(loaded, &[])?;
+        hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)?;
+
+        for notice in &script.notices {
+            match notice {
+                // Only a script that must behave as in k6 is stopped by a refused setting.
+                Notice::Refusal(text) if script.dialect() == Dialect::K6 => {
+                    return Err(ScriptError::RefusedSetting(text.clone()));
+                }
+                Notice::Refusal(text) | Notice::Warning(text) => {
+                    compiled.warnings.push(self.diagnostic(Severity::Warning, text));
+                }
+            }
+        }
+
+        if script.has_summary() {
+            let text =
+                "`handleSummary()` is not called; to get its output, use `hyperscale submit`";
+            compiled.warnings.push(self.diagnostic(Severity::Warning, text));
+        }
+        Ok(compiled)
+    }
+
+    fn script_settings(&self, files: Files) -> Result<Settings, SettingsError> {
         let pairs = self.variables.iter().map(|(name, value)| format!("{name}={value}"));
         // Pass variables as `-e`, so that none becomes a k6 setting: some of those name files.
         // Force the type, because an archive would be unpacked on the disk.
@@ -133,28 +177,18 @@ impl Upload {
             ("env".to_owned(), pairs.collect()),
             ("type".to_owned(), "js".into()),
         ]);
-        let mut settings =
-            Settings::new(Dialect::Own, files.protocols, flags, BTreeMap::new(), false)
-                .map_err(|error| error.to_string())?;
-        (settings.files, settings.is_like_k6) = (files, self.is_like_k6);
-        let (mut compiled, script) = Loaded::new(Path::new(self.name()), None, settings, &no_fetch)
-            .and_then(|loaded| hyperscale_k6::compile(loaded, &[]))
-            .map_err(|error| error.to_string())?;
-        hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
-            .map_err(|error| error.to_string())?;
-        for notice in &script.notices {
-            if let (Notice::Refusal(why), Dialect::K6) = (notice, script.dialect()) {
-                return Err(why.clone());
-            }
-        }
-        let notices =
-            script.notices.iter().map(|(Notice::Warning(it) | Notice::Refusal(it))| &**it);
-        let summary = script.has_summary().then_some(
-            "`handleSummary()` is not called; to get its output, use `hyperscale submit`",
-        );
-        let warnings = notices.chain(summary).map(|text| self.diagnostic(Severity::Warning, text));
-        compiled.warnings.extend(warnings);
-        Ok(compiled)
+
+        let shares_environment = false;
+        let mut settings = Settings::new(
+            Dialect::Own,
+            files.protocols,
+            flags,
+            BTreeMap::new(),
+            shares_environment,
+        )?;
+        settings.files = files;
+        settings.is_like_k6 = self.is_like_k6;
+        Ok(settings)
     }
 
     fn refusal(&self, text: &str) -> Diagnostics {
@@ -165,6 +199,7 @@ impl Upload {
     fn diagnostic(&self, severity: Severity, text: &str) -> Diagnostic {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let first = lines.next().unwrap_or_default();
+        // A leading position becomes the location, and is not repeated in the message.
         let message = match first.split_once(": ") {
             Some((start, rest)) if !start.contains(' ') && self.location(start).is_some() => rest,
             _ => first,
@@ -182,7 +217,10 @@ impl Upload {
     fn location(&self, word: &str) -> Option<Location> {
         let file = Path::new(self.name()).file_name()?.to_str()?;
         let mut numbers = word.strip_prefix(file)?.strip_prefix(':')?.split(':').map(str::parse);
-        let (line, column): (u32, u32) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+        let line: u32 = numbers.next()?.ok()?;
+        let column: u32 = numbers.next()?.ok()?;
+
+        // The position has no end, so the location extends to the next whitespace.
         let text = self.text.lines().nth(line.checked_sub(1)? as usize)?;
         let rest = text.chars().skip(column.checked_sub(1)? as usize);
         let width = u32::try_from(rest.take_while(|c| !c.is_whitespace()).count()).ok()?;
@@ -190,11 +228,8 @@ impl Upload {
     }
 }
 
-fn no_fetch(url: &str) -> Result<String, String> {
-    Err(format!(
-        "cannot import {url}: a gate fetches no modules; import a copy that is sent with the \
-         script, or use `hyperscale submit`"
-    ))
+fn no_fetch(url: &str) -> Result<String, FetchError> {
+    Err(FetchError::OnGate { url: url.to_owned() })
 }
 
 #[cfg(test)]
