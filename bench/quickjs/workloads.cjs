@@ -13,7 +13,8 @@ exports['shape-cache'] = () => [
   { 'has products': () => products.length > 0, 'has a page': () => page !== '' },
 ];
 
-exports['spare-arenas'] = () => [100, 200, 300, 400].map((length) => page.slice(0, length).toUpperCase());
+// This group matters only if an iteration allocates more than fits into the arenas that are in use anyway.
+exports['spare-arenas'] = () => [JSON.parse(productsJson), JSON.parse(productsJson)];
 
 exports.inlining = () => {
   let total = 0;
