@@ -154,7 +154,7 @@ pub(crate) enum Command {
 
 impl Command {
     /// Tells a command with load flags how the command line has spelled them.
-    pub(crate) fn note_aliases(&mut self, line: &[std::ffi::OsString]) {
+    pub(crate) fn note_aliases(&mut self, line: &[OsString]) {
         match self {
             Self::Run(args) => args.load.note_aliases(line),
             Self::Submit(args) => args.load.note_aliases(line),
@@ -163,10 +163,12 @@ impl Command {
         }
     }
 
+    /// Runs the command to its end. Asynchronous commands get a runtime on the current thread.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Run(run) => block_on(run::run(run)),
             Self::Capacity(args) => block_on(capacity::capacity(args)),
+            // `run_as_k6` and `run_as_locust` handle these two, unless a flag precedes the name.
             Self::K6(_) => {
                 Err(Failure::new(Exit::Invalid, "write `k6` directly after `hyperscale`"))
             }
@@ -216,16 +218,26 @@ pub(crate) fn run_as_k6(line: &[OsString]) -> Option<Result<Exit, Failure>> {
 /// Runs the command line if it is Locust's, which has its own flags and exit codes.
 pub(crate) fn run_as_locust(line: &[OsString]) -> Option<std::process::ExitCode> {
     let [_, first, words @ ..] = line else { return None };
-    let ended = (first == "locust").then(|| block_on(Box::pin(locust::locust(words))))?;
-    Some(ended.unwrap_or_else(|failure| failure.report().code_in_locust()).into())
+    if first != "locust" {
+        return None;
+    }
+
+    let outcome = block_on(Box::pin(locust::locust(words)));
+    let code = outcome.unwrap_or_else(|failure| failure.report().code_in_locust());
+    Some(code.into())
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    // Tokio panics if it lacks the descriptors for signals, which are its fourth and fifth.
-    let descriptors: std::io::Result<Vec<_>> = (0..3).map(|_| UnixStream::pair()).collect();
-    let runtime = descriptors
-        .map(drop)
-        .and_then(|()| tokio::runtime::Builder::new_current_thread().enable_all().build());
-    let runtime = runtime.map_err(|error| Failure::internal("cannot start the runtime", &error))?;
+    let runtime =
+        start_runtime().map_err(|error| Failure::internal("cannot start the runtime", &error))?;
     runtime.block_on(work)
+}
+
+fn start_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    // Tokio panics if it lacks the descriptors for signals, which are its fourth and fifth. Opening
+    // six descriptors first turns that panic into an error.
+    let descriptors = [UnixStream::pair()?, UnixStream::pair()?, UnixStream::pair()?];
+    drop(descriptors);
+
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }

@@ -5,6 +5,7 @@
 //! clap parses all three sources.
 
 mod file;
+mod render;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -141,8 +142,9 @@ struct EffectiveSetting {
 #[derive(Debug)]
 pub(crate) struct ParsedArgs {
     pub(crate) args: Args,
-    /// The command's name, and its settings.
+    /// The command's full name, such as `hyperscale cluster status`.
     command: String,
+    /// The settings that this command has.
     effective: Vec<EffectiveSetting>,
 }
 
@@ -154,6 +156,7 @@ pub(crate) enum ParseError {
     Setting(Failure),
 }
 
+/// Looks up an environment variable. Tests supply their own environment.
 type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// Parses the command line, with the variables and the configuration file.
@@ -162,80 +165,132 @@ pub(crate) fn parse(
     variables: Variables<'_>,
 ) -> Result<ParsedArgs, ParseError> {
     let line: Vec<OsString> = line.into_iter().collect();
-    let mut root = with_defaults(with_groups(Args::command()), None, variables);
-    let mut matches = read_line(&mut root, &line, None, variables)?;
-    // The command line names the file, whose values are defaults for the command line.
+    let mut sources = Sources { file: None, variables };
+    let mut root = with_defaults(with_groups(Args::command()), &sources);
+    let mut matches = match_line(&mut root, &line, &sources)?;
+
+    // The command line names the file, whose values are defaults for the command line. So with a
+    // file, the line is parsed twice. Only the first pass can show the help, and needs its groups.
     let path = matches.get_one::<PathBuf>("config").cloned();
-    let path = path.or_else(|| variables("HYPERSCALE_CONFIG").map(PathBuf::from));
-    let file = path.map(|path| File::read(&path)).transpose().map_err(ParseError::Setting)?;
-    if file.is_some() {
-        root = with_defaults(Args::command(), file.as_ref(), variables);
-        matches = read_line(&mut root, &line, file.as_ref(), variables)?;
+    if let Some(path) = path.or_else(|| variables("HYPERSCALE_CONFIG").map(PathBuf::from)) {
+        sources.file = Some(File::read(&path).map_err(ParseError::Setting)?);
+        root = with_defaults(Args::command(), &sources);
+        matches = match_line(&mut root, &line, &sources)?;
     }
+
     let args = Args::from_arg_matches(&matches).map_err(ParseError::Usage)?;
-    let (path, command, matches) = innermost(&root, &matches);
-    let effective = effective(command, matches, file.as_ref(), variables);
-    Ok(ParsedArgs { args, command: path, effective })
+    let selected = SelectedCommand::find(&root, &matches);
+    let effective = selected.effective_settings(&sources);
+    Ok(ParsedArgs { args, command: selected.full_name, effective })
 }
 
-/// Sets the defaults of the command's flags from the file and the variables.
-fn with_defaults(mut command: Command, file: Option<&File>, variables: Variables<'_>) -> Command {
-    let settings: Vec<Setting> =
-        SETTINGS.iter().filter(|setting| has(&command, setting.key)).copied().collect();
-    for Setting { key, kind } in settings {
-        command = command.mut_arg(key, |mut arg| {
-            if matches!(kind, Kind::Secret | Kind::Tokens | Kind::Outputs) {
-                arg = arg.hide_env_values(true).hide_default_value(true);
-            }
-            let variable = arg.get_env().and_then(|name| variables(&name.to_string_lossy()));
-            let value = match (variable, file.and_then(|file| file.values(key))) {
-                (Some(value), _) => vec![value],
-                (None, Some(values)) => values.iter().map(OsString::from).collect(),
-                (None, None) => return arg,
-            };
-            // A required flag must be given explicitly.
-            if arg.is_required_set() { arg } else { arg.default_values(value) }
-        });
+/// The sources of settings other than flags. A flag's ID in clap is the key of its setting.
+struct Sources<'a> {
+    file: Option<File>,
+    variables: Variables<'a>,
+}
+
+impl Sources<'_> {
+    /// Returns the values that the variable of a flag, or else the file, gives it.
+    fn values(&self, arg: &Arg) -> Option<Vec<OsString>> {
+        if let Some(value) = variable_name(arg).and_then(self.variables) {
+            return Some(vec![value]);
+        }
+
+        let values = self.file.as_ref()?.values(arg.get_id().as_str())?;
+        Some(values.iter().map(OsString::from).collect())
     }
-    command.mut_subcommands(|command| with_defaults(command, file, variables))
+
+    /// Returns where a flag that is absent from the command line gets its value.
+    fn origin(&self, arg: &Arg) -> Origin {
+        if let Some(name) = variable_name(arg)
+            && (self.variables)(name).is_some()
+        {
+            return Origin::Variable(name.to_owned());
+        }
+
+        let position = self.file.as_ref().and_then(|file| file.position(arg.get_id().as_str()));
+        position.map_or(Origin::Default, Origin::File)
+    }
+
+    /// Returns the variable, or the position in the file, that has this value for a flag.
+    fn origin_of_value(&self, arg: &Arg, value: &str) -> Option<Origin> {
+        if let Some(name) = variable_name(arg)
+            && (self.variables)(name).is_some_and(|content| content == value)
+        {
+            return Some(Origin::Variable(name.to_owned()));
+        }
+
+        let file = self.file.as_ref()?;
+        let key = arg.get_id().as_str();
+        let is_in_file = file.values(key)?.iter().any(|entry| entry == value);
+        if is_in_file { file.position(key).map(Origin::File) } else { None }
+    }
 }
 
-fn has(command: &Command, key: &str) -> bool {
-    command.get_arguments().any(|arg| arg.get_id() == key)
+fn variable_name(arg: &Arg) -> Option<&str> {
+    arg.get_env()?.to_str()
 }
 
-fn read_line(
+/// Sets the defaults of the command's flags, and of its subcommands' flags, from the sources.
+fn with_defaults(mut command: Command, sources: &Sources<'_>) -> Command {
+    for setting in SETTINGS {
+        if find_arg(&command, setting.key).is_some() {
+            command = command.mut_arg(setting.key, |arg| with_default(arg, setting.kind, sources));
+        }
+    }
+    command.mut_subcommands(|command| with_defaults(command, sources))
+}
+
+fn with_default(mut arg: Arg, kind: Kind, sources: &Sources<'_>) -> Arg {
+    // The help shows defaults and variables, and these kinds can contain credentials.
+    if matches!(kind, Kind::Secret | Kind::Tokens | Kind::Outputs) {
+        arg = arg.hide_env_values(true).hide_default_value(true);
+    }
+
+    match sources.values(&arg) {
+        // A required flag must be given explicitly.
+        Some(values) if !arg.is_required_set() => arg.default_values(values),
+        _ => arg,
+    }
+}
+
+fn find_arg<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|arg| arg.get_id() == key)
+}
+
+/// Lets clap parse the command line, and improves its error messages.
+fn match_line(
     root: &mut Command,
     line: &[OsString],
-    file: Option<&File>,
-    variables: Variables<'_>,
+    sources: &Sources<'_>,
 ) -> Result<ArgMatches, ParseError> {
-    root.try_get_matches_from_mut(line).map_err(|mut error| {
-        if let Some(failure) = at_origin(&error, root, file, variables) {
-            return ParseError::Setting(failure);
-        }
-        if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
-            error
-                .insert(ContextKind::InvalidValue, ContextValue::String(redact_credentials(value)));
-        }
-        let config = line.iter().skip_while(|word| *word != "--config").nth(1);
-        if error.kind() == ErrorKind::MissingRequiredArgument
-            && let Some(test) = config.and_then(|path| path.to_str()).filter(|path| is_test(path))
-        {
-            let tip = format!("--config is for settings in TOML; pass {test} without it");
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-        }
-        ParseError::Usage(error)
-    })
+    let mut error = match root.try_get_matches_from_mut(line) {
+        Ok(matches) => return Ok(matches),
+        Err(error) => error,
+    };
+    if let Some(failure) = invalid_setting(&error, root, sources) {
+        return Err(ParseError::Setting(failure));
+    }
+
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+        error.insert(ContextKind::InvalidValue, ContextValue::String(redact_credentials(value)));
+    }
+
+    // In `run --config test.yaml`, the flag has taken the test, which clap then reports as missing.
+    let config = line.iter().skip_while(|word| *word != "--config").nth(1);
+    if error.kind() == ErrorKind::MissingRequiredArgument
+        && let Some(test) = config.and_then(|path| path.to_str()).filter(|path| is_test(path))
+    {
+        let tip = format!("--config is for settings in TOML; pass {test} without it");
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    Err(ParseError::Usage(error))
 }
 
-/// An error that names the variable or file position of an invalid value, if it came from there.
-fn at_origin(
-    error: &clap::Error,
-    command: &Command,
-    file: Option<&File>,
-    variables: Variables<'_>,
-) -> Option<Failure> {
+/// Returns an error that names the variable or file position of an invalid value, if it came from
+/// there. Clap's own message would blame a flag that the user has not typed.
+fn invalid_setting(error: &clap::Error, root: &Command, sources: &Sources<'_>) -> Option<Failure> {
     if !matches!(error.kind(), ErrorKind::ValueValidation | ErrorKind::InvalidValue) {
         return None;
     }
@@ -243,128 +298,76 @@ fn at_origin(
     let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) else {
         return None;
     };
+
+    // Clap names the flag as `--window <DURATION>`, without its subcommand, so all are searched.
     let name = flag.trim_start_matches('-').split([' ', '=']).next()?;
-    let mut args = all_args(command).into_iter().filter(|arg| arg.get_long() == Some(name));
-    let (key, origin) = args.find_map(|arg| {
-        let key = arg.get_id().as_str();
-        let has_value = |name: &&str| variables(name).is_some_and(|set| set == **value);
-        if let Some(variable) = arg.get_env().and_then(|name| name.to_str()).filter(has_value) {
-            return Some((key, Origin::Variable(variable.to_owned())));
-        }
-        let file = file.filter(|file| file.values(key).is_some_and(|all| all.contains(value)))?;
-        Some((key, Origin::File(file.position(key)?)))
-    })?;
-    let why = match (std::error::Error::source(error), error.get(ContextKind::ValidValue)) {
-        _ if value.is_empty() => "it is empty; give it a value or remove it".to_owned(),
-        (Some(source), _) => source.to_string(),
-        (None, Some(ContextValue::Strings(words))) => {
-            format!("expected one of: {}", words.join(", "))
-        }
-        (None, _) => "invalid value".to_owned(),
-    };
+    let (key, origin) = all_args(root)
+        .into_iter()
+        .filter(|arg| arg.get_long() == Some(name))
+        .find_map(|arg| Some((arg.get_id().as_str(), sources.origin_of_value(arg, value)?)))?;
+
+    let reason = rejection_reason(error, value);
     let value = redact_credentials(value);
     let message = format!(
         "the configuration is invalid\n\nerror: invalid value `{value}` for `{key}`\n  --> {origin}\n   \
-         = {why}"
+         = {reason}"
     );
     Some(Failure::new(Exit::Invalid, message))
 }
 
+fn rejection_reason(error: &clap::Error, value: &str) -> String {
+    if value.is_empty() {
+        "it is empty; give it a value or remove it".to_owned()
+    } else if let Some(parser_error) = std::error::Error::source(error) {
+        parser_error.to_string()
+    } else if let Some(ContextValue::Strings(choices)) = error.get(ContextKind::ValidValue) {
+        format!("expected one of: {}", choices.join(", "))
+    } else {
+        "invalid value".to_owned()
+    }
+}
+
 fn all_args(command: &Command) -> Vec<&Arg> {
-    let own = command.get_arguments();
-    own.chain(command.get_subcommands().flat_map(all_args)).collect()
+    command.get_arguments().chain(command.get_subcommands().flat_map(all_args)).collect()
 }
 
-/// The innermost subcommand: its full name, definition, and matches.
-fn innermost<'a>(
-    command: &'a Command,
+/// The innermost subcommand on a command line.
+struct SelectedCommand<'a> {
+    full_name: String,
+    definition: &'a Command,
     matches: &'a ArgMatches,
-) -> (String, &'a Command, &'a ArgMatches) {
-    let (mut command, mut matches, mut path) = (command, matches, command.get_name().to_owned());
-    while let Some((name, inner)) = matches.subcommand() {
-        let Some(found) = command.find_subcommand(name) else { break };
-        (command, matches) = (found, inner);
-        path.push(' ');
-        path.push_str(name);
-    }
-    (path, command, matches)
 }
 
-fn effective(
-    command: &Command,
-    matches: &ArgMatches,
-    file: Option<&File>,
-    variables: Variables<'_>,
-) -> Vec<EffectiveSetting> {
-    let mut effective = Vec::new();
-    for &setting in SETTINGS {
-        let key = setting.key;
-        let Some(arg) = command.get_arguments().find(|arg| arg.get_id() == key) else { continue };
-        let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned());
-        let position = file.and_then(|file| file.position(key));
-        let is_variable = variable.as_deref().is_some_and(|name| variables(name).is_some());
-        let origin = match (matches.value_source(key), position) {
-            (Some(ValueSource::CommandLine), _) => {
-                Origin::Flag(arg.get_long().unwrap_or(key).to_owned())
-            }
-            (_, _) if is_variable => Origin::Variable(variable.unwrap_or_default()),
-            (_, Some(position)) => Origin::File(position),
-            (_, None) => Origin::Default,
-        };
-        let values = matches.get_raw(key).into_iter().flatten();
-        let values = values.map(|value| value.to_string_lossy().into_owned()).collect();
-        effective.push(EffectiveSetting { setting, values, origin });
+impl<'a> SelectedCommand<'a> {
+    fn find(root: &'a Command, matches: &'a ArgMatches) -> Self {
+        let mut selected =
+            Self { full_name: root.get_name().to_owned(), definition: root, matches };
+        while let Some((name, matches)) = selected.matches.subcommand()
+            && let Some(definition) = selected.definition.find_subcommand(name)
+        {
+            let full_name = format!("{} {name}", selected.full_name);
+            selected = Self { full_name, definition, matches };
+        }
+        selected
     }
-    effective
-}
 
-impl ParsedArgs {
-    /// The effective settings as TOML, each with its origin.
-    pub(crate) fn shown(&self) -> String {
-        let mut text = format!("# Settings of `{}`, with their sources.\n", self.command);
-        for EffectiveSetting { setting, values, origin } in &self.effective {
+    fn effective_settings(&self, sources: &Sources<'_>) -> Vec<EffectiveSetting> {
+        let mut effective = Vec::new();
+        for &setting in SETTINGS {
             let key = setting.key;
-            let value = match (setting.kind, values.as_slice()) {
-                (_, []) => {
-                    text.push_str(&format!("# {key} is not set\n"));
-                    continue;
-                }
-                (Kind::Text, [first, ..]) => quoted(first),
-                (Kind::Count | Kind::Switch, [first, ..]) => first.clone(),
-                (Kind::Secret, _) => quoted("********"),
-                (Kind::List, all) => list(all.iter().cloned()),
-                (Kind::Outputs, all) => list(all.iter().map(|out| redact_credentials(out))),
-                (Kind::Tokens, all) => list(all.iter().map(|token| masked(token))),
+            let Some(arg) = find_arg(self.definition, key) else { continue };
+
+            let origin = if self.matches.value_source(key) == Some(ValueSource::CommandLine) {
+                Origin::Flag(arg.get_long().unwrap_or(key).to_owned())
+            } else {
+                sources.origin(arg)
             };
-            text.push_str(&format!("{key} = {value} # {origin}\n"));
+            let raw_values = self.matches.get_raw(key).into_iter().flatten();
+            let values = raw_values.map(|value| value.to_string_lossy().into_owned()).collect();
+            effective.push(EffectiveSetting { setting, values, origin });
         }
-        text
+        effective
     }
-}
-
-fn list(values: impl Iterator<Item = String>) -> String {
-    format!("[{}]", values.map(|value| quoted(&value)).collect::<Vec<_>>().join(", "))
-}
-
-fn masked(token: &str) -> String {
-    match token.rsplit_once(':') {
-        Some((who, _)) => format!("{who}:********"),
-        None => "********".to_owned(),
-    }
-}
-
-/// A basic string of TOML.
-fn quoted(text: &str) -> String {
-    let mut quoted = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => quoted.extend(['\\', c]),
-            c if c.is_control() => quoted.push_str(&format!("\\u{:04X}", u32::from(c))),
-            c => quoted.push(c),
-        }
-    }
-    quoted.push('"');
-    quoted
 }
 
 #[cfg(test)]

@@ -1,7 +1,22 @@
 //! `hyperscale`: the command line.
 //!
-//! A command parses its flags, does its work over a gate's HTTP API, and ends with an exit code
-//! (`exit::Exit`). `run` starts the gate that it talks to within its own process.
+//! [`main`] parses the command line into a `Command`, and runs it. A command returns an `Exit`
+//! code, or a `Failure`, which is an exit code with a message.
+//!
+//! Commands start and watch jobs through the HTTP API of a gate, the cluster node that accepts
+//! jobs. `hyperscale run` does so too: it starts a gate, a manager and a worker within its own
+//! process. This crate only connects other crates, and neither schedules load nor computes metrics.
+//!
+//! A test passes through the modules in this order:
+//!
+//! 1. `config` merges the `flags` with environment variables and the configuration file.
+//! 2. `commands` has one module for each command, which drives the remaining steps.
+//! 3. `input` compiles a URL or a file into a plan. `k6` and `locust` add what their scripts need.
+//! 4. `running` starts nodes or connects to a `gate`, and follows the job to its end.
+//! 5. `outputs` writes the result to files, metrics backends and the history.
+//!
+//! `console` prints messages and help, `nodes` lists what the nodes of this build can run, and
+//! `system` deals with signals, process limits and the surrounding Kubernetes pod.
 
 mod commands;
 mod config;
@@ -19,53 +34,65 @@ mod refusal_tests;
 mod running;
 mod system;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::commands::Command;
 use crate::config::ParseError;
 use crate::console::print::print;
+use crate::console::{logging, run_help, usage};
+use crate::exit::Failure;
 
 /// Runs the command that the arguments of this process name.
 #[must_use]
 pub fn main() -> ExitCode {
-    let line: Vec<_> = std::env::args_os().collect();
-    if let Some(ended) = crate::input::drafts::compile_for_gate(&line) {
-        return ended.map_or_else(|failure| exit::report(&failure), |()| ExitCode::SUCCESS);
+    dispatch(std::env::args_os().collect()).unwrap_or_else(|failure| exit::report(&failure))
+}
+
+/// Chooses the parser for a command line, and runs its command.
+fn dispatch(line: Vec<OsString>) -> Result<ExitCode, Failure> {
+    // A gate starts this program as a child process to compile the draft of a test.
+    if let Some(outcome) = input::drafts::compile_for_gate(&line) {
+        return outcome.map(|()| ExitCode::SUCCESS);
     }
-    if let Some(ended) = commands::run_as_k6(&line) {
-        return ended.map_or_else(|failure| exit::report(&failure), ExitCode::from);
+    if let Some(outcome) = commands::run_as_k6(&line) {
+        return outcome.map(ExitCode::from);
     }
-    if let Some(ended) = commands::run_as_locust(&line) {
-        return ended;
+    if let Some(code) = commands::run_as_locust(&line) {
+        return Ok(code);
     }
-    let line = crate::console::usage::translate_locust_flags(line);
-    let line = crate::console::usage::translate_k6_flags(line);
-    let parsed = config::parse(line.clone(), &|name| std::env::var_os(name));
-    let parsed = match parsed {
+
+    let line = usage::translate_locust_flags(line);
+    let line = usage::translate_k6_flags(line);
+    run_as_hyperscale(&line)
+}
+
+/// Runs a command line that has Hyperscale's own flags and settings.
+fn run_as_hyperscale(line: &[OsString]) -> Result<ExitCode, Failure> {
+    let parsed = match config::parse(line.to_vec(), &|name| std::env::var_os(name)) {
         Ok(parsed) => parsed,
-        Err(ParseError::Usage(error)) => {
-            let Some(help) = crate::console::run_help::short_help(&line, &error) else {
-                return crate::console::usage::report(&error);
-            };
-            return print(help)
-                .map_or_else(|failure| exit::report(&failure), |()| ExitCode::SUCCESS);
-        }
-        Err(ParseError::Setting(failure)) => return exit::report(&failure),
+        Err(ParseError::Usage(error)) => return show_usage(line, &error),
+        Err(ParseError::Setting(failure)) => return Err(failure),
     };
     if parsed.args.config.print_config {
-        return match print(parsed.shown().trim_end()) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(failure) => exit::report(&failure),
-        };
+        print(parsed.settings_as_toml().trim_end())?;
+        return Ok(ExitCode::SUCCESS);
     }
+
     let mut args = parsed.args;
-    args.command.note_aliases(&line);
-    let is_node = matches!(args.command, Command::Serve(_) | Command::Worker(_));
-    let started = crate::console::logging::start(&args.log, is_node);
-    crate::system::process::raise_descriptor_limit();
-    let result = started.and_then(|()| args.command.run());
-    match result {
-        Ok(exit) => exit.into(),
-        Err(failure) => exit::report(&failure),
+    args.command.note_aliases(line);
+
+    let logs_when_joined = matches!(args.command, Command::Serve(_) | Command::Worker(_));
+    logging::start(&args.log, logs_when_joined)?;
+    system::process::raise_descriptor_limit();
+
+    args.command.run().map(ExitCode::from)
+}
+
+/// Prints a usage error, or the help, which clap also returns as an error.
+fn show_usage(line: &[OsString], error: &clap::Error) -> Result<ExitCode, Failure> {
+    match run_help::short_help(line, error) {
+        Some(help) => print(help).map(|()| ExitCode::SUCCESS),
+        None => Ok(usage::report(error)),
     }
 }

@@ -184,8 +184,8 @@ fn cfg_04_errors_in_the_file_include_their_position() {
     let rows = [
         ("\nwindwo = \"1s\"\n", ":2:1\n   = did you mean `window`?"),
         ("colour = 1\n", ":1:1\n   = expected one of: roles, name, listen"),
-        ("cores = \"three\"\n", "`cores`: found text"),
-        ("cluster = 3\n", ":1:11\n   = expected text in quotes"),
+        ("cores = \"three\"\n", "`cores`: found a string"),
+        ("cluster = 3\n", ":1:11\n   = expected a string in quotes"),
         ("roles = [\"gate\", 1]\n", "`roles`: found a list"),
         ("cluster = \"a\"\ncluster = \"b\"\n", "duplicate key"),
         ("cluster = \n", ":1:"),
@@ -217,7 +217,7 @@ fn cfg_05_printed_settings_hide_secrets_and_can_be_read_back() {
     let path = file.path.to_str().unwrap();
     let line = ["serve", "--config", path, "--token", "ann:run:s3cret-token", "--cores", "2"];
 
-    let shown = parsed(&line, &[("HYPERSCALE_DATACENTER", "eu")]).shown();
+    let shown = parsed(&line, &[("HYPERSCALE_DATACENTER", "eu")]).settings_as_toml();
 
     assert!(!shown.contains("s3cret-token"), "{shown}");
     assert!(shown.contains("tokens = [\"ann:run:********\"] # flag --token"), "{shown}");
@@ -291,8 +291,9 @@ fn page() -> String {
             command.get_arguments().find(|arg| arg.get_id() == setting.key).cloned()
         };
         // These have the settings of the other tool instead.
-        let readers =
-            root.get_subcommands().filter(|it| !["k6", "locust"].contains(&it.get_name()));
+        let readers = root
+            .get_subcommands()
+            .filter(|command| !["k6", "locust"].contains(&command.get_name()));
         let readers = readers.filter_map(|command| Some((command, own(command)?)));
         let readers = readers.map(|(command, arg)| (command.get_name(), arg));
         let mut readers: Vec<(&str, Arg)> = readers.collect();
@@ -391,7 +392,7 @@ fn credentials_are_neither_in_the_help_nor_in_the_printed_settings() {
     };
     for line in ["hyperscale serve", "hyperscale serve --help", "hyperscale jobs --help"] {
         let shown = match parse(line.split(' ').map(Into::into), &variables) {
-            Ok(parsed) => parsed.shown(),
+            Ok(parsed) => parsed.settings_as_toml(),
             Err(ParseError::Usage(help)) => help.to_string(),
             Err(other) => panic!("{other:?}"),
         };
