@@ -2,7 +2,7 @@
 
 use hyperscale_api::Resize;
 
-use super::voters::{self, ChangeArgs, Ledger};
+use super::voters::{self, ChangeArgs, Ledger, Member};
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::gate;
@@ -22,24 +22,34 @@ pub(crate) struct AddArgs {
 
 pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
     let api = gate::api(&args.change.list.gate);
-    let ledgers = Ledger::all(&voters::view(&api).await?);
-    let found = args.nodes.iter().map(|word| voters::find(&ledgers, word));
-    let found = found.collect::<Result<Vec<_>, _>>()?;
-    let first = found.first().map(|(ledger, _)| *ledger);
-    let Some(ledger) = first.filter(|first| found.iter().all(|(ledger, _)| ledger == first)) else {
+    let ledgers = Ledger::all(&voters::fetch_cluster(&api).await?);
+
+    let mut members = Vec::new();
+    for name in &args.nodes {
+        members.push(voters::find_member(&ledgers, name)?);
+    }
+    let Some(ledger) = common_ledger(&members) else {
         let message = "add the gates, and the managers of each datacenter, in separate commands";
         return Err(Failure::new(Exit::Invalid, message));
     };
+
     if let Some(lost) = ledger.missing.first() {
         say(&format!(
             "warning: the voter {lost} is unreachable; if it is lost for good, run `hyperscale \
              cluster remove {lost}`, and a spare takes its place"
         ));
     }
-    let with_found = |ledger: &Ledger| {
+
+    let build_request = |ledger: &Ledger| {
         let mut nodes = ledger.voters.clone();
-        nodes.extend(found.iter().map(|(_, node)| node));
+        nodes.extend(members.iter().map(|member| member.node));
         Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes }
     };
-    voters::change(&api, ledger, with_found, &args.change).await
+    voters::change(&api, ledger, &build_request, &args.change).await
+}
+
+/// Returns the ledger of the members, if they all belong to the same one.
+fn common_ledger<'a>(members: &[Member<'a>]) -> Option<&'a Ledger> {
+    let ledger = members.first()?.ledger;
+    members.iter().all(|member| member.ledger == ledger).then_some(ledger)
 }

@@ -32,7 +32,7 @@ pub(crate) struct AutoscaleArgs {
     /// Deployment of the workers, in the namespace of this pod
     #[arg(long, value_name = "NAME", value_parser = object_name)]
     deployment: String,
-    // A field with the name of this flag would be the setting of nodes.
+    // A field named `datacenter` would count as the setting of that name in the configuration.
     /// Datacenter of the workers
     #[arg(long = "datacenter", value_name = "NAME")]
     place: String,
@@ -69,11 +69,13 @@ pub(super) async fn autoscale(args: AutoscaleArgs) -> Result<Exit, Failure> {
         let message = format!("--min {} is more than --max {}", args.min, args.max);
         return Err(Failure::new(Exit::Invalid, message));
     }
+
     let server =
         ApiServer::of_this_pod("scale by the metric `hyperscale_datacenter_cores_wanted`")?;
     let mut signals = Signals::new()?;
     let scaler =
-        Scaler { api: gate::api(&args.gate), server, args, needs: DemandHistory::default() };
+        Scaler { api: gate::api(&args.gate), server, args, demand: DemandHistory::default() };
+
     tokio::select! {
         () = scaler.run() => {}
         () = signals.next() => {}
@@ -85,19 +87,20 @@ struct Scaler {
     args: AutoscaleArgs,
     api: Api,
     server: ApiServer,
-    needs: DemandHistory,
+    demand: DemandHistory,
 }
 
 impl Scaler {
     /// Never returns: errors are retried, because outages of gates and the API server are
     /// temporary.
     async fn run(mut self) {
-        let (began, mut last_error) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut last_error = None;
         loop {
             let error = self.scale(began.elapsed()).await.err().map(|error| error.to_string());
             if let Some(error) = &error {
                 // Jobs may have needed any number of workers meanwhile.
-                self.needs = DemandHistory::default();
+                self.demand = DemandHistory::default();
                 if last_error.as_ref() != Some(error) {
                     say(&for_terminal(&format!("workers stay as they are: {error}")));
                 }
@@ -107,23 +110,20 @@ impl Scaler {
         }
     }
 
+    /// Sets the replicas of the Deployment once. `now` is the time since the scaler started.
     async fn scale(&mut self, now: Duration) -> Result<(), Failure> {
-        let AutoscaleArgs { deployment, place, worker_cores, min, max, idle, .. } = &self.args;
-        let all: Vec<DatacenterView> =
-            self.api.get("/datacenters").await.map_err(|error| gate::refused(&error))?;
-        let Some(view) = all.iter().find(|it| it.datacenter.as_str() == place && it.is_fresh)
-        else {
-            let message = format!("the gate has no current report of the datacenter `{place}`");
-            return Err(Failure::new(Exit::Refused, message));
-        };
+        let AutoscaleArgs { deployment, worker_cores, min, max, idle, .. } = &self.args;
+        let view = self.fetch_datacenter().await?;
+
         let failure = &format!("cannot scale the Deployment `{deployment}`");
         let path = &format!("deployments/{deployment}/scale");
         let call = |method, body| Call { failure, method, group: GROUP, path, body };
         let Some(Scale { spec }) = self.server.call(call(Method::GET, "")).await? else {
             return Err(Failure::new(Exit::Io, format!("{failure}: it does not exist")));
         };
-        let needed = workers_needed(view, *worker_cores);
-        let replicas = self.needs.replicas(now, *idle, spec.replicas, needed).clamp(*min, *max);
+
+        let needed = workers_needed(&view, *worker_cores);
+        let replicas = self.demand.replicas(now, *idle, spec.replicas, needed).clamp(*min, *max);
         if replicas != spec.replicas {
             let body = json!({"spec": {"replicas": replicas}}).to_string();
             self.server.call::<IgnoredAny>(call(Method::PATCH, &body)).await?;
@@ -135,32 +135,61 @@ impl Scaler {
         }
         Ok(())
     }
+
+    /// Returns the gate's report on the workers' datacenter, unless it is outdated.
+    async fn fetch_datacenter(&self) -> Result<DatacenterView, Failure> {
+        let name = &self.args.place;
+        let views: Vec<DatacenterView> =
+            self.api.get("/datacenters").await.map_err(|error| gate::refused(&error))?;
+
+        let current =
+            views.into_iter().find(|view| view.datacenter.as_str() == name && view.is_fresh);
+        current.ok_or_else(|| {
+            let message = format!("the gate has no current report of the datacenter `{name}`");
+            Failure::new(Exit::Refused, message)
+        })
+    }
 }
 
 fn workers_needed(view: &DatacenterView, worker_cores: u32) -> u32 {
     let demand = &view.demand;
+    let for_cores = demand.cores_wanted.div_ceil(worker_cores);
+
     // A job that waits for a number of workers cannot use those without a free core.
     let is_waiting = demand.workers_wanted > 0 && !demand.waiting.is_empty();
-    let full =
-        if is_waiting { view.cores.saturating_sub(view.free_cores) / worker_cores } else { 0 };
-    demand.cores_wanted.div_ceil(worker_cores).max(demand.workers_wanted.saturating_add(full))
+    let busy_cores = view.cores.saturating_sub(view.free_cores);
+    let full_workers = if is_waiting { busy_cores / worker_cores } else { 0 };
+
+    for_cores.max(demand.workers_wanted.saturating_add(full_workers))
 }
 
-/// Recent worker demand, each value with the last time it was seen. Values decrease toward the
-/// back.
+/// The maximum of the recent demand for workers, over a sliding window.
 #[derive(Debug, Default)]
-struct DemandHistory(VecDeque<(Duration, u32)>);
+struct DemandHistory {
+    /// Oldest first. Each peak is higher than all later ones, so the first is the maximum.
+    peaks: VecDeque<Peak>,
+}
+
+#[derive(Debug)]
+struct Peak {
+    workers: u32,
+    last_seen: Duration,
+}
 
 impl DemandHistory {
     /// Workers are added at once, and removed once they have not been needed for `idle`.
     fn replicas(&mut self, now: Duration, idle: Duration, current: u32, needed: u32) -> u32 {
-        if self.0.is_empty() {
-            self.0.push_back((now, current));
+        // Without a history, assume that all current workers were needed until now.
+        if self.peaks.is_empty() {
+            self.peaks.push_back(Peak { workers: current, last_seen: now });
         }
-        self.0.retain(|&(at, earlier)| earlier > needed && now.saturating_sub(at) < idle);
-        self.0.push_back((now, needed));
-        let most = self.0.front().map_or(needed, |&(_, most)| most);
-        most.min(current).max(needed)
+        self.peaks
+            .retain(|peak| peak.workers > needed && now.saturating_sub(peak.last_seen) < idle);
+        self.peaks.push_back(Peak { workers: needed, last_seen: now });
+
+        // Past demand keeps existing workers, but only present demand starts new ones.
+        let recent_max = self.peaks.front().map_or(needed, |peak| peak.workers);
+        recent_max.min(current).max(needed)
     }
 }
 
@@ -170,7 +199,8 @@ mod tests {
 
     #[test]
     fn workers_are_added_at_once_and_removed_after_the_idle_time() {
-        let (mut needs, mut current) = (DemandHistory::default(), 2);
+        let mut demand = DemandHistory::default();
+        let mut current = 2;
         // Time in seconds, workers needed, expected replicas.
         for (at, needed, replicas) in [
             (0, 0, 2),
@@ -183,7 +213,7 @@ mod tests {
             (130, 0, 0),
         ] {
             current =
-                needs.replicas(Duration::from_secs(at), Duration::from_secs(60), current, needed);
+                demand.replicas(Duration::from_secs(at), Duration::from_secs(60), current, needed);
 
             assert_eq!(current, replicas, "at {at} s");
         }

@@ -7,6 +7,7 @@ use hyperscale_history::{Archive, BACKUP_FORMAT};
 use hyperscale_model::RELEASE;
 use hyperscale_results::pluralize;
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
 use crate::console::print::print;
 use crate::exit::{Exit, Failure};
@@ -29,7 +30,9 @@ pub(crate) struct BackupArgs {
 /// `next`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Header {
+    /// Version of the format.
     pub(super) hyperscale_backup: u32,
+    /// The release that wrote the backup.
     pub(super) written_by: String,
 }
 
@@ -38,33 +41,50 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
     let unwritable = |error: io::Error| {
         Failure::caused(Exit::Io, &format!("cannot write {}", file.display()), &error)
     };
-    let directory = file.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut temporary =
-        BufWriter::new(tempfile::NamedTempFile::new_in(directory).map_err(unwritable)?);
-    let header =
-        Header { hyperscale_backup: BACKUP_FORMAT.version, written_by: RELEASE.to_owned() };
-    write_line(&mut temporary, &header).map_err(unwritable)?;
-    let (mut runs, mut damaged) = (0, Vec::new());
-    let mut path = Some("/cluster/backup".to_owned());
-    while let Some(next) = path {
-        let archive: Archive = api.get(&next).await.map_err(|error| refused(&error))?;
+    let mut temporary = begin_file(&file).map_err(unwritable)?;
+
+    // The gate returns the history in pages, each of which says where the next one starts.
+    let mut runs = 0;
+    let mut damaged = Vec::new();
+    let mut next_page = Some("/cluster/backup".to_owned());
+    while let Some(page) = next_page {
+        let archive: Archive = api.get(&page).await.map_err(|error| refused(&error))?;
         write_line(&mut temporary, &archive).map_err(unwritable)?;
         runs += archive.runs() as u64;
         damaged.extend(archive.damaged.iter().map(ToString::to_string));
-        path = archive.next.map(|last| format!("/cluster/backup?after={last}"));
+        next_page = archive.next.map(|last| format!("/cluster/backup?after={last}"));
     }
-    temporary.flush().map_err(unwritable)?;
-    let (temporary, _flushed) = temporary.into_parts();
-    temporary.as_file().sync_all().map_err(unwritable)?;
-    temporary.persist(&file).map_err(|failed| unwritable(failed.error))?;
+
+    commit_file(temporary, &file).map_err(unwritable)?;
     print(&format!("wrote {} to {}", pluralize(runs, "run"), file.display()))?;
     if damaged.is_empty() {
         return Ok(Exit::Passed);
     }
+
     let damaged = damaged.join(", ");
     let message =
         format!("the backup lacks runs that are damaged at this gate: {damaged}; use another gate");
     Err(Failure::new(Exit::Io, message))
+}
+
+/// Writes the header to a temporary file. That is beside `destination`, so that it can be renamed.
+fn begin_file(destination: &Path) -> io::Result<BufWriter<NamedTempFile>> {
+    let parent = destination.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let mut writer = BufWriter::new(NamedTempFile::new_in(parent.unwrap_or(Path::new(".")))?);
+
+    let header =
+        Header { hyperscale_backup: BACKUP_FORMAT.version, written_by: RELEASE.to_owned() };
+    write_line(&mut writer, &header)?;
+    Ok(writer)
+}
+
+/// Replaces `destination` with the temporary file, once all of it is on disk.
+fn commit_file(mut writer: BufWriter<NamedTempFile>, destination: &Path) -> io::Result<()> {
+    writer.flush()?;
+    let (temporary, _empty_buffer) = writer.into_parts();
+    temporary.as_file().sync_all()?;
+    temporary.persist(destination).map_err(|failed| failed.error)?;
+    Ok(())
 }
 
 fn write_line(file: &mut impl io::Write, value: &impl Serialize) -> io::Result<()> {

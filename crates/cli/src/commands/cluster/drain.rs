@@ -5,9 +5,10 @@ use std::time::Duration;
 use hyperscale_api::{NodeRef, NodeView};
 use hyperscale_client::Api;
 use hyperscale_model::NodeId;
+use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
-use super::voters::ambiguous;
+use super::voters::ambiguous_name_message;
 use crate::console::print::print;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
@@ -34,13 +35,14 @@ pub(crate) struct DrainArgs {
     pub(crate) list: ListArgs,
 }
 
-async fn named(api: &Api, name: &str) -> Result<NodeId, Failure> {
+async fn resolve_name(api: &Api, name: &str) -> Result<NodeId, Failure> {
     let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| refused(&error))?;
-    let found: Vec<NodeId> = nodes.iter().filter(|it| it.name == name).map(|it| it.node).collect();
+    let found: Vec<NodeId> =
+        nodes.iter().filter(|view| view.name == name).map(|view| view.node).collect();
     let message = match found.as_slice() {
         [one] => return Ok(*one),
         [] => format!("no node has the ID or name `{name}`; `hyperscale nodes` lists them"),
-        several => ambiguous(name, several.iter().copied()),
+        several => ambiguous_name_message(name, several.iter().copied()),
     };
     Err(Failure::new(Exit::Invalid, message))
 }
@@ -51,35 +53,38 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
     let api = gate::api(&list.gate);
     let node = match node.parse() {
         Ok(node) => node,
-        Err(_name) => named(&api, &node).await?,
+        Err(_name) => resolve_name(&api, &node).await?,
     };
-    let until = tokio::time::Instant::now() + within;
-    let mut next_ask = tokio::time::Instant::now();
-    let mut was_asked = false;
+
+    let deadline = Instant::now() + within;
+    let mut next_request = Instant::now();
+    // Once the gate has accepted a request, its errors are expected: it may be the node that leaves.
+    let mut is_accepted = false;
     loop {
-        let now = tokio::time::Instant::now();
+        let now = Instant::now();
         let nodes: Result<Vec<NodeView>, _> = api.get("/nodes").await;
-        let is_there = match &nodes {
+        let is_listed = match &nodes {
             Ok(nodes) => nodes.iter().any(|view| view.node == node),
-            // The gate that responded may be the one that has left.
-            Err(_) if was_asked => false,
+            Err(_) if is_accepted => false,
             Err(error) => return Err(refused(error)),
         };
-        if was_asked && !is_there {
+
+        if is_accepted && !is_listed {
             print(&format!("{node} has left"))?;
             return Ok(Exit::Passed);
         }
-        if now >= until {
+        if now >= deadline {
             print(&format!("{node} has not left yet"))?;
             return Ok(Exit::Refused);
         }
-        if now >= next_ask {
-            let asked: Result<NodeRef, _> = api.post("/cluster/drain", &NodeRef { node }).await;
-            match asked {
-                Ok(NodeRef { .. }) => (was_asked, next_ask) = (true, now + RESEND_INTERVAL),
-                Err(_) if was_asked => next_ask = now + RESEND_INTERVAL,
-                Err(error) => return Err(refused(&error)),
+
+        if now >= next_request {
+            let response: Result<NodeRef, _> = api.post("/cluster/drain", &NodeRef { node }).await;
+            if !is_accepted {
+                response.map_err(|error| refused(&error))?;
+                is_accepted = true;
             }
+            next_request = now + RESEND_INTERVAL;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -1,6 +1,6 @@
 //! `hyperscale cluster keys`: rotates the gossip keys in certificate directories.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use hyperscale_certs::{CertError, GossipKeys, KeyId, KeyStep, change_keys};
@@ -52,6 +52,7 @@ pub(crate) struct KeyDirectories {
     pub(crate) directories: Vec<PathBuf>,
 }
 
+/// Lists the keys, or performs one step of a rotation and says what to do next.
 pub(crate) fn keys(command: KeysCommand) -> Result<Exit, Failure> {
     let (KeyDirectories { directories }, step) = match command {
         KeysCommand::List { of, output } => return list(&of.directories, &output),
@@ -60,12 +61,16 @@ pub(crate) fn keys(command: KeysCommand) -> Result<Exit, Failure> {
         KeysCommand::Use(of) => (of, KeyStep::Use),
         KeysCommand::Drop(of) => (of, KeyStep::Drop),
     };
-    let held = change_keys(&directories, step)
-        .map_err(|error| refused("cannot change the keys", &error))?;
-    let held: Vec<DirectoryKeys> =
-        directories.iter().zip(held.iter().map(Some)).map(DirectoryKeys::new).collect();
-    print(&table(&held))?;
-    let then = match step {
+
+    let changed = change_keys(&directories, step)
+        .map_err(|error| key_failure("cannot change the keys", &error))?;
+    let mut rows = Vec::new();
+    for (directory, keys) in directories.iter().zip(&changed) {
+        rows.push(DirectoryKeys::new(directory, Some(keys)));
+    }
+    print(&table(&rows))?;
+
+    let advice = match step {
         KeyStep::Next | KeyStep::ReplaceNext => {
             "run `use` once the metric hyperscale_gossip_key{key=\"next\"} of every node shows this key"
         }
@@ -75,27 +80,27 @@ pub(crate) fn keys(command: KeysCommand) -> Result<Exit, Failure> {
         }
         KeyStep::Drop => "the rotation is complete",
     };
-    print(&format!("\nif nodes use other directories, copy gossip.key* there; {then}"))?;
+    print(&format!("\nif nodes use other directories, copy gossip.key* there; {advice}"))?;
     Ok(Exit::Passed)
 }
 
 fn list(directories: &[PathBuf], output: &str) -> Result<Exit, Failure> {
-    let mut all = Vec::new();
+    let mut rows = Vec::new();
     for directory in directories {
-        let keys = GossipKeys::read(directory);
-        all.push(keys.map_err(|error| refused("cannot list the keys", &error))?);
+        let keys = GossipKeys::read(directory)
+            .map_err(|error| key_failure("cannot list the keys", &error))?;
+        rows.push(DirectoryKeys::new(directory, keys.as_ref()));
     }
-    let all: Vec<DirectoryKeys> =
-        directories.iter().zip(all.iter().map(Option::as_ref)).map(DirectoryKeys::new).collect();
+
     if output == "json" {
-        print_json(&all)?;
+        print_json(&rows)?;
     } else {
-        print(&table(&all))?;
+        print(&table(&rows))?;
     }
     Ok(Exit::Passed)
 }
 
-fn refused(what: &str, error: &CertError) -> Failure {
+fn key_failure(what: &str, error: &CertError) -> Failure {
     let exit = match error {
         CertError::Disk { .. } | CertError::Random(_) => Exit::Io,
         CertError::Invalid(_) => Exit::Invalid,
@@ -126,9 +131,9 @@ impl KeyView {
 }
 
 impl DirectoryKeys {
-    fn new((directory, keys): (&PathBuf, Option<&GossipKeys>)) -> Self {
+    fn new(directory: &Path, keys: Option<&GossipKeys>) -> Self {
         Self {
-            directory: directory.clone(),
+            directory: directory.to_owned(),
             current: keys.map(GossipKeys::current).map(KeyView::new),
             next: keys.and_then(GossipKeys::next).map(KeyView::new),
             previous: keys.and_then(GossipKeys::previous).map(KeyView::new),
@@ -137,23 +142,29 @@ impl DirectoryKeys {
 }
 
 /// Lists each key ID as it appears in logs, followed by its number in metrics.
-fn table(all: &[DirectoryKeys]) -> String {
-    let of = |key: &Option<KeyView>| match key {
+fn table(directories: &[DirectoryKeys]) -> String {
+    let mut rows = vec![["directory", "current", "next", "previous"].map(str::to_owned)];
+    for keys in directories {
+        rows.push([
+            keys.directory.display().to_string(),
+            key_cell(keys.current.as_ref()),
+            key_cell(keys.next.as_ref()),
+            key_cell(keys.previous.as_ref()),
+        ]);
+    }
+
+    let width = rows.iter().map(|[directory, ..]| directory.len()).max().unwrap_or(0);
+    let lines = rows.iter().map(|[directory, current, next, previous]| {
+        format!("{directory:<width$}  {current:<21}  {next:<21}  {previous}")
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn key_cell(key: Option<&KeyView>) -> String {
+    match key {
         Some(KeyView { id, number }) => format!("{id} ({number})"),
         None => "-".to_owned(),
-    };
-    let width = all.iter().map(|shown| shown.directory.display().to_string().len()).max();
-    let width = width.unwrap_or(0).max("directory".len());
-    let row = |directory: &str, [current, next, previous]: [String; 3]| {
-        format!("{directory:<width$}  {current:<21}  {next:<21}  {previous}").trim_end().to_owned()
-    };
-    let head = ["current", "next", "previous"].map(str::to_owned);
-    let mut lines = vec![row("directory", head)];
-    lines.extend(all.iter().map(|shown| {
-        let directory = shown.directory.display().to_string();
-        row(&directory, [of(&shown.current), of(&shown.next), of(&shown.previous)])
-    }));
-    lines.join("\n")
+    }
 }
 
 #[cfg(test)]

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_api::{ClusterView, NodeRef};
+use hyperscale_client::Api;
 use hyperscale_model::NodeId;
+use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
-use super::voters::{self, Ledger};
+use super::voters::{self, Ledger, Member};
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
@@ -35,19 +37,19 @@ pub(crate) struct RemoveArgs {
 
 /// Resolves a name. Refuses a spare while a voter is unreachable: the replacement of a lost node
 /// usually has the same name, and is not the one to remove.
-fn named(view: &ClusterView, name: &str) -> Result<NodeId, Failure> {
+fn resolve_name(view: &ClusterView, name: &str) -> Result<NodeId, Failure> {
     let ledgers = Ledger::all(view);
-    let (ledger, node) = voters::find(&ledgers, name)?;
-    match ledger.missing.first().filter(|_| !ledger.voters.contains(&node)) {
-        Some(lost) => Err(Failure::new(
-            Exit::Invalid,
-            format!(
-                "`{name}` is a running spare, and the voter {lost} is unreachable; name by its ID \
-                 the one to remove: {lost} if the spare replaces it, or else {node}"
-            ),
-        )),
-        None => Ok(node),
+    let Member { ledger, node } = voters::find_member(&ledgers, name)?;
+
+    let is_spare = !ledger.voters.contains(&node);
+    if is_spare && let Some(lost) = ledger.missing.first() {
+        let message = format!(
+            "`{name}` is a running spare, and the voter {lost} is unreachable; name by its ID the \
+             one to remove: {lost} if the spare replaces it, or else {node}"
+        );
+        return Err(Failure::new(Exit::Invalid, message));
     }
+    Ok(node)
 }
 
 /// Removes a node, and waits until it has lost its vote.
@@ -56,47 +58,70 @@ pub(super) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
     let api = gate::api(&list.gate);
     let node = match node.parse() {
         Ok(node) => node,
-        Err(_name) => named(&voters::view(&api).await?, &node)?,
+        Err(_name) => resolve_name(&voters::fetch_cluster(&api).await?, &node)?,
     };
-    let asked: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
-    asked.map_err(|error| refused(&error))?;
-    let until = tokio::time::Instant::now() + REMOVAL_WITHIN;
-    let mut notice_at = Some(tokio::time::Instant::now() + SLOW_AFTER);
+    let response: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
+    response.map_err(|error| refused(&error))?;
+
+    let view = wait_for_removal(&api, node).await?;
+    let is_removed = !has_vote(&view, node);
+
+    if list.output == "json" {
+        print_json(&view)?;
+    } else if is_removed {
+        print(&format!("removed {node}; remaining voters: {}", voter_summary(&view)))?;
+        warn_of_two_voters(&view)?;
+    } else {
+        print(&format!(
+            "{node} still votes: it is removed once a majority of the other voters is \
+             reachable; see `hyperscale cluster status`"
+        ))?;
+    }
+    Ok(if is_removed { Exit::Passed } else { Exit::Refused })
+}
+
+/// Polls until the node has lost its vote or the time is up, and returns the last status.
+async fn wait_for_removal(api: &Api, node: NodeId) -> Result<ClusterView, Failure> {
+    let started = Instant::now();
+    let mut has_explained_delay = false;
     loop {
-        let view = voters::view(&api).await?;
-        let is_out = !voters(&view).any(|(_, voter)| voter == node);
-        if !is_out && notice_at.take_if(|at| tokio::time::Instant::now() >= *at).is_some() {
+        let view = voters::fetch_cluster(api).await?;
+        if !has_vote(&view, node) {
+            return Ok(view);
+        }
+
+        if !has_explained_delay && started.elapsed() >= SLOW_AFTER {
+            has_explained_delay = true;
             say(&format!(
                 "the removal of {node} is committed, and continues even if you stop this command; it \
                  needs a majority of the other voters"
             ));
         }
-        if is_out || tokio::time::Instant::now() >= until {
-            if list.output == "json" {
-                print_json(&view)?;
-            } else if is_out {
-                print(&format!("removed {node}; remaining voters: {}", voter_summary(&view)))?;
-                let of_two: Vec<&str> = (voter_counts(&view).iter())
-                    .filter(|(_, count)| **count == 2)
-                    .map(|(name, _)| *name)
-                    .collect();
-                if !of_two.is_empty() {
-                    print(&format!(
-                        "two voters are left, and both are needed ({}): start a replacement or \
-                         remove another one, and stop no other node until then",
-                        of_two.join(", ")
-                    ))?;
-                }
-            } else {
-                print(&format!(
-                    "{node} still votes: it is removed once a majority of the other voters is \
-                     reachable; see `hyperscale cluster status`"
-                ))?;
-            }
-            return Ok(if is_out { Exit::Passed } else { Exit::Refused });
+        if started.elapsed() >= REMOVAL_WITHIN {
+            return Ok(view);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// A majority of two voters is both of them, so such a ledger tolerates no failure.
+fn warn_of_two_voters(view: &ClusterView) -> Result<(), Failure> {
+    let mut counts = voter_counts(view);
+    counts.retain(|_, count| *count == 2);
+    if counts.is_empty() {
+        return Ok(());
+    }
+
+    let ledgers: Vec<&str> = counts.into_keys().collect();
+    print(&format!(
+        "two voters are left, and both are needed ({}): start a replacement or remove another \
+         one, and stop no other node until then",
+        ledgers.join(", ")
+    ))
+}
+
+fn has_vote(view: &ClusterView, node: NodeId) -> bool {
+    voters(view).any(|(_, voter)| voter == node)
 }
 
 /// All voters, each with the name of its ledger: `gates`, or a datacenter.

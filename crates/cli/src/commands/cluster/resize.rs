@@ -19,12 +19,12 @@ use crate::gate;
   hyperscale cluster resize --managers 1 --datacenter eu --keep eu-0"
 )]
 pub(crate) struct ResizeArgs {
-    // Fields with the names of these flags would be the settings of nodes.
+    // Fields named `gates` and `datacenter` would get their defaults from the configuration file.
     /// Number of voting gates
-    #[arg(long = "gates", value_name = "N", group = "count", value_parser = count)]
+    #[arg(long = "gates", value_name = "N", group = "count", value_parser = voter_count)]
     voting_gates: Option<usize>,
     /// Number of voting managers
-    #[arg(long = "managers", value_name = "N", group = "count", requires = "place", value_parser = count)]
+    #[arg(long = "managers", value_name = "N", group = "count", requires = "place", value_parser = voter_count)]
     voting_managers: Option<usize>,
     /// Datacenter to which --managers applies
     #[arg(long = "datacenter", value_name = "NAME", conflicts_with = "voting_gates")]
@@ -37,36 +37,51 @@ pub(crate) struct ResizeArgs {
     change: ChangeArgs,
 }
 
-fn count(text: &str) -> Result<usize, String> {
-    let count = text.parse().ok().filter(|count| (1..=VOTERS_MAX).contains(count));
-    count.ok_or_else(|| format!("expected a number from 1 to {VOTERS_MAX}"))
+#[derive(Debug, thiserror::Error)]
+#[error("expected a number from 1 to {VOTERS_MAX}")]
+struct InvalidVoterCount;
+
+fn voter_count(text: &str) -> Result<usize, InvalidVoterCount> {
+    match text.parse() {
+        Ok(count @ 1..=VOTERS_MAX) => Ok(count),
+        _ => Err(InvalidVoterCount),
+    }
 }
 
 pub(super) async fn resize(args: ResizeArgs) -> Result<Exit, Failure> {
     let api = gate::api(&args.change.list.gate);
     let datacenter = args.place.as_deref().map(DatacenterId::from);
     let count = args.voting_gates.or(args.voting_managers).unwrap_or_default();
-    let ledgers = Ledger::all(&voters::view(&api).await?);
+
+    let ledgers = Ledger::all(&voters::fetch_cluster(&api).await?);
     let Some(ledger) = ledgers.iter().find(|ledger| ledger.datacenter == datacenter) else {
         let name = args.place.unwrap_or_default();
         let message =
             format!("unknown datacenter `{name}`; `hyperscale cluster status` lists them");
         return Err(Failure::new(Exit::Refused, message));
     };
-    let nodes = match count < ledger.voters.len() {
-        true => kept(ledger, count, &args.keep)?,
-        false => BTreeSet::new(),
-    };
-    let asked = Resize { datacenter, voters: count, nodes };
-    voters::change(&api, ledger, |_| asked.clone(), &args.change).await
+
+    let is_shrinking = count < ledger.voters.len();
+    let nodes =
+        if is_shrinking { voters_to_keep(ledger, count, &args.keep)? } else { BTreeSet::new() };
+    let request = Resize { datacenter, voters: count, nodes };
+    voters::change(&api, ledger, &|_| request.clone(), &args.change).await
 }
 
-fn kept(ledger: &Ledger, count: usize, words: &[String]) -> Result<BTreeSet<NodeId>, Failure> {
-    let found = words.iter().map(|word| Ok(voters::find(std::slice::from_ref(ledger), word)?.1));
-    let nodes = found.collect::<Result<BTreeSet<NodeId>, Failure>>()?;
+/// Resolves the values of `--keep`, which must name exactly `count` nodes.
+fn voters_to_keep(
+    ledger: &Ledger,
+    count: usize,
+    names: &[String],
+) -> Result<BTreeSet<NodeId>, Failure> {
+    let mut nodes = BTreeSet::new();
+    for name in names {
+        nodes.insert(voters::find_member(std::slice::from_ref(ledger), name)?.node);
+    }
     if nodes.len() == count {
         return Ok(nodes);
     }
+
     let voters = ledger.voters.len();
     let message =
         format!("name the {count} of the {voters} voters that keep their vote with --keep");

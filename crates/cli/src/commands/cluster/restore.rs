@@ -30,32 +30,27 @@ pub(crate) struct RestoreArgs {
 
 pub(super) async fn restore(RestoreArgs { file, gate }: RestoreArgs) -> Result<Exit, Failure> {
     // Validate the whole file first, so that a damaged one restores nothing.
-    let mut is_complete = false;
-    for archive in archives(&file)? {
-        is_complete = archive?.next.is_none();
+    validate_backup(&file)?;
+
+    let api = gate::api(&gate);
+    let mut total = Merged::default();
+    for archive in read_archives(&file)? {
+        let merged: Merged =
+            api.post("/cluster/restore", &archive?).await.map_err(|error| refused(&error))?;
+        total.added += merged.added;
+        total.known += merged.known;
+        total.expired += merged.expired;
     }
-    if !is_complete {
-        return Err(unreadable(&file, "its end is missing"));
-    }
-    let (api, mut all) = (gate::api(&gate), Merged::default());
-    for archive in archives(&file)? {
-        let merged = api.post("/cluster/restore", &archive?).await;
-        let Merged { added, known, expired } = merged.map_err(|error| refused(&error))?;
-        all = Merged {
-            added: all.added + added,
-            known: all.known + known,
-            expired: all.expired + expired,
-        };
-    }
+
     print(&format!(
         "restored {}; the cluster had {} already",
-        pluralize(all.added, "run"),
-        all.known
+        pluralize(total.added, "run"),
+        total.known
     ))?;
-    if all.expired > 0 {
+    if total.expired > 0 {
         say(&format!(
             "warning: left out {} beyond the gate's --history or --history-mib",
-            pluralize(all.expired, "run")
+            pluralize(total.expired, "run")
         ));
     }
     Ok(Exit::Passed)
@@ -65,30 +60,53 @@ fn unreadable(file: &Path, why: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::Io, format!("cannot read the backup {}: {why}", file.display()))
 }
 
-fn archives(file: &Path) -> Result<impl Iterator<Item = Result<Archive, Failure>>, Failure> {
+/// Checks every line, and that the file is not truncated: only the last archive has no `next`.
+fn validate_backup(file: &Path) -> Result<(), Failure> {
+    let mut is_complete = false;
+    for archive in read_archives(file)? {
+        is_complete = archive?.next.is_none();
+    }
+    if is_complete { Ok(()) } else { Err(unreadable(file, "its end is missing")) }
+}
+
+/// Reads a backup line by line. Each line after the header is an archive: a batch of runs.
+fn read_archives(file: &Path) -> Result<impl Iterator<Item = Result<Archive, Failure>>, Failure> {
     let mut reader = BufReader::new(File::open(file).map_err(|error| unreadable(file, error))?);
-    let mut first = Vec::new();
-    let read = (&mut reader).take(HEADER_BYTES_MAX).read_until(b'\n', &mut first);
-    read.map_err(|error| unreadable(file, error))?;
-    let header =
-        serde_json::from_slice(first.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&first));
-    let Ok(Header { hyperscale_backup, written_by }) = header else {
-        let why = match std::str::from_utf8(&first) {
+    check_header(file, &mut reader)?;
+
+    // The header was line 1.
+    Ok(reader.lines().zip(2..).filter_map(move |(line, number)| match line {
+        Ok(line) if line.trim().is_empty() => None,
+        Ok(line) => Some(parse_archive(file, &line, number)),
+        Err(error) => Some(Err(unreadable(file, error))),
+    }))
+}
+
+/// Consumes the first line, and checks that this release can read the format that it names.
+fn check_header(file: &Path, reader: &mut BufReader<File>) -> Result<(), Failure> {
+    let mut line = Vec::new();
+    reader
+        .take(HEADER_BYTES_MAX)
+        .read_until(b'\n', &mut line)
+        .map_err(|error| unreadable(file, error))?;
+
+    let byte_order_mark = "\u{feff}".as_bytes();
+    let json = line.strip_prefix(byte_order_mark).unwrap_or(&line);
+    let Ok(Header { hyperscale_backup: version, written_by }) = serde_json::from_slice(json) else {
+        let reason = match std::str::from_utf8(&line) {
             Ok(_) => "it was not written by `hyperscale cluster backup`",
             Err(_) => "it is not UTF-8 text; unpack it if it is compressed, or save it as UTF-8",
         };
-        return Err(unreadable(file, why));
+        return Err(unreadable(file, reason));
     };
-    BACKUP_FORMAT
-        .check(hyperscale_backup, Some(&written_by))
-        .map_err(|error| unreadable(file, error))?;
-    let lines = reader.lines().zip(2..);
-    let lines = lines.filter(|(line, _)| !line.as_ref().is_ok_and(|it| it.trim().is_empty()));
-    Ok(lines.map(move |(line, number): (_, u64)| {
-        let line = line.map_err(|error| unreadable(file, error))?;
-        let archive: Archive = serde_json::from_slice(line.as_bytes())
-            .map_err(|error| unreadable(file, format!("line {number} is damaged ({error})")))?;
-        archive.check().map_err(|error| unreadable(file, error))?;
-        Ok(archive)
-    }))
+
+    BACKUP_FORMAT.check(version, Some(&written_by)).map_err(|error| unreadable(file, error))
+}
+
+/// Parses a line, and verifies the checksums of its runs.
+fn parse_archive(file: &Path, line: &str, number: u64) -> Result<Archive, Failure> {
+    let archive: Archive = serde_json::from_slice(line.as_bytes())
+        .map_err(|error| unreadable(file, format!("line {number} is damaged ({error})")))?;
+    archive.check().map_err(|error| unreadable(file, error))?;
+    Ok(archive)
 }

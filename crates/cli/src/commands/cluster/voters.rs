@@ -1,4 +1,7 @@
 //! Shared by `cluster add`, `remove`, and `resize`: node lookup, and waiting for voter changes.
+//!
+//! The gates share a replicated ledger, and so do the managers of each datacenter. The voters of a
+//! ledger decide by majority. Its other members are spares, which can be given a vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,8 +36,10 @@ pub(super) struct ChangeArgs {
 /// The gates, or the managers of a datacenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Ledger {
+    /// `None` for the gates.
     pub(super) datacenter: Option<DatacenterId>,
     pub(super) voters: BTreeSet<NodeId>,
+    /// The requested number of voters. It differs from `voters` while a change is in progress.
     pub(super) wanted: usize,
     /// Voters that are unreachable.
     pub(super) missing: BTreeSet<NodeId>,
@@ -43,24 +48,45 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
+    /// Returns the ledger of the gates, followed by that of each datacenter.
     pub(super) fn all(view: &ClusterView) -> Vec<Self> {
-        let new = |datacenter, voters: BTreeSet<NodeId>, wanted: Option<usize>, reached| {
-            let members = voters.union(&reached).map(|node| (*node, view.names.get(node).cloned()));
-            let (members, wanted) = (members.collect(), wanted.unwrap_or(voters.len()));
-            let missing = voters.difference(&reached).copied().collect();
-            Self { datacenter, voters, wanted, missing, members }
-        };
         let voters = view.gates.iter().filter(|gate| gate.votes).map(|gate| gate.node).collect();
-        let reached = view.gates.iter().filter(|gate| gate.is_reached).map(|gate| gate.node);
-        let datacenters = view.datacenters.iter().map(|it| {
-            new(Some(it.view.datacenter.clone()), it.voters.clone(), it.wanted, it.reached.clone())
-        });
-        let gates = new(None, voters, view.quorum.wanted, reached.collect());
-        std::iter::once(gates).chain(datacenters).collect()
+        let reachable =
+            view.gates.iter().filter(|gate| gate.is_reached).map(|gate| gate.node).collect();
+        let mut ledgers = vec![Self::new(view, None, &voters, view.quorum.wanted, &reachable)];
+
+        for managers in &view.datacenters {
+            let datacenter = Some(managers.view.datacenter.clone());
+            ledgers.push(Self::new(
+                view,
+                datacenter,
+                &managers.voters,
+                managers.wanted,
+                &managers.reached,
+            ));
+        }
+        ledgers
+    }
+
+    fn new(
+        view: &ClusterView,
+        datacenter: Option<DatacenterId>,
+        voters: &BTreeSet<NodeId>,
+        wanted: Option<usize>,
+        reachable: &BTreeSet<NodeId>,
+    ) -> Self {
+        let members = voters.union(reachable).map(|node| (*node, view.names.get(node).cloned()));
+        Self {
+            datacenter,
+            voters: voters.clone(),
+            wanted: wanted.unwrap_or(voters.len()),
+            missing: voters.difference(reachable).copied().collect(),
+            members: members.collect(),
+        }
     }
 
     /// The members that have this ID or name.
-    pub(super) fn named(&self, word: &str) -> impl Iterator<Item = NodeId> {
+    fn members_named(&self, word: &str) -> impl Iterator<Item = NodeId> {
         // A word that is not an ID can still be a name.
         let id = word.parse::<NodeId>().ok();
         let members = self.members.iter();
@@ -69,86 +95,120 @@ impl Ledger {
         found.map(|(node, _)| *node)
     }
 
-    fn satisfies(&self, asked: &Resize) -> bool {
-        self.datacenter == asked.datacenter
-            && (self.voters.len(), self.wanted) == (asked.voters, asked.voters)
-            && asked.nodes.is_subset(&self.voters)
+    /// Whether no change of the number of voters is in progress.
+    fn is_settled(&self) -> bool {
+        self.voters.len() == self.wanted
+    }
+
+    fn satisfies(&self, request: &Resize) -> bool {
+        self.datacenter == request.datacenter
+            && self.voters.len() == request.voters
+            && self.wanted == request.voters
+            && request.nodes.is_subset(&self.voters)
     }
 }
 
-pub(super) async fn view(api: &Api) -> Result<ClusterView, Failure> {
+pub(super) async fn fetch_cluster(api: &Api) -> Result<ClusterView, Failure> {
     api.get("/cluster").await.map_err(|error| refused(&error))
 }
 
-/// The one gate or manager that has this ID or name.
-pub(super) fn find<'a>(ledgers: &'a [Ledger], word: &str) -> Result<(&'a Ledger, NodeId), Failure> {
-    let found: Vec<(&Ledger, NodeId)> =
-        ledgers.iter().flat_map(|it| it.named(word).map(move |node| (it, node))).collect();
+/// A gate or manager, with the ledger that it belongs to.
+#[derive(Clone, Copy)]
+pub(super) struct Member<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) node: NodeId,
+}
+
+/// Returns the one gate or manager that has this ID or name.
+pub(super) fn find_member<'a>(ledgers: &'a [Ledger], word: &str) -> Result<Member<'a>, Failure> {
+    let mut found = Vec::new();
+    for ledger in ledgers {
+        found.extend(ledger.members_named(word).map(|node| Member { ledger, node }));
+    }
+
     let message = match found.as_slice() {
         [one] => return Ok(*one),
         [] => format!(
             "no running gate or manager has the ID or name `{word}`; workers do not vote, and \
              `hyperscale cluster status` has the IDs of unreachable gates"
         ),
-        several => ambiguous(word, several.iter().map(|(_, node)| *node)),
+        several => ambiguous_name_message(word, several.iter().map(|member| member.node)),
     };
     Err(Failure::new(Exit::Invalid, message))
 }
 
-pub(super) fn ambiguous(name: &str, nodes: impl Iterator<Item = NodeId>) -> String {
+pub(super) fn ambiguous_name_message(name: &str, nodes: impl Iterator<Item = NodeId>) -> String {
     let ids: Vec<String> = nodes.map(|node| node.to_string()).collect();
     format!("several nodes have the name `{name}`; use one of the IDs {}", ids.join(", "))
 }
 
-async fn commit(api: &Api, ledger: &Ledger, asked: &Resize) -> Result<(), Failure> {
-    if !ledger.satisfies(asked) {
-        let committed: Result<Resize, _> = api.post("/cluster/resize", asked).await;
+async fn commit(api: &Api, ledger: &Ledger, request: &Resize) -> Result<(), Failure> {
+    if !ledger.satisfies(request) {
+        let committed: Result<Resize, _> = api.post("/cluster/resize", request).await;
         committed.map_err(|error| refused(&error))?;
     }
     Ok(())
 }
 
 /// Commits a voter change unless it is already in effect, and waits for it to complete. If another
-/// change completes meanwhile, `ask` computes the request again from the new state.
+/// change completes meanwhile, `build_request` computes the request again from the new state.
 pub(super) async fn change(
     api: &Api,
     ledger: &Ledger,
-    ask: impl Fn(&Ledger) -> Resize,
+    build_request: &dyn Fn(&Ledger) -> Resize,
     args: &ChangeArgs,
 ) -> Result<Exit, Failure> {
-    let until = Instant::now() + args.within;
-    let mut asked = ask(ledger);
-    commit(api, ledger, &asked).await?;
-    let (view, is_done) = loop {
-        let view = view(api).await?;
-        let current = Ledger::all(&view).into_iter().find(|it| it.datacenter == ledger.datacenter);
-        if let Some(current) = current.as_ref().filter(|it| it.voters.len() == it.wanted)
-            && ask(current) != asked
+    let deadline = Instant::now() + args.within;
+    let mut request = build_request(ledger);
+    commit(api, ledger, &request).await?;
+
+    loop {
+        let view = fetch_cluster(api).await?;
+        let ledgers = Ledger::all(&view);
+        let current = ledgers.iter().find(|current| current.datacenter == ledger.datacenter);
+
+        if let Some(current) = current
+            && current.is_settled()
+            && build_request(current) != request
         {
-            asked = ask(current);
-            commit(api, current, &asked).await?;
+            request = build_request(current);
+            commit(api, current, &request).await?;
         }
-        let is_done = current.is_some_and(|current| current.satisfies(&asked));
-        if is_done || args.no_wait || Instant::now() >= until {
-            break (view, is_done);
+
+        let is_done = current.is_some_and(|current| current.satisfies(&request));
+        if is_done || args.no_wait || Instant::now() >= deadline {
+            print_outcome(&view, &request, is_done, &args.list)?;
+            return Ok(if is_done || args.no_wait { Exit::Passed } else { Exit::Refused });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn print_outcome(
+    view: &ClusterView,
+    request: &Resize,
+    is_done: bool,
+    args: &ListArgs,
+) -> Result<(), Failure> {
+    let group = match &request.datacenter {
+        Some(datacenter) => format!("managers of {datacenter}"),
+        None => "gates".to_owned(),
     };
-    let who =
-        asked.datacenter.as_ref().map_or("gates".to_owned(), |it| format!("managers of {it}"));
-    let count = asked.voters;
-    if args.list.output == "json" {
-        print_json(&view)?;
+    let count = request.voters;
+
+    if args.output == "json" {
+        print_json(view)?;
     } else if is_done {
-        print(&plain(&format!("voting {who}: {count}")))?;
+        print(&plain(&format!("voting {group}: {count}")))?;
     } else {
         print(&plain(&format!(
-            "voting {who}: {count} once enough of them run and hold the data; see `hyperscale \
+            "voting {group}: {count} once enough of them run and hold the data; see `hyperscale \
              cluster status`"
         )))?;
     }
+
     if count.is_multiple_of(2) {
         say(&format!("warning: {count} voters tolerate no more failures than {}", count - 1));
     }
-    Ok(if is_done || args.no_wait { Exit::Passed } else { Exit::Refused })
+    Ok(())
 }
