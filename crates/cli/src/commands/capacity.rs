@@ -1,8 +1,12 @@
 //! `hyperscale capacity`: searches for the highest rate at which a test's thresholds pass.
+//!
+//! A search is a series of trials. Each trial is a job that runs the test at one rate. This file
+//! prepares the search and the nodes, and [`Searcher`] runs the trials.
 
 use std::time::Duration;
 
-use hyperscale_plan::{Search, TrialTemplate};
+use hyperscale_history::History;
+use hyperscale_plan::{Search, TrialTemplate, UnitError};
 use hyperscale_provision::Keys;
 use hyperscale_provision::kubernetes::Kubernetes;
 use hyperscale_results::{JobResult, exact_rate, threshold_label};
@@ -17,7 +21,7 @@ use crate::flags::locust::{LocustfileArgs, Usage};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
-use crate::flags::values;
+use crate::flags::values::{self, ValueError};
 use crate::gate;
 use crate::input::source;
 use crate::outputs::baseline::{self, Baseline, HistoryLocation};
@@ -46,17 +50,17 @@ pub(crate) struct CapacityArgs {
     #[arg(value_name = "FILE")]
     source: String,
     /// Highest iteration rate to try, such as 500/s
-    #[arg(long, value_name = "RATE", value_parser = rate)]
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     max_rate: f64,
     /// First rate to try [default: the test's rate, or a sixteenth of --max-rate]
-    #[arg(long, value_name = "RATE", value_parser = rate)]
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     start_rate: Option<f64>,
     /// Time limit for the whole search
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = values::duration)]
     time_limit: Duration,
     /// How long to measure the final rate. Most other trials take a third of this time, and the
     /// longest takes four times as long. Trials at low rates run longer to collect enough requests
-    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = trial)]
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_trial_length)]
     trial: Duration,
     /// Warm-up time to exclude from each trial. It is extended for long iterations. If the test
     /// sets `warmup`, that value is the default [default: 2s]
@@ -101,128 +105,215 @@ pub(crate) struct CapacityArgs {
     #[command(flatten)]
     gate: GateArgs,
     #[command(flatten)]
-    engine: PlatformArgs,
+    platform: PlatformArgs,
 }
 
-fn rate(text: &str) -> Result<f64, String> {
-    let rate =
-        hyperscale_plan::units::rate(&values::rate_text(text)?).map_err(|it| it.to_string())?;
-    (0.01..=1e9)
-        .contains(&rate)
-        .then_some(rate)
-        .ok_or("expected a rate from 0.01/s to 1000000000/s".to_owned())
+/// A rate or a duration is malformed, or outside the range of a search.
+#[derive(Debug, thiserror::Error)]
+enum SearchFlagError {
+    #[error(transparent)]
+    Value(#[from] ValueError),
+    #[error(transparent)]
+    Unit(#[from] UnitError),
+    #[error("expected a rate from 0.01/s to 1000000000/s")]
+    RateOutOfRange,
+    #[error("a trial takes at least 3s")]
+    TrialTooShort,
 }
 
-fn trial(text: &str) -> Result<Duration, String> {
+fn parse_rate(text: &str) -> Result<f64, SearchFlagError> {
+    let rate = hyperscale_plan::units::rate(&values::rate_text(text)?)?;
+    if !(0.01..=1e9).contains(&rate) {
+        return Err(SearchFlagError::RateOutOfRange);
+    }
+    Ok(rate)
+}
+
+fn parse_trial_length(text: &str) -> Result<Duration, SearchFlagError> {
     let length = values::duration(text)?;
-    (length >= Duration::from_secs(3))
-        .then_some(length)
-        .ok_or("a trial takes at least 3s".to_owned())
+    if length < Duration::from_secs(3) {
+        return Err(SearchFlagError::TrialTooShort);
+    }
+    Ok(length)
 }
 
 fn invalid(message: impl Into<String>) -> Failure {
     Failure::new(Exit::Invalid, message)
 }
 
+/// Runs a search on the cluster of a gate, on this machine, or on Kubernetes.
 pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
-    let load = args.load();
+    let load = args.take_load_args();
     let mut test = source::of(&args.source, &load)?.compiled;
-    let outs = args.outs(&test)?;
-    let is_at_gate = !args.gate.gate.is_empty() && args.engine.on.is_none();
-    test.plan.run.cores = args.cores.map(|cores| cores.max(1)).filter(|_| is_at_gate);
-    let Some(location) = RunLocation::of(&args.engine, args.cores, args.force, &mut test).await?
+    let outs = args.result_outputs(&test)?;
+
+    // Only a job on an existing cluster requests cores. Other nodes are started for this search.
+    let uses_gate = !args.gate.gate.is_empty() && args.platform.on.is_none();
+    test.plan.run.cores = if uses_gate { args.cores.map(|cores| cores.max(1)) } else { None };
+    let Some(location) = RunLocation::of(&args.platform, args.cores, args.force, &mut test).await?
     else {
-        return Ok(Exit::Passed);
+        return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
     };
+
     let searcher = args.searcher(test, load)?;
-    let first = searcher.first();
-    source::check_protocols(&first.plan)?;
-    let baseline = Baseline::of(&args.outputs, Some(&first.plan))?;
-    files::clear(&files::without_baseline(&outs, &args.outputs, &first)?)?;
-    let show = async |mut result: JobResult, store: HistoryLocation<'_>, again: Option<String>| {
-        let compared = baseline::judge(baseline, &mut result, store).await?;
-        let exit = files::finish(&outs, &result, args.outputs.is_colorless(), again.as_deref())?;
-        if let Some((again, failing)) = again.zip(result.failing_trial.as_ref()) {
-            say(&format!("the trial that failed: {again} {}", failing.summary.job));
-        }
-        compared.show().map(|()| exit)
-    };
-    if is_at_gate {
-        let api = gate::api(&args.gate);
-        let submit = async |trial| gate::submit(&api, trial).await;
-        let result = searcher.run(&api, submit).await?;
-        return show(result, HistoryLocation::Gate(&api), Some(watching::results_of(&api))).await;
+    let first_trial = searcher.first();
+    source::check_protocols(&first_trial.plan)?;
+    let baseline = Baseline::of(&args.outputs, Some(&first_trial.plan))?;
+
+    // Remove the files of an earlier run, except for one that is this search's baseline.
+    files::clear(&files::without_baseline(&outs, &args.outputs, &first_trial)?)?;
+    let reporter = Reporter { baseline, outs, is_colorless: args.outputs.is_colorless() };
+
+    if uses_gate {
+        return search_at_gate(&args.gate, &searcher, reporter).await;
     }
+
     let history = history::usable();
-    let keep = |result: &JobResult| {
-        for result in result.failing_trial.as_deref().into_iter().chain([result]) {
-            history.iter().for_each(|history| history::keep(history, result));
-        }
-    };
-    let again = history.is_some().then(|| "hyperscale results".to_owned());
     match location {
         RunLocation::Local { cores } => {
             if !args.force {
-                reach::check(&first.plan, &first.secrets, Checker::Client).await?;
+                reach::check(&first_trial.plan, &first_trial.secrets, Checker::Client).await?;
             }
-            if !args.outputs.quiet {
-                note_unoptimized_build();
-            }
-            // Only the answer and the failing trial are stored in the history.
-            let local = Local::start(cores::of(cores), None, None).await?;
-            let result = searcher.run(local.api(), async |trial| local.submit(trial).await).await?;
-            keep(&result);
-            let page = format!("run.html?run={}", result.summary.job);
-            let exit = show(result, HistoryLocation::Local, again).await?;
-            if args.open {
-                local.open(&page);
-                signals::until_stopped().await?;
-            }
-            local.stop().map(|()| exit)
+            Box::pin(search_locally(&args, cores, &searcher, reporter, history.as_ref())).await
         }
         RunLocation::Kubernetes { settings, wanted, is_forced } => {
             let keys = Keys::new(&wanted.datacenters)?;
             let platform = Kubernetes::new(&settings, &keys, None).await?;
-            let (client_timeout, token) = (settings.client_timeout, keys.token);
-            let mut remote = Remote { platform, wanted, client_timeout, token, is_forced };
-            let searched = async {
+            let client_timeout = settings.client_timeout;
+            let mut remote =
+                Remote { platform, wanted, client_timeout, token: keys.token, is_forced };
+
+            let search = async {
                 let result = remote.search(&searcher, args.outputs.display()).await?;
-                keep(&result);
-                show(result, HistoryLocation::Local, again).await
+                reporter.store_and_show(result, history.as_ref()).await
             };
-            let exit = Box::pin(searched).await.unwrap_or_else(|failure| failure.report());
+            // The pods must be removed even if the search fails.
+            let exit = Box::pin(search).await.unwrap_or_else(|failure| failure.report());
             remote.remove().await;
             Ok(exit)
         }
     }
 }
 
-impl CapacityArgs {
-    fn load(&mut self) -> LoadArgs {
-        let (sets, observe) = (self.sets.clone(), std::mem::take(&mut self.observe));
-        let mut load = LoadArgs { sets, observe, insecure: self.insecure, ..LoadArgs::default() };
-        load.environment.clone_from(&self.environment);
-        load.adjust.clone_from(&self.adjust);
-        load.script.env.clone_from(&self.env);
-        let is_local = self.gate.gate.is_empty() && self.engine.on.is_none();
-        load.script.behavior = BehaviorArgs { is_local, ..self.behavior.clone() };
-        LoadArgs { locust: self.locust.clone(), usage: Usage::Search, cores: self.cores, ..load }
+async fn search_at_gate(
+    gate: &GateArgs,
+    searcher: &Searcher,
+    reporter: Reporter,
+) -> Result<Exit, Failure> {
+    let api = gate::api(gate);
+    let result = searcher.run(&api, async |trial| gate::submit(&api, trial).await).await?;
+    reporter.show(result, HistoryLocation::Gate(&api), Some(&watching::results_of(&api))).await
+}
+
+async fn search_locally(
+    args: &CapacityArgs,
+    cores: Option<u32>,
+    searcher: &Searcher,
+    reporter: Reporter,
+    history: Option<&History>,
+) -> Result<Exit, Failure> {
+    if !args.outputs.quiet {
+        note_unoptimized_build();
     }
 
-    /// Rejects streaming outputs: they follow one job, and a search has many.
-    fn outs(&self, test: &Compiled) -> Result<Vec<Out>, Failure> {
-        if files::parse(&self.outputs.outs)?
-            .iter()
-            .any(|out| out.is_streaming() || out.rows().is_some())
+    // The local gate does not get the history, because it would store every trial there.
+    let local = Local::start(cores::of(cores), None, None).await?;
+    let result = searcher.run(local.api(), async |trial| local.submit(trial).await).await?;
+    let page = format!("run.html?run={}", result.summary.job);
+    let exit = reporter.store_and_show(result, history).await?;
+
+    if args.open {
+        local.open(&page);
+        signals::until_stopped().await?;
+    }
+    local.stop()?;
+    Ok(exit)
+}
+
+/// Presents the result of a search.
+struct Reporter {
+    baseline: Option<Baseline>,
+    outs: Vec<Out>,
+    is_colorless: bool,
+}
+
+impl Reporter {
+    /// Stores the failing trial and the result in this machine's history, and shows the result.
+    async fn store_and_show(
+        self,
+        result: JobResult,
+        history: Option<&History>,
+    ) -> Result<Exit, Failure> {
+        let mut results_command = None;
+        if let Some(history) = history {
+            if let Some(failing_trial) = &result.failing_trial {
+                history::keep(history, failing_trial);
+            }
+            history::keep(history, &result);
+            results_command = Some("hyperscale results");
+        }
+
+        self.show(result, HistoryLocation::Local, results_command).await
+    }
+
+    /// Compares the result with the baseline, writes the outputs, and prints the summary.
+    /// `results_command` shows a stored run again; it is `None` if nothing was stored.
+    async fn show(
+        self,
+        mut result: JobResult,
+        location: HistoryLocation<'_>,
+        results_command: Option<&str>,
+    ) -> Result<Exit, Failure> {
+        let comparison = baseline::judge(self.baseline, &mut result, location).await?;
+        let exit = files::finish(&self.outs, &result, self.is_colorless, results_command)?;
+
+        if let Some(command) = results_command
+            && let Some(failing_trial) = &result.failing_trial
         {
+            say(&format!("the trial that failed: {command} {}", failing_trial.summary.job));
+        }
+        comparison.show()?;
+        Ok(exit)
+    }
+}
+
+impl CapacityArgs {
+    /// Converts the flags to those of `run`, from which tests are compiled.
+    fn take_load_args(&mut self) -> LoadArgs {
+        let mut load = LoadArgs {
+            sets: self.sets.clone(),
+            observe: std::mem::take(&mut self.observe),
+            insecure: self.insecure,
+            environment: self.environment.clone(),
+            adjust: self.adjust.clone(),
+            locust: self.locust.clone(),
+            usage: Usage::Search,
+            cores: self.cores,
+            ..LoadArgs::default()
+        };
+
+        let is_local = self.gate.gate.is_empty() && self.platform.on.is_none();
+        load.script.env.clone_from(&self.env);
+        load.script.behavior = BehaviorArgs { is_local, ..self.behavior.clone() };
+        load
+    }
+
+    /// Returns the outputs for the final result. Live metrics and files of rows follow one job, and
+    /// a search has many. As flags they are errors. In the test they only cause warnings, so that
+    /// one file serves both `run` and `capacity`.
+    fn result_outputs(&self, test: &Compiled) -> Result<Vec<Out>, Failure> {
+        let from_flags = files::parse(&self.outputs.outs)?;
+        if from_flags.iter().any(|out| out.is_streaming() || out.rows().is_some()) {
             return Err(invalid(
                 "`capacity` writes only the outputs html, json, csv, junit and markdown",
             ));
         }
+
         let mut outs = files::parse_with(&self.outputs.outs, &test.outputs, &self.source)?;
         if outs.extract_if(.., |out| out.is_streaming()).count() > 0 {
-            say("warning: the test's live outputs get no figures from a search");
+            say("warning: the test's live outputs get no metrics from a search");
         }
+
         let logs_failures = outs.extract_if(.., |out| out.rows().is_some()).count() > 0;
         if logs_failures || !test.plan.saved_files().is_empty() {
             say("warning: a search writes neither saved values nor a log of failed requests");
@@ -230,33 +321,19 @@ impl CapacityArgs {
         Ok(outs)
     }
 
+    /// Checks that the test and the flags allow a search, and plans its first trial.
     fn searcher(&self, test: Compiled, load: LoadArgs) -> Result<Searcher, Failure> {
         let template = TrialTemplate::of(test.plan.clone(), self.vus)
-            .map_err(|why| invalid(why.to_string()))?;
-        let max_rate = self.max_rate;
-        if let Some(start) = self.start_rate.filter(|start| *start > max_rate) {
-            let (start, max) = (exact_rate(start), exact_rate(max_rate));
-            return Err(invalid(format!("--start-rate {start} is above --max-rate {max}")));
-        }
-        for warning in &test.warnings {
-            say(&format!("{warning}\n"));
-        }
-        for threshold in &template.left_out {
-            let label = threshold_label(threshold);
-            say(&format!(
-                "warning: `{label}` asks for an amount of load, so the search leaves it out"
-            ));
-        }
-        let usual = template
-            .own_rate()
-            .filter(|_| !test.plan.policies().iterations_are_tasks)
-            .unwrap_or_else(|| (max_rate / 16.0).ceil());
-        let own = Some(test.plan.run.warmup).filter(|it| !it.is_zero());
+            .map_err(|error| invalid(error.to_string()))?;
+        let start_rate = self.first_rate(&test, &template)?;
+        print_warnings(&test, &template);
+
+        let test_warm_up = Some(test.plan.run.warmup).filter(|warm_up| !warm_up.is_zero());
         let search = Search {
-            start_rate: self.start_rate.unwrap_or(usual.max(1.0).min(max_rate)),
-            max_rate,
+            start_rate,
+            max_rate: self.max_rate,
             trial_s: self.trial.as_secs_f64(),
-            warm_up_s: self.warm_up.or(own).unwrap_or(WARM_UP).as_secs_f64(),
+            warm_up_s: self.warm_up.or(test_warm_up).unwrap_or(WARM_UP).as_secs_f64(),
             iterations_min: template.iterations_min(),
             left_s: self.time_limit.as_secs_f64(),
             trials: Vec::new(),
@@ -265,8 +342,39 @@ impl CapacityArgs {
         let order = search.next().map_err(|_end| {
             invalid("--time-limit is too short for the first trial; raise it, or --start-rate")
         })?;
+
+        // Each trial imports a locustfile again, so the searcher needs its path and flags.
         let locustfile =
             hyperscale_locust::is_locustfile(&self.source).then(|| (self.source.clone(), load));
         Ok(Searcher { test, locustfile, template, search, order, is_quiet: self.outputs.quiet })
+    }
+
+    /// Returns `--start-rate`, or else the test's own rate, or else a sixteenth of `--max-rate`.
+    fn first_rate(&self, test: &Compiled, template: &TrialTemplate) -> Result<f64, Failure> {
+        if let Some(start_rate) = self.start_rate {
+            if start_rate > self.max_rate {
+                let start = exact_rate(start_rate);
+                let max = exact_rate(self.max_rate);
+                return Err(invalid(format!("--start-rate {start} is above --max-rate {max}")));
+            }
+            return Ok(start_rate);
+        }
+
+        // The plan of a locustfile, whose iterations are tasks, has only a placeholder rate.
+        let rate = match template.own_rate() {
+            Some(rate) if !test.plan.policies().iterations_are_tasks => rate,
+            _ => (self.max_rate / 16.0).ceil(),
+        };
+        Ok(rate.max(1.0).min(self.max_rate))
+    }
+}
+
+fn print_warnings(test: &Compiled, template: &TrialTemplate) {
+    for warning in &test.warnings {
+        say(&format!("{warning}\n"));
+    }
+    for threshold in &template.left_out {
+        let label = threshold_label(threshold);
+        say(&format!("warning: `{label}` asks for an amount of load, so the search leaves it out"));
     }
 }

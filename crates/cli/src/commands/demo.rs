@@ -32,6 +32,7 @@ pub(crate) struct DemoArgs {
     pub(crate) outputs: OutputArgs,
 }
 
+/// Starts the shop on a free port, and runs the demo against it, always with an HTML report.
 pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     if args.print {
         return print(TEST.trim_end()).map(|()| Exit::Passed);
@@ -39,35 +40,34 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     if !args.outputs.outs.iter().any(|out| out.starts_with("html=")) {
         args.outputs.outs.push("html=hyperscale-demo.html".to_owned());
     }
-    let cannot =
+
+    let cannot_start =
         |error: std::io::Error| Failure::caused(Exit::Io, "cannot start the demo server", &error);
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-    let target = Target::bind(address, None).await.map_err(cannot)?;
-    let url = format!("http://{}", target.address().map_err(cannot)?);
-    let mut test = Test::from(compiled(&url, args.duration)?);
+    let target = Target::bind(address, None).await.map_err(cannot_start)?;
+    let url = format!("http://{}", target.address().map_err(cannot_start)?);
+
+    let mut test = Test::from(compile_demo(&url, args.duration)?);
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, "")?;
-    let counts = target.handle();
+
+    let server = target.handle();
     tokio::spawn(target.serve());
     say(&format!("target at {url}"));
 
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
-    let exit = Box::pin(runner::run(
-        RunLocation::Local { cores: None },
-        baseline,
-        test,
-        (&args.outputs).into(),
-        &outs,
-        false,
-        &mut None,
-    ))
-    .await?;
+    let location = RunLocation::Local { cores: None };
+    let view = (&args.outputs).into();
+    let opens_web_ui = false;
+    let exit =
+        Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, &mut None))
+            .await?;
 
-    say(&format!("the target counted {} requests", counts.stats().requests));
+    say(&format!("the target counted {} requests", server.stats().requests));
     say("to start a test of your own from this one: hyperscale demo --print > shop.yaml");
     Ok(exit)
 }
 
-fn compiled(url: &str, duration: String) -> Result<Compiled, Failure> {
+fn compile_demo(url: &str, duration: String) -> Result<Compiled, Failure> {
     let sets = [
         ("target".to_owned(), url.to_owned()),
         ("workflows.customer.load.duration".to_owned(), duration),

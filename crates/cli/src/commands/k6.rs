@@ -4,6 +4,7 @@ mod line;
 mod outs;
 mod run;
 
+use std::env::consts::{ARCH, OS};
 use std::ffi::OsString;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -32,12 +33,13 @@ pub(crate) fn split_command_line(line: &[OsString]) -> Option<(&'static str, &[O
 }
 
 pub(crate) async fn k6(name: &'static str, words: &[OsString]) -> Result<Exit, Failure> {
-    let ended = Box::pin(dispatch(name, words)).await;
+    let outcome = Box::pin(dispatch(name, words)).await;
     // A failure before the flags were read has k6's format too.
     K6Log::DEFAULT.start();
-    ended
+    outcome
 }
 
+/// Parses the arguments after `name`, which is `k6` or `hyperscale k6`, and runs their subcommand.
 async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failure> {
     let mut root = line::root(name);
     let matches = match root.try_get_matches_from_mut(words) {
@@ -45,18 +47,12 @@ async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failur
         Err(help) if help.kind() == ErrorKind::DisplayHelp => {
             return print(help.to_string().trim_end()).map(|()| Exit::Passed);
         }
-        Err(error) => {
-            let text = error.to_string();
-            let text = text.split("\n\nUsage:").next().unwrap_or_default();
-            let text = text.split("\n\nFor more").next().unwrap_or_default();
-            let text = text.replace("\n\n", "; ");
-            let words: Vec<&str> = text.trim_start_matches("error:").split_whitespace().collect();
-            return Err(usage(words.join(" ")));
-        }
+        Err(error) => return Err(usage(one_line_message(&error))),
     };
+
     let done = match matches.subcommand() {
         Some(("run", matches)) => {
-            return Box::pin(run::run(matches, settings(matches, true)?)).await;
+            return Box::pin(run::run(matches, read_settings(matches, ScriptUse::Run)?)).await;
         }
         Some(("inspect", matches)) => inspect(matches),
         Some(("archive", matches)) => archive(matches),
@@ -72,26 +68,42 @@ async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failur
     done.map(|()| Exit::Passed)
 }
 
+/// Shortens clap's message to one line for k6's log, without the usage and the pointer to `--help`.
+fn one_line_message(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let text = text.split("\n\nUsage:").next().unwrap_or_default();
+    let text = text.split("\n\nFor more").next().unwrap_or_default();
+
+    let joined = text.replace("\n\n", "; ");
+    let words: Vec<&str> = joined.trim_start_matches("error:").split_whitespace().collect();
+    words.join(" ")
+}
+
 fn version() -> String {
-    let (system, processor) = (std::env::consts::OS, std::env::consts::ARCH);
-    format!("k6 v{K6_VERSION} (hyperscale {SOFTWARE}, {system}/{processor})")
+    format!("k6 v{K6_VERSION} (hyperscale {SOFTWARE}, {OS}/{ARCH})")
 }
 
 fn inspect(matches: &ArgMatches) -> Result<(), Failure> {
     let loaded = load_without_running(matches)?;
     k6::warn(&loaded.notices);
-    print_json(&match line::is_on(matches, "execution-requirements") {
-        true => loaded.requirements().map_err(|error| k6::failure(Dialect::K6, error))?,
-        false => loaded.described(),
-    })
+
+    let description = if line::is_on(matches, "execution-requirements") {
+        loaded.requirements().map_err(|error| k6::failure(Dialect::K6, error))?
+    } else {
+        loaded.described()
+    };
+    print_json(&description)
 }
 
 fn archive(matches: &ArgMatches) -> Result<(), Failure> {
     let mut loaded = load_without_running(matches)?;
-    let bytes = loaded.archive(!line::is_on(matches, "exclude-env-vars"), &fetch);
-    let bytes = bytes.map_err(|error| k6::failure(Dialect::K6, error))?;
+    let includes_variables = !line::is_on(matches, "exclude-env-vars");
+    let bytes = loaded
+        .archive(includes_variables, &fetch)
+        .map_err(|error| k6::failure(Dialect::K6, error))?;
     k6::warn(&loaded.notices);
-    match matches.get_one::<PathBuf>("archive-out").filter(|path| path.as_os_str() != "-") {
+
+    match file_argument(matches, "archive-out") {
         Some(path) => std::fs::write(path, bytes)
             .map_err(|error| usage(format!("cannot write {}: {error}", path.display()))),
         None => print_bytes(&bytes),
@@ -99,18 +111,22 @@ fn archive(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn load_without_running(matches: &ArgMatches) -> Result<Loaded, Failure> {
-    let mut settings = settings(matches, false)?;
+    let mut settings = read_settings(matches, ScriptUse::LoadOnly)?;
     settings.never_runs = true;
     load(matches, settings)
 }
 
+/// What a subcommand does with its script.
+enum ScriptUse {
+    Run,
+    LoadOnly,
+}
+
 /// Reads flags, variables and the configuration file, and starts the log that they ask for.
-fn settings(matches: &ArgMatches, shares_environment: bool) -> Result<Settings, Failure> {
-    let to_failure = |error| match error {
-        SettingsError::Usage(why) => usage(why),
-        SettingsError::Options(why) => Failure::new(Exit::Invalid, why),
-    };
-    let flags = line::flags(matches).map_err(usage)?;
+fn read_settings(matches: &ArgMatches, script_use: ScriptUse) -> Result<Settings, Failure> {
+    // As in k6, only `run` passes the environment of the process to the script by default.
+    let shares_environment = matches!(script_use, ScriptUse::Run);
+    let flags = line::flags(matches)?;
     let mut settings = Settings::new(
         Dialect::K6,
         hyperscale_protocols::ALL,
@@ -118,17 +134,33 @@ fn settings(matches: &ArgMatches, shares_environment: bool) -> Result<Settings, 
         k6::environment(),
         shares_environment,
     )
-    .map_err(to_failure)?;
-    settings.is_local = true; // Unless `run` finds another place.
+    .map_err(settings_failure)?;
+    settings.is_local = true; // `run` changes this for `--gate` and `--on`.
+
+    // The log starts first, so that an error in the file has the requested format.
     start_log(&settings)?;
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
-    let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
-    settings
-        .read_file(folder.map(|it| it.join("k6/config.json")).as_deref())
-        .map_err(to_failure)?;
+    settings.read_file(default_config_file().as_deref()).map_err(settings_failure)?;
     Ok(settings)
 }
 
+fn settings_failure(error: SettingsError) -> Failure {
+    match error {
+        SettingsError::Usage(why) => usage(why),
+        SettingsError::Options(why) => Failure::new(Exit::Invalid, why),
+    }
+}
+
+fn default_config_file() -> Option<PathBuf> {
+    let variable =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let folder = match variable("XDG_CONFIG_HOME") {
+        Some(folder) => folder,
+        None => variable("HOME")?.join(".config"),
+    };
+    Some(folder.join("k6/config.json"))
+}
+
+/// Starts the log in k6's format, and Hyperscale's diagnostic log with matching settings.
 fn start_log(settings: &Settings) -> Result<(), Failure> {
     let (format, unknown) = match settings.text("logFormat") {
         None | Some("text") => (Format::Text, None),
@@ -144,6 +176,7 @@ fn start_log(settings: &Settings) -> Result<(), Failure> {
     if let Some(name) = unknown {
         say(&format!("warning: the log format `{name}` has no effect here; use text, json or raw"));
     }
+
     let level = if settings.is_on("verbose") { "info" } else { "warn" };
     let log = std::env::var("HYPERSCALE_LOG").unwrap_or_else(|_unset| level.to_owned());
     let log_format = if format == Format::Json { "json" } else { "text" }.to_owned();
@@ -152,9 +185,8 @@ fn start_log(settings: &Settings) -> Result<(), Failure> {
 
 /// Loads the script or the archive that a command names.
 fn load(matches: &ArgMatches, settings: Settings) -> Result<Loaded, Failure> {
-    let (path, piped) = match matches.get_one::<PathBuf>("file").filter(|it| it.as_os_str() != "-")
-    {
-        Some(path) => (path.as_path(), None),
+    let (path, piped) = match file_argument(matches, "file") {
+        Some(path) => (path, None),
         None => {
             let mut bytes = Vec::new();
             let read = std::io::stdin().read_to_end(&mut bytes);
@@ -163,6 +195,11 @@ fn load(matches: &ArgMatches, settings: Settings) -> Result<Loaded, Failure> {
         }
     };
     Loaded::new(path, piped, settings, &fetch).map_err(|error| k6::failure(Dialect::K6, error))
+}
+
+/// Returns the path in an argument, or `None` for `-`, which means standard input or output.
+fn file_argument<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a Path> {
+    matches.get_one::<PathBuf>(id).map(PathBuf::as_path).filter(|path| path.as_os_str() != "-")
 }
 
 fn usage(message: String) -> Failure {

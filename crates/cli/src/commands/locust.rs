@@ -1,4 +1,7 @@
 //! `hyperscale locust`: the command line of Locust, which Locust itself reads.
+//!
+//! A locustfile can define flags of its own, so all arguments go to a Python process that imports
+//! the file. That process hands back Hyperscale's flags, which are then parsed here.
 
 use std::ffi::OsString;
 
@@ -24,7 +27,7 @@ use crate::{gate, locust};
 #[command(
     name = "hyperscale locust",
     no_binary_name = true,
-    mut_arg("gate", |it| it.help("Run on a cluster, through the gate at this address. By default, the test runs on this machine")),
+    mut_arg("gate", |gate| gate.help("Run on a cluster, through the gate at this address. By default, the test runs on this machine")),
     after_help = "Examples:
   hyperscale locust -f locustfile.py --headless -u 100 -r 10 -t 5m -H http://127.0.0.1:8080
   hyperscale locust --headless -u 5000 -r 100 -t 10m --gate 10.0.0.5:7780 --csv results
@@ -49,64 +52,102 @@ pub(crate) struct LocustArgs {
     #[command(flatten)]
     gate: GateArgs,
     #[command(flatten)]
-    engine: PlatformArgs,
+    platform: PlatformArgs,
 }
 
+/// Runs the arguments after `hyperscale locust`, and returns the exit code that Locust would have.
 pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     let mut command = LocustArgs::command();
-    let own_flags = command.get_arguments().filter_map(|flag| {
-        Some((format!("--{}", flag.get_long()?), flag.get_action().takes_values()))
-    });
-    let invocation = Invocation {
-        arguments: words.iter().map(|word| word.to_string_lossy().into_owned()).collect(),
-        own_flags: own_flags.collect(),
-        ..Invocation::default()
-    };
-    let wants_help = words.iter().any(|word| word == "--help");
-    if wants_help || words.iter().any(|word| word == "-h") {
+    let invocation = invocation(&command, words);
+
+    // `-h` lists only Hyperscale's flags. With `--help`, Locust goes on to list its own.
+    let wants_full_help = words.iter().any(|word| word == "--help");
+    if wants_full_help || words.iter().any(|word| word == "-h") {
         print(&command.render_help().to_string())?;
-        if !wants_help {
+        if !wants_full_help {
             return Ok(0);
         }
     }
+
     process::raise_descriptor_limit();
-    let (mut file, options) = match Locustfile::open(&invocation) {
+    let (file, options) = match Locustfile::open(&invocation) {
+        // Locust has printed its own message, such as its help, and has exited.
         Err(LoadError::Ended(code)) => return Ok(code),
-        Err(error) if wants_help => {
-            return print(&format!("Locust's flags are not shown: {error}")).map(|()| 0);
+        Err(error) if wants_full_help => {
+            print(&format!("Locust's flags are not shown: {error}"))?;
+            return Ok(0);
         }
         opened => opened?,
     };
+
     let args = LocustArgs::try_parse_from(options.own)
         .map_err(|error| Failure::new(Exit::Invalid, error.to_string()))?;
-    let cores = options.processes.filter(|it| *it != 0).map(|it| u32::try_from(it).ok());
-    let is_local = args.gate.gate.is_empty() && args.engine.on.is_none();
-    let processes = is_local.then(|| cores.map_or(1, |it| it.unwrap_or_else(locust::all_cores)));
+    Box::pin(compile_and_run(file, &args, options.processes)).await
+}
+
+/// Returns the arguments for Locust, with the flags that it must hand back to Hyperscale.
+fn invocation(command: &clap::Command, words: &[OsString]) -> Invocation {
+    let own_flags = command.get_arguments().filter_map(|flag| {
+        Some((format!("--{}", flag.get_long()?), flag.get_action().takes_values()))
+    });
+    Invocation {
+        arguments: words.iter().map(|word| word.to_string_lossy().into_owned()).collect(),
+        own_flags: own_flags.collect(),
+        ..Invocation::default()
+    }
+}
+
+/// Turns the imported locustfile into a test, runs it, and returns the exit code.
+async fn compile_and_run(
+    mut file: Locustfile,
+    args: &LocustArgs,
+    processes: Option<i32>,
+) -> Result<u8, Failure> {
+    let is_local = args.gate.gate.is_empty() && args.platform.on.is_none();
+    let cores = cores_for(processes, is_local);
     let pace = locust::pace_of(args.rate.as_ref())?;
-    let description = match file.describe(&Order {
-        processes,
+
+    // The run time and the exit code of failures are left to Locust's own flags.
+    let order = Order {
+        processes: if is_local { cores } else { None },
         has_coordinator: true,
         may_use_one_process: false,
         lists_files: false,
         seconds: None,
         exit_code_of_failures: 0,
         pace,
-    }) {
+    };
+    let description = match file.describe(&order) {
         Err(LoadError::Ended(code)) => return Ok(code),
         described => described?,
     };
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
+
     let mut ended = Ended { command: LocustCommand::Locust, ..Ended::default() };
-    let exit = run(&args, test, processes.or(cores.flatten()), &mut ended).await?;
+    let exit = run(args, test, cores, &mut ended).await?;
+
     Ok(match &ended.result {
-        // An output can fail after the job has a result.
         Some(result) if exit == files::exit_of(&result.summary) => {
             locust_exit_code(result, ended.locust_code)
         }
+        // The job has no result, or something failed afterwards, such as writing an output.
         _ => exit.code_in_locust(),
     })
 }
 
+/// Converts Locust's `--processes`, where -1 means all cores, to a number of cores. `None` leaves
+/// the choice to the cluster.
+fn cores_for(processes: Option<i32>, is_local: bool) -> Option<u32> {
+    match processes {
+        Some(count @ 1..) => Some(count.unsigned_abs()),
+        _ if !is_local => None,
+        None | Some(0) => Some(1),
+        Some(_) => Some(locust::all_cores()),
+    }
+}
+
+/// Runs the test on new nodes, or on the cluster of `--gate`. `ended` receives the job's result and
+/// the exit code of Locust's process.
 async fn run(
     args: &LocustArgs,
     mut test: Test,
@@ -114,21 +155,29 @@ async fn run(
     ended: &mut Ended,
 ) -> Result<Exit, Failure> {
     let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, "")?;
+
+    // Locust prints the progress itself.
     let is_colorless = std::env::var_os("NO_COLOR").is_some();
-    let viewing = ViewOptions { display: Display::Quiet, is_stdout_taken: true, is_colorless };
-    if args.engine.on.is_some() || args.gate.gate.is_empty() {
-        let location = RunLocation::of(&args.engine, cores, true, &mut test.compiled).await?;
+    let view = ViewOptions { display: Display::Quiet, is_stdout_taken: true, is_colorless };
+
+    if args.platform.on.is_some() || args.gate.gate.is_empty() {
+        // Like Locust, this command starts even if the target does not respond.
+        let is_forced = true;
+        let location =
+            RunLocation::of(&args.platform, cores, is_forced, &mut test.compiled).await?;
         let Some(location) = location else { return Ok(Exit::Passed) };
         files::clear(&outs)?;
-        return Box::pin(runner::run_with(location, None, test, viewing, &outs, args.open, ended))
+        return Box::pin(runner::run_with(location, None, test, view, &outs, args.open, ended))
             .await;
     }
+
     let Test { mut compiled, locustfile, .. } = test;
     compiled.plan.run.cores = cores;
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     files::clear(&outs)?;
+
     let api = gate::api(&args.gate);
     let job = gate::submit(&api, compiled).await?;
     say(&format!("submitted as {job}; what users print is in the logs of the workers"));
-    watching::attend(&api, job, viewing, outs, None, locustfile, ended).await
+    watching::attend(&api, job, view, outs, None, locustfile, ended).await
 }

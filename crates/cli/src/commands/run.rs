@@ -59,52 +59,70 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) outputs: OutputArgs,
     #[command(flatten)]
-    pub(crate) engine: PlatformArgs,
+    pub(crate) platform: PlatformArgs,
 }
 
+/// Runs one test, with `--debug` or under load. Several files or a folder run as a suite.
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     refuse_comparison(&args.load, &args.outputs)?;
-    args.load.script.behavior.is_local = args.engine.on.is_none();
+    args.load.script.behavior.is_local = args.platform.on.is_none();
     args.load.usage = if args.debug { Usage::Debug } else { Usage::Attended };
+
     let source = match &args.sources[..] {
         [one] if !Path::new(one).is_dir() => one,
         _ => return suite::run(&args).await,
     };
     let mut test = source::of(source, &args.load)?;
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, source)?;
-    test.script.iter().for_each(|script| k6::warn_of_outs(script, &args.outputs.outs));
+    if let Some(script) = &test.script {
+        k6::warn_of_outs(script, &args.outputs.outs);
+    }
+
     if args.debug {
-        if !args.outputs.outs.is_empty() || args.outputs.compares() {
-            let message = "--debug has no results: leave out --out and --baseline";
-            return Err(Failure::new(Exit::Invalid, message));
-        }
-        if test.script.is_some() {
-            say(
-                "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
-            );
-        }
-        if outs.iter().any(Out::is_saved_file) {
-            say("hint: --debug does not write the files of `save` steps; --smoke does");
-        }
+        check_debug_run(&args, &test, &outs)?;
         return Box::pin(crate::running::debug::debug(test, args.step.as_deref(), &args.outputs))
             .await;
     }
+
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    // Files of an earlier run are stale, except for one that is this run's baseline.
     let stale = files::without_baseline(&outs, &args.outputs, &test.compiled)?;
-    let Some(location) = locate(&args, &mut test, &stale).await? else { return Ok(Exit::Passed) };
-    let viewing = (&args.outputs).into();
-    Box::pin(runner::run(location, baseline, test, viewing, &outs, args.open, &mut None)).await
+    let Some(location) = prepare_location(&args, &mut test, &stale).await? else {
+        return Ok(Exit::Passed);
+    };
+    let view = (&args.outputs).into();
+    Box::pin(runner::run(location, baseline, test, view, &outs, args.open, &mut None)).await
 }
 
-/// Where a test runs, once its `stale` outputs are removed and its target has responded; `None`
-/// after `--dry-run`.
-async fn locate(
+/// Rejects the flags that need a result, and says what `--debug` leaves out.
+fn check_debug_run(args: &RunArgs, test: &Test, outs: &[Out]) -> Result<(), Failure> {
+    if !args.outputs.outs.is_empty() || args.outputs.compares() {
+        let message = "--debug has no results: leave out --out and --baseline";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+
+    if test.script.is_some() {
+        say(
+            "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
+        );
+    }
+    if outs.iter().any(Out::is_saved_file) {
+        say("hint: --debug does not write the files of `save` steps; --smoke does");
+    }
+    Ok(())
+}
+
+/// Chooses where a test runs, and removes its `stale` output files. For a local run, it also checks
+/// that the target responds; on Kubernetes, a worker's pod does that. Returns `None` after
+/// `--dry-run`.
+async fn prepare_location(
     args: &RunArgs,
     Test { compiled, .. }: &mut Test,
     stale: &[Out],
 ) -> Result<Option<RunLocation>, Failure> {
-    let location = RunLocation::of(&args.engine, args.load.cores, args.force, compiled).await?;
+    let location = RunLocation::of(&args.platform, args.load.cores, args.force, compiled).await?;
     let Some(location) = location else { return Ok(None) };
+
     files::clear(stale)?;
     if !args.force && matches!(location, RunLocation::Local { .. }) {
         reach::check(&compiled.plan, &compiled.secrets, Checker::Client).await?;

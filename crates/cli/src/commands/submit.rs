@@ -1,7 +1,9 @@
 //! `hyperscale submit`: submits a test to a gate.
 
 use hyperscale_client::PROPAGATION_TIMEOUT;
+use hyperscale_k6::Script;
 use hyperscale_loader::Test;
+use hyperscale_plan::RunSettings;
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
@@ -41,60 +43,86 @@ pub(crate) struct SubmitArgs {
     pub(crate) outputs: OutputArgs,
 }
 
+/// Compiles a test and submits it. Without `--watch`, standard output gets only the job's ID.
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     refuse_comparison(&args.load, &args.outputs)?;
     args.load.usage = if args.watch { Usage::Attended } else { Usage::Detached };
     let Test { mut compiled, script, locustfile } = source::of(&args.source, &args.load)?;
-    let run = &mut compiled.plan.run;
-    (run.cores, run.workers) = (args.load.cores.map(|cores| cores.max(1)), args.workers);
-    if let Some((cores, workers)) =
-        run.cores.zip(run.workers).filter(|(cores, workers)| cores < workers)
-    {
-        let message = format!("--cores {cores} is too few for --workers {workers}: each needs one");
-        return Err(Failure::new(Exit::Invalid, message));
-    }
+    request_resources(&args, &mut compiled.plan.run)?;
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, &args.source)?;
-    if args.load.script.console_output.is_some() {
-        let message =
-            "--console-output is for `run`: what a script logs is in the log of its workers";
-        return Err(Failure::new(Exit::Invalid, message));
-    }
-    if let Some(script) = &script {
-        k6::warn_of_outs(script, &args.outputs.outs);
-        k6::warn_of_gate(script);
-    }
+    check_script_flags(&args, script.as_ref())?;
+
     let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
     if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
         let message = "--baseline=FILE and --tolerance need the result of the job; add --watch";
         return Err(Failure::new(Exit::Invalid, message));
     }
+
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
+    // The workers write raw samples, so those outputs are part of the job.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     if !args.outputs.quiet {
         crate::console::iteration_note::announce(&compiled.plan);
     }
+
     let api = gate::api(&args.gate);
     let job = gate::submit(&api, compiled).await?;
     if !args.watch {
-        if outs.len() > files::Out::sampling(&outs).count() {
-            say("outputs are written with --watch only; later, `hyperscale results` writes files");
-        }
-        if baseline.is_some() {
-            say("--baseline compares with --watch only; later, `hyperscale compare` does");
-        }
+        warn_of_unwatched_outputs(&outs, baseline.as_ref());
         row_files::say_how_to_fetch(&outs, &watching::results_of(&api), job);
         print(&job.to_string())?;
         return Ok(Exit::Passed);
     }
+
     say(&job.to_string());
-    let viewing = (&args.outputs).into();
+    let view = (&args.outputs).into();
     if locustfile.is_some() {
+        // Locust's coordinating process runs here until the job ends, and has an exit code too.
         let mut ended = Ended::default();
         let exit =
-            watching::attend(&api, job, viewing, outs, baseline, locustfile, &mut ended).await?;
+            watching::attend(&api, job, view, outs, baseline, locustfile, &mut ended).await?;
         return Ok(ended.exit(exit));
     }
-    watching::finish(&api, job, PROPAGATION_TIMEOUT, viewing, outs, baseline, script.as_ref()).await
+    watching::finish(&api, job, PROPAGATION_TIMEOUT, view, outs, baseline, script.as_ref()).await
+}
+
+/// Writes `--cores` and `--workers` into the plan.
+fn request_resources(args: &SubmitArgs, run: &mut RunSettings) -> Result<(), Failure> {
+    run.cores = args.load.cores.map(|cores| cores.max(1));
+    run.workers = args.workers;
+
+    if let (Some(cores), Some(workers)) = (run.cores, run.workers)
+        && cores < workers
+    {
+        let message = format!("--cores {cores} is too few for --workers {workers}: each needs one");
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    Ok(())
+}
+
+/// Rejects or warns of the settings of a k6 script that have no effect on this job.
+fn check_script_flags(args: &SubmitArgs, script: Option<&Script>) -> Result<(), Failure> {
+    if args.load.script.console_output.is_some() {
+        let message =
+            "--console-output is for `run`: what a script logs is in the log of its workers";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+
+    if let Some(script) = script {
+        k6::warn_of_outs(script, &args.outputs.outs);
+        k6::warn_of_gate(script);
+    }
+    Ok(())
+}
+
+/// Says what is left undone without `--watch`. Only raw samples do not need this process.
+fn warn_of_unwatched_outputs(outs: &[files::Out], baseline: Option<&Baseline>) {
+    if outs.len() > files::Out::sampling(outs).count() {
+        say("outputs are written with --watch only; later, `hyperscale results` writes files");
+    }
+    if baseline.is_some() {
+        say("--baseline compares with --watch only; later, `hyperscale compare` does");
+    }
 }

@@ -14,14 +14,10 @@ pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
     samples::refuse_late(&outs)?;
     let job = gate::job_id(&args.job)?;
     let baseline = Baseline::of(&args.outputs, None)?;
-    watching::finish(
-        &gate::api(&args.gate),
-        job,
-        Duration::ZERO,
-        (&args.outputs).into(),
-        outs,
-        baseline,
-        None,
-    )
-    .await
+
+    // Only a job that was just submitted needs time to become known to every gate.
+    let unknown_job_grace = Duration::ZERO;
+    let api = gate::api(&args.gate);
+    let view = (&args.outputs).into();
+    watching::finish(&api, job, unknown_job_grace, view, outs, baseline, None).await
 }

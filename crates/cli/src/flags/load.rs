@@ -75,7 +75,7 @@ pub(crate) struct LoadArgs {
     /// Percentage of a workflow's planned load that may go unsent, for example as dropped
     /// iterations. Above this limit, the test is inconclusive and exits with 115 [default: 10%, or
     /// as in the file]
-    #[arg(long, value_name = "SHARE", value_parser = values::share, env = "HYPERSCALE_MAX_MISSING")]
+    #[arg(long, value_name = "SHARE", value_parser = values::percentage, env = "HYPERSCALE_MAX_MISSING")]
     pub(crate) max_missing: Option<f64>,
     /// Warm-up time to exclude from thresholds, baseline comparisons and the report's findings
     /// [default: none, or as in the file]
@@ -243,6 +243,7 @@ pub(crate) struct ScriptOptionArgs {
 
 impl ScriptOptionArgs {
     /// The options that are set, by their names in scripts.
+    // RENAME: to_script_options
     pub(crate) fn given(&self) -> serde_json::Map<String, serde_json::Value> {
         let options = serde_json::json!({
             "userAgent": self.user_agent,
@@ -258,7 +259,11 @@ impl ScriptOptionArgs {
             "noVUConnectionReuse": self.no_vu_connection_reuse.then_some(true),
             "systemTags": (!self.system_tags.is_empty()).then_some(&self.system_tags),
         });
-        let all = options.as_object().into_iter().flatten();
-        all.filter(|(_, value)| !value.is_null()).map(|(n, v)| (n.clone(), v.clone())).collect()
+
+        let entries = options.as_object().into_iter().flatten();
+        entries
+            .filter(|(_, value)| !value.is_null())
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
     }
 }

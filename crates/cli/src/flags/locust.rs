@@ -18,16 +18,17 @@ pub(crate) struct LocustfileArgs {
 
 /// What a command does with a locustfile.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// RENAME: LocustfileMode
 pub(crate) enum Usage {
-    /// It runs the test, and stays to its end.
+    /// The command runs the test, and stays to its end.
     #[default]
     Attended,
-    /// It submits the test, and exits.
+    /// The command submits the test, and exits.
     Detached,
-    /// It runs each task once.
+    /// The command runs each task once.
     Debug,
-    /// It sets the rate itself.
+    /// The command sets the rate itself.
     Search,
-    /// It only describes the test.
+    /// The command only describes the test.
     Plan,
 }

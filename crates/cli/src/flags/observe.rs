@@ -1,7 +1,10 @@
 //! Flags for what a test collects to explain its latency.
 
-use hyperscale_plan::{Plan, Scrape};
-use hyperscale_protocol_http::{HttpSettings, check_scrape_url, check_trace_link, sampled};
+use hyperscale_plan::{ObserveError, Plan, Scrape};
+use hyperscale_protocol_http::{
+    HttpSettings, HttpSettingsError, InvalidTraceLink, ScrapeUrlError, check_scrape_url,
+    check_trace_link, sampled,
+};
 
 /// The key `observe` of test files, for scripts and URLs too.
 #[derive(Debug, Default, clap::Args)]
@@ -20,25 +23,44 @@ pub(crate) struct ObserveArgs {
     scrape: Vec<String>,
 }
 
+/// The flags are invalid, alone or together with the test's own settings.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ObserveFlagError {
+    #[error(transparent)]
+    HttpSettings(#[from] HttpSettingsError),
+    #[error("--trace-link: {0}")]
+    TraceLink(#[from] InvalidTraceLink),
+    #[error("--scrape: {0}")]
+    ScrapeUrl(#[from] ScrapeUrlError),
+    #[error(transparent)]
+    Combined(#[from] ObserveError),
+}
+
 impl ObserveArgs {
     /// Adds these flags to the test's own `observe` settings.
-    pub(crate) fn apply(&self, plan: &mut Plan) -> Result<(), String> {
+    pub(crate) fn apply(&self, plan: &mut Plan) -> Result<(), ObserveFlagError> {
         if self.traceparent || self.trace_link.is_some() {
-            let mut settings =
-                HttpSettings::read(&plan.protocols).map_err(|error| error.to_string())?;
+            let mut settings = HttpSettings::read(&plan.protocols)?;
+            // Sample all requests, unless the test has chosen a fraction.
             settings.traces.get_or_insert(sampled(1.0));
             settings.write(&mut plan.protocols);
         }
+
         let observe = &mut plan.run.observe;
         if let Some(link) = &self.trace_link {
-            check_trace_link(link).map_err(|why| format!("--trace-link: {why}"))?;
+            check_trace_link(link)?;
             observe.trace_link = Some(link.clone());
         }
+
         for url in &self.scrape {
-            check_scrape_url(url).map_err(|why| format!("--scrape: {why}"))?;
-            let (url, every) = (url.clone(), Scrape::EVERY_MIN);
-            observe.scrape.push(Scrape { url, metrics: Vec::new(), every, bearer: None });
+            check_scrape_url(url)?;
+            observe.scrape.push(Scrape {
+                url: url.clone(),
+                metrics: Vec::new(),
+                every: Scrape::EVERY_MIN,
+                bearer: None,
+            });
         }
-        observe.check().map_err(|error| error.to_string())
+        Ok(observe.check()?)
     }
 }

@@ -6,6 +6,7 @@ use clap::builder::FalseyValueParser;
 use hyperscale_results::compare::{MismatchKind, Tolerance};
 
 use crate::console::print::Display;
+use crate::flags::values::ValueError;
 
 /// Flags for results.
 #[derive(Debug, Clone, clap::Args)]
@@ -46,9 +47,11 @@ pub(crate) struct AcceptArgs {
     pub(crate) accept: Vec<MismatchKind>,
 }
 
-fn mismatch_kind(text: &str) -> Result<MismatchKind, &'static str> {
-    let mut kinds = [MismatchKind::Steps, MismatchKind::Load].into_iter();
-    kinds.find(|it| it.as_str() == text.trim()).ok_or("expected steps or load")
+fn mismatch_kind(text: &str) -> Result<MismatchKind, ValueError> {
+    [MismatchKind::Steps, MismatchKind::Load]
+        .into_iter()
+        .find(|kind| kind.as_str() == text.trim())
+        .ok_or(ValueError::Expected("steps or load"))
 }
 
 impl OutputArgs {

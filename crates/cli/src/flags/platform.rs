@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use hyperscale_plan::{Capabilities, Datacenters, RunSettings, Split};
 use hyperscale_provision::ClusterSpec;
-use hyperscale_provision::kubernetes::{Context, Cpu, Memory, Patch, Settings};
+use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, Patch, Settings};
 use hyperscale_yaml::Compiled;
 
 use crate::exit::{Exit, Failure};
-use crate::flags::values;
+use crate::flags::values::{self, ValueError};
 
 const HEADING: &str = "Kubernetes";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Where the images of releases are published, if this build knows it.
 const REPOSITORY: Option<&str> = option_env!("HYPERSCALE_IMAGE_REPOSITORY");
+
+const CONTEXT_ADVICE: &str = "give each datacenter a context, as --context DATACENTER=CONTEXT";
 
 /// Flags for where a test runs.
 #[derive(Debug, clap::Args)]
@@ -74,25 +76,22 @@ impl PlatformArgs {
     /// The nodes to start for a test. A test that does not choose its datacenters is changed to use
     /// all.
     pub(crate) fn settings(&self, test: &mut Compiled) -> Result<(Settings, ClusterSpec), Failure> {
-        let invalid = |message| Failure::new(Exit::Invalid, message);
         let workers = self.workers.unwrap_or(1);
         let min_workers = self.min_workers.unwrap_or(workers);
         if min_workers > workers {
-            return Err(invalid(format!(
-                "--min-workers {min_workers} is more than --workers {workers}"
-            )));
+            return Err(PlatformFlagError::MinWorkersTooHigh { min_workers, workers }.into());
         }
-        let contexts = contexts(&self.contexts, &mut test.plan.run).map_err(invalid)?;
+
+        let contexts = choose_contexts(&self.contexts, &mut test.plan.run)?;
         let datacenters = contexts.iter().map(|context| context.datacenter.clone()).collect();
+        let cluster =
+            ClusterSpec { datacenters, workers, min_workers, timeout: self.start_timeout };
+
+        let needs_python = test.plan.needs.contains(Capabilities::PYTHON);
         let settings = Settings {
             contexts,
             namespace: self.namespace.clone(),
-            image: image(
-                self.image.as_deref(),
-                REPOSITORY,
-                test.plan.needs.contains(Capabilities::PYTHON),
-            )
-            .map_err(invalid)?,
+            image: choose_image(self.image.as_deref(), REPOSITORY, needs_python)?,
             workers,
             cpu: self.worker_cpu,
             memory: self.worker_memory,
@@ -101,10 +100,43 @@ impl PlatformArgs {
             has_load_balancers: self.load_balancer,
             client_timeout: self.client_timeout,
         };
-        Ok((
-            settings,
-            ClusterSpec { datacenters, workers, min_workers, timeout: self.start_timeout },
-        ))
+        Ok((settings, cluster))
+    }
+}
+
+/// The flags contradict each other or the test, or a necessary flag is missing.
+#[derive(Debug, thiserror::Error)]
+enum PlatformFlagError {
+    #[error("--min-workers {min_workers} is more than --workers {workers}")]
+    MinWorkersTooHigh { min_workers: u32, workers: u32 },
+    #[error(transparent)]
+    DatacenterName(#[from] ParseSettingError),
+    #[error("two contexts would be the datacenter {0}; {CONTEXT_ADVICE}")]
+    DuplicateDatacenter(String),
+    #[error(
+        "the test runs in {}, but the datacenters are {}; {CONTEXT_ADVICE}",
+        .required.join(", "),
+        .available.join(", ")
+    )]
+    DifferentDatacenters { required: Vec<String>, available: Vec<String> },
+    #[error(
+        "the test runs in {count} datacenters, but these are {}; {CONTEXT_ADVICE}",
+        .available.join(", ")
+    )]
+    DatacenterCount { count: usize, available: Vec<String> },
+    #[error(
+        "this build has no published image. Build one in the source directory, push it to a \
+         registry that your cluster can pull from, and name it:\n  \
+         packaging/build {package}\n  \
+         skopeo copy oci-archive:ARCHIVE docker://REGISTRY/hyperscale:{tag}\n  \
+         hyperscale run … --image REGISTRY/hyperscale:{tag}"
+    )]
+    NoImage { package: &'static str, tag: String },
+}
+
+impl From<PlatformFlagError> for Failure {
+    fn from(error: PlatformFlagError) -> Self {
+        Self::new(Exit::Invalid, error.to_string())
     }
 }
 
@@ -120,82 +152,91 @@ impl From<hyperscale_provision::Error> for Failure {
     }
 }
 
-/// The contexts to use. They must match the test's datacenters, so that no worker stays idle.
-fn contexts(given: &[Context], run: &mut RunSettings) -> Result<Vec<Context>, String> {
-    let mut named = match (&run.datacenters, &run.split) {
-        (Datacenters::Named(names), _) => names.clone(),
-        (_, Split::Shares(shares)) => shares.keys().cloned().collect(),
-        _ => Vec::new(),
-    };
-    let contexts = match (given, &named[..]) {
-        ([], [only]) => vec![Context {
-            name: None,
-            ..format!("{only}=-").parse::<Context>().map_err(|error| error.to_string())?
-        }],
-        ([], _) => vec![Context { name: None, datacenter: "kubernetes".to_owned() }],
-        _ => given.to_vec(),
-    };
-    let mut names: Vec<&str> = contexts.iter().map(|context| context.datacenter.as_str()).collect();
-    names.sort_unstable();
-    named.sort_unstable();
-    let fix = "give each datacenter a context, as --context DATACENTER=CONTEXT";
-    if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-        return Err(format!("two contexts would be the datacenter {}; {fix}", pair[0]));
+/// Returns the kubeconfig contexts to use, one for each datacenter. They must match the test's
+/// datacenters, so that no worker stays idle.
+fn choose_contexts(
+    given: &[Context],
+    run: &mut RunSettings,
+) -> Result<Vec<Context>, PlatformFlagError> {
+    let required = required_datacenters(run);
+    let contexts =
+        if given.is_empty() { vec![current_context(&required)?] } else { given.to_vec() };
+
+    let mut available: Vec<String> =
+        contexts.iter().map(|context| context.datacenter.clone()).collect();
+    available.sort_unstable();
+    if let Some(pair) = available.windows(2).find(|pair| pair[0] == pair[1]) {
+        return Err(PlatformFlagError::DuplicateDatacenter(pair[0].clone()));
     }
-    let here = names.join(", ");
-    if !named.is_empty() && named != names {
-        return Err(format!(
-            "the test runs in {}, but the datacenters are {here}; {fix}",
-            named.join(", ")
-        ));
+    if !required.is_empty() && required != available {
+        return Err(PlatformFlagError::DifferentDatacenters { required, available });
     }
+
     match run.datacenters {
-        Datacenters::Choose(1) if names.len() > 1 => run.datacenters = Datacenters::All,
-        Datacenters::Choose(count) if usize::from(count) != names.len() => {
-            return Err(format!(
-                "the test runs in {count} datacenters, but these are {here}; {fix}"
-            ));
+        // One datacenter is the default of a test, which several contexts override.
+        Datacenters::Choose(1) if available.len() > 1 => run.datacenters = Datacenters::All,
+        Datacenters::Choose(count) if usize::from(count) != available.len() => {
+            return Err(PlatformFlagError::DatacenterCount { count: count.into(), available });
         }
         Datacenters::Choose(_) | Datacenters::All | Datacenters::Named(_) => {}
     }
     Ok(contexts)
 }
 
-fn image(
+/// Returns the datacenters that the test names, sorted.
+fn required_datacenters(run: &RunSettings) -> Vec<String> {
+    let mut names = match (&run.datacenters, &run.split) {
+        (Datacenters::Named(names), _) => names.clone(),
+        (_, Split::Shares(shares)) => shares.keys().cloned().collect(),
+        _ => Vec::new(),
+    };
+    names.sort_unstable();
+    names
+}
+
+/// Returns kubectl's current context. If the test names one datacenter, the context stands for it.
+fn current_context(required_datacenters: &[String]) -> Result<Context, ParseSettingError> {
+    let datacenter = match required_datacenters {
+        // The parser of `--context` validates the name. The context `-` is only a placeholder.
+        [only] => format!("{only}=-").parse::<Context>()?.datacenter,
+        _ => "kubernetes".to_owned(),
+    };
+    Ok(Context { name: None, datacenter })
+}
+
+/// Returns the image of `--image`, or else the published image of this version. Both arguments can
+/// come from environment variables, so an empty string counts as unset.
+fn choose_image(
     given: Option<&str>,
     repository: Option<&str>,
     needs_python: bool,
-) -> Result<String, String> {
+) -> Result<String, PlatformFlagError> {
+    if let Some(image) = given.filter(|image| !image.is_empty()) {
+        return Ok(image.to_owned());
+    }
+
     let (package, suffix) = if needs_python { ("python-image", "-python") } else { ("image", "") };
-    let (given, repository) =
-        (given.filter(|it| !it.is_empty()), repository.filter(|it| !it.is_empty()));
-    match (given, repository) {
-        (Some(image), _) => Ok(image.to_owned()),
-        (None, Some(repository)) => Ok(format!("{repository}:v{VERSION}{suffix}")),
-        (None, None) => Err(format!(
-            "this build has no published image. Build one in the source directory, push it to a registry that \
-             your cluster can pull from, and name it:\n  \
-             packaging/build {package}\n  \
-             skopeo copy oci-archive:ARCHIVE docker://REGISTRY/hyperscale:v{VERSION}{suffix}\n  \
-             hyperscale run … --image REGISTRY/hyperscale:v{VERSION}{suffix}"
-        )),
+    let tag = format!("v{VERSION}{suffix}");
+    match repository {
+        None | Some("") => Err(PlatformFlagError::NoImage { package, tag }),
+        Some(repository) => Ok(format!("{repository}:{tag}")),
     }
 }
 
 /// Rejects an empty name, as from an unset variable: kubectl would use the context's namespace.
-fn namespace(text: &str) -> Result<String, String> {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => Ok(text.to_owned()),
-        false => Err("expected a name of lowercase letters, digits and `-`".to_owned()),
+fn namespace(text: &str) -> Result<String, ValueError> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if text.is_empty() || !text.chars().all(is_allowed) {
+        return Err(ValueError::Expected("a name of lowercase letters, digits and `-`"));
     }
+    Ok(text.to_owned())
 }
 
 /// Below 10 s, one slow response from the cluster would end the test.
-fn client_timeout(text: &str) -> Result<Duration, String> {
+fn client_timeout(text: &str) -> Result<Duration, ValueError> {
     let timeout = values::duration(text)?;
     if timeout < Duration::from_secs(10) {
-        Err("expected at least 10s".to_owned())
+        Err(ValueError::Expected("at least 10s"))
     } else {
         Ok(timeout)
     }
@@ -205,10 +246,14 @@ fn client_timeout(text: &str) -> Result<Duration, String> {
 mod tests {
     use super::*;
 
-    fn placed(given: &[&str], datacenters: Datacenters) -> Result<(String, Datacenters), String> {
+    fn placed(
+        given: &[&str],
+        datacenters: Datacenters,
+    ) -> Result<(String, Datacenters), PlatformFlagError> {
         let given: Vec<Context> = given.iter().map(|text| text.parse().unwrap()).collect();
         let mut run = RunSettings { datacenters, ..RunSettings::default() };
-        let names = contexts(&given, &mut run)?.into_iter().map(|context| context.datacenter);
+        let names =
+            choose_contexts(&given, &mut run)?.into_iter().map(|context| context.datacenter);
         Ok((names.collect::<Vec<_>>().join(" "), run.datacenters))
     }
 
@@ -218,23 +263,41 @@ mod tests {
             |names: &[&str]| Datacenters::Named(names.iter().map(|name| (*name).into()).collect());
         let usual = Datacenters::Choose(1);
 
-        assert_eq!(placed(&[], usual.clone()), Ok(("kubernetes".into(), usual.clone())));
-        assert_eq!(placed(&["b", "a"], usual.clone()), Ok(("b a".into(), Datacenters::All)));
+        assert_eq!(placed(&[], usual.clone()).unwrap(), ("kubernetes".into(), usual.clone()));
+        assert_eq!(placed(&["b", "a"], usual.clone()).unwrap(), ("b a".into(), Datacenters::All));
         assert_eq!(placed(&[], named(&["eu"])).unwrap().0, "eu");
         assert_eq!(placed(&["us=x", "eu=y"], named(&["eu", "us"])).unwrap().0, "us eu");
-        assert!(placed(&["eu=x"], named(&["eu", "us"])).unwrap_err().contains("runs in eu, us"));
+        assert!(
+            placed(&["eu=x"], named(&["eu", "us"]))
+                .unwrap_err()
+                .to_string()
+                .contains("runs in eu, us")
+        );
         assert!(placed(&["eu", "us"], named(&["eu"])).is_err(), "the workers in us would be idle");
-        assert!(placed(&["a"], Datacenters::Choose(2)).unwrap_err().contains("2 datacenters"));
-        assert!(placed(&["a/x", "b/x"], usual).unwrap_err().contains("two contexts"));
+        assert!(
+            placed(&["a"], Datacenters::Choose(2))
+                .unwrap_err()
+                .to_string()
+                .contains("2 datacenters")
+        );
+        assert!(placed(&["a/x", "b/x"], usual).unwrap_err().to_string().contains("two contexts"));
     }
 
     #[test]
     fn the_default_image_is_that_of_this_version() {
         assert_eq!(
-            image(None, Some("example.com/h"), false),
-            Ok(format!("example.com/h:v{VERSION}"))
+            choose_image(None, Some("example.com/h"), false).unwrap(),
+            format!("example.com/h:v{VERSION}")
         );
-        assert_eq!(image(Some("own:1"), Some("example.com/h"), true), Ok("own:1".to_owned()));
-        assert!(image(Some(""), Some(""), false).unwrap_err().contains("packaging/build image"));
+        assert_eq!(
+            choose_image(Some("own:1"), Some("example.com/h"), true).unwrap(),
+            "own:1".to_owned()
+        );
+        assert!(
+            choose_image(Some(""), Some(""), false)
+                .unwrap_err()
+                .to_string()
+                .contains("packaging/build image")
+        );
     }
 }

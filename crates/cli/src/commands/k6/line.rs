@@ -7,6 +7,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args as _, Command, FromArgMatches, value
 use hyperscale_k6::{Effect, Form, SETTINGS, Scope, Setting, Values};
 
 use super::run::OwnArgs;
+use super::usage;
+use crate::exit::Failure;
 
 /// Commands of k6 that do not exist here, with what to do instead.
 const MISSING: &[(&[&str], &str)] = &[
@@ -28,39 +30,11 @@ pub(crate) struct K6Args;
 
 impl clap::Args for K6Args {
     fn augment_args(command: Command) -> Command {
-        let switch = |name: &'static str, help| switch(Arg::new(name).long(name).help(help));
-        let out = Arg::new("archive-out").long("archive-out").short('O').value_name("PATH");
-        let out = out.help("File to write, or `-` for standard output");
-        let loads = [Scope::Script, Scope::Machine, Scope::Loading];
-        let run = with_file("run", &[&loads[..], &[Scope::Run, Scope::Later]].concat());
-        let run = OwnArgs::augment_args(run)
-            // A variable that is meant for other commands must not send the load elsewhere.
-            .mut_arg("gate", |gate| {
-                gate.env(None).help(
-                    "Run on a cluster, through the gate at this address, such as 10.0.0.5:7780",
-                )
-            })
-            .mut_arg("on", |on| on.conflicts_with("gate"))
-            .about("Run a script or an archive");
-        let inspect = with_file("inspect", &[Scope::Loading])
-            .about("Print the options of a script or an archive as JSON")
-            .arg(switch(
-                "execution-requirements",
-                "Also print the scenarios, total duration and maximum VUs",
-            ));
-        let archive = with_file("archive", &loads)
-            .about("Pack a script with its options and files")
-            .arg(out.default_value("archive.tar").value_parser(value_parser!(PathBuf)))
-            .arg(switch("exclude-env-vars", "Do not store environment variables in the archive"));
-        let version = Command::new("version")
-            .about("Print the k6 version that this command is compatible with")
-            .arg(switch("json", "Print the version as JSON"));
+        let global_args = args_of(&[Scope::Global])
+            .map(|arg| arg.global(true).help_heading("Options of all commands"));
         command
-            .args(
-                args_of(&[Scope::Global])
-                    .map(|arg| arg.global(true).help_heading("Options of all commands")),
-            )
-            .subcommands([run, inspect, archive, version])
+            .args(global_args)
+            .subcommands([run_command(), inspect_command(), archive_command(), version_command()])
             .args_override_self(true)
             .disable_version_flag(true)
             .after_help(
@@ -107,7 +81,50 @@ pub(super) fn refusal(command: &str) -> String {
     }
 }
 
-fn with_file(name: &'static str, scopes: &[Scope]) -> Command {
+fn run_command() -> Command {
+    let scopes = [Scope::Script, Scope::Machine, Scope::Loading, Scope::Run, Scope::Later];
+    OwnArgs::augment_args(script_command("run", &scopes))
+        // `HYPERSCALE_GATE` is meant for other commands, and must not send the load elsewhere.
+        .mut_arg("gate", |gate| {
+            gate.env(None)
+                .help("Run on a cluster, through the gate at this address, such as 10.0.0.5:7780")
+        })
+        .mut_arg("on", |on| on.conflicts_with("gate"))
+        .about("Run a script or an archive")
+}
+
+fn inspect_command() -> Command {
+    script_command("inspect", &[Scope::Loading])
+        .about("Print the options of a script or an archive as JSON")
+        .arg(new_switch(
+            "execution-requirements",
+            "Also print the scenarios, total duration and maximum VUs",
+        ))
+}
+
+fn archive_command() -> Command {
+    let destination = Arg::new("archive-out")
+        .long("archive-out")
+        .short('O')
+        .value_name("PATH")
+        .help("File to write, or `-` for standard output")
+        .default_value("archive.tar")
+        .value_parser(value_parser!(PathBuf));
+
+    script_command("archive", &[Scope::Script, Scope::Machine, Scope::Loading])
+        .about("Pack a script with its options and files")
+        .arg(destination)
+        .arg(new_switch("exclude-env-vars", "Do not store environment variables in the archive"))
+}
+
+fn version_command() -> Command {
+    Command::new("version")
+        .about("Print the k6 version that this command is compatible with")
+        .arg(new_switch("json", "Print the version as JSON"))
+}
+
+/// A subcommand that takes a script, and the flags of the settings in these scopes.
+fn script_command(name: &'static str, scopes: &[Scope]) -> Command {
     let file = Arg::new("file").value_name("FILE").required(true);
     let file = file.help("Script or archive; `-` for standard input");
     Command::new(name).arg(file.value_parser(value_parser!(PathBuf))).args(args_of(scopes))
@@ -118,9 +135,11 @@ fn id_of(setting: &Setting) -> String {
     setting.flag.replace('-', "_")
 }
 
+/// The flags of the settings in these scopes. An empty `flag` means that a setting has none.
 fn args_of(scopes: &[Scope]) -> impl Iterator<Item = Arg> {
-    let is_here = |setting: &&Setting| !setting.flag.is_empty() && scopes.contains(&setting.scope);
-    SETTINGS.iter().filter(is_here).map(|setting| {
+    let is_included =
+        |setting: &&Setting| !setting.flag.is_empty() && scopes.contains(&setting.scope);
+    SETTINGS.iter().filter(is_included).map(|setting| {
         let arg = Arg::new(id_of(setting)).long(setting.flag).short(setting.short);
         let arg = arg.help(match setting.effect {
             Effect::Applied(help) | Effect::AppliedInK6(help) => help.to_owned(),
@@ -129,22 +148,27 @@ fn args_of(scopes: &[Scope]) -> impl Iterator<Item = Arg> {
         });
         let arg = arg.value_name("VALUE").action(ArgAction::Append);
         match (setting.form, setting.key) {
-            (Form::Switch, _) => switch(arg),
-            (_, "httpDebug") => optional(arg, "headers"),
+            (Form::Switch, _) => as_switch(arg),
+            (_, "httpDebug") => with_optional_value(arg, "headers"),
             (_, "config") => arg.value_parser(value_parser!(PathBuf)),
             _ => arg.allow_hyphen_values(true),
         }
     })
 }
 
-/// `--name` or `--name=VALUE`.
-fn optional(arg: Arg, usual: &'static str) -> Arg {
-    arg.num_args(0..=1).require_equals(true).default_missing_value(usual)
+/// Accepts `--name=VALUE`, and `--name` alone for the implied value.
+fn with_optional_value(arg: Arg, implied_value: &'static str) -> Arg {
+    arg.num_args(0..=1).require_equals(true).default_missing_value(implied_value)
 }
 
-fn switch(arg: Arg) -> Arg {
+fn new_switch(name: &'static str, help: &'static str) -> Arg {
+    as_switch(Arg::new(name).long(name).help(help))
+}
+
+/// Makes a flag a switch as k6 has them, which also accepts `--name=false`.
+fn as_switch(arg: Arg) -> Arg {
     let check = |text: &str| Form::Switch.of_flag(&[text]).map(|is_on| is_on == true);
-    optional(arg, "true").value_name("BOOL").action(ArgAction::Set).value_parser(check)
+    with_optional_value(arg, "true").value_name("BOOL").action(ArgAction::Set).value_parser(check)
 }
 
 /// Whether a switch of one command is on.
@@ -153,14 +177,15 @@ pub(super) fn is_on(matches: &ArgMatches, id: &str) -> bool {
 }
 
 /// The settings that flags give.
-pub(super) fn flags(matches: &ArgMatches) -> Result<Values, String> {
+pub(super) fn flags(matches: &ArgMatches) -> Result<Values, Failure> {
     let mut flags = Values::new();
     for setting in SETTINGS.iter().filter(|setting| !setting.flag.is_empty()) {
         // No command has all flags.
         let Ok(Some(given)) = matches.try_get_raw(&id_of(setting)) else { continue };
+
         let given: Vec<_> = given.map(|text| text.to_string_lossy()).collect();
         let value = setting.form.of_flag(&given.iter().map(AsRef::as_ref).collect::<Vec<_>>());
-        let value = value.map_err(|why| format!("--{}: {why}", setting.flag))?;
+        let value = value.map_err(|error| usage(format!("--{}: {error}", setting.flag)))?;
         flags.insert(setting.key.to_owned(), value);
     }
     Ok(flags)

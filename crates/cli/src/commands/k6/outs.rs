@@ -4,6 +4,7 @@ use hyperscale_k6::Settings;
 
 const DASHBOARD: &str = "web-dashboard";
 
+/// Each output's name in `hyperscale k6 run`, and its name in `hyperscale run`.
 const KINDS: &[(&str, &str)] = &[
     ("json", "k6-json"),
     ("csv", "k6-csv"),
@@ -17,21 +18,33 @@ const KINDS: &[(&str, &str)] = &[
     ("requests", "requests"),
 ];
 
-/// The outputs that settings ask for, as values of our `--out`.
-pub(super) fn of(settings: &Settings) -> Result<Vec<String>, String> {
-    let given = settings.list("out").into_iter();
-    let mut given: Vec<_> = given.map(|out| out.split_once('=').unwrap_or((out, ""))).collect();
-    if settings.is_on("webDashboard") && given.iter().all(|(kind, _)| *kind != DASHBOARD) {
-        given.push((DASHBOARD, ""));
+#[derive(Debug, thiserror::Error)]
+#[error("unknown output `{kind}`; expected one of: {}", known_kinds())]
+pub(super) struct UnknownOutput {
+    kind: String,
+}
+
+fn known_kinds() -> String {
+    let kinds: Vec<&str> = KINDS.iter().map(|(k6_kind, _)| *k6_kind).collect();
+    kinds.join(", ")
+}
+
+/// Returns the outputs that k6's settings ask for, as values of `hyperscale run --out`.
+pub(super) fn translate(settings: &Settings) -> Result<Vec<String>, UnknownOutput> {
+    let outs = settings.list("out").into_iter();
+    let mut requested: Vec<_> = outs.map(|out| out.split_once('=').unwrap_or((out, ""))).collect();
+    if settings.is_on("webDashboard") && requested.iter().all(|(kind, _)| *kind != DASHBOARD) {
+        requested.push((DASHBOARD, ""));
     }
-    let own = |(kind, argument): (&str, &str)| match KINDS.iter().find(|(it, _)| *it == kind) {
-        Some((_, own)) => Ok(format!("{own}={argument}")),
-        None => {
-            let kinds: Vec<&str> = KINDS.iter().map(|(kind, _)| *kind).collect();
-            Err(format!("unknown output `{kind}`; expected one of: {}", kinds.join(", ")))
-        }
-    };
-    given.into_iter().map(own).collect()
+
+    let mut translated = Vec::new();
+    for (kind, argument) in requested {
+        let Some((_, own_kind)) = KINDS.iter().find(|(k6_kind, _)| *k6_kind == kind) else {
+            return Err(UnknownOutput { kind: kind.to_owned() });
+        };
+        translated.push(format!("{own_kind}={argument}"));
+    }
+    Ok(translated)
 }
 
 #[cfg(test)]
@@ -47,13 +60,15 @@ mod tests {
             let variables = [("K6_OUT", "csv=a.csv,json"), ("K6_WEB_DASHBOARD", "true")];
             let variables = variables.map(|(name, value)| (name.into(), value.into())).into();
             let flags = flags.as_object().unwrap().clone();
-            of(&Settings::new(Dialect::K6, hyperscale_protocols::ALL, flags, variables, true)
-                .unwrap())
+            translate(
+                &Settings::new(Dialect::K6, hyperscale_protocols::ALL, flags, variables, true)
+                    .unwrap(),
+            )
         };
 
         assert_eq!(outs(json!({})).unwrap(), ["k6-csv=a.csv", "k6-json=", "k6-web-dashboard="]);
         let given = outs(json!({ "out": ["experimental-prometheus-rw", "web-dashboard=a=1,b=2"] }));
         assert_eq!(given.unwrap(), ["k6-prometheus=", "k6-web-dashboard=a=1,b=2"]);
-        assert!(outs(json!({ "out": ["cloud"] })).unwrap_err().contains("`cloud`"));
+        assert!(outs(json!({ "out": ["cloud"] })).unwrap_err().to_string().contains("`cloud`"));
     }
 }

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use clap::{ArgMatches, FromArgMatches as _};
 use hyperscale_client::PROPAGATION_TIMEOUT;
-use hyperscale_k6::{Dialect, Settings};
+use hyperscale_k6::{Dialect, Script, Settings};
 use hyperscale_loader::Test;
+use hyperscale_yaml::Compiled;
 
 use super::{load, outs, usage};
 use crate::console::k6_log::{Format, K6Log};
@@ -36,67 +37,75 @@ pub(super) struct OwnArgs {
     cores: Option<u32>,
     /// Percentage of a scenario's planned load that may go unsent, for example as dropped
     /// iterations. Above this limit, the test is inconclusive and exits with 115 [default: 10%]
-    #[arg(long, value_name = "SHARE", value_parser = values::share, env = "HYPERSCALE_MAX_MISSING")]
+    #[arg(long, value_name = "SHARE", value_parser = values::percentage, env = "HYPERSCALE_MAX_MISSING")]
     max_missing: Option<f64>,
     #[command(flatten)]
     gate: GateArgs,
     #[command(flatten)]
-    engine: PlatformArgs,
+    platform: PlatformArgs,
 }
 
+/// Compiles the script and runs it. `settings` has k6's flags; Hyperscale's are read here.
 pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<Exit, Failure> {
     let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
-    settings.is_local = own.gate.gate.is_empty() && own.engine.on.is_none();
+    settings.is_local = own.gate.gate.is_empty() && own.platform.on.is_none();
     settings.not_secret.clone_from(&own.not_secret);
-    let outs = outs::of(&settings).map_err(usage)?;
-    // Progress lines would corrupt the other formats, which programs parse.
-    let is_text = K6Log::started().is_some_and(|log| log.format == Format::Text);
-    let display = if is_text && !settings.is_on("quiet") { Display::Lines } else { Display::Quiet };
-    let viewing = ViewOptions {
-        display,
-        is_stdout_taken: false,
-        is_colorless: std::env::var_os("NO_COLOR").is_some(),
-    };
+    let out_flags = outs::translate(&settings).map_err(|error| usage(error.to_string()))?;
+    let view = view_options(&settings);
+
     let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
     compiled.plan.run.max_missing = own.max_missing.or(compiled.plan.run.max_missing);
-    k6::warn(&script.settings.without_output(&outs));
+    k6::warn(&script.settings.without_output(&out_flags));
+
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
-    let outs = row_paths::outputs_for(&outs, &mut compiled, &source.unwrap_or_default())
+    let outs = row_paths::outputs_for(&out_flags, &mut compiled, &source.unwrap_or_default())
         .map_err(|failure| usage(failure.to_string()))?;
+
     process::raise_descriptor_limit();
     if !own.gate.gate.is_empty() {
-        k6::warn_of_gate(&script);
-        if own.cores.is_some() {
-            say("warning: --cores has no effect with --gate");
-        }
-        samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
-        files::clear(&outs)?;
-        let api = gate::api(&own.gate);
-        let job = gate::submit(&api, compiled).await?;
-        say(&format!("submitted as {job}; what the script logs is in the logs of the workers"));
-        return watching::finish(
-            &api,
-            job,
-            PROPAGATION_TIMEOUT,
-            viewing,
-            outs,
-            None,
-            Some(&script),
-        )
-        .await;
+        return Box::pin(run_at_gate(&own, compiled, &script, outs, view)).await;
     }
-    let Some(location) = RunLocation::of(&own.engine, own.cores, true, &mut compiled).await? else {
-        return Ok(Exit::Passed);
+
+    // Like k6, this command starts even if the target does not respond.
+    let is_forced = true;
+    let location = RunLocation::of(&own.platform, own.cores, is_forced, &mut compiled).await?;
+    let Some(location) = location else {
+        return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
     };
+
     files::clear(&outs)?;
-    Box::pin(runner::run(
-        location,
-        None,
-        Test { compiled, script: Some(script), locustfile: None },
-        viewing,
-        &outs,
-        false,
-        &mut None,
-    ))
-    .await
+    let test = Test { compiled, script: Some(script), locustfile: None };
+    let opens_web_ui = false;
+    Box::pin(runner::run(location, None, test, view, &outs, opens_web_ui, &mut None)).await
+}
+
+fn view_options(settings: &Settings) -> ViewOptions {
+    // Progress lines would corrupt the other log formats, which programs parse.
+    let is_text = K6Log::started().is_some_and(|log| log.format == Format::Text);
+    ViewOptions {
+        display: if is_text && !settings.is_on("quiet") { Display::Lines } else { Display::Quiet },
+        is_stdout_taken: false,
+        is_colorless: std::env::var_os("NO_COLOR").is_some(),
+    }
+}
+
+/// Submits the script to a cluster, and follows the job to its end.
+async fn run_at_gate(
+    own: &OwnArgs,
+    mut compiled: Compiled,
+    script: &Script,
+    outs: Vec<files::Out>,
+    view: ViewOptions,
+) -> Result<Exit, Failure> {
+    k6::warn_of_gate(script);
+    if own.cores.is_some() {
+        say("warning: --cores has no effect with --gate");
+    }
+    samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
+    files::clear(&outs)?;
+
+    let api = gate::api(&own.gate);
+    let job = gate::submit(&api, compiled).await?;
+    say(&format!("submitted as {job}; what the script logs is in the logs of the workers"));
+    watching::finish(&api, job, PROPAGATION_TIMEOUT, view, outs, None, Some(script)).await
 }

@@ -1,4 +1,7 @@
 //! Runs several tests one after another, with one summary and one exit code.
+//!
+//! All tests are compiled before the first one runs. A test can read a file that the `save` steps
+//! of an earlier test write. Such a test is compiled again when its turn comes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +10,7 @@ use hyperscale_loader::Test;
 use hyperscale_report::{Suite, SuiteTest};
 use hyperscale_results::JobResult;
 
-use super::{RunArgs, locate};
+use super::{RunArgs, prepare_location};
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
 use crate::input::source;
@@ -25,7 +28,7 @@ const KINDS_PER_TEST: [&str; 10] = [
     "k6-csv",
 ];
 
-/// A test that is ready to run.
+/// A test of the suite that has not run yet.
 struct Member {
     file: String,
     /// `None` if it reads a file that an earlier test saves, and so must be compiled after that one.
@@ -44,94 +47,157 @@ fn invalid(message: impl Into<String>) -> Failure {
     Failure::new(Exit::Invalid, message)
 }
 
+/// The values of `--out`.
+struct OutFlags {
+    /// Outputs that combine the results of all tests.
+    for_suite: Vec<String>,
+    /// Outputs that each test gets separately.
+    per_test: Vec<String>,
+}
+
+impl OutFlags {
+    fn split(outs: &[String]) -> Self {
+        let (for_suite, per_test) =
+            outs.iter().cloned().partition(|out| SUITE_KINDS.contains(&kind_of(out)));
+        Self { for_suite, per_test }
+    }
+}
+
+/// Runs all tests, even after one has failed. After an interrupt, the rest are listed as not run.
 pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
     refuse_flags(args)?;
-    let is_of_suite = |out: &&String| SUITE_KINDS.contains(&kind_of(out));
-    let (of_suite, of_tests): (Vec<&String>, _) = args.outputs.outs.iter().partition(is_of_suite);
-    let outs = files::parse(&of_suite.iter().map(|out| (*out).clone()).collect::<Vec<_>>())?;
+    let out_flags = OutFlags::split(&args.outputs.outs);
+    let suite_outs = files::parse(&out_flags.for_suite)?;
     let SuiteFiles { tests, skipped } = SuiteFiles::find(&args.sources, &args.load)?;
-    let members = compile(args, tests, &of_suite, &of_tests)?;
-    refuse_shared_files(&outs, &members)?;
-    members
-        .iter()
-        .map(|member| &member.outs)
-        .chain([&outs])
-        .try_for_each(|outs| files::clear(outs))?;
+    let members = compile(args, tests, &out_flags)?;
 
-    let mut suite = Suite { tests: Vec::new(), skipped };
-    let mut exits = Vec::new();
-    let (mut signals, count) = (Signals::new()?, members.len());
-    let mut is_stopped = false;
-    for (Member { file, test, outs: own }, number) in members.into_iter().zip(1..) {
-        let mut result = None;
-        is_stopped |= signals.has_arrived();
-        let ran = if is_stopped {
-            Err(Failure::new(Exit::Interrupted, "not run, because the suite was interrupted"))
-        } else {
-            say(&format!("{}test {number} of {count}: {file}", if number > 1 { "\n" } else { "" }));
-            let is_taken = outs.iter().any(Out::is_stdout);
-            let running = Box::pin(async {
-                let (test, own) = match test {
-                    Some(test) => (test, own),
-                    None => compile_one(args, &file, &of_suite, &of_tests)?,
-                };
-                Box::pin(run_one(args, test, (&own, is_taken), &mut signals, &mut result)).await
-            });
-            let ran: Result<Exit, Failure> = running.await;
-            ran.inspect_err(|failure| _ = failure.report())
-        };
-        let (exit, error) = match ran {
-            Ok(exit) if result.as_ref().is_some_and(|it| files::exit_of(&it.summary) == exit) => {
-                (exit, None)
+    refuse_shared_files(&suite_outs, &members)?;
+    for member in &members {
+        files::clear(&member.outs)?;
+    }
+    files::clear(&suite_outs)?;
+
+    let mut runner = SuiteRunner {
+        args,
+        out_flags,
+        is_stdout_taken: suite_outs.iter().any(Out::is_stdout),
+        signals: Signals::new()?,
+        suite: Suite { tests: Vec::new(), skipped },
+        exits: Vec::new(),
+    };
+    runner.run_all(members).await;
+    runner.finish(&suite_outs)
+}
+
+/// Runs the tests, and collects their results.
+struct SuiteRunner<'a> {
+    args: &'a RunArgs,
+    out_flags: OutFlags,
+    /// An output of the suite goes to standard output, so the summaries must not.
+    is_stdout_taken: bool,
+    signals: Signals,
+    suite: Suite,
+    /// The exit code of each test in `suite`, in the same order.
+    exits: Vec<Exit>,
+}
+
+impl SuiteRunner<'_> {
+    async fn run_all(&mut self, members: Vec<Member>) {
+        let count = members.len();
+        for (number, member) in (1..).zip(members) {
+            if self.signals.has_arrived() || self.exits.contains(&Exit::Interrupted) {
+                let message = "not run, because the suite was interrupted";
+                self.record(member.file, Err(Failure::new(Exit::Interrupted, message)), None);
+                continue;
             }
+
+            let file = member.file.clone();
+            let separator = if number > 1 { "\n" } else { "" };
+            say(&format!("{separator}test {number} of {count}: {file}"));
+
+            let mut result = None;
+            let outcome = Box::pin(self.run_one(member, &mut result)).await;
+            if let Err(failure) = &outcome {
+                failure.report();
+            }
+            self.record(file, outcome, result);
+        }
+    }
+
+    /// Runs one test. `result` receives the job's result, even if writing its outputs then fails.
+    async fn run_one(
+        &mut self,
+        member: Member,
+        result: &mut Option<JobResult>,
+    ) -> Result<Exit, Failure> {
+        let args = self.args;
+        let (mut test, outs) = match member.test {
+            Some(test) => (test, member.outs),
+            None => compile_one(args, &member.file, &self.out_flags)?,
+        };
+        let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+
+        // The suite has removed stale output files at its start, so none are passed here.
+        let location = tokio::select! {
+            location = prepare_location(args, &mut test, &[]) => location?,
+            () = self.signals.next() => {
+                return Err(Failure::new(Exit::Interrupted, "interrupted before its start"));
+            }
+        };
+        let Some(location) = location else { return Ok(Exit::Passed) };
+
+        let mut view = ViewOptions::from(&args.outputs);
+        view.is_stdout_taken = self.is_stdout_taken;
+        let opens_web_ui = false;
+        Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, result)).await
+    }
+
+    /// Adds a test to the summary, with an error message unless its result explains its exit code.
+    fn record(&mut self, file: String, outcome: Result<Exit, Failure>, result: Option<JobResult>) {
+        let exit_of_result = result.as_ref().map(|result| files::exit_of(&result.summary));
+        let (exit, error) = match outcome {
+            Ok(exit) if exit_of_result == Some(exit) => (exit, None),
             Ok(exit) => (exit, Some(format!("it ended with exit code {}", exit as u8))),
             Err(failure) => (failure.exit(), Some(failure.to_string())),
         };
-        is_stopped |= exit == Exit::Interrupted;
-        exits.push(exit);
-        suite.tests.push(SuiteTest { file, exit_code: exit as u8, result, error });
+
+        self.exits.push(exit);
+        self.suite.tests.push(SuiteTest { file, exit_code: exit as u8, result, error });
     }
 
-    let (written, text) = (files::write_suite(&outs, &suite), format!("\n{}", suite.text()));
-    if outs.iter().any(Out::is_stdout) {
-        say(&text)
-    } else {
-        print(&text)?
+    /// Writes the suite's outputs, and prints its summary even if that fails. The exit code is that
+    /// of the first failed test, or else of the first inconclusive one.
+    fn finish(&self, outs: &[Out]) -> Result<Exit, Failure> {
+        let written = files::write_suite(outs, &self.suite);
+
+        let summary = format!("\n{}", self.suite.text());
+        if self.is_stdout_taken {
+            say(&summary);
+        } else {
+            print(&summary)?;
+        }
+
+        written?;
+        Ok(self.suite.decisive().map_or(Exit::Passed, |index| self.exits[index]))
     }
-    written.map(|()| suite.decisive().map_or(Exit::Passed, |at| exits[at]))
 }
 
-async fn run_one(
-    args: &RunArgs,
-    mut test: Test,
-    (outs, is_stdout_taken): (&[Out], bool),
-    signals: &mut Signals,
-    result: &mut Option<JobResult>,
-) -> Result<Exit, Failure> {
-    let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
-    let location = tokio::select! {
-        location = locate(args, &mut test, &[]) => location?,
-        () = signals.next() => return Err(Failure::new(Exit::Interrupted, "interrupted before its start")),
-    };
-    let Some(location) = location else { return Ok(Exit::Passed) };
-    let mut viewing = ViewOptions::from(&args.outputs);
-    viewing.is_stdout_taken = is_stdout_taken;
-    Box::pin(runner::run(location, baseline, test, viewing, outs, false, result)).await
-}
-
+/// Rejects the flags that only make sense for a single test.
 fn refuse_flags(args: &RunArgs) -> Result<(), Failure> {
+    // In `--baseline main.json`, without `=`, the file is parsed as a second test.
     let is_result = |file: &String| file.ends_with(".json") && args.outputs.compares();
     if let Some(file) = args.sources.iter().find(|file| is_result(file)) {
         return Err(invalid(format!("to compare with a file, write --baseline={file}")));
     }
-    let of_one = [
+
+    let single_test_flags = [
         ("--debug", args.debug),
         ("--open", args.open),
-        ("--dry-run", args.engine.dry_run),
+        ("--dry-run", args.platform.dry_run),
         ("--baseline=FILE", args.outputs.baseline_file().is_some()),
         ("--summary-export", args.load.script.summary_export.is_some()),
     ];
-    match of_one.iter().find(|(_, is_given)| *is_given) {
+    match single_test_flags.iter().find(|(_, is_given)| *is_given) {
         Some((flag, _)) => Err(invalid(format!("{flag} is for one test, not for a suite"))),
         None => Ok(()),
     }
@@ -145,14 +211,14 @@ fn kind_of(out: &str) -> &str {
 fn compile(
     args: &RunArgs,
     tests: Vec<String>,
-    of_suite: &[&String],
-    of_tests: &[&String],
+    out_flags: &OutFlags,
 ) -> Result<Vec<Member>, Failure> {
     let mut members: Vec<Member> = Vec::new();
     let mut failures: Vec<Failure> = Vec::new();
     for file in tests {
-        match compile_one(args, &file, of_suite, of_tests) {
+        match compile_one(args, &file, out_flags) {
             Ok((test, outs)) => {
+                // The test may have read an old version of a file that an earlier test will save.
                 let mut must_wait = members.iter().any(Member::has_unknown_outputs);
                 for saved in saved_paths(&members) {
                     must_wait |= row_paths::is_input(saved, &test.compiled, &file)?;
@@ -162,14 +228,17 @@ fn compile(
             Err(failure) if names_saved_file(&failure, &members) => {
                 members.push(Member { file, test: None, outs: Vec::new() });
             }
-
             Err(failure) => {
                 failures.push(Failure::new(failure.exit(), format!("{file}: {failure}")))
             }
         }
     }
+
+    // The caller prints the failure that is returned, so only the others are printed here.
     let Some(last) = failures.pop() else { return Ok(members) };
-    failures.iter().for_each(|failure| _ = failure.report());
+    for failure in &failures {
+        failure.report();
+    }
     Err(Failure::new(
         last.exit(),
         format!("{}\nno test of the suite has run", last.to_string().trim_end()),
@@ -179,14 +248,16 @@ fn compile(
 fn compile_one(
     args: &RunArgs,
     file: &str,
-    of_suite: &[&String],
-    of_tests: &[&String],
+    out_flags: &OutFlags,
 ) -> Result<(Test, Vec<Out>), Failure> {
     let mut test = source::of(file, &args.load)?;
 
     // As for one test, the command line takes precedence.
-    test.compiled.outputs.retain(|(kind, _)| of_suite.iter().all(|out| kind_of(out) != kind));
-    let own: Vec<String> = of_tests.iter().map(|out| for_test(out, file)).collect();
+    test.compiled
+        .outputs
+        .retain(|(kind, _)| out_flags.for_suite.iter().all(|out| kind_of(out) != kind));
+    let own: Vec<String> =
+        out_flags.per_test.iter().map(|out| out_flag_for_test(out, file)).collect();
     let outs = row_paths::outputs_for(&own, &mut test.compiled, file)?;
     Ok((test, outs))
 }
@@ -205,28 +276,33 @@ fn names_saved_file(failure: &Failure, earlier: &[Member]) -> bool {
 }
 
 /// Makes `html=report.html` into `html=report-login.html` for `login.yaml`.
-fn for_test(out: &str, test: &str) -> String {
+fn out_flag_for_test(out: &str, test: &str) -> String {
     let Some((kind, path)) = out.split_once('=') else { return out.to_owned() };
-    let name = Path::new(path).file_name().and_then(|name| name.to_str());
-    let Some(name) =
-        name.filter(|_| KINDS_PER_TEST.contains(&kind) && path != "-" && !path.contains("://"))
-    else {
+    let is_file = path != "-" && !path.contains("://");
+    if !KINDS_PER_TEST.contains(&kind) || !is_file {
+        return out.to_owned();
+    }
+    let Some(name) = Path::new(path).file_name().and_then(|name| name.to_str()) else {
         return out.to_owned();
     };
+
+    // Splitting at the first dot keeps an ending such as `.csv.gz` together.
     let (stem, ending) = name.split_at(name.find('.').unwrap_or(name.len()));
     let test = Path::new(test).file_stem().unwrap_or_default().display();
     format!("{kind}={}", Path::new(path).with_file_name(format!("{stem}-{test}{ending}")).display())
 }
 
 /// Refuses outputs that would replace each other, or a test.
-fn refuse_shared_files(of_suite: &[Out], members: &[Member]) -> Result<(), Failure> {
-    let full = |path: &Path| std::path::absolute(path).unwrap_or_else(|_unknown| path.to_owned());
+fn refuse_shared_files(suite_outs: &[Out], members: &[Member]) -> Result<(), Failure> {
+    let absolute =
+        |path: &Path| std::path::absolute(path).unwrap_or_else(|_unknown| path.to_owned());
     let mut owners: BTreeMap<PathBuf, &str> =
-        members.iter().map(|member| (full(Path::new(&member.file)), "a test")).collect();
-    let all = members.iter().map(|member| (member.file.as_str(), &member.outs[..]));
-    for (writer, outs) in [("the suite", of_suite)].into_iter().chain(all) {
+        members.iter().map(|member| (absolute(Path::new(&member.file)), "a test")).collect();
+
+    let test_outs = members.iter().map(|member| (member.file.as_str(), &member.outs[..]));
+    for (writer, outs) in [("the suite", suite_outs)].into_iter().chain(test_outs) {
         for path in outs.iter().filter_map(Out::file) {
-            if let Some(owner) = owners.insert(full(path), writer) {
+            if let Some(owner) = owners.insert(absolute(path), writer) {
                 let path = path.display();
                 return Err(invalid(format!(
                     "{writer} would overwrite {path} of {owner}; give each output its own path"
