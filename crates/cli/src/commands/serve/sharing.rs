@@ -7,8 +7,15 @@ use hyperscale_node::Sizing;
 use hyperscale_plan::Priority;
 
 use crate::exit::{Exit, Failure};
+use crate::flags::values::ValueError;
 
-type Limit<T> = (Option<ClientId>, T);
+/// A value of the form `[CLIENT=]VALUE`.
+#[derive(Debug, Clone)]
+struct Limit<T> {
+    /// `None` if the limit is for all clients.
+    client: Option<ClientId>,
+    value: T,
+}
 
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Sharing")]
@@ -50,43 +57,50 @@ fn per_client<T: Copy>(
     limits: &[Limit<T>],
     tokens: &Tokens,
 ) -> Result<PerClient<T>, Failure> {
-    let mut per = PerClient { all: None, own: Default::default() };
-    for (client, limit) in limits {
-        let before = match client {
-            None => per.all.replace(*limit),
+    let mut merged = PerClient { all: None, own: Default::default() };
+    for Limit { client, value } in limits {
+        let previous = match client {
+            None => merged.all.replace(*value),
             Some(client) if tokens.0.iter().any(|token| token.client == *client) => {
-                per.own.insert(client.clone(), *limit)
+                merged.own.insert(client.clone(), *value)
             }
             Some(client) => {
                 let message = format!("{flag} names `{}`, but no --token does", client.as_str());
                 return Err(Failure::new(Exit::Invalid, message));
             }
         };
-        if before.is_some() {
+
+        if previous.is_some() {
             let whom = client.as_ref().map_or("all clients", ClientId::as_str);
             return Err(Failure::new(Exit::Invalid, format!("{flag} is given twice for {whom}")));
         }
     }
-    Ok(per)
+    Ok(merged)
 }
 
-fn split(text: &str) -> (Option<ClientId>, &str) {
+fn split_client(text: &str) -> Limit<&str> {
     match text.rsplit_once('=') {
-        Some((client, value)) => (Some(ClientId::from(client.trim())), value.trim()),
-        None => (None, text.trim()),
+        Some((client, value)) => {
+            Limit { client: Some(ClientId::from(client.trim())), value: value.trim() }
+        }
+        None => Limit { client: None, value: text.trim() },
     }
 }
 
-fn cores(text: &str) -> Result<Limit<u32>, String> {
-    match split(text) {
-        (client, value) if let Ok(cores @ 1..) = value.parse() => Ok((client, cores)),
-        _ => Err("expected a number of cores from 1, such as `8` or `ci=32`".to_owned()),
+fn cores(text: &str) -> Result<Limit<u32>, ValueError> {
+    let Limit { client, value } = split_client(text);
+    match value.parse() {
+        Ok(cores @ 1..) => Ok(Limit { client, value: cores }),
+        _ => Err(ValueError::Expected("a number of cores from 1, such as `8` or `ci=32`")),
     }
 }
 
-fn priority(text: &str) -> Result<Limit<Priority>, String> {
-    let (client, value) = split(text);
-    let known = Priority::ALL.into_iter().find(|priority| priority.as_str() == value);
-    let expected = "expected low, normal, high or critical, such as `normal` or `ci=high`";
-    Ok((client, known.ok_or(expected)?))
+fn priority(text: &str) -> Result<Limit<Priority>, ValueError> {
+    let Limit { client, value } = split_client(text);
+    match Priority::ALL.into_iter().find(|priority| priority.as_str() == value) {
+        Some(priority) => Ok(Limit { client, value: priority }),
+        None => Err(ValueError::Expected(
+            "low, normal, high or critical, such as `normal` or `ci=high`",
+        )),
+    }
 }

@@ -1,0 +1,88 @@
+//! The certificates with which a node authenticates itself to other nodes.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use hyperscale_certs::{make_authority, make_node};
+use hyperscale_model::Role;
+use hyperscale_node::{Certificates, NodeError};
+use tempfile::TempDir;
+
+use super::ALL_ROLES;
+use super::flags::NodeArgs;
+use crate::console::print::say;
+use crate::exit::{Exit, Failure};
+use crate::nodes::failed;
+
+/// Validity of development certificates.
+const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// A node's certificates. Temporary ones are deleted when this is dropped.
+pub(super) struct Identity {
+    /// `None` if the node never talks to another process.
+    pub(super) certificates: Option<Certificates>,
+    _directory: Option<TempDir>,
+}
+
+/// Reads the certificates of `--certs`. Without that flag, a manager uses development certificates.
+pub(super) fn load_identity(args: &NodeArgs, roles: &BTreeSet<Role>) -> Result<Identity, Failure> {
+    let is_whole_cluster = roles.len() > 1
+        && args.listen.is_none()
+        && [&args.join, &args.peers, &args.gates].into_iter().all(Vec::is_empty);
+    if is_whole_cluster {
+        return Ok(Identity { certificates: None, _directory: None });
+    }
+
+    if let Some(directory) = &args.certs {
+        let certificates = Certificates::read(directory).map_err(|error| failed(&error))?;
+        return Ok(Identity { certificates: Some(certificates), _directory: None });
+    }
+
+    if !roles.contains(&Role::Manager) {
+        let message = "a node that joins others needs --certs DIR; for development, `serve` without \
+                       --certs says where it has put some";
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    development_identity(args)
+}
+
+/// Keeps development certificates in the data directory, or else in a temporary directory.
+fn development_identity(args: &NodeArgs) -> Result<Identity, Failure> {
+    let (root, temporary) = match &args.data_dir {
+        Some(data_dir) => (data_dir.join("development-certificates"), None),
+        None => {
+            // Its contents are trusted, so another user must not be able to create it first.
+            let directory =
+                tempfile::Builder::new().prefix("hyperscale-").tempdir().map_err(|error| {
+                    Failure::caused(Exit::Io, "cannot make a directory for certificates", &error)
+                })?;
+            (directory.path().to_owned(), Some(directory))
+        }
+    };
+
+    let certificates = read_or_create(&root, args).map_err(|error| failed(&error))?;
+    Ok(Identity { certificates: Some(certificates), _directory: temporary })
+}
+
+/// Creates a CA with one certificate for this node and one for workers, unless an earlier start has
+/// done so. Tells the user where the workers' certificate is.
+fn read_or_create(root: &Path, args: &NodeArgs) -> Result<Certificates, NodeError> {
+    let ca = root.join("ca");
+    let node = root.join("node");
+    let worker = root.join("worker");
+
+    if !ca.join("ca.pem").exists() {
+        make_authority(&ca, &args.cluster)?;
+        make_node(&ca, &node, &args.cluster, &args.datacenter, &ALL_ROLES, VALIDITY)?;
+        make_node(&ca, &worker, &args.cluster, &args.datacenter, &[Role::Worker], VALIDITY)?;
+    }
+    let certificates = Certificates::read(&node)?;
+
+    say(&format!(
+        "using development certificates: workers join with --certs {}; for production, create \
+         your own with `hyperscale cert`",
+        worker.display()
+    ));
+    Ok(certificates)
+}

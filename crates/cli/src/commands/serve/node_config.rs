@@ -1,0 +1,116 @@
+//! Converts the flags of a node to its configuration.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use hyperscale_gate::Allowances;
+use hyperscale_model::{DatacenterId, Role};
+use hyperscale_node::{Certificates, NodeConfig, Quota, Retention, Targets, Timers};
+use hyperscale_provision::transcript;
+
+use super::flags::NodeArgs;
+use crate::exit::Failure;
+use crate::nodes::{CONFINED_RUNTIMES, RUNTIMES, capabilities, confined_capabilities};
+use crate::outputs::worker_samples;
+use crate::running::cores;
+
+/// How far ahead a start is scheduled, so that all workers start together.
+const START_MARGIN: Duration = Duration::from_millis(200);
+
+/// Combines the flags with the parts that the caller has validated. `allowances` are the limits on
+/// each client's cores and priority.
+pub(super) fn build(
+    args: &NodeArgs,
+    roles: &BTreeSet<Role>,
+    certificates: Option<Certificates>,
+    timers: Timers,
+    allowances: Allowances,
+) -> Result<NodeConfig, Failure> {
+    // `run --on` sets this variable, to read what a test logs from the worker's standard output.
+    let transcript_key = std::env::var(transcript::KEY).ok();
+    let transcript = transcript_key.map(|key| transcript::to_stdout(&key)).transpose()?;
+
+    Ok(NodeConfig {
+        // The confined runtimes leave out Python, whose code has all permissions of the process.
+        runtimes: if args.allow_python { RUNTIMES } else { CONFINED_RUNTIMES },
+        capabilities: if args.allow_python { capabilities } else { confined_capabilities },
+        protocols: hyperscale_protocols::ALL,
+        name: args.name.clone().unwrap_or_else(host_name),
+        roles: roles.clone(),
+        listen: args.listen,
+        advertise: args.advertise.clone(),
+        join: args.join.clone(),
+        peers: args.peers.clone(),
+        gates: args.gates.clone(),
+        is_spare: args.start_as == "spare",
+        has_fixed_voters: args.voters == "fixed",
+        certificates,
+        cluster: args.cluster.clone(),
+        environment: args.environment.clone(),
+        datacenter: DatacenterId::from(args.datacenter.as_str()),
+        data_dir: args.data_dir.clone(),
+        history: None,
+        retention: Retention { age: args.history, bytes: mib_to_bytes(args.history_mib.into()) },
+        cores: if roles.contains(&Role::Worker) { cores::of(args.cores) } else { 1 },
+        memory: args.memory,
+        container: args.container.clone(),
+        targets: targets(args),
+        plugins: args.allow_plugin.clone(),
+        timers,
+        start_margin: START_MARGIN,
+        otlp: args.otlp_endpoint.clone(),
+        transcript,
+        sampling: worker_samples::sampling(args.samples_dir.clone()),
+        allowances,
+        sizing: args.sharing.sizing(),
+        quota: quota(args),
+    })
+}
+
+/// The host's name without its domain.
+fn host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    name.split('.').next().unwrap_or_default().to_owned()
+}
+
+pub(super) fn timers(args: &NodeArgs) -> Timers {
+    let args = &args.timers;
+    Timers {
+        window: args.window,
+        execution_lease: args.execution_lease,
+        renewal: args.renewal,
+        leader_lease: args.leader_lease,
+        election: args.election,
+        retention: args.retention,
+        drain: args.drain,
+        stop_limit: args.stop_limit,
+        core_silence: args.core_silence,
+        job_silence: args.job_silence,
+        reap_voters_after: args.reap_voters_after,
+    }
+}
+
+/// The addresses to which tests may send load.
+fn targets(args: &NodeArgs) -> Targets {
+    Targets {
+        allow: args.allow_target.clone(),
+        deny: args.deny_target.clone(),
+        own_ports: args.listen.iter().map(SocketAddr::port).collect(),
+        ..Targets::default()
+    }
+}
+
+fn quota(args: &NodeArgs) -> Quota {
+    Quota {
+        vus: args.quota.max_vus,
+        rate: args.quota.max_rate,
+        duration: args.quota.max_duration,
+        jobs: args.quota.max_jobs,
+        data: mib_to_bytes(args.quota.max_data),
+    }
+}
+
+const fn mib_to_bytes(mib: u64) -> u64 {
+    mib << 20
+}
