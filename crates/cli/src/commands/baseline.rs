@@ -1,6 +1,7 @@
 //! `hyperscale baseline`: chooses the run with which later ones are compared.
 
 use hyperscale_api::Run;
+use hyperscale_model::JobId;
 use hyperscale_results::{Annotation, AnnotationContent, plain};
 
 use crate::console::print::say;
@@ -24,24 +25,34 @@ pub(crate) struct BaselineArgs {
 
 pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
     let job = history::named(&args.job, &args.gate).await?;
-    let history = history::known()?;
-    let run = history.as_ref().map(|history| history.run(job)).transpose();
-    let run = run.map_err(|error| history::unreadable(&error))?.flatten();
-    let (name, scope) = match (history, run) {
-        (Some(history), Some(Run { name, .. })) => {
-            let what = AnnotationContent::Baseline { name: name.clone() };
-            let mark = Annotation { job, by: "local".into(), at: history::now(), what };
-            history.mark(&mark).map_err(|error| history::unreadable(&error))?;
-            (name, "on this machine")
-        }
-        _ => {
-            let api = gate::api(&args.gate);
-            let path = format!("/jobs/{job}/baseline");
-            let run: Run =
-                api.post(&path, &serde_json::json!({})).await.map_err(|error| refused(&error))?;
-            (run.name, "in this cluster")
-        }
+    let (name, scope) = match mark_locally(job)? {
+        Some(name) => (name, "on this machine"),
+        None => (mark_at_gate(job, &args.gate).await?, "in this cluster"),
     };
+
     say(&plain(&format!("runs of {name} {scope} are compared with {job} from now on")));
     Ok(Exit::Passed)
+}
+
+/// Makes a run the baseline of its test, and returns the test's name. Returns `None` if the history
+/// of this machine does not have the run.
+fn mark_locally(job: JobId) -> Result<Option<String>, Failure> {
+    let Some(history) = history::known()? else { return Ok(None) };
+    let Some(run) = history.run(job).map_err(|error| history::unreadable(&error))? else {
+        return Ok(None);
+    };
+
+    let what = AnnotationContent::Baseline { name: run.name.clone() };
+    let annotation = Annotation { job, by: "local".into(), at: history::now(), what };
+    history.mark(&annotation).map_err(|error| history::unreadable(&error))?;
+    Ok(Some(run.name))
+}
+
+/// Makes a run the baseline of its test in a cluster, and returns the test's name.
+async fn mark_at_gate(job: JobId, gate: &GateArgs) -> Result<String, Failure> {
+    let api = gate::api(gate);
+    let path = format!("/jobs/{job}/baseline");
+    let run: Run =
+        api.post(&path, &serde_json::json!({})).await.map_err(|error| refused(&error))?;
+    Ok(run.name)
 }

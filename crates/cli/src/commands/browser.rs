@@ -25,21 +25,23 @@ pub(crate) enum BrowserCommand {
 
 pub(crate) async fn browser(command: BrowserCommand) -> Result<Exit, Failure> {
     let BrowserCommand::Setup { browser } = command;
-    let absolute = |given: PathBuf| {
-        std::path::absolute(&given).ok().filter(|path| path.is_file()).ok_or_else(|| {
-            let message =
-                format!("`{}` is not a file; give the path of the browser", given.display());
-            Failure::new(Exit::Invalid, message)
-        })
-    };
-    let executable = browser.or_else(installed).map(absolute).transpose()?;
+    let executable = browser.or_else(installed).map(absolute_executable).transpose()?;
+
     let setup = tokio::task::LocalSet::new().run_until(set_up(executable)).await;
     let Setup { directory, executable, sandbox, version, .. } =
         setup.map_err(|why| Failure::new(Exit::Io, format!("cannot set up browsers: {why}")))?;
+
     let name = executable.map_or_else(|| "Chromium".to_owned(), |path| path.display().to_string());
     say(&format!("{name} {version} starts; browsers are set up in {}", directory.display()));
     if !sandbox {
         say("Chromium's sandbox does not work for this user, so run only tests that you trust");
     }
     Ok(Exit::Passed)
+}
+
+fn absolute_executable(given: PathBuf) -> Result<PathBuf, Failure> {
+    std::path::absolute(&given).ok().filter(|path| path.is_file()).ok_or_else(|| {
+        let message = format!("`{}` is not a file; give the path of the browser", given.display());
+        Failure::new(Exit::Invalid, message)
+    })
 }

@@ -68,15 +68,15 @@ pub(crate) enum CertCommand {
 }
 
 pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
-    let written: PathBuf = match command {
+    let written_path: PathBuf = match command {
         CertCommand::Init { out, cluster } => {
             make_authority(&out, &cluster).map_err(|error| failed(&error.into()))?;
             out
         }
         CertCommand::Node { ca, out, roles, datacenter, cluster, days } => {
             let roles: Vec<Role> = roles.iter().filter_map(|name| role(name)).collect();
-            let valid = DAY * days;
-            make_node(&ca, &out, &cluster, &datacenter, &roles, valid)
+            let validity = DAY * days;
+            make_node(&ca, &out, &cluster, &datacenter, &roles, validity)
                 .map_err(|error| failed(&error.into()))?;
             out
         }
@@ -90,6 +90,7 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
         }
         CertCommand::Kubernetes(args) => return super::block_on(kubernetes::create_missing(*args)),
     };
-    announce(&format!("written to {}", written.display()));
+
+    announce(&format!("written to {}", written_path.display()));
     Ok(Exit::Passed)
 }

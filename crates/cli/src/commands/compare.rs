@@ -50,43 +50,70 @@ pub(crate) struct CompareArgs {
     pub(crate) gate: GateArgs,
 }
 
+impl CompareArgs {
+    fn second_run(&self) -> &str {
+        self.after.as_deref().unwrap_or("last")
+    }
+
+    fn names_file(&self) -> bool {
+        self.before.as_deref().is_some_and(|before| is_file(before) || is_file(self.second_run()))
+    }
+
+    /// Whether an inconclusive comparison fails the command, even without `--check`.
+    fn is_strict(&self) -> bool {
+        self.names_file() || self.tolerance.is_some()
+    }
+}
+
 pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
-    let (before, after) = (args.before.as_deref(), args.after.as_deref().unwrap_or("last"));
-    let with_file = before.filter(|before| is_file(before) || is_file(after));
-    let is_strict = with_file.is_some() || args.tolerance.is_some();
-    let mut comparison = match with_file {
-        Some(before) => {
-            let (before, after) =
-                (stored(before, &args.gate).await?, stored(after, &args.gate).await?);
-            hyperscale_results::compare::compare(before.side(), after.side(), args.tolerance, &[])
-        }
-        None => match (of_jobs(before, after, &args).await?, before) {
-            (Some(comparison), _) => comparison,
-            (None, Some(before)) => {
-                let message = format!(
-                    "the runs `{before}` and `{after}` are not both in the same history; \
-                     `hyperscale history` lists the stored runs"
-                );
-                return Err(Failure::new(Exit::Invalid, message));
-            }
-            (None, None) => {
-                let exit = if is_strict { Exit::Inconclusive } else { Exit::Invalid };
-                return Err(Failure::new(exit, explain_missing_baseline(after, &args.gate).await?));
-            }
-        },
-    };
+    let mut comparison = compare_runs(&args).await?;
     hyperscale_results::compare::accept(&mut comparison, &args.accept.accept);
+
     if args.output == "json" {
         print_json(&comparison)?;
     } else {
         comparison.in_words().lines().try_for_each(|line| print(&plain(line)))?;
     }
+
     Ok(match comparison {
         Comparison { is_worse: true, .. } if args.check => Exit::ThresholdFailed,
-        Comparison { inconclusive: Some(_), .. } if is_strict => Exit::Inconclusive,
+        Comparison { inconclusive: Some(_), .. } if args.is_strict() => Exit::Inconclusive,
+        // The comparison is inconclusive in a way that could hide a regression.
         _ if args.check && comparison.is_alarming() => Exit::Inconclusive,
         _ => Exit::Passed,
     })
+}
+
+/// Compares the two runs directly if one is a file. Otherwise their history compares them.
+async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
+    let before = args.before.as_deref();
+    let after = args.second_run();
+
+    if let Some(before) = before
+        && args.names_file()
+    {
+        let before = load_run(before, &args.gate).await?;
+        let after = load_run(after, &args.gate).await?;
+        return Ok(hyperscale_results::compare::compare(
+            before.side(),
+            after.side(),
+            args.tolerance,
+            &[],
+        ));
+    }
+    if let Some(comparison) = compare_in_history(before, after, args).await? {
+        return Ok(comparison);
+    }
+
+    if let Some(before) = before {
+        let message = format!(
+            "the runs `{before}` and `{after}` are not both in the same history; \
+             `hyperscale history` lists the stored runs"
+        );
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+    let exit = if args.is_strict() { Exit::Inconclusive } else { Exit::Invalid };
+    Err(Failure::new(exit, explain_missing_baseline(after, &args.gate).await?))
 }
 
 /// An argument that neither exists nor looks like a path is treated as a job ID, even if mistyped.
@@ -96,7 +123,7 @@ fn is_file(argument: &str) -> bool {
 }
 
 /// A run from a file, the history of this machine, or a gate.
-async fn stored(argument: &str, gate: &GateArgs) -> Result<StoredRun, Failure> {
+async fn load_run(argument: &str, gate: &GateArgs) -> Result<StoredRun, Failure> {
     if is_file(argument) {
         return result_file::read(Path::new(argument));
     }
@@ -108,7 +135,9 @@ async fn stored(argument: &str, gate: &GateArgs) -> Result<StoredRun, Failure> {
     Ok(StoredRun::Result(result.into()))
 }
 
-async fn of_jobs(
+/// Asks the history that stores `after` for a comparison. Without `before`, the history chooses the
+/// baseline. Returns `None` if it has no such run.
+async fn compare_in_history(
     before: Option<&str>,
     after: &str,
     args: &CompareArgs,
@@ -118,6 +147,7 @@ async fn of_jobs(
         Some(before) => Some(history::named(before, &args.gate).await?),
         None => None,
     };
+
     match history::with_run(after)? {
         Some(history) => history
             .compare(before, after, args.tolerance)

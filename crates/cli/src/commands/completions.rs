@@ -1,4 +1,4 @@
-//! `hyperscale completions`.
+//! `hyperscale completions`: prints the completion script for a shell.
 
 use std::io::Write as _;
 

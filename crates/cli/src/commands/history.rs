@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use hyperscale_api::{Page, Query, Run};
+use hyperscale_client::Api;
+use hyperscale_history::History;
 use hyperscale_results::{RunOutcome, plain, pluralize, share, utc};
 
 use crate::console::print::{print, print_json, say};
@@ -57,71 +59,106 @@ pub(crate) struct HistoryArgs {
     pub(crate) output: String,
 }
 
-fn outcome(text: &str) -> Result<RunOutcome, String> {
-    RunOutcome::named(text).ok_or_else(|| {
-        let known = RunOutcome::ALL.map(RunOutcome::as_str).join(", ");
-        format!("expected one of {known}")
-    })
+#[derive(Debug, thiserror::Error)]
+#[error("expected one of {}", RunOutcome::ALL.map(RunOutcome::as_str).join(", "))]
+struct UnknownOutcome;
+
+fn outcome(text: &str) -> Result<RunOutcome, UnknownOutcome> {
+    RunOutcome::named(text).ok_or(UnknownOutcome)
 }
 
 pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
-    let mut query = Query {
-        test: args.test,
-        outcome: args.outcome,
-        find: args.find,
-        before: None,
-        limit: Some(args.last),
-    };
-    // The variable must not keep `--open` from working, so clap cannot check this.
-    let is_named = args.gate.is_some() && args.gate != std::env::var("HYPERSCALE_GATE").ok();
-    if is_named && (args.open || args.local) {
+    // The flag `--gate` conflicts with these flags, but its variable does not. Clap would reject both.
+    let has_gate_flag = args.gate.is_some() && args.gate != std::env::var("HYPERSCALE_GATE").ok();
+    if has_gate_flag && (args.open || args.local) {
         let flag = if args.open { "--open" } else { "--local" };
         return Err(Failure::new(Exit::Invalid, format!("'{flag}' cannot be used with '--gate'")));
     }
     if args.open {
-        let history = history::known()?
-            .ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run here yet"))?;
-        let local = Local::start(1, Some(history), None).await?;
-        local.open("index.html");
-        signals::until_stopped().await?;
-        local.stop()?;
-        return Ok(Exit::Passed);
+        return open_web_ui().await;
     }
-    let api = args.gate.filter(|gates| !args.local && !gates.is_empty()).map(|gates| {
-        let gate = gates.split(',').map(str::to_owned).collect();
-        gate::api(&GateArgs {
-            gate,
-            gate_ca: args.gate_ca,
-            api_token: args.api_token,
-            reconnect_for: Duration::ZERO,
-        })
-    });
-    let here = if api.is_none() { history::known()? } else { None };
-    let mut page = Page::default();
-    // The API limits the size of a page.
-    loop {
-        let next = match (&api, &here) {
-            (Some(api), _) => api.history(&query).await.map_err(|error| refused(&error))?,
-            (None, Some(history)) => {
-                history.list(&query).map_err(|error| history::unreadable(&error))?
-            }
-            (None, None) => Page::default(),
-        };
-        let shown = std::mem::take(&mut page.runs);
-        page = Page { runs: [shown, next.runs].concat(), ..next };
-        query.before = page.runs.last().map(|run| run.job);
-        query.limit = Some(args.last.saturating_sub(page.runs.len()));
-        if !page.has_more || query.limit == Some(0) {
-            break;
-        }
-    }
+
+    let page = list_runs(&args).await?;
     if args.output == "json" {
         print_json(&page.runs)?;
-        return Ok(Exit::Passed);
+    } else {
+        print_runs(&page)?;
     }
+    Ok(Exit::Passed)
+}
+
+/// Serves this machine's history from a gate within this process, until Ctrl-C.
+async fn open_web_ui() -> Result<Exit, Failure> {
+    let history =
+        history::known()?.ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run here yet"))?;
+    let local = Local::start(1, Some(history), None).await?;
+    local.open("index.html");
+
+    signals::until_stopped().await?;
+    local.stop()?;
+    Ok(Exit::Passed)
+}
+
+/// The history whose runs are listed.
+enum RunSource {
+    Gate(Api),
+    Local(History),
+    /// Nothing has run on this machine.
+    Empty,
+}
+
+impl RunSource {
+    fn open(args: &HistoryArgs) -> Result<Self, Failure> {
+        let gates = args.gate.as_deref().unwrap_or_default();
+        if args.local || gates.is_empty() {
+            return Ok(history::known()?.map_or(Self::Empty, Self::Local));
+        }
+
+        Ok(Self::Gate(gate::api(&GateArgs {
+            gate: gates.split(',').map(str::to_owned).collect(),
+            gate_ca: args.gate_ca.clone(),
+            api_token: args.api_token.clone(),
+            reconnect_for: Duration::ZERO,
+        })))
+    }
+
+    async fn fetch_page(&self, query: &Query) -> Result<Page, Failure> {
+        match self {
+            Self::Gate(api) => api.history(query).await.map_err(|error| refused(&error)),
+            Self::Local(history) => {
+                history.list(query).map_err(|error| history::unreadable(&error))
+            }
+            Self::Empty => Ok(Page::default()),
+        }
+    }
+}
+
+/// Returns up to `--last` matching runs. The size of a page is limited, so this may join several.
+async fn list_runs(args: &HistoryArgs) -> Result<Page, Failure> {
+    let source = RunSource::open(args)?;
+    let mut runs: Vec<Run> = Vec::new();
+    loop {
+        let query = Query {
+            test: args.test.clone(),
+            outcome: args.outcome,
+            find: args.find.clone(),
+            before: runs.last().map(|run| run.job),
+            limit: Some(args.last - runs.len()),
+        };
+        let page = source.fetch_page(&query).await?;
+
+        runs.extend(page.runs);
+        if !page.has_more || runs.len() >= args.last {
+            return Ok(Page { runs, ..page });
+        }
+    }
+}
+
+fn print_runs(page: &Page) -> Result<(), Failure> {
     for run in &page.runs {
-        print(&line(run))?;
+        print(&run_line(run))?;
     }
+
     match page.runs.len() {
         0 if page.counts.total() == 0 => say("nothing has run here yet"),
         0 => say("no runs match"),
@@ -130,15 +167,16 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
         }
         _ => {}
     }
-    Ok(Exit::Passed)
+    Ok(())
 }
 
-fn line(run: &Run) -> String {
-    // To the minute: `2026-11-24 02:09`.
-    let started = run.started.map_or_else(|| "-".to_owned(), |at| utc(at.as_millis()));
-    let started = started.char_indices().nth(16).map_or(&*started, |(end, _)| &started[..end]);
+fn run_line(run: &Run) -> String {
+    let timestamp = run.started.map_or_else(|| "-".to_owned(), |at| utc(at.as_millis()));
+    let started: String = timestamp.chars().take("YYYY-MM-DD HH:MM".len()).collect();
+
     let Run { job, name, outcome, .. } = run;
-    let (requests, failed) = (pluralize(run.requests, "request"), share(run.failed, run.requests));
+    let requests = pluralize(run.requests, "request");
+    let failed = share(run.failed, run.requests);
     let baseline = if run.is_baseline { ", baseline" } else { "" };
     let outcome = outcome.as_str();
     plain(&format!("{job}  {started}  {outcome:<8}  {name}  {requests}, {failed} failed{baseline}"))

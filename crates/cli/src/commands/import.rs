@@ -39,43 +39,59 @@ pub(crate) struct ImportArgs {
 }
 
 pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
-    args.flags.check(!args.keep)?;
-    let bytes = read(&args.file)?;
-    let environment = args.postman_env.as_deref().map(|path| {
-        let bytes = read(path)?;
-        let decoded = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| {
-            Failure::caused(Exit::Invalid, &format!("cannot read {}", path.display()), &error)
-        })?;
-        Ok::<_, Failure>(decoded.text.to_string())
-    });
+    let writes_test_file = !args.keep;
+    args.flags.check(writes_test_file)?;
+
+    let replay = if args.sessions { Replay::Sessions } else { Replay::Lines };
     let input = Input {
         name: &args.file.display().to_string(),
-        bytes,
-        environment: environment.transpose()?,
-        replay: args.replay.then_some(if args.sessions { Replay::Sessions } else { Replay::Lines }),
+        bytes: read_bytes(&args.file)?,
+        environment: args.postman_env.as_deref().map(read_text).transpose()?,
+        replay: args.replay.then_some(replay),
         directory: Some(crate::input::importing::directory_of(&args.file)),
     };
-    match args.keep {
-        true => Box::pin(verify_kept(input, &args.flags)).await,
-        false => Box::pin(import_to_file(input, &args.flags)).await,
+
+    if writes_test_file {
+        Box::pin(import_to_file(input, &args.flags)).await
+    } else {
+        Box::pin(verify_kept(input, &args.flags)).await
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let (mut bytes, limit) = (Vec::new(), INPUT_BYTES_MAX as u64);
-    let size = match path == Path::new("-") {
-        true => std::io::stdin().take(limit + 1).read_to_end(&mut bytes).map(|size| size as u64),
-        false => std::fs::File::open(path).and_then(|file| match file.metadata()?.len() {
-            size if size > limit => Ok(size),
-            _ => Ok(file.take(limit + 1).read_to_end(&mut bytes)? as u64),
-        }),
-    };
-    let shown = path.display();
-    if size.map_err(|error| Failure::caused(Exit::Io, &format!("cannot read {shown}"), &error))?
-        > limit
-    {
-        let message = format!("{shown} is larger than {} GiB; import a part of it", limit >> 30);
-        return Err(Failure::new(Exit::Invalid, message));
+fn read_text(path: &Path) -> Result<String, Failure> {
+    let bytes = read_bytes(path)?;
+    let decoded = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| {
+        Failure::caused(Exit::Invalid, &format!("cannot read {}", path.display()), &error)
+    })?;
+    Ok(decoded.text.to_string())
+}
+
+fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    let name = path.display();
+    match read_at_most(path, INPUT_BYTES_MAX as u64) {
+        Ok(Some(bytes)) => Ok(bytes),
+        Ok(None) => {
+            let limit_gib = INPUT_BYTES_MAX >> 30;
+            let message = format!("{name} is larger than {limit_gib} GiB; import a part of it");
+            Err(Failure::new(Exit::Invalid, message))
+        }
+        Err(error) => Err(Failure::caused(Exit::Io, &format!("cannot read {name}"), &error)),
     }
-    Ok(bytes)
+}
+
+/// Reads a file, or standard input for `-`. Returns `None` if it has more than `limit` bytes.
+fn read_at_most(path: &Path, limit: u64) -> std::io::Result<Option<Vec<u8>>> {
+    // A pipe has no known size, so one more byte is read to find out whether it is too large.
+    let mut bytes = Vec::new();
+    if path == Path::new("-") {
+        std::io::stdin().take(limit + 1).read_to_end(&mut bytes)?;
+    } else {
+        let file = std::fs::File::open(path)?;
+        if file.metadata()?.len() > limit {
+            return Ok(None);
+        }
+        file.take(limit + 1).read_to_end(&mut bytes)?;
+    }
+
+    Ok((bytes.len() as u64 <= limit).then_some(bytes))
 }

@@ -1,5 +1,7 @@
 //! `hyperscale jobs`: lists the jobs of a gate, and pauses, resumes, or scales them.
 
+use std::collections::BTreeMap;
+
 use hyperscale_api::{JobView, Steering};
 use hyperscale_model::WallTime;
 
@@ -68,20 +70,27 @@ pub(crate) async fn jobs(args: JobsArgs) -> Result<Exit, Failure> {
         Some(JobsCommand::Pause(JobArgs { job, list })) => steer(&list, &job, paused(true)).await,
         Some(JobsCommand::Resume(JobArgs { job, list })) => steer(&list, &job, paused(false)).await,
         Some(JobsCommand::Scale(ScaleArgs { job, scales, list })) => {
-            let scale = scales.iter().map(|scale| {
-                let pair = scale.rsplit_once('=').filter(|(workflow, _)| !workflow.is_empty());
-                let (workflow, amount) = pair.ok_or_else(|| {
-                    let message = format!("invalid amount `{scale}`; expected WORKFLOW=AMOUNT");
-                    Failure::new(Exit::Invalid, &message)
-                })?;
-                Ok((workflow.to_owned(), amount.to_owned()))
-            });
-            let scale = scale.collect::<Result<_, Failure>>()?;
+            let scale = parse_scales(&scales)?;
             steer(&list, &job, Steering { scale, ..Steering::default() }).await
         }
     }
 }
 
+/// Returns the amount of load for each workflow. The gate parses the amounts.
+fn parse_scales(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let mut amounts = BTreeMap::new();
+    for argument in arguments {
+        let pair = argument.rsplit_once('=').filter(|(workflow, _)| !workflow.is_empty());
+        let Some((workflow, amount)) = pair else {
+            let message = format!("invalid amount `{argument}`; expected WORKFLOW=AMOUNT");
+            return Err(Failure::new(Exit::Invalid, message));
+        };
+        amounts.insert(workflow.to_owned(), amount.to_owned());
+    }
+    Ok(amounts)
+}
+
+/// Pauses, resumes or scales a job, and prints its status.
 async fn steer(args: &ListArgs, job: &str, steering: Steering) -> Result<Exit, Failure> {
     let path = format!("/jobs/{}/steer", gate::job_id(job)?);
     let job: JobView =
@@ -106,13 +115,14 @@ async fn list(args: ListArgs, all: bool) -> Result<Exit, Failure> {
         print_json(&jobs)?;
         return Ok(Exit::Passed);
     }
-    let known = jobs.len();
+
+    let total = jobs.len();
     let shown = if all { jobs } else { without_old(jobs) };
     for job in &shown {
         print(&job_line::of(job))?;
     }
-    if shown.len() < known {
-        say(&format!("{} older jobs: --all lists them", known - shown.len()));
+    if shown.len() < total {
+        say(&format!("{} older jobs: --all lists them", total - shown.len()));
     }
     Ok(Exit::Passed)
 }

@@ -32,14 +32,16 @@ pub(crate) struct NewArgs {
 }
 
 pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
-    let Some(name) = &args.template else { return list(args) };
+    let Some(name) = &args.template else { return list_templates(args) };
+
     // New users often pass a file name instead of a template: use the smallest template.
     if name.ends_with(".yaml") || name.ends_with(".yml") {
-        return write(TEMPLATES[0].text, Path::new(name));
+        return create_test_file(TEMPLATES[0].text, Path::new(name));
     }
     if is_locustfile(name) {
-        return write(hyperscale_locust::TEMPLATE, Path::new(name));
+        return create_test_file(hyperscale_locust::TEMPLATE, Path::new(name));
     }
+
     let Some(template) = TEMPLATES.iter().find(|template| template.name == name) else {
         let names = TEMPLATES.iter().map(|template| template.name);
         let hint = match nearest(name, names.clone()) {
@@ -48,14 +50,15 @@ pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
         };
         return Err(Failure::new(Exit::Invalid, format!("unknown template `{name}`; {hint}")));
     };
+
     let Some(path) = &args.file else {
         print(template.text.trim_end())?;
         return Ok(Exit::Passed);
     };
-    write(template.text, path)
+    create_test_file(template.text, path)
 }
 
-fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
+fn create_test_file(text: &str, path: &Path) -> Result<Exit, Failure> {
     let written = std::fs::OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -69,6 +72,7 @@ fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
         }
         _ => Failure::caused(Exit::Io, &format!("cannot write {shown}"), &error),
     })?;
+
     if !is_locustfile(&path.to_string_lossy()) {
         write_schema_beside(path)?;
     }
@@ -76,9 +80,10 @@ fn write(text: &str, path: &Path) -> Result<Exit, Failure> {
     Ok(Exit::Passed)
 }
 
-fn list(args: &NewArgs) -> Result<Exit, Failure> {
+fn list_templates(args: &NewArgs) -> Result<Exit, Failure> {
     if args.output == "json" {
-        let all: Vec<_> = (TEMPLATES.iter())
+        let all: Vec<_> = TEMPLATES
+            .iter()
             .map(|template| json!({ "name": template.name, "about": template.about }))
             .collect();
         print_json(&all)?;

@@ -17,38 +17,54 @@ pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
         print_json(&nodes)?;
         return Ok(Exit::Passed);
     }
+
     let cluster: ClusterView =
         gate::api(&args.gate).get("/cluster").await.map_err(|error| refused(&error))?;
     for view in &nodes {
-        let place = view.datacenter.as_ref().map_or("-", |datacenter| datacenter.as_str());
-        let cores = match view.cores {
-            0 => String::new(),
-            cores if view.load.lost => {
-                format!("{cores} cores, {} s ago", view.load.silent_ms / 1_000)
-            }
-            cores => format!("{} of {cores} cores free", view.free_cores),
-        };
-        let state = if view.load.lost { "lost" } else { state_of(view.state) };
-        let signals = view.load.signals;
-        let stale = match signals {
-            _ if !view.is_fresh => " (stale)",
-            _ if cluster.is_spare(view.node) => " (spare)",
-            _ if !signals.alive || view.state == NodeState::Draining => "",
-            _ if !signals.progress => " (no progress)",
-            _ if !signals.ready => " (not ready)",
-            _ => "",
-        };
-        let NodeView { node, role, software, name, .. } = view;
-        let line = format!(
-            "{node}  {name:<20} {role:<8} {place:<16} {state:<10} {cores:<20} {software}{stale}",
-            role = role.as_str()
-        );
-        print(&plain(line.trim_end()))?;
+        print(&plain(node_line(view, &cluster).trim_end()))?;
     }
     Ok(Exit::Passed)
 }
 
-const fn state_of(state: NodeState) -> &'static str {
+fn node_line(view: &NodeView, cluster: &ClusterView) -> String {
+    let NodeView { node, software, name, .. } = view;
+    let role = view.role.as_str();
+    let datacenter = view.datacenter.as_ref().map_or("-", |datacenter| datacenter.as_str());
+
+    // A worker is lost if it has disappeared without draining.
+    let state = if view.load.lost { "lost" } else { state_name(view.state) };
+    let cores = match view.cores {
+        0 => String::new(),
+        cores if view.load.lost => format!("{cores} cores, {} s ago", view.load.silent_ms / 1_000),
+        cores => format!("{} of {cores} cores free", view.free_cores),
+    };
+
+    let remark = remark(view, cluster);
+    format!(
+        "{node}  {name:<20} {role:<8} {datacenter:<16} {state:<10} {cores:<20} {software}{remark}"
+    )
+}
+
+/// Returns the most important fact about a node that its state does not show.
+fn remark(view: &NodeView, cluster: &ClusterView) -> &'static str {
+    let signals = view.load.signals;
+    if !view.is_fresh {
+        " (stale)"
+    } else if cluster.is_spare(view.node) {
+        " (spare)"
+    } else if !signals.alive || view.state == NodeState::Draining {
+        // The state already explains why the node takes no work.
+        ""
+    } else if !signals.progress {
+        " (no progress)"
+    } else if !signals.ready {
+        " (not ready)"
+    } else {
+        ""
+    }
+}
+
+const fn state_name(state: NodeState) -> &'static str {
     match state {
         NodeState::Leading => "leading",
         NodeState::Following => "following",

@@ -49,6 +49,7 @@ pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
+
     let assumptions = Assumptions::new(args.latency, cores::of(args.load.cores));
     let mut outline = outline_with(&compiled.plan, assumptions, &|workflow| {
         compiled.estimate_iteration(workflow)
@@ -61,7 +62,7 @@ pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
     if args.output == "json" {
         print_json(&PlanOutput { outline, uploads })?
     } else {
-        print(&(shown(&outline) + &upload_lines(&uploads)))?
+        print(&(outline_text(&outline) + &upload_lines(&uploads)))?
     }
     Ok(Exit::Passed)
 }
@@ -71,11 +72,11 @@ pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
     clippy::cast_sign_loss,
     reason = "small and not negative"
 )]
-fn whole(value: f64) -> u64 {
+fn round_to_integer(value: f64) -> u64 {
     value.round().max(0.0) as u64
 }
 
-fn time(ms: u64) -> String {
+fn duration_text(ms: u64) -> String {
     let seconds = ms / 1_000;
     match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
         (0, 0, 0) if ms > 0 => format!("{ms}ms"),
@@ -88,34 +89,42 @@ fn time(ms: u64) -> String {
     }
 }
 
-fn about(estimate: Estimate) -> String {
+/// Formats a count, with `~` unless it is exact.
+fn estimate_text(estimate: Estimate) -> String {
     let sign = if estimate.exact { "" } else { "~" };
     format!("{sign}{}", count(estimate.count))
 }
 
-fn of_about(estimate: Estimate, noun: &str) -> String {
+fn estimate_with_noun(estimate: Estimate, noun: &str) -> String {
     let sign = if estimate.exact { "" } else { "~" };
     format!("{sign}{}", pluralize(estimate.count, noun))
 }
 
+/// Describes the load over time. The workflow's `line` has the points of its load curve.
 fn load_profile(workflow: &WorkflowOutline) -> String {
-    let value = |point: &Point| match (point.rate, point.vus) {
+    let points = &workflow.line;
+    if workflow.executor == "replay" {
+        let peak = points.iter().filter_map(|point| point.rate).fold(0.0, f64::max);
+        return format!("as recorded, up to {}", hyperscale_results::rate(peak));
+    }
+
+    let is_constant = points.windows(2).all(|pair| load_text(&pair[0]) == load_text(&pair[1]));
+    if is_constant && let Some(first) = points.first() {
+        return load_text(first);
+    }
+
+    let stages = points
+        .iter()
+        .map(|point| format!("{} at +{}", load_text(point), duration_text(point.at_ms)));
+    stages.collect::<Vec<_>>().join(", ")
+}
+
+fn load_text(point: &Point) -> String {
+    match (point.rate, point.vus) {
         (Some(rate), _) => format!("{rate}/s"),
         (None, Some(1)) => "1 VU".to_owned(),
         (None, Some(vus)) => format!("{} VUs", count(u64::from(vus))),
         (None, None) => String::new(),
-    };
-    let is_flat = workflow.line.windows(2).all(|pair| value(&pair[0]) == value(&pair[1]));
-    match workflow.line.first() {
-        _ if workflow.executor == "replay" => {
-            let peak = workflow.line.iter().filter_map(|point| point.rate).fold(0.0, f64::max);
-            format!("as recorded, up to {}", hyperscale_results::rate(peak))
-        }
-        Some(first) if is_flat => value(first),
-        _ => {
-            let at = |point: &Point| format!("{} at +{}", value(point), time(point.at_ms));
-            workflow.line.iter().map(at).collect::<Vec<_>>().join(", ")
-        }
     }
 }
 
@@ -125,7 +134,10 @@ fn order_line(outline: &Outline) -> String {
     for name in &outline.order {
         let workflow = outline.workflows.iter().find(|workflow| workflow.name == *name);
         let after = workflow.map(|workflow| workflow.after.as_slice()).unwrap_or_default();
-        let round_of = |needed: &String| rounds.iter().position(|r| r.contains(&needed.as_str()));
+
+        // A workflow starts one round after the last of its dependencies.
+        let round_of =
+            |needed: &String| rounds.iter().position(|round| round.contains(&needed.as_str()));
         let round = after.iter().filter_map(round_of).max().map_or(0, |last| last + 1);
         if round == rounds.len() {
             rounds.push(Vec::new());
@@ -148,45 +160,65 @@ fn upload_lines(uploads: &[Upload]) -> String {
     lines
 }
 
-fn shown(outline: &Outline) -> String {
+/// Formats the totals, then each workflow in start order, then what applies to the whole test.
+fn outline_text(outline: &Outline) -> String {
     let mut lines = vec![format!(
         "{}: {}, {}, at most {} (deadline {})",
         outline.name,
         pluralize(outline.workflows.len() as u64, "workflow"),
-        of_about(outline.requests, "request"),
-        time(outline.planned_ms),
-        time(outline.deadline_ms)
+        estimate_with_noun(outline.requests, "request"),
+        duration_text(outline.planned_ms),
+        duration_text(outline.deadline_ms)
     )];
     lines.push(format!("order         {}", order_line(outline)));
+
     for name in &outline.order {
-        let Some(workflow) = outline.workflows.iter().find(|workflow| workflow.name == *name)
-        else {
-            continue;
-        };
-        lines.push(String::new());
-        let after = match workflow.after.as_slice() {
-            [] => String::new(),
-            after => format!(", after {}", after.join(" and ")),
-        };
-        lines.push(format!("{name}  ({}{after})", workflow.executor));
-        let latest = if workflow.after.is_empty() { "" } else { " at the latest," };
-        let most = if workflow.ends_early { " at most" } else { "" };
-        lines.push(format!(
-            "  when        +{}{latest} for{most} {}",
-            time(workflow.starts_at_ms),
-            time(workflow.duration_ms)
-        ));
-        lines.push(format!("  load        {}", load_profile(workflow)));
-        lines.push(format!("  VUs         up to {}", count(u64::from(workflow.vus_max))));
-        lines.push(format!(
-            "  iterations  {}, with {} each: {}",
-            about(workflow.iterations),
-            (workflow.requests_per_iteration * 100.0).round() / 100.0,
-            of_about(workflow.requests, "request")
-        ));
-        lines.push(format!("  cores       ~{}", workflow.cores));
+        if let Some(workflow) = outline.workflows.iter().find(|workflow| workflow.name == *name) {
+            lines.push(String::new());
+            push_workflow(&mut lines, workflow);
+        }
     }
+
     lines.push(String::new());
+    push_data_sets(&mut lines, outline);
+    for threshold in &outline.thresholds {
+        lines.push(format!("threshold     {threshold}"));
+    }
+    lines.push(format!("datacenters   {}; split {}", outline.datacenters, outline.split));
+    push_resources(&mut lines, outline);
+    lines.extend(outline.notes.iter().map(|note| format!("! {note}")));
+    lines.join("\n")
+}
+
+fn push_workflow(lines: &mut Vec<String>, workflow: &WorkflowOutline) {
+    let name = &workflow.name;
+    let after = match workflow.after.as_slice() {
+        [] => String::new(),
+        after => format!(", after {}", after.join(" and ")),
+    };
+    lines.push(format!("{name}  ({}{after})", workflow.executor));
+
+    // The workflows that this one waits for can end early, so its start is an upper bound.
+    let latest = if workflow.after.is_empty() { "" } else { " at the latest," };
+    let most = if workflow.ends_early { " at most" } else { "" };
+    lines.push(format!(
+        "  when        +{}{latest} for{most} {}",
+        duration_text(workflow.starts_at_ms),
+        duration_text(workflow.duration_ms)
+    ));
+
+    lines.push(format!("  load        {}", load_profile(workflow)));
+    lines.push(format!("  VUs         up to {}", count(u64::from(workflow.vus_max))));
+    lines.push(format!(
+        "  iterations  {}, with {} each: {}",
+        estimate_text(workflow.iterations),
+        (workflow.requests_per_iteration * 100.0).round() / 100.0,
+        estimate_with_noun(workflow.requests, "request")
+    ));
+    lines.push(format!("  cores       ~{}", workflow.cores));
+}
+
+fn push_data_sets(lines: &mut Vec<String>, outline: &Outline) {
     for data in &outline.data {
         lines.push(format!(
             "data          {}: {}, {}",
@@ -196,16 +228,17 @@ fn shown(outline: &Outline) -> String {
         ));
         lines.extend(data.detected.iter().map(|form| format!("              {}", plain(form))));
     }
-    for threshold in &outline.thresholds {
-        lines.push(format!("threshold     {threshold}"));
-    }
-    lines.push(format!("datacenters   {}; split {}", outline.datacenters, outline.split));
+}
+
+/// Adds the cores and workers that the test needs, and the assumptions behind all estimates.
+fn push_resources(lines: &mut Vec<String>, outline: &Outline) {
     let Assumptions {
         latency_ms,
         cores_per_worker,
         requests_per_core_and_second: rate,
         users_per_core: users,
     } = outline.assumptions;
+
     lines.push(format!(
         "needs         ~{} at its peak: {} with {}",
         pluralize(u64::from(outline.cores), "core"),
@@ -215,11 +248,9 @@ fn shown(outline: &Outline) -> String {
     lines.push(format!(
         "~ estimated for a request latency of {latency_ms} ms (--latency), and {} requests per \
          second or {} VUs per core",
-        count(whole(rate)),
-        count(whole(users))
+        count(round_to_integer(rate)),
+        count(round_to_integer(users))
     ));
-    lines.extend(outline.notes.iter().map(|note| format!("! {note}")));
-    lines.join("\n")
 }
 
 #[cfg(test)]
@@ -254,7 +285,7 @@ workflows:
     steps: [ { get: /, when: vu.iteration > 3 } ]",
         );
 
-        let text = shown(&outline);
+        let text = outline_text(&outline);
 
         assert!(text.contains("~1 request") && text.contains("! `w` has conditions"), "{text}");
     }
@@ -272,6 +303,6 @@ workflows:
             workflow("admin", "after: [ prepare ],"),
         ));
 
-        assert!(shown(&outline).contains("prepare → browse + admin → cleanup\n"));
+        assert!(outline_text(&outline).contains("prepare → browse + admin → cleanup\n"));
     }
 }

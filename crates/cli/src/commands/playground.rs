@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use hyperscale_playground::{
-    Control, ControlRequest, Kind, PlaygroundState, Shape, WorkerOptions, World, ask, prepare,
+    Control, ControlRequest, Fault, Kind, PlaygroundState, Shape, WorkerOptions, World, ask,
+    prepare,
 };
 
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::flags::values;
+use crate::flags::values::{self, ValueError};
 use crate::system::signals::Signals;
 
 /// Maximum time for all nodes to become ready.
@@ -33,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 pub(crate) struct PlaygroundArgs {
     /// Number of gates: 1, 3 or 5
     #[arg(long = "gates", id = "gate_count", value_name = "N", default_value_t = 3,
-          value_parser = clap::builder::ValueParser::new(odd))]
+          value_parser = clap::builder::ValueParser::new(voter_count))]
     pub(crate) gates: u16,
     /// Number of datacenters
     #[arg(long, value_name = "N", default_value_t = 1,
@@ -41,7 +42,7 @@ pub(crate) struct PlaygroundArgs {
     pub(crate) datacenters: u16,
     /// Managers per datacenter: 1, 3 or 5
     #[arg(long, value_name = "N", default_value_t = 1,
-          value_parser = clap::builder::ValueParser::new(odd))]
+          value_parser = clap::builder::ValueParser::new(voter_count))]
     pub(crate) managers: u16,
     /// Workers per datacenter
     #[arg(long, value_name = "N", default_value_t = 2,
@@ -159,35 +160,38 @@ pub(crate) enum PlaygroundCommand {
 }
 
 /// Parses a number of voters.
-fn odd(text: &str) -> Result<u16, String> {
+fn voter_count(text: &str) -> Result<u16, ValueError> {
     match text {
         "1" => Ok(1),
         "3" => Ok(3),
         "5" => Ok(5),
-        _ => Err("expected 1, 3 or 5".to_owned()),
+        _ => Err(ValueError::Expected("1, 3 or 5")),
     }
 }
 
 pub(crate) async fn playground(args: PlaygroundArgs) -> Result<Exit, Failure> {
-    let Some(command) = args.command else {
-        let shape = Shape {
-            gates: args.gates,
-            datacenters: args.datacenters,
-            managers: args.managers,
-            workers: args.workers,
-            cores: args.cores,
-            takes_all_cores: args.sizing == "all",
-        };
-        let worker_options =
-            WorkerOptions { allows_python: args.allow_python, samples_dir: args.samples_dir };
-        return run(shape, worker_options, &args.place).await;
+    if let Some(command) = args.command {
+        return send_command(command).await;
+    }
+
+    let shape = Shape {
+        gates: args.gates,
+        datacenters: args.datacenters,
+        managers: args.managers,
+        workers: args.workers,
+        cores: args.cores,
+        takes_all_cores: args.sizing == "all",
     };
-    let mut as_json = false;
-    let (place, wish) = match command {
-        PlaygroundCommand::List { place, output } => {
-            as_json = output == "json";
-            (place, ControlRequest::List)
-        }
+    let worker_options =
+        WorkerOptions { allows_python: args.allow_python, samples_dir: args.samples_dir };
+    run(shape, worker_options, &args.place).await
+}
+
+/// Sends a subcommand to the process that runs the playground, and prints its response.
+async fn send_command(command: PlaygroundCommand) -> Result<Exit, Failure> {
+    let as_json = matches!(&command, PlaygroundCommand::List { output, .. } if output == "json");
+    let (place, request) = match command {
+        PlaygroundCommand::List { place, .. } => (place, ControlRequest::List),
         PlaygroundCommand::Kill { name, place } => (place, ControlRequest::Kill { name }),
         PlaygroundCommand::Freeze { name, place } => (place, ControlRequest::Freeze { name }),
         PlaygroundCommand::Thaw { name, place } => (place, ControlRequest::Thaw { name }),
@@ -201,12 +205,12 @@ pub(crate) async fn playground(args: PlaygroundArgs) -> Result<Exit, Failure> {
         }
         PlaygroundCommand::Heal { place } => (place, ControlRequest::Heal),
     };
-    let is_list = matches!(wish, ControlRequest::List);
-    let (text, seen) = ask(&directory(&place)?, &wish).await?;
-    match (is_list, as_json) {
-        (true, true) => print_json(&seen)?,
-        (true, false) => print(&table(&seen))?,
-        (false, _) => print(&text)?,
+
+    let (message, state) = ask(&directory(&place)?, &request).await?;
+    match request {
+        ControlRequest::List if as_json => print_json(&state)?,
+        ControlRequest::List => print(&table(&state))?,
+        _ => print(&message)?,
     }
     Ok(Exit::Passed)
 }
@@ -219,43 +223,53 @@ async fn run(
 ) -> Result<Exit, Failure> {
     let mut signals = Signals::new()?;
     let directory = directory(place)?;
-    prepare(&directory, place.dir.is_none()).await?;
+    let is_temporary = place.dir.is_none();
+    prepare(&directory, is_temporary).await?;
     // Removes the default directory on every exit path.
-    let _removed = place.dir.is_none().then(|| RemoveOnDrop(directory.clone()));
+    let _cleanup = is_temporary.then(|| RemoveOnDrop(directory.clone()));
+
     let mut control = Control::listen(&directory)?;
-    let mut world = World::start(shape, worker_options, &directory).await?;
+    let mut cluster = World::start(shape, worker_options, &directory).await?;
     tokio::select! {
-        ready = tokio::time::timeout(READY_WITHIN, world.until_ready()) => match ready {
+        ready = tokio::time::timeout(READY_WITHIN, cluster.until_ready()) => match ready {
             Ok(ready) => ready?,
-            Err(_late) => return Err(world.not_ready(READY_WITHIN).into()),
+            Err(_timed_out) => return Err(cluster.not_ready(READY_WITHIN).into()),
         },
         () = signals.next() => {
             say("interrupted before the cluster was ready; all nodes are stopped");
             return Ok(Exit::Interrupted);
         }
     }
-    world.write_state()?;
-    print(&introduction(&world.seen(), shape, place.dir.as_deref()))?;
-    let mut look = tokio::time::interval(POLL_INTERVAL);
+
+    cluster.write_state()?;
+    print(&introduction(&cluster.seen(), shape, place.dir.as_deref()))?;
+    serve_commands(&mut cluster, &mut control, &mut signals).await;
+
+    // Dropping the cluster ends its processes. Then the control socket and the state file can go.
+    say("stopping all nodes");
+    drop(cluster);
+    hyperscale_playground::forget(&directory);
+    Ok(Exit::Passed)
+}
+
+/// Executes the subcommands of other processes, and reports nodes that exit, until a signal arrives.
+async fn serve_commands(cluster: &mut World, control: &mut Control, signals: &mut Signals) {
+    let mut exit_checks = tokio::time::interval(POLL_INTERVAL);
     loop {
         tokio::select! {
-            () = signals.next() => break,
-            _ = look.tick() => {
-                for text in world.reap() {
-                    say(&text);
+            () = signals.next() => return,
+            _ = exit_checks.tick() => {
+                for message in cluster.reap() {
+                    say(&message);
                 }
             }
-            asked = control.next() => {
-                let Some((wish, answer)) = asked else { continue };
-                let outcome = world.execute(wish).await;
-                answer.send(outcome.map(|text| (text, world.seen()))).await;
+            received = control.next() => {
+                let Some((request, responder)) = received else { continue };
+                let outcome = cluster.execute(request).await;
+                responder.send(outcome.map(|message| (message, cluster.seen()))).await;
             }
         }
     }
-    say("stopping all nodes");
-    drop(world);
-    hyperscale_playground::forget(&directory);
-    Ok(Exit::Passed)
 }
 
 impl From<hyperscale_playground::Error> for Failure {
@@ -284,72 +298,92 @@ impl Drop for RemoveOnDrop {
 
 /// The playground's directory: `--dir`, or one in the user's state directory.
 fn directory(place: &PlaceArgs) -> Result<PathBuf, Failure> {
-    let own = || {
-        let base = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
-        let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
-        base.or_else(home).map(|base| base.join("hyperscale").join("playground"))
+    let Some(path) = place.dir.clone().or_else(default_directory) else {
+        return Err(Failure::new(
+            Exit::Invalid,
+            "HOME is not set: use --dir to choose a directory",
+        ));
     };
-    let none = || Failure::new(Exit::Invalid, "HOME is not set: use --dir to choose a directory");
-    let path = place.dir.clone().or_else(own).ok_or_else(none)?;
     std::path::absolute(&path)
         .map_err(|error| Failure::caused(Exit::Io, &format!("{}", path.display()), &error))
 }
 
+fn default_directory() -> Option<PathBuf> {
+    let state_home = match std::env::var_os("XDG_STATE_HOME") {
+        Some(path) => PathBuf::from(path),
+        None => PathBuf::from(std::env::var_os("HOME")?).join(".local/state"),
+    };
+    Some(state_home.join("hyperscale").join("playground"))
+}
+
 /// A summary of the cluster, with commands to try.
-fn introduction(seen: &PlaygroundState, shape: Shape, directory: Option<&Path>) -> String {
+fn introduction(playground: &PlaygroundState, shape: Shape, directory: Option<&Path>) -> String {
     let Shape { gates, datacenters, managers, workers, cores, .. } = shape;
-    let many = |count: u32, word: &str| match count {
+    let counted = |count: u32, word: &str| match count {
         1 => format!("1 {word}"),
         _ => format!("{count} {word}s"),
     };
     let mut text = format!(
         "ready: {}, {} with {} and {} each, {} in all\ndata and logs: {}\n\n",
-        many(gates.into(), "gate"),
-        many(datacenters.into(), "datacenter"),
-        many(managers.into(), "manager"),
-        many(workers.into(), "worker"),
-        many(u32::from(datacenters) * u32::from(workers) * cores, "core"),
-        seen.directory.display(),
+        counted(gates.into(), "gate"),
+        counted(datacenters.into(), "datacenter"),
+        counted(managers.into(), "manager"),
+        counted(workers.into(), "worker"),
+        counted(u32::from(datacenters) * u32::from(workers) * cores, "core"),
+        playground.directory.display(),
     );
+
+    // Only gates have an API, and they come first among the nodes.
     let apis: Vec<String> =
-        seen.nodes.iter().filter_map(|node| node.api).map(|api| api.to_string()).collect();
-    for (node, api) in seen.nodes.iter().zip(&apis) {
+        playground.nodes.iter().filter_map(|node| node.api).map(|api| api.to_string()).collect();
+    for (node, api) in playground.nodes.iter().zip(&apis) {
         text.push_str(&format!("  {:<8} http://{api}/api/v1\n", node.name));
     }
+
     let gates = apis.join(",");
-    let place = directory.map_or(String::new(), |path| format!(" --dir {}", path.display()));
+    let dir_flag = directory.map_or(String::new(), |path| format!(" --dir {}", path.display()));
     text.push_str(&format!(
         "\nin another terminal:\n  hyperscale target\n  hyperscale submit http://127.0.0.1:8080 \
          --rate 100/s --duration 1m --watch --gate {gates}\n  hyperscale cluster status --gate {gates}\n"
     ));
-    for what in
+    for example in
         ["list", "kill gate-0", "restart gate-0", "freeze dc-0-worker-0", "cut dc-0", "heal"]
     {
-        text.push_str(&format!("  hyperscale playground {what}{place}\n"));
+        text.push_str(&format!("  hyperscale playground {example}{dir_flag}\n"));
     }
     text.push_str("\nCtrl-C stops the playground");
     text
 }
 
 /// A table of the nodes, followed by the injected network faults.
-fn table(seen: &PlaygroundState) -> String {
+fn table(playground: &PlaygroundState) -> String {
     let mut lines = Vec::new();
-    for node in &seen.nodes {
+    for node in &playground.nodes {
         let pid = node.pid.map_or("-".to_owned(), |pid| pid.to_string());
         let api = node.api.map_or(String::new(), |api| format!("API http://{api}/api/v1"));
         let id = node.node.map_or("-".to_owned(), |id| id.to_string());
-        let (name, state) = (&node.name, node.state.as_str());
+        let name = &node.name;
+        let state = node.state.as_str();
         let line = format!("{name:<18} {id:<21} {state:<8} {pid:>8}  {api}");
         lines.push(line.trim_end().to_owned());
     }
-    for fault in &seen.faults {
-        let parts = [
-            fault.is_cut.then(|| "cut".to_owned()),
-            (fault.delay_ms > 0).then(|| format!("slowed by {} ms", fault.delay_ms)),
-            (fault.loss > 0).then(|| format!("{} % of gossip packets dropped", fault.loss)),
-        ];
-        let what = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
-        lines.push(format!("{} and {}: {what}", fault.between.0, fault.between.1));
-    }
+
+    lines.extend(playground.faults.iter().map(fault_line));
     lines.join("\n")
+}
+
+fn fault_line(fault: &Fault) -> String {
+    let mut effects = Vec::new();
+    if fault.is_cut {
+        effects.push("cut".to_owned());
+    }
+    if fault.delay_ms > 0 {
+        effects.push(format!("slowed by {} ms", fault.delay_ms));
+    }
+    if fault.loss > 0 {
+        effects.push(format!("{} % of gossip packets dropped", fault.loss));
+    }
+
+    let (first, second) = &fault.between;
+    format!("{first} and {second}: {}", effects.join(", "))
 }

@@ -1,17 +1,27 @@
 //! `hyperscale record`: a test file from what the user does in a browser.
+//!
+//! The browser reports its requests over the Chrome DevTools Protocol. A [`Recorder`] turns these
+//! messages into a HAR file, which is then imported like any other.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::SystemTime;
 
 use hyperscale_import::Recorder;
+use tokio::sync::mpsc;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::input::importing::{ImportFlags, Input, import_to_file, is_web_url, write_file};
 use crate::system::browser::installed;
 use crate::system::signals::Signals;
+
+/// How much of the end of the browser's standard error is shown if it does not start.
+const LOG_BYTES_SHOWN: usize = 1_000;
+
+/// Number of the browser's messages that may wait for the recorder.
+const QUEUED_MESSAGES_MAX: usize = 64;
 
 /// Flags of `record`.
 #[derive(Debug, clap::Args)]
@@ -33,55 +43,74 @@ pub(crate) struct RecordArgs {
 }
 
 pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
-    args.flags.check(true)?;
+    // Check all that can be checked first, so that a mistake does not cost the user a recording.
+    let writes_test_file = true;
+    args.flags.check(writes_test_file)?;
     args.save.iter().try_for_each(|path| args.flags.may_write(path))?;
     if !is_web_url(&args.url) {
         let message = format!("`{}` is not a URL; begin it with http:// or https://", args.url);
         return Err(Failure::new(Exit::Invalid, message));
     }
+
     let browser = args.browser.clone().or_else(installed).ok_or_else(|| {
         Failure::new(Exit::Invalid, "found no Chromium, Chrome or Edge; name one with --browser")
     })?;
-    let failed = |error| Failure::caused(Exit::Io, "cannot run the browser", &error);
-    let profile = tempfile::tempdir().map_err(failed)?;
-    let log = profile.path().join("stderr");
+    let profile = tempfile::tempdir().map_err(cannot_run)?;
     let mut signals = Signals::new()?;
-    let mut child = start(&browser, profile.path(), &log).map_err(failed)?;
-    say("recording; close the browser or press Ctrl-C to write the test");
-    let mut recorder = Recorder::new(&args.url);
-    let followed = follow(&mut child, &mut recorder, &mut signals).await;
-    if followed.is_err() {
-        child.kill().map_err(failed)?;
-    }
-    child.wait().map_err(failed)?;
-    followed?;
-    if !recorder.has_begun() {
-        let stderr_text = std::fs::read(log).map_err(failed)?;
-        let stderr_text =
-            String::from_utf8_lossy(&stderr_text[stderr_text.len().saturating_sub(1_000)..]);
-        let advice = match stderr_text.contains("sandbox") {
-            true => {
-                "\nIts sandbox does not work for root or in some containers. Record as an ordinary \
-                     user on a desktop, or save a HAR file in your browser and give it to `hyperscale import`"
-            }
-            false => "",
-        };
-        let message =
-            format!("{} did not start:\n{}{advice}", browser.display(), stderr_text.trim());
-        return Err(Failure::new(Exit::Io, message));
-    }
+    let bytes = record_har(&browser, profile.path(), &args.url, &mut signals).await?;
     say(
         "WebSockets are not recorded; for them, import a HAR file from the browser's developer tools",
     );
-    let bytes = recorder.into_har();
-    args.save.iter().try_for_each(|path| write_file(path, &bytes, true))?;
+
+    if let Some(path) = &args.save {
+        // The recording contains passwords and cookies.
+        let is_private = true;
+        write_file(path, &bytes, is_private)?;
+    }
     let input =
         Input { name: "the recording", bytes, environment: None, replay: None, directory: None };
     Box::pin(import_to_file(input, &args.flags)).await
 }
 
-/// The browser uses descriptors 3 and 4, so it opens no port. The shell only sets those up.
-fn start(browser: &Path, profile: &Path, log: &Path) -> std::io::Result<Child> {
+/// Opens the URL in a browser, and returns the requests as a HAR file once the browser has exited.
+async fn record_har(
+    browser: &Path,
+    profile: &Path,
+    url: &str,
+    signals: &mut Signals,
+) -> Result<Vec<u8>, Failure> {
+    let log = profile.join("stderr");
+    let mut child = start_browser(browser, profile, &log).map_err(cannot_run)?;
+    say("recording; close the browser or press Ctrl-C to write the test");
+
+    let mut recorder = Recorder::new(url);
+    let outcome = relay_messages(&mut child, &mut recorder, signals).await;
+    if outcome.is_err() {
+        child.kill().map_err(cannot_run)?;
+    }
+    child.wait().map_err(cannot_run)?;
+    outcome?;
+
+    if !recorder.has_begun() {
+        return Err(did_not_start(browser, &std::fs::read(log).map_err(cannot_run)?));
+    }
+    Ok(recorder.into_har())
+}
+
+fn did_not_start(browser: &Path, log: &[u8]) -> Failure {
+    let log_end = String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_BYTES_SHOWN)..]);
+    let mut message = format!("{} did not start:\n{}", browser.display(), log_end.trim());
+    if log_end.contains("sandbox") {
+        message += "\nIts sandbox does not work for root or in some containers. Record as an \
+                    ordinary user on a desktop, or save a HAR file in your browser and give it to \
+                    `hyperscale import`";
+    }
+    Failure::new(Exit::Io, message)
+}
+
+/// Starts a browser that reads DevTools commands from descriptor 3 and responds on descriptor 4, so
+/// that it opens no port. The shell only moves the child's two pipes to these descriptors.
+fn start_browser(browser: &Path, profile: &Path, log: &Path) -> std::io::Result<Child> {
     Command::new("/bin/sh")
         .args(["-c", r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#])
         .arg(browser)
@@ -94,8 +123,9 @@ fn start(browser: &Path, profile: &Path, log: &Path) -> std::io::Result<Child> {
         .spawn()
 }
 
-/// Passes messages both ways until the browser has ended. Each ends with a zero byte.
-async fn follow(
+/// Passes messages both ways until the browser has ended. Each message is JSON that ends with a zero
+/// byte. A signal makes the recorder close the browser.
+async fn relay_messages(
     child: &mut Child,
     recorder: &mut Recorder,
     signals: &mut Signals,
@@ -103,32 +133,58 @@ async fn follow(
     let (Some(mut input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
         return Err(Failure::new(Exit::Internal, "the browser has no pipes"));
     };
-    let (sender, mut messages) = tokio::sync::mpsc::channel(64);
-    std::thread::spawn(move || {
-        BufReader::new(output).split(0).try_for_each(|it| sender.blocking_send(it))
-    });
-    let refused = |why: String| Failure::new(Exit::Io, format!("cannot record the browser: {why}"));
+    let mut messages = read_in_background(output);
+
     loop {
-        for command in recorder.commands() {
-            match input.write_all(format!("{command}\0").as_bytes()) {
-                Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-                    return Err(refused(error.to_string()));
-                }
-                Ok(()) | Err(_) => {} // The browser has closed, but may have unread messages.
+        send_commands(recorder, &mut input)?;
+        let received = tokio::select! {
+            () = signals.next() => {
+                recorder.close();
+                continue;
             }
-        }
-        tokio::select! {
-            () = signals.next() => recorder.close(),
-            message = messages.recv() => {
-                let Some(message) = message else { return Ok(()) };
-                let message = message.map_err(|error| refused(error.to_string()))?;
-                let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-                match serde_json::from_slice(&message) {
-                    Ok(message) => recorder.on_message(now.try_into().unwrap_or(0), &message).map_err(refused)?,
-                    Err(error) if error.is_eof() => return Ok(()),
-                    Err(error) => return Err(refused(error.to_string())),
-                }
-            }
+            received = messages.recv() => received,
+        };
+        let Some(received) = received else { return Ok(()) };
+
+        let bytes = received.map_err(|error| cannot_record(&error))?;
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        let message = match serde_json::from_slice(&bytes) {
+            Ok(message) => message,
+            // The browser has exited in the middle of a message.
+            Err(error) if error.is_eof() => return Ok(()),
+            Err(error) => return Err(cannot_record(&error)),
+        };
+        recorder
+            .on_message(now_ms.try_into().unwrap_or(0), &message)
+            .map_err(|error| cannot_record(&error))?;
+    }
+}
+
+/// Reads the browser's messages on a thread, because the pipe blocks.
+fn read_in_background(output: ChildStdout) -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
+    let (sender, messages) = mpsc::channel(QUEUED_MESSAGES_MAX);
+    std::thread::spawn(move || {
+        BufReader::new(output).split(0).try_for_each(|message| sender.blocking_send(message))
+    });
+    messages
+}
+
+fn send_commands(recorder: &mut Recorder, input: &mut ChildStdin) -> Result<(), Failure> {
+    for command in recorder.commands() {
+        // After a broken pipe, the browser has closed, but its last messages must still be read.
+        if let Err(error) = input.write_all(format!("{command}\0").as_bytes())
+            && error.kind() != std::io::ErrorKind::BrokenPipe
+        {
+            return Err(cannot_record(&error));
         }
     }
+    Ok(())
+}
+
+fn cannot_run(error: std::io::Error) -> Failure {
+    Failure::caused(Exit::Io, "cannot run the browser", &error)
+}
+
+fn cannot_record(reason: &dyn std::fmt::Display) -> Failure {
+    Failure::new(Exit::Io, format!("cannot record the browser: {reason}"))
 }

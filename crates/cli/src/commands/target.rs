@@ -1,4 +1,4 @@
-//! `hyperscale target`.
+//! `hyperscale target`: a local server to try tests against.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -35,6 +35,7 @@ pub(crate) struct TargetArgs {
     pub(crate) threads: Option<usize>,
 }
 
+/// Runs the server on several threads, so that it can keep up with a load test.
 pub(crate) fn serve(args: TargetArgs) -> Result<Exit, Failure> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Some(threads) = args.threads {
@@ -45,6 +46,7 @@ pub(crate) fn serve(args: TargetArgs) -> Result<Exit, Failure> {
     runtime.block_on(listen(args))
 }
 
+/// Serves requests until a signal arrives. With `--tls`, it first creates a self-signed certificate.
 async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
     let tls = if args.tls {
         let names = vec!["localhost".to_owned(), args.listen.ip().to_string()];
@@ -59,14 +61,17 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
     } else {
         None
     };
+
     let scheme = if args.tls { "https" } else { "http" };
     let mut target =
-        Target::bind(args.listen, tls).await.map_err(|error| cannot(args.listen, &error))?;
+        Target::bind(args.listen, tls).await.map_err(|error| cannot_listen(args.listen, &error))?;
     target.any_path = args.any_path;
-    let address = target.address().map_err(|error| cannot(args.listen, &error))?;
+    let address = target.address().map_err(|error| cannot_listen(args.listen, &error))?;
+
     let mut signals = Signals::of(&[SignalKind::interrupt(), SignalKind::terminate()])?;
     // Scripts wait for this line.
     drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));
+
     tokio::select! {
         () = target.serve() => {}
         () = signals.next() => {}
@@ -74,6 +79,6 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
     Ok(Exit::Passed)
 }
 
-fn cannot(address: SocketAddr, error: &std::io::Error) -> Failure {
+fn cannot_listen(address: SocketAddr, error: &std::io::Error) -> Failure {
     Failure::caused(Exit::ApiFailed, &format!("cannot listen on {address}"), error)
 }

@@ -1,6 +1,6 @@
 //! `hyperscale validate`: checks tests without running them.
 
-use hyperscale_loader::Purpose;
+use hyperscale_loader::{Purpose, Test};
 use hyperscale_results::pluralize;
 use hyperscale_yaml::Compiled;
 
@@ -39,39 +39,51 @@ pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
     load.adjust.clone_from(&args.adjust);
     load.script.behavior.is_local = true;
 
-    let mut invalid = None;
-    let files = args.files.iter().map(|file| match std::path::Path::new(file).is_dir() {
-        true => SuiteFiles::find(std::slice::from_ref(file), &load).map(|found| found.tests),
-        false => Ok(vec![file.clone()]),
-    });
-    for file in &files.collect::<Result<Vec<_>, _>>()?.concat() {
-        let test = source::of_path(file, &load).and_then(|test| {
-            files::check_requests(file, &test.compiled.outputs)?;
-            Ok(test)
-        });
-        match test {
-            Ok(test) => print(&verdict(file, &test.compiled))?,
+    let mut last_failure = None;
+    for file in &expand_folders(&args.files, &load)? {
+        match check_file(file, &load) {
+            Ok(test) => print(&summary_text(file, &test.compiled))?,
             // Report each failure now, except for the last one, which is returned.
             Err(failure) => {
-                if let Some(earlier) = invalid.replace(failure) {
+                if let Some(earlier) = last_failure.replace(failure) {
                     exit::report(&earlier);
                 }
             }
         }
     }
-    invalid.map_or(Ok(Exit::Passed), Err)
+    last_failure.map_or(Ok(Exit::Passed), Err)
+}
+
+/// Replaces each folder with the tests in it.
+fn expand_folders(paths: &[String], load: &LoadArgs) -> Result<Vec<String>, Failure> {
+    let mut files = Vec::new();
+    for path in paths {
+        if std::path::Path::new(path).is_dir() {
+            files.extend(SuiteFiles::find(std::slice::from_ref(path), load)?.tests);
+        } else {
+            files.push(path.clone());
+        }
+    }
+    Ok(files)
+}
+
+/// Compiles a test, and checks the outputs that it asks for.
+fn check_file(file: &str, load: &LoadArgs) -> Result<Test, Failure> {
+    let test = source::of_path(file, load)?;
+    files::check_requests(file, &test.compiled.outputs)?;
+    Ok(test)
 }
 
 /// The warnings and a summary of a valid file.
-fn verdict(file: &str, compiled: &Compiled) -> String {
+fn summary_text(file: &str, compiled: &Compiled) -> String {
     let warnings = compiled.warnings.iter().map(|warning| format!("{warning}\n\n"));
     let plan = &compiled.plan;
-    let but = match compiled.warnings.len() {
+    let warning_count = match compiled.warnings.len() {
         0 => String::new(),
         warnings => format!(", with {}", pluralize(warnings as u64, "warning")),
     };
     format!(
-        "{}{file}: valid{but} ({}, {}, {})",
+        "{}{file}: valid{warning_count} ({}, {}, {})",
         warnings.collect::<String>(),
         pluralize(plan.workflows.len() as u64, "workflow"),
         pluralize(plan.steps.len() as u64, "step"),

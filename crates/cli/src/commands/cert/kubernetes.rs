@@ -20,11 +20,12 @@ use time::OffsetDateTime;
 use super::DAY;
 use super::secrets::{Files, Secrets};
 use crate::exit::{Exit, Failure};
+use crate::flags::values::ValueError;
 use crate::nodes::{announce, role};
 use crate::system::pod::object_name;
 
 /// The files of `cert node` that have other names in a Secret of the type `kubernetes.io/tls`.
-const KEYS: [(&str, &str); 3] =
+const TLS_SECRET_KEYS: [(&str, &str); 3] =
     [("ca.pem", "ca.crt"), ("node.pem", "tls.crt"), ("node.key", "tls.key")];
 
 /// Flags of `cert kubernetes`.
@@ -66,49 +67,73 @@ struct NodeSecret {
     role: Role,
 }
 
-fn node_secret(text: &str) -> Result<NodeSecret, String> {
-    let expected = "expected SECRET=DATACENTER/ROLE, with the role gate, manager, or worker";
-    let (name, node) = text.split_once('=').ok_or(expected)?;
-    let (datacenter, named) = node.split_once('/').ok_or(expected)?;
-    let role = role(named).ok_or(expected)?;
-    Ok(NodeSecret { name: object_name(name)?, datacenter: datacenter.to_owned(), role })
+/// The value of `--node-secret` is invalid.
+#[derive(Debug, thiserror::Error)]
+enum NodeSecretError {
+    #[error("expected SECRET=DATACENTER/ROLE, with the role gate, manager, or worker")]
+    Syntax,
+    #[error(transparent)]
+    Name(Box<dyn Error + Send + Sync>),
 }
 
-fn label(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+fn node_secret(text: &str) -> Result<NodeSecret, NodeSecretError> {
+    let (name, node) = text.split_once('=').ok_or(NodeSecretError::Syntax)?;
+    let (datacenter, role_name) = node.split_once('/').ok_or(NodeSecretError::Syntax)?;
+    let role = role(role_name).ok_or(NodeSecretError::Syntax)?;
+    let name = object_name(name).map_err(|error| NodeSecretError::Name(error.into()))?;
+    Ok(NodeSecret { name, datacenter: datacenter.to_owned(), role })
+}
+
+fn label(text: &str) -> Result<(String, String), ValueError> {
+    let (name, value) = text.split_once('=').ok_or(ValueError::Expected("NAME=VALUE"))?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
 pub(super) async fn create_missing(args: KubernetesArgs) -> Result<Exit, Failure> {
     let secrets = Secrets::of_this_pod(args.labels.iter().cloned().collect())?;
-    let nodes = args.node_secrets.iter().map(|node| &node.name);
-    let mut missing = BTreeSet::new();
-    for name in nodes.chain(&args.api_secret).chain(&args.token_secrets) {
-        match secrets.get(name).await? {
-            Some(_) => announce(&format!("kept the Secret {name}")),
-            None => drop(missing.insert(name)),
-        }
-    }
-    let (nodes, kept): (Vec<_>, Vec<_>) =
-        args.node_secrets.iter().partition(|node| missing.contains(&node.name));
-    let api = args.api_secret.as_ref().filter(|name| missing.contains(name));
-    let unsigned: Vec<&str> = nodes.iter().map(|it| &it.name).chain(api).map(|it| &**it).collect();
 
-    if !unsigned.is_empty() {
-        let authority = authority(&secrets, &args, &unsigned, kept.first().copied()).await?;
-        let valid = DAY * args.days;
-        for node in nodes {
-            let files = node_files(authority.path(), &args.cluster, node, valid);
-            create(&secrets, &node.name, files).await?;
-        }
-        if let Some(name) = api {
-            create(&secrets, name, api_files(authority.path(), &args.api_hosts, valid)).await?;
+    let node_secrets = args.node_secrets.iter().map(|node| &node.name);
+    let mut missing = BTreeSet::new();
+    for name in node_secrets.chain(&args.api_secret).chain(&args.token_secrets) {
+        if secrets.get(name).await?.is_some() {
+            announce(&format!("kept the Secret {name}"));
+        } else {
+            missing.insert(name);
         }
     }
+
+    create_certificates(&secrets, &args, &missing).await?;
     for name in args.token_secrets.iter().filter(|name| missing.contains(name)) {
         create(&secrets, name, token_files()).await?;
     }
     Ok(Exit::Passed)
+}
+
+/// Creates those of the `missing` Secrets that hold the certificate of a node or of the API.
+async fn create_certificates(
+    secrets: &Secrets,
+    args: &KubernetesArgs,
+    missing: &BTreeSet<&String>,
+) -> Result<(), Failure> {
+    let (missing_nodes, existing_nodes): (Vec<_>, Vec<_>) =
+        args.node_secrets.iter().partition(|node| missing.contains(&node.name));
+    let missing_api = args.api_secret.as_ref().filter(|name| missing.contains(name));
+
+    let mut unsigned: Vec<&str> = missing_nodes.iter().map(|node| node.name.as_str()).collect();
+    unsigned.extend(missing_api.map(String::as_str));
+    if unsigned.is_empty() {
+        return Ok(());
+    }
+
+    let ca = load_or_create_ca(secrets, args, &unsigned, existing_nodes.first().copied()).await?;
+    let validity = DAY * args.days;
+    for node in missing_nodes {
+        create(secrets, &node.name, node_files(ca.path(), &args.cluster, node, validity)).await?;
+    }
+    if let Some(name) = missing_api {
+        create(secrets, name, api_files(ca.path(), &args.api_hosts, validity)).await?;
+    }
+    Ok(())
 }
 
 /// The content of a new Secret, or the error that prevented its generation.
@@ -123,62 +148,76 @@ async fn create(secrets: &Secrets, name: &str, files: FilesResult) -> Result<Fil
     Ok(files)
 }
 
-/// A directory with the authority that signs the `unsigned` Secrets. It is only created if no node
-/// has a certificate yet, because nodes of two authorities reject each other.
-async fn authority(
+/// Returns a directory with the CA that will sign the `unsigned` Secrets. `signed` is any node that
+/// already has a certificate. Then no new CA is created, because nodes of two CAs reject each other.
+async fn load_or_create_ca(
     secrets: &Secrets,
     args: &KubernetesArgs,
     unsigned: &[&str],
     signed: Option<&NodeSecret>,
 ) -> Result<TempDir, Failure> {
-    let lacks = |remedy: String| {
+    let cannot_sign = |remedy: String| {
         Failure::new(Exit::Invalid, format!("missing Secrets: {}; {remedy}", unsigned.join(", ")))
     };
     let Some(name) = &args.authority_secret else {
-        return Err(lacks(
+        return Err(cannot_sign(
             "copy them from the namespace with the certificate authority".to_owned(),
         ));
     };
+
     let files = match (secrets.get(name).await?, signed) {
         (Some(files), _) => files,
-        (None, None) => create(secrets, name, authority_files(&args.cluster)).await?,
+        (None, None) => create(secrets, name, ca_files(&args.cluster)).await?,
         (None, Some(NodeSecret { name: signed, .. })) => {
-            return Err(lacks(format!(
+            return Err(cannot_sign(format!(
                 "a new certificate authority would not match `{signed}`: restore the Secret \
                  `{name}`, or delete the Secrets of all nodes"
             )));
         }
     };
-    write(&files).map_err(|error| Failure::caused(Exit::Io, "cannot write temporary files", &error))
+    write_temporary_files(&files)
+        .map_err(|error| Failure::caused(Exit::Io, "cannot write temporary files", &error))
 }
 
-fn authority_files(cluster: &str) -> FilesResult {
+fn ca_files(cluster: &str) -> FilesResult {
     let directory = tempfile::tempdir()?;
     make_authority(directory.path(), cluster)?;
-    Ok(read(directory.path())?)
+    Ok(read_files(directory.path())?)
 }
 
-fn node_files(authority: &Path, cluster: &str, node: &NodeSecret, valid: Duration) -> FilesResult {
+fn node_files(
+    ca_directory: &Path,
+    cluster: &str,
+    node: &NodeSecret,
+    validity: Duration,
+) -> FilesResult {
     let directory = tempfile::tempdir()?;
-    make_node(authority, directory.path(), cluster, &node.datacenter, &[node.role], valid)?;
-    let key = |file: String| match KEYS.iter().find(|(name, _)| *name == file) {
-        Some((_, key)) => (*key).to_owned(),
-        None => file,
-    };
-    Ok(read(directory.path())?.into_iter().map(|(file, content)| (key(file), content)).collect())
+    make_node(ca_directory, directory.path(), cluster, &node.datacenter, &[node.role], validity)?;
+
+    let mut files = read_files(directory.path())?;
+    for (file_name, secret_key) in TLS_SECRET_KEYS {
+        if let Some(content) = files.remove(file_name) {
+            files.insert(secret_key.to_owned(), content);
+        }
+    }
+    Ok(files)
 }
 
 /// A certificate for these hosts. It lacks the URI of a node, so no node accepts it as a peer.
-fn api_files(authority: &Path, hosts: &[String], valid: Duration) -> FilesResult {
-    let ca = fs::read_to_string(authority.join("ca.pem"))?;
-    let ca_key = KeyPair::from_pem(&fs::read_to_string(authority.join("ca.key"))?)?;
+fn api_files(ca_directory: &Path, hosts: &[String], validity: Duration) -> FilesResult {
+    let ca = fs::read_to_string(ca_directory.join("ca.pem"))?;
+    let ca_key = KeyPair::from_pem(&fs::read_to_string(ca_directory.join("ca.key"))?)?;
+
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, "api");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.use_authority_key_identifier_extension = true;
+
     // A client's clock can be behind.
     let now = OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) = (now - DAY, now + valid);
+    params.not_before = now - DAY;
+    params.not_after = now + validity;
+
     let key = KeyPair::generate()?;
     let certificate = params.signed_by(&key, &Issuer::from_ca_cert_pem(&ca, &ca_key)?)?;
     let files = [("tls.crt", certificate.pem()), ("tls.key", key.serialize_pem()), ("ca.crt", ca)];
@@ -192,15 +231,17 @@ fn token_files() -> FilesResult {
     Ok([("token".to_owned(), token.into_bytes())].into())
 }
 
-fn read(directory: &Path) -> io::Result<Files> {
-    let file = |entry: fs::DirEntry| {
-        Ok((entry.file_name().to_string_lossy().into_owned(), fs::read(entry.path())?))
-    };
-    fs::read_dir(directory)?.map(|entry| file(entry?)).collect()
+fn read_files(directory: &Path) -> io::Result<Files> {
+    let mut files = Files::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        files.insert(entry.file_name().to_string_lossy().into_owned(), fs::read(entry.path())?);
+    }
+    Ok(files)
 }
 
-/// Kubernetes allows no `/` in the keys of a Secret.
-fn write(files: &Files) -> io::Result<TempDir> {
+/// The keys of a Secret are safe to use as file names, because Kubernetes allows no `/` in them.
+fn write_temporary_files(files: &Files) -> io::Result<TempDir> {
     let directory = tempfile::tempdir()?;
     files.iter().try_for_each(|(name, content)| fs::write(directory.path().join(name), content))?;
     Ok(directory)

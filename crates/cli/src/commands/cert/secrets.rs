@@ -37,21 +37,25 @@ impl Secrets {
 
     /// The content of a Secret, if it exists.
     pub(super) async fn get(&self, name: &str) -> Result<Option<Files>, Failure> {
-        let (failure, path) =
-            (&format!("cannot read the Secret `{name}`"), &format!("secrets/{name}"));
+        let failure = &format!("cannot read the Secret `{name}`");
+        let path = &format!("secrets/{name}");
         let call = Call { failure, method: Method::GET, group: GROUP, path, body: "" };
         let Some(Secret { data }) = self.server.call(call).await? else { return Ok(None) };
-        (data.into_iter())
-            .map(|(key, text)| Ok((key, STANDARD.decode(text)?)))
-            .collect::<Result<_, base64::DecodeError>>()
-            .map(Some)
-            .map_err(|error| Failure::caused(Exit::Io, failure, &error))
+
+        let mut files = Files::new();
+        for (key, encoded) in data {
+            let content = STANDARD
+                .decode(encoded)
+                .map_err(|error| Failure::caused(Exit::Io, failure, &error))?;
+            files.insert(key, content);
+        }
+        Ok(Some(files))
     }
 
     /// Creates a Secret. The API server refuses to replace one.
     pub(super) async fn create(&self, name: &str, files: &Files) -> Result<(), Failure> {
         let data: BTreeMap<_, _> =
-            files.iter().map(|(key, it)| (key, STANDARD.encode(it))).collect();
+            files.iter().map(|(key, content)| (key, STANDARD.encode(content))).collect();
         let secret = json!({
             "apiVersion": "v1",
             "kind": "Secret",
@@ -59,7 +63,9 @@ impl Secrets {
             "metadata": {"name": name, "labels": self.labels},
             "data": data,
         });
-        let (failure, body) = (&format!("cannot create the Secret `{name}`"), &secret.to_string());
+
+        let failure = &format!("cannot create the Secret `{name}`");
+        let body = &secret.to_string();
         let call = Call { failure, method: Method::POST, group: GROUP, path: "secrets", body };
         self.server.call::<IgnoredAny>(call).await.map(drop)
     }
