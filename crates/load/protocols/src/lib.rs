@@ -1,4 +1,19 @@
-//! The list of all protocols, and those that are too small for a crate of their own.
+//! The list of all protocols, and the protocols that are too small for a crate of their own.
+//!
+//! [`ALL`] is the only public item. The command line passes it to the test compilers and to the
+//! engine, so that neither depends on this crate.
+//!
+//! Each module turns the keys of a step into a prepared call, and runs that call on the
+//! connections of a virtual user (VU). There are two ways to do so:
+//!
+//! - `dns`, `tcp`, `udp`, `redis`, and `plugin` implement
+//!   [`Protocol`](hyperscale_protocol::Protocol). Start with `dns`, the model for a new protocol.
+//! - `smtp` and `files` (FTP, SFTP, and SCP) log in, and then perform one task at a time. They
+//!   implement [`Client`](hyperscale_protocol::dialog::Client), and [`Dialog`] keeps their
+//!   connections.
+//!
+//! A protocol does not know about scheduling, checks, or the timeout of its step. The engine ends
+//! a call by dropping it, which can happen at any `await`.
 
 mod dns;
 mod files;
