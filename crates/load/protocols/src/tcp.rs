@@ -1,5 +1,9 @@
-//! TCP: bytes out, bytes in, over connections that VUs keep.
+//! The `tcp` step, which sends and receives raw bytes.
+//!
+//! In a test file, a step is an [`Exchange`] on the connection that its virtual user (VU) keeps
+//! for an address. Scripts open and close their connections themselves; see [`sockets`].
 
+mod exchange;
 mod sockets;
 
 use std::rc::Rc;
@@ -10,13 +14,14 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, Template, Text};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::wire::lost;
 use hyperscale_protocol::{
-    Answer, Counts, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, VuContext, Watch,
-    address_of, connection_of, host_and_port,
+    Answer, Counts, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, Trace, VuContext,
+    Watch, address_of, connection_of,
 };
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::tcp::sockets::{Sockets, Step};
+use crate::tcp::exchange::Exchange;
+use crate::tcp::sockets::{SocketOperation, Sockets};
 
 pub(crate) struct Tcp;
 
@@ -43,73 +48,41 @@ static SECTION: Section = Section {
     ],
 };
 
-/// The condition that ends a response.
-#[derive(Debug)]
-enum End {
-    /// Nothing is read.
-    None,
-    Bytes(usize),
-    Text(Vec<u8>),
-}
-
-impl End {
-    /// The length of the response, if it is complete. It does not end within the first `searched`
-    /// bytes.
-    fn find(&self, received: &[u8], searched: usize) -> Option<usize> {
-        match self {
-            Self::None => Some(0),
-            Self::Bytes(bytes) => (received.len() >= *bytes).then_some(*bytes),
-            Self::Text(text) => {
-                let from = searched.saturating_sub(text.len());
-                let at = received[from..].windows(text.len()).position(|part| part == text)?;
-                Some(from + at + text.len())
-            }
-        }
-    }
-}
-
 #[derive(Debug)]
 pub(crate) enum Call {
     Exchange(Exchange),
-    OfScript(Step),
-}
-
-/// Sends and reads on the connection to an address.
-#[derive(Debug)]
-pub(crate) struct Exchange {
-    origin: Origin,
-    send: Vec<u8>,
-    end: End,
-    closes: bool,
+    Script(SocketOperation),
 }
 
 /// Connections of a VU.
 pub(crate) struct Session {
     shared: Shared,
-    open: Vec<Idle>,
+    idle: Vec<IdleConnection>,
     sockets: Sockets,
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        for Idle { stream, reset, watch, .. } in &mut self.open {
+        for IdleConnection { stream, reset, watch, .. } in &mut self.idle {
             watch.finish(|| abnormal_end(stream, reset));
         }
     }
 }
 
 /// A connection between steps.
-struct Idle {
+struct IdleConnection {
     origin: Origin,
     stream: Stream,
     /// Bytes read beyond the last response.
     received: Vec<u8>,
-    /// Saved because the OS reports a socket error only once.
+    /// The error that ended the connection. It is saved because the OS reports it only once.
     reset: Option<Failure>,
+    /// Counts a reset that no step notices as a failure of the step that connected.
     watch: Watch,
 }
 
-/// An orderly close is not abnormal: many servers close after their response.
+/// Returns the error that ended a connection, and saves it in `known`. An orderly close is not
+/// abnormal, because many servers close after their response.
 fn abnormal_end(stream: &Stream, known: &mut Option<Failure>) -> Option<Failure> {
     *known = known.take().or_else(|| stream.take_error().map(lost));
     known.clone()
@@ -132,26 +105,10 @@ impl Protocol for Tcp {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
-        if let Some(step) = Step::read(keys)? {
-            return Ok(Call::OfScript(step));
+        match SocketOperation::read(keys)? {
+            Some(operation) => Ok(Call::Script(operation)),
+            None => Exchange::read(&Keys(keys)).map(Call::Exchange),
         }
-        let keys = Keys(keys);
-        let (host, port) = host_and_port(&keys.text("to").unwrap_or_default())?;
-        let bytes = keys.text("bytes").map(|bytes| bytes.parse::<usize>());
-        let end = match (bytes, keys.text("until")) {
-            (None, None) => End::None,
-            (Some(Ok(bytes)), None) if (1..=KEPT_BYTES_MAX).contains(&bytes) => End::Bytes(bytes),
-            (Some(_), None) => return Err(format!("`bytes` must be 1 to {KEPT_BYTES_MAX}").into()),
-            (None, Some(text)) if !text.is_empty() => End::Text(text.into_bytes()),
-            (None, Some(_)) => return Err("`until` is empty".into()),
-            (Some(_), Some(_)) => return Err("use either `bytes` or `until`".into()),
-        };
-        Ok(Call::Exchange(Exchange {
-            origin: Origin { is_tls: keys.is_set("tls"), host, port },
-            send: keys.message()?.unwrap_or_default(),
-            end,
-            closes: keys.is_set("close"),
-        }))
     }
 
     fn counts(keys: &Value) -> Counts {
@@ -163,7 +120,7 @@ impl Protocol for Tcp {
     }
 
     fn hand_over(connection: u64, from: &mut Session, to: &mut Session) {
-        to.sockets.0.extend(from.sockets.0.remove_entry(&connection));
+        from.sockets.move_to(connection, &mut to.sockets);
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -172,7 +129,7 @@ impl Protocol for Tcp {
     }
 
     fn session(core: &Rc<Shared>) -> Session {
-        Session { shared: Shared::clone(core), open: Vec::new(), sockets: Sockets::default() }
+        Session { shared: Shared::clone(core), idle: Vec::new(), sockets: Sockets::default() }
     }
 
     async fn call(
@@ -183,76 +140,98 @@ impl Protocol for Tcp {
     ) -> Result<Outcome, Failure> {
         let call = match call {
             Call::Exchange(exchange) => exchange,
-            Call::OfScript(step) => {
-                return session.sockets.take(step, &session.shared, vu, answer).await;
+            Call::Script(operation) => {
+                return session.sockets.run(operation, &session.shared, vu, answer).await;
             }
         };
-        // Removed during the call: if it is cancelled, the next call must not read its response.
-        let found = session.open.iter().position(|idle| idle.origin == call.origin);
-        let (mut stream, mut received, mut reset, watch) = match found {
-            Some(found) => {
-                let Idle { stream, received, reset, watch, .. } = session.open.swap_remove(found);
+
+        // The connection leaves the session during the call. If the call is cancelled, the
+        // connection is dropped, so that the next call cannot read a stale response.
+        let reused = session.idle.iter().position(|idle| idle.origin == call.origin);
+        let (mut stream, mut received, mut reset, watch) = match reused {
+            Some(index) => {
+                let IdleConnection { stream, received, reset, watch, .. } =
+                    session.idle.swap_remove(index);
                 (stream, received, reset, Some(watch))
             }
             None => {
-                let (dialer, network) = (&session.shared.dialer, Some(vu.network));
+                let dialer = &session.shared.dialer;
                 let (stream, opened) =
-                    dialer.dial_for(&call.origin, Traffic::Other, &[], network).await?;
+                    dialer.dial_for(&call.origin, Traffic::Other, &[], Some(vu.network)).await?;
                 answer.trace.opened(opened);
                 (stream, Vec::new(), None, None)
             }
         };
+
         if !call.send.is_empty() {
             // The first write to a closed connection succeeds, and no read follows that would
             // detect it.
-            if matches!(call.end, End::None) && stream.has_ended() {
+            if !call.expects_response() && stream.has_ended() {
                 return Err(Failure::new(Outcome::Reset, "the server closed the connection"));
             }
-            if !matches!(call.end, End::None) {
+            if call.expects_response() {
                 received.clear(); // Earlier bytes cannot be the reply.
             }
             stream.write(&call.send).await.map_err(lost)?;
             answer.trace.sent(call.send.len());
 
-            // A step with a connection of its own measures the handshake.
-            let has_own_connection = found.is_none() && call.closes;
-            answer.trace.is_one_way.set(matches!(call.end, End::None) && !has_own_connection);
+            // The duration of a mere write says nothing about the target, unless the step has a
+            // connection of its own and so measures the handshake.
+            let has_own_connection = reused.is_none() && call.closes;
+            answer.trace.is_one_way.set(!call.expects_response() && !has_own_connection);
         }
+
         let mut searched = 0;
         let length = loop {
-            if let Some(length) = call.end.find(&received, searched) {
+            if let Some(length) = call.response_length(&received, searched) {
                 break length;
             }
             searched = received.len();
             let read = stream.read(&session.shared.scratch).await.map_err(lost)?;
-            if read == 0 {
-                let message = "the connection was closed before the end of the response";
-                return Err(Failure::new(Outcome::Reset, message));
-            }
-            answer.trace.received(read);
-            received.extend_from_slice(&session.shared.scratch.borrow()[..read]);
-            if received.len() > KEPT_BYTES_MAX {
-                let message = format!("the response has more than {KEPT_BYTES_MAX} bytes");
-                return Err(Failure::new(Outcome::Protocol, message));
-            }
+            append_input(&mut received, &session.shared.scratch.borrow()[..read], answer.trace)?;
         };
         answer.keep_message("", &received[..length]);
+
         if !call.closes {
-            let (origin, received) = (call.origin.clone(), received[length..].to_vec());
+            let origin = call.origin.clone();
+            let received = received[length..].to_vec();
             let watch = watch.unwrap_or_else(|| answer.trace.watch());
-            session.open.push(Idle { origin, stream, received, reset, watch });
+            session.idle.push(IdleConnection { origin, stream, received, reset, watch });
             return Ok(Outcome::Ok);
         }
-        // After a whole response, the server may end the connection as it likes.
-        let watch = watch.filter(|_| matches!(call.end, End::None));
-        let end = watch.and_then(|watch| watch.hand_to_step(|| abnormal_end(&stream, &mut reset)));
-        end.map_or(Ok(Outcome::Ok), Err)
+
+        // This step closes the connection, so it is the last chance to report a reset. But after a
+        // complete response, the server may end the connection in any way.
+        if !call.expects_response()
+            && let Some(watch) = watch
+            && let Some(failure) = watch.hand_to_step(|| abnormal_end(&stream, &mut reset))
+        {
+            return Err(failure);
+        }
+        Ok(Outcome::Ok)
     }
 
-    fn end_iteration(session: &mut Session, _is_whole: bool) {
-        session.open.retain_mut(|Idle { stream, reset, watch, .. }| {
+    /// Forgets connections whose reset has been counted, so that the next step connects again.
+    fn end_iteration(session: &mut Session, _is_complete: bool) {
+        session.idle.retain_mut(|IdleConnection { stream, reset, watch, .. }| {
             watch.end_iteration(|| abnormal_end(stream, reset));
             !watch.has_reported()
         });
     }
+}
+
+/// Appends the result of a read to an incomplete response. Empty input is the end of the stream.
+fn append_input(received: &mut Vec<u8>, input: &[u8], trace: &Trace) -> Result<(), Failure> {
+    if input.is_empty() {
+        let message = "the connection was closed before the end of the response";
+        return Err(Failure::new(Outcome::Reset, message));
+    }
+
+    trace.received(input.len());
+    received.extend_from_slice(input);
+    if received.len() > KEPT_BYTES_MAX {
+        let message = format!("the response has more than {KEPT_BYTES_MAX} bytes");
+        return Err(Failure::new(Outcome::Protocol, message));
+    }
+    Ok(())
 }

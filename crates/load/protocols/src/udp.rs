@@ -1,18 +1,17 @@
-//! UDP: a datagram out and, if one is expected, a datagram in.
+//! The `udp` step, which sends a datagram and can wait for a reply.
 
-pub(crate) mod call;
+mod call;
 #[cfg(feature = "dtls")]
 mod dtls;
 
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{DatagramSocket, Failure, Origin, Psk};
+use hyperscale_net::{DatagramSocket, Failure, Origin};
 use hyperscale_protocol::spec::Kind::{Bool, Template};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, built_without,
-    host_and_port,
+    Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -20,11 +19,6 @@ use url::Url;
 use crate::udp::call::Call;
 
 pub(crate) struct Udp;
-
-/// The largest datagram.
-const DATAGRAM_BYTES_MAX: usize = 65_507;
-/// The largest message in a DTLS record.
-const RECORD_BYTES_MAX: usize = 16_384;
 
 static SECTION: Section = Section {
     name: "udp",
@@ -68,7 +62,7 @@ pub(crate) struct Session {
     shared: Shared,
     open: Vec<(Origin, DatagramSocket)>,
     #[cfg(feature = "dtls")]
-    secured: dtls::Sessions,
+    dtls: dtls::Sessions,
 }
 
 impl Protocol for Udp {
@@ -88,34 +82,13 @@ impl Protocol for Udp {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
-        let keys = Keys(keys);
-        let to = keys.text("to").unwrap_or_default();
-        // Part of the address, because a worker without DTLS would ignore a key and send clear
-        // text.
-        let secured = to.strip_prefix("dtls://");
-        let (host, port) = host_and_port(secured.unwrap_or(&to))?;
-        let send = keys.message()?.ok_or("use `send` or `base64`")?;
-        if send.len() > DATAGRAM_BYTES_MAX {
-            return Err(format!("a datagram has at most {DATAGRAM_BYTES_MAX} bytes").into());
-        }
-        let origin = Origin { is_tls: false, host, port };
-        let (has_reply, is_dtls) = (keys.is_set("reply"), secured.is_some());
-        let call = Call { origin, send, has_reply, is_dtls, psk: psk(&keys)? };
-        match call.is_dtls {
-            false if call.psk.is_some() => Err("`psk` needs an address with `dtls://`".into()),
-            true if !cfg!(feature = "dtls") => Err(built_without("dtls").into()),
-            true if !(1..=RECORD_BYTES_MAX).contains(&call.send.len()) => {
-                Err(format!("a message of DTLS has 1 to {RECORD_BYTES_MAX} bytes").into())
-            }
-            _ => Ok(call),
-        }
+        Call::read(&Keys(keys))
     }
 
     fn ping(url: &Url) -> Option<Value> {
         let scheme = if url.scheme() == "dtls" { "dtls://" } else { "" };
-        Some(
-            json!({ "to": format!("{scheme}{}", address_of(url, 0)), "send": "ping", "reply": true }),
-        )
+        let to = format!("{scheme}{}", address_of(url, 0));
+        Some(json!({ "to": to, "send": "ping", "reply": true }))
     }
 
     fn session(core: &Rc<Shared>) -> Session {
@@ -123,13 +96,13 @@ impl Protocol for Udp {
             shared: Shared::clone(core),
             open: Vec::new(),
             #[cfg(feature = "dtls")]
-            secured: dtls::Sessions::default(),
+            dtls: dtls::Sessions::default(),
         }
     }
 
     #[cfg(feature = "dtls")]
     async fn close(session: &mut Session) {
-        session.secured.close_beyond(0, &session.shared).await;
+        session.dtls.close_beyond(0, &session.shared).await;
     }
 
     async fn call(
@@ -138,49 +111,41 @@ impl Protocol for Udp {
         _vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        answer.trace.is_one_way.set(!call.has_reply);
+        // Without a reply, the duration of the call says nothing about the target.
+        answer.trace.is_one_way.set(!call.expects_reply);
         #[cfg(feature = "dtls")]
         if call.is_dtls {
-            return session.secured.call(&session.shared, call, answer).await;
+            return session.dtls.call(&session.shared, call, answer).await;
         }
-        // A closed port causes an error at the next send or receive.
-        let lost = |error: std::io::Error| Failure::new(Outcome::Connect, error.to_string());
-        // Removed during the call: a reply to a cancelled call must not reach the next one.
+
+        // The socket leaves the session during the call. If the call is cancelled, the socket is
+        // dropped, so that a late reply cannot reach the next call.
         let found = session.open.iter().position(|(origin, _)| *origin == call.origin);
         let (origin, socket) = match found {
-            Some(found) => session.open.swap_remove(found),
+            Some(index) => session.open.swap_remove(index),
             None => (call.origin.clone(), Box::pin(session.shared.dialer.udp(&call.origin)).await?),
         };
+
         // Discard earlier datagrams, which cannot be the reply. Yield, so that a flood cannot block
         // the core.
-        while call.has_reply && socket.try_read(&mut [0]).is_ok() {
+        while call.expects_reply && socket.try_read(&mut [0]).is_ok() {
             tokio::task::coop::consume_budget().await;
         }
-        socket.send(&call.send).await.map_err(lost)?;
+
+        socket.send(&call.send).await.map_err(socket_failure)?;
         answer.trace.sent(call.send.len());
-        if call.has_reply {
-            let read = socket.read(&session.shared.scratch).await.map_err(lost)?;
+        if call.expects_reply {
+            let read = socket.read(&session.shared.scratch).await.map_err(socket_failure)?;
             answer.trace.received(read);
             answer.keep_message("", &session.shared.scratch.borrow()[..read]);
         }
+
         session.open.push((origin, socket));
         Ok(Outcome::Ok)
     }
 }
 
-fn psk(keys: &Keys<'_>) -> Result<Option<Psk>, String> {
-    let (key, identity) = match (keys.text("psk"), keys.text("psk_identity")) {
-        (None, None) => return Ok(None),
-        (Some(key), Some(identity)) => (key, identity.into_bytes()),
-        _ => return Err("use `psk` and `psk_identity` together".to_owned()),
-    };
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let bytes = key
-        .as_bytes()
-        .chunks(2)
-        .map(|pair| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok());
-    match bytes.collect::<Option<Vec<u8>>>() {
-        Some(key) if (1..=512).contains(&key.len()) && identity.len() <= 256 => Ok(Some(Psk { identity, key })),
-        _ => Err("`psk` must be up to 512 pairs of hexadecimal digits, and `psk_identity` up to 256 bytes".to_owned()),
-    }
+/// UDP has no handshake, so a closed port shows only as an error on the next send or read.
+fn socket_failure(error: std::io::Error) -> Failure {
+    Failure::new(Outcome::Connect, error.to_string())
 }

@@ -1,124 +1,180 @@
-//! The TCP connections of a script, which gives each a number.
+//! The TCP connections of a script, which identifies each connection by a number.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Stream, Traffic};
 use hyperscale_protocol::{
-    Answer, EventKind, Keys, Shared, VuContext, connection_of, host_and_port, listened,
+    Answer, EventKind, Keys, PrepareError, Shared, VuContext, connection_of, host_and_port,
+    listened,
 };
 use serde_json::{Value, json};
 
 /// An operation of a script on a connection.
 #[derive(Debug)]
-pub(crate) enum Step {
-    Connect(u64, Origin),
-    Send(u64, Vec<u8>),
-    /// Waits for data, up to this number of bytes, or for the end of any of these connections.
-    Listen(Vec<u64>, usize),
-    Close(u64),
+pub(crate) enum SocketOperation {
+    Connect {
+        id: u64,
+        origin: Origin,
+    },
+    Send {
+        id: u64,
+        bytes: Vec<u8>,
+    },
+    /// Waits until one of these connections has data or ends.
+    Listen {
+        ids: Vec<u64>,
+        bytes_max: usize,
+    },
+    Close {
+        id: u64,
+    },
 }
 
-impl Step {
-    /// `None` for a step of a test file.
-    pub(super) fn read(keys: &Value) -> Result<Option<Self>, String> {
-        if let Some(sockets) = listened(keys) {
-            let most = keys.get("most").and_then(Value::as_u64).filter(|most| *most > 0);
-            let most = most.and_then(|most| usize::try_from(most).ok());
-            return Ok(Some(Self::Listen(sockets, most.unwrap_or(usize::MAX))));
+impl SocketOperation {
+    /// Returns `None` for a step of a test file, which has no connection numbers.
+    pub(super) fn read(values: &Value) -> Result<Option<Self>, PrepareError> {
+        if let Some(ids) = listened(values) {
+            // A limit of 0 means that there is no limit.
+            let limit = values.get("most").and_then(Value::as_u64).filter(|limit| *limit > 0);
+            let limit = limit.and_then(|limit| usize::try_from(limit).ok());
+            return Ok(Some(Self::Listen { ids, bytes_max: limit.unwrap_or(usize::MAX) }));
         }
-        let (Some(socket), named) = (connection_of(keys), Keys(keys)) else { return Ok(None) };
-        Ok(Some(match (named.text("to"), named.message()?) {
+
+        let Some(id) = connection_of(values) else { return Ok(None) };
+        let keys = Keys(values);
+        Ok(Some(match (keys.text("to"), keys.message()?) {
             (Some(to), _) => {
                 let (host, port) = host_and_port(&to)?;
-                Self::Connect(socket, Origin { is_tls: named.is_set("tls"), host, port })
+                Self::Connect { id, origin: Origin { is_tls: keys.is_set("tls"), host, port } }
             }
-            (None, Some(bytes)) => Self::Send(socket, bytes),
-            (None, None) => Self::Close(socket),
+            (None, Some(bytes)) => Self::Send { id, bytes },
+            (None, None) => Self::Close { id },
         }))
     }
 }
 
-/// Each connection with the bytes that were read but not yet passed to the script.
 #[derive(Default)]
-pub(super) struct Sockets(pub(super) BTreeMap<u64, (Stream, Vec<u8>)>);
+pub(super) struct Sockets {
+    by_id: BTreeMap<u64, Socket>,
+}
 
 impl Sockets {
-    pub(super) async fn take(
+    pub(super) fn move_to(&mut self, id: u64, other: &mut Self) {
+        other.by_id.extend(self.by_id.remove_entry(&id));
+    }
+
+    /// Performs an operation. The script reads its result from the response in `answer`.
+    pub(super) async fn run(
         &mut self,
-        step: &Step,
+        operation: &SocketOperation,
         shared: &Shared,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        match step {
-            Step::Connect(socket, origin) => {
+        match operation {
+            SocketOperation::Connect { id, origin } => {
                 let dialed = shared.dialer.dial_for(origin, Traffic::Other, &[], Some(vu.network));
-                let (stream, opened) = dialed.await?;
-                answer.trace.opened(opened);
-                let [local, remote] = [stream.local_address(), stream.peer().address];
-                let addresses = json!({
-                    "local_ip": local.map(|it| it.ip()), "local_port": local.map(|it| it.port()),
-                    "remote_ip": remote.map(|it| it.ip()), "remote_port": remote.map(|it| it.port()),
-                });
-                answer.keep_message("", addresses.to_string().as_bytes());
-                self.0.insert(*socket, (stream, Vec::new()));
+                let (stream, timings) = dialed.await?;
+                answer.trace.opened(timings);
+
+                answer.keep_message("", addresses_json(&stream).to_string().as_bytes());
+                self.by_id.insert(*id, Socket { stream, buffered: Vec::new() });
             }
-            Step::Send(socket, bytes) => {
-                let (stream, _) = self.0.get_mut(socket).ok_or_else(closed)?;
-                let sent = stream.write(bytes).await;
+            SocketOperation::Send { id, bytes } => {
+                let socket = self.by_id.get_mut(id).ok_or_else(closed)?;
+                let sent = socket.stream.write(bytes).await;
                 sent.map_err(|error| Failure::new(Outcome::Reset, error.to_string()))?;
                 answer.trace.sent(bytes.len());
             }
-            Step::Listen(sockets, most) => self.listen(sockets, *most, shared, answer).await,
-            Step::Close(socket) => drop(self.0.remove(socket)),
+            SocketOperation::Listen { ids, bytes_max } => {
+                self.listen(ids, *bytes_max, shared, answer).await
+            }
+            SocketOperation::Close { id } => drop(self.by_id.remove(id)),
         }
         Ok(Outcome::Ok)
     }
 
+    /// Waits for the next event on any of these connections. The end of a connection is an event
+    /// for the script to handle, not a failure of the call.
     async fn listen(
         &mut self,
-        sockets: &[u64],
-        most: usize,
+        ids: &[u64],
+        bytes_max: usize,
         shared: &Shared,
         answer: &mut Answer<'_>,
     ) {
         // Start at a random connection, so that a busy one cannot starve the rest.
-        let (later, first) = sockets.split_at(fastrand::usize(..=sockets.len()));
-        let (socket, incoming) = poll_fn(|cx| {
-            for socket in first.iter().chain(later) {
-                let Some((stream, waiting)) = self.0.get_mut(socket) else {
-                    return Poll::Ready((*socket, Err(closed().message)));
+        let (later, first) = ids.split_at(fastrand::usize(..=ids.len()));
+        let (id, event) = poll_fn(|cx| {
+            for id in first.iter().chain(later) {
+                let Some(socket) = self.by_id.get_mut(id) else {
+                    return Poll::Ready((*id, SocketEvent::End(closed().message)));
                 };
-                if waiting.is_empty() {
-                    match stream.poll_read_shared(cx, &shared.scratch) {
-                        Poll::Pending => continue,
-                        Poll::Ready(Ok(0)) => return Poll::Ready((*socket, Err(String::new()))),
-                        Poll::Ready(Ok(read)) => waiting.extend(&shared.scratch.borrow()[..read]),
-                        Poll::Ready(Err(error)) => {
-                            return Poll::Ready((*socket, Err(error.to_string())));
-                        }
-                    }
+                if let Poll::Ready(event) = socket.poll_event(cx, bytes_max, shared) {
+                    return Poll::Ready((*id, event));
                 }
-                let rest = waiting.split_off(most.min(waiting.len()));
-                return Poll::Ready((*socket, Ok(std::mem::replace(waiting, rest))));
             }
             Poll::Pending
         })
         .await;
-        match incoming {
-            Ok(bytes) => {
+
+        match event {
+            SocketEvent::Data(bytes) => {
                 answer.trace.received(bytes.len());
-                answer.keep_event(socket, EventKind::Binary, &bytes);
+                answer.keep_event(id, EventKind::Binary, &bytes);
             }
-            Err(why) => {
-                self.0.remove(&socket);
-                answer.keep_event(socket, EventKind::End(None), why.as_bytes());
+            SocketEvent::End(reason) => {
+                self.by_id.remove(&id);
+                answer.keep_event(id, EventKind::End(None), reason.as_bytes());
             }
         }
     }
+}
+
+struct Socket {
+    stream: Stream,
+    /// Bytes that were read, but not yet passed to the script.
+    buffered: Vec<u8>,
+}
+
+enum SocketEvent {
+    Data(Vec<u8>),
+    /// The connection has ended for this reason, which is empty after an orderly close.
+    End(String),
+}
+
+impl Socket {
+    fn poll_event(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes_max: usize,
+        shared: &Shared,
+    ) -> Poll<SocketEvent> {
+        if self.buffered.is_empty() {
+            match ready!(self.stream.poll_read_shared(cx, &shared.scratch)) {
+                Ok(0) => return Poll::Ready(SocketEvent::End(String::new())),
+                Ok(length) => self.buffered.extend(&shared.scratch.borrow()[..length]),
+                Err(error) => return Poll::Ready(SocketEvent::End(error.to_string())),
+            }
+        }
+
+        let rest = self.buffered.split_off(bytes_max.min(self.buffered.len()));
+        Poll::Ready(SocketEvent::Data(std::mem::replace(&mut self.buffered, rest)))
+    }
+}
+
+fn addresses_json(stream: &Stream) -> Value {
+    let local = stream.local_address();
+    let remote = stream.peer().address;
+    json!({
+        "local_ip": local.map(|address| address.ip()),
+        "local_port": local.map(|address| address.port()),
+        "remote_ip": remote.map(|address| address.ip()),
+        "remote_port": remote.map(|address| address.port()),
+    })
 }
 
 fn closed() -> Failure {

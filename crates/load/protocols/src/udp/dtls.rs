@@ -8,14 +8,25 @@ use hyperscale_protocol::{Answer, Shared};
 
 use crate::udp::call::Call;
 
-/// The sessions of a VU.
+/// The open DTLS sessions of a virtual user (VU).
 #[derive(Default)]
-pub(super) struct Sessions(Vec<(Origin, Option<Psk>, Box<Dtls>)>);
+pub(super) struct Sessions {
+    /// Least recently used first.
+    open: Vec<OpenSession>,
+}
+
+/// Calls share a session if they have the same server and the same pre-shared key.
+struct OpenSession {
+    origin: Origin,
+    psk: Option<Psk>,
+    dtls: Box<Dtls>,
+}
 
 /// Maximum open sessions per VU, which may use a different key in each iteration.
 const OPEN_MAX: usize = 8;
 
 impl Sessions {
+    /// Sends the call's datagram, after a handshake if necessary, and reads any expected reply.
     pub(super) async fn call(
         &mut self,
         shared: &Shared,
@@ -23,40 +34,51 @@ impl Sessions {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let scratch = &*shared.scratch;
-        // Removed during the call: a reply to a cancelled call must not reach the next one.
-        let found =
-            self.0.iter().position(|(origin, psk, _)| *origin == call.origin && *psk == call.psk);
-        let mut found = found.map(|found| self.0.remove(found));
-        if let Some((.., session)) = &mut found
-            && !session.is_open(scratch).await
+        let mut reusable = self.take_session(call);
+        if let Some(session) = &mut reusable
+            && !session.dtls.is_open(scratch).await
         {
-            found = None;
+            reusable = None;
         }
-        let (origin, psk, mut session) = match found {
-            Some(found) => found,
+
+        let mut session = match reusable {
+            Some(session) => session,
             None => {
-                let (session, took) =
+                let (dtls, handshake) =
                     Box::pin(shared.dialer.dtls(&call.origin, call.psk.as_ref(), scratch)).await?;
-                answer.trace.opened(ConnectTimings { connect: Duration::ZERO, tls: Some(took) });
-                (call.origin.clone(), call.psk.clone(), session)
+                // UDP has no connect phase, so all of the time belongs to the handshake.
+                answer
+                    .trace
+                    .opened(ConnectTimings { connect: Duration::ZERO, tls: Some(handshake) });
+                OpenSession { origin: call.origin.clone(), psk: call.psk.clone(), dtls }
             }
         };
-        session.send(&call.send, scratch).await?;
+
+        session.dtls.send(&call.send, scratch).await?;
         answer.trace.sent(call.send.len());
-        if call.has_reply {
-            let reply = session.receive(scratch).await?;
+        if call.expects_reply {
+            let reply = session.dtls.receive(scratch).await?;
             answer.trace.received(reply.len());
             answer.keep_message("", &reply);
         }
-        self.0.push((origin, psk, session));
+
+        self.open.push(session);
         self.close_beyond(OPEN_MAX, shared).await;
         Ok(Outcome::Ok)
     }
 
+    /// Removes the session that a call can reuse. If the call is cancelled, the session is dropped,
+    /// so that a late reply cannot reach the next call.
+    fn take_session(&mut self, call: &Call) -> Option<OpenSession> {
+        let index =
+            self.open.iter().position(|open| open.origin == call.origin && open.psk == call.psk)?;
+        Some(self.open.remove(index))
+    }
+
     /// Closes the least recently used sessions until `kept` remain.
     pub(super) async fn close_beyond(&mut self, kept: usize, shared: &Shared) {
-        while self.0.len() > kept {
-            if let Err(failure) = self.0.remove(0).2.close(&shared.scratch).await {
+        while self.open.len() > kept {
+            if let Err(failure) = self.open.remove(0).dtls.close(&shared.scratch).await {
                 tracing::debug!(why = failure.message, "failed to close a DTLS session gracefully");
             }
         }
