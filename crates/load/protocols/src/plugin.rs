@@ -11,25 +11,25 @@
 //!
 //! The first line may also have `needs_protocol`, the lowest version with which the program works.
 
+mod start;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::rc::Rc;
+use std::time::Instant;
 
-use bytes::Bytes;
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::process::{Process, Program, Reply, shown, spawn};
+use hyperscale_protocol::process::{Process, Program, Reply};
 use hyperscale_protocol::spec::Kind::{File, Json, List, OneOf};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::{Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext};
-use serde::Deserialize;
 use serde_json::Value;
 
-/// The key of its steps.
+use crate::plugin::start::{Greeting, PluginFile, StartError, start};
+
+/// The key of a plug-in step.
 const NAME: &str = "plugin";
-/// Version of the protocol. A later one only adds, and only for programs that ask for it.
-const VERSION: u64 = 1;
 
 pub(crate) struct Plugin;
 
@@ -60,85 +60,68 @@ static SECTION: Section = Section {
     ],
 };
 
+/// A prepared `plugin` step.
 pub(crate) struct Call {
-    files: Vec<(String, BlobHash, Bytes)>,
-    /// The names of its keys.
+    /// The program, followed by the files that it reads.
+    files: Vec<PluginFile>,
+    /// The value of the step's `call` key, which is a JSON object.
+    json: String,
+    /// The top-level keys of `json`.
     keys: Vec<String>,
-    text: String,
 }
 
-type PluginProgram = Program<Greeting, String>;
-
-/// The running plug-ins of a core, and its counter of VU IDs.
-#[derive(Default)]
-pub(crate) struct Core {
-    programs: RefCell<BTreeMap<Vec<BlobHash>, Rc<PluginProgram>>>,
-    users: Cell<u64>,
-}
-
-pub(crate) struct Session {
-    core: Rc<Core>,
-    user: u64,
-    /// Processes that this VU has called.
-    known_to: Vec<Rc<Process<Greeting>>>,
-}
-
-/// The greeting of a plug-in.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Greeting {
-    /// The keys that calls may have, if it declares them.
-    keys: Option<Vec<String>>,
-}
-
-impl Greeting {
-    fn read(name: &str, line: &[u8]) -> Result<Self, String> {
-        let invalid = |_error| {
-            format!(
-                "`{name}` must first write a line such as `{{\"keys\":[\"say\"]}}`, and wrote `{}`",
-                shown(line)
-            )
-        };
-        // The version comes first, because a later one may give the rest another shape.
-        let greeting: Value = serde_json::from_slice(line).map_err(invalid)?;
-        match greeting.get("needs_protocol").map_or(Some(1), Value::as_u64) {
-            Some(1..=VERSION) => serde_json::from_value(greeting).map_err(invalid),
-            Some(0) | None => Err(format!(
-                "`{name}` wrote an invalid `needs_protocol`: expected a whole number from 1, as in \
-                 `{{\"needs_protocol\":1}}`, and got `{}`",
-                shown(line)
-            )),
-            Some(needed) => Err(format!(
-                "`{name}` needs version {needed} of the plug-in protocol, but this Hyperscale has \
-                 version {VERSION}; upgrade Hyperscale where the test runs"
-            )),
+impl Call {
+    /// Rejects keys that the program has not declared, so that a misspelled key is noticed.
+    fn check_keys(&self, greeting: &Greeting) -> Result<(), Failure> {
+        if let Some(known) = &greeting.keys
+            && let Some(unknown) = self.keys.iter().find(|key| !known.contains(key))
+        {
+            let known = known.join("`, `");
+            let message = format!("the program has no key `{unknown}`; it has `{known}`");
+            return Err(Failure::new(Outcome::Protocol, message));
         }
+        Ok(())
     }
 }
 
-/// Starts the first file as a program, with the others beside it.
-async fn start(files: Vec<(String, BlobHash, Bytes)>) -> Result<Process<Greeting>, String> {
-    let name = files.first().map_or("", |(name, ..)| name);
-    let spawned = spawn(files.iter().map(|(name, _, bytes)| (&**name, &**bytes)), |program| {
-        let mut command = Command::new(program);
-        command.env("HYPERSCALE_PLUGIN_PROTOCOL", VERSION.to_string());
-        command
-    });
-    let spawned = spawned.map_err(|error| {
-        format!(
-            "`{name}` cannot be started: {error}; a script begins with a line such as \
-             `#!/usr/bin/env python3`"
-        )
-    })?;
-    Process::handshake(name, spawned, |line, _| Greeting::read(name, line))
-        .await
-        .map_err(|error| error.to_string())
+type PluginProgram = Program<Greeting, Rc<StartError>>;
+
+/// The state that all VUs of a core (one thread of the engine) share.
+#[derive(Default)]
+pub(crate) struct Core {
+    /// Steps whose files have the same hashes share a process.
+    programs: RefCell<BTreeMap<Vec<BlobHash>, Rc<PluginProgram>>>,
+    next_user: Cell<u64>,
+}
+
+impl Core {
+    fn program(&self, files: &[PluginFile]) -> Rc<PluginProgram> {
+        let hashes = files.iter().map(|(_, hash, _)| *hash).collect();
+        Rc::clone(self.programs.borrow_mut().entry(hashes).or_default())
+    }
+}
+
+/// The state of one VU.
+pub(crate) struct Session {
+    core: Rc<Core>,
+    /// The number that identifies this VU to the programs.
+    user: u64,
+    /// Processes that may keep state for this VU, and must be notified when it ends.
+    called_processes: Vec<Rc<Process<Greeting>>>,
 }
 
 impl Session {
-    /// Tells all programs that this VU is gone.
-    fn end(&mut self) -> Vec<Rc<Process<Greeting>>> {
-        let processes = std::mem::take(&mut self.known_to);
+    fn remember_process(&mut self, process: &Rc<Process<Greeting>>) {
+        if !self.called_processes.iter().any(|known| Rc::ptr_eq(known, process)) {
+            // Otherwise the list would grow with every restart of a program.
+            self.called_processes.retain(|known| known.is_running());
+            self.called_processes.push(Rc::clone(process));
+        }
+    }
+
+    /// Queues the message that this VU has ended, and returns the processes that will get it.
+    fn announce_end(&mut self) -> Vec<Rc<Process<Greeting>>> {
+        let processes = std::mem::take(&mut self.called_processes);
         for process in &processes {
             process.send(&format!("{{\"end\":{}}}\n", self.user));
         }
@@ -148,7 +131,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.end();
+        self.announce_end();
     }
 }
 
@@ -171,17 +154,20 @@ impl Protocol for Plugin {
     }
 
     fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
-        let text = Keys(keys).text("call").unwrap_or_else(|| "{}".to_owned());
-        let names = serde_json::from_str::<BTreeMap<String, serde::de::IgnoredAny>>(&text)
-            .map_err(|_other| "`call` has keys, as in `call: { say: hello }`")?;
-        let names = names.into_keys().collect();
-        Ok(Call { files: Keys(keys).files("run", files)?, keys: names, text })
+        let keys = Keys(keys);
+        let json = keys.text("call").unwrap_or_else(|| "{}".to_owned());
+        let Ok(object) = serde_json::from_str::<BTreeMap<String, serde::de::IgnoredAny>>(&json)
+        else {
+            return Err(PrepareError::must_be("call", "a mapping, as in `call: { say: hello }`"));
+        };
+
+        Ok(Call { files: keys.files("run", files)?, json, keys: object.into_keys().collect() })
     }
 
     fn session(core: &Rc<Core>) -> Session {
-        let user = core.users.get();
-        core.users.set(user + 1);
-        Session { core: Rc::clone(core), user, known_to: Vec::new() }
+        let user = core.next_user.get();
+        core.next_user.set(user + 1);
+        Session { core: Rc::clone(core), user, called_processes: Vec::new() }
     }
 
     async fn call(
@@ -191,52 +177,62 @@ impl Protocol for Plugin {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let called_at = clock::now();
-        let program = {
-            let hashes = call.files.iter().map(|(_, hash, _)| *hash).collect();
-            Rc::clone(session.core.programs.borrow_mut().entry(hashes).or_default())
-        };
+        let program = session.core.program(&call.files);
         let process = program.process(|| start(call.files.clone())).await;
-        let process = process.map_err(|why| Failure::new(Outcome::Connect, why))?;
-        if let Some(known) = &process.greeting.keys
-            && let Some(unknown) = call.keys.iter().find(|key| !known.contains(key))
-        {
-            let known = known.join("`, `");
-            let why = format!("the program has no key `{unknown}`; it has `{known}`");
-            return Err(Failure::new(Outcome::Protocol, why));
-        }
-        if !session.known_to.iter().any(|known| Rc::ptr_eq(known, &process)) {
-            session.known_to.retain(|known| known.is_running());
-            session.known_to.push(Rc::clone(&process));
-        }
-        let start = clock::now();
-        answer.own_time = start - called_at;
-        let (user, text) = (session.user, &call.text);
-        let line = |id| format!("{{\"id\":{id},\"user\":{user},\"call\":{text}}}\n");
-        let Reply { at, head, line } = process.request(line, |_| None).await?;
-        if let Some(took) = head.took() {
-            let late = at.saturating_duration_since(start).saturating_sub(took);
-            answer.own_time += late;
-            answer.late = Some(late);
-        }
-        answer.trace.status.set(head.status);
-        answer.trace.sent(head.sent.unwrap_or(text.len()));
-        answer.trace.received(head.received.unwrap_or(line.len()));
-        answer.keep_message("", line.trim_ascii());
-        match (head.outcome, head.error) {
-            (Some(outcome), error) if outcome.is_failure() && outcome != Outcome::Rejected => {
-                Err(Failure::new(outcome, error.unwrap_or_default()))
-            }
-            (_, Some(error)) => {
-                answer.reason = error;
-                Ok(Outcome::Rejected)
-            }
-            (outcome, None) => Ok(outcome.unwrap_or(Outcome::Ok)),
-        }
+        let process = process.map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
+        call.check_keys(&process.greeting)?;
+        session.remember_process(&process);
+
+        // `own_time` is excluded from the latency. Starting the program is not the target's work.
+        let sent_at = clock::now();
+        answer.own_time = sent_at - called_at;
+
+        let user = session.user;
+        let json = &call.json;
+        let request = |id| format!("{{\"id\":{id},\"user\":{user},\"call\":{json}}}\n");
+        // The plug-in protocol has no message that cancels a call.
+        let reply = process.request(request, |_| None).await?;
+        record_reply(reply, call, sent_at, answer)
     }
 
     async fn close(session: &mut Session) {
-        for process in session.end() {
+        for process in session.announce_end() {
             process.flush().await;
         }
+    }
+}
+
+/// Turns a program's reply into the result of a step. The program may omit any measurement.
+fn record_reply(
+    reply: Reply,
+    call: &Call,
+    sent_at: Instant,
+    answer: &mut Answer<'_>,
+) -> Result<Outcome, Failure> {
+    let Reply { at: received_at, head, line } = reply;
+
+    // If the program has measured the latency, the rest of the round trip is overhead.
+    if let Some(latency) = head.took() {
+        let overhead = received_at.saturating_duration_since(sent_at).saturating_sub(latency);
+        answer.own_time += overhead;
+        answer.late = Some(overhead);
+    }
+
+    answer.trace.status.set(head.status);
+    answer.trace.sent(head.sent.unwrap_or(call.json.len()));
+    answer.trace.received(head.received.unwrap_or(line.len()));
+    answer.keep_message("", line.trim_ascii());
+
+    match (head.outcome, head.error) {
+        // The program got no valid response from the target, for example because of a timeout.
+        (Some(outcome), error) if outcome.is_failure() && outcome != Outcome::Rejected => {
+            Err(Failure::new(outcome, error.unwrap_or_default()))
+        }
+        // Any other error counts as a response in which the target rejected the request.
+        (_, Some(error)) => {
+            answer.reason = error;
+            Ok(Outcome::Rejected)
+        }
+        (outcome, None) => Ok(outcome.unwrap_or(Outcome::Ok)),
     }
 }

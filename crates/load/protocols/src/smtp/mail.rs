@@ -1,17 +1,20 @@
-//! A mail: its envelope, and its data as it goes over the wire.
+//! Reads an email from the keys of a step, and encodes its envelope and its message.
 
 use bytes::Bytes;
 use hyperscale_protocol::dialog::one_line;
-use hyperscale_protocol::{Files, Keys};
+use hyperscale_protocol::{Files, Keys, PrepareError};
 use mail_builder::MessageBuilder;
 use mail_builder::headers::address::Address;
 use mail_builder::headers::text::Text;
 use serde_json::Value;
 
-const KEYS: [&str; 9] =
+use crate::smtp::error::SmtpStepError;
+
+/// A step that has any of these keys sends an email.
+const MAIL_KEYS: [&str; 9] =
     ["from", "to", "cc", "bcc", "subject", "text", "html", "attachments", "headers"];
 /// Headers that are generated from the keys.
-const OWN_HEADERS: [&str; 8] = [
+const GENERATED_HEADERS: [&str; 8] = [
     "from",
     "to",
     "cc",
@@ -25,147 +28,116 @@ const OWN_HEADERS: [&str; 8] = [
 const MESSAGE_ID: &str = "Message-ID";
 const DATE: &str = "Date";
 
-struct Mailbox {
-    name: Option<String>,
-    address: String,
-}
-
-impl Mailbox {
-    fn parse(key: &str, text: String) -> Result<Self, String> {
-        let text = one_line(key, text)?;
-        let named = text.trim().strip_suffix('>').and_then(|text| text.rsplit_once('<'));
-        let (name, address) = named.unwrap_or(("", text.trim()));
-        let is_odd = |c: char| c.is_whitespace() || c.is_control() || "<>,;".contains(c);
-        let quoted = name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"'));
-        let has_another = name.contains('@')
-            && name.trim() != address
-            && quoted.is_none_or(|it| it.contains('"'));
-        match address.split_once('@').filter(|_| !has_another) {
-            Some((local, host))
-                if !local.is_empty() && !host.is_empty() && !address.contains(is_odd) =>
-            {
-                let name = Some(name.trim().trim_matches('"')).filter(|name| !name.is_empty());
-                Ok(Self { name: name.map(str::to_owned), address: address.to_owned() })
-            }
-            _ => Err(format!(
-                "`{key}` has an invalid address; write `ann@example.com` or `Ann <ann@example.com>`, \
-                 and several as a list"
-            )),
-        }
-    }
-
-    fn all(keys: &Keys<'_>, key: &str) -> Result<Vec<Self>, String> {
-        let items = match keys.0.get(key) {
-            None | Some(Value::Null) => &[],
-            Some(Value::Array(items)) => &items[..],
-            Some(one) => std::slice::from_ref(one),
-        };
-        items
-            .iter()
-            .filter(|item| key == "to" || **item != "")
-            .map(|item| Self::parse(key, item.as_str().unwrap_or_default().to_owned()))
-            .collect()
-    }
-
-    fn header(&self) -> Address<'_> {
-        Address::new_address(self.name.as_deref(), &self.address)
-    }
-}
-
 pub(crate) struct Mail {
     from: Mailbox,
-    /// Those of `to`, `cc`, and `bcc`.
-    recipients: [Vec<Mailbox>; 3],
+    to: Vec<Mailbox>,
+    cc: Vec<Mailbox>,
+    /// These recipients appear in the envelope, but in no header.
+    bcc: Vec<Mailbox>,
     headers: Vec<(String, String)>,
-    /// Address headers, in which only the display name may be encoded.
-    addresses: Vec<(String, Mailbox)>,
+    /// Headers such as `Reply-To`, in which only the display name may be encoded.
+    address_headers: Vec<(String, Mailbox)>,
     text: Option<String>,
     html: Option<String>,
+    /// The name and the content of each file.
     attachments: Vec<(String, Bytes)>,
 }
 
 impl Mail {
-    pub(super) fn read(keys: &Keys<'_>, files: &Files) -> Result<Option<Self>, String> {
-        if KEYS.iter().all(|name| keys.0.get(name).is_none()) {
+    /// Returns `None` for a step that only connects and logs in.
+    pub(super) fn read(keys: &Keys<'_>, files: &Files) -> Result<Option<Self>, PrepareError> {
+        if MAIL_KEYS.iter().all(|name| keys.0.get(name).is_none()) {
             return Ok(None);
         }
-        let from = Mailbox::parse("from", keys.text("from").ok_or("a mail needs `from`")?)?;
-        let recipients =
-            [Mailbox::all(keys, "to")?, Mailbox::all(keys, "cc")?, Mailbox::all(keys, "bcc")?];
-        if recipients.iter().all(Vec::is_empty) {
-            return Err("a mail needs `to`, `cc`, or `bcc`".to_owned());
-        }
-        let (mut headers, mut addresses) = (Vec::new(), Vec::new());
-        if let Some(subject) = keys.text("subject") {
-            headers.push(("Subject".to_owned(), one_line("subject", subject)?));
-        }
-        for (name, value) in keys.pairs("headers") {
-            if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':')
-            {
-                return Err(format!("invalid name of a header: {name:?}"));
-            }
-            if OWN_HEADERS.iter().any(|own| name.eq_ignore_ascii_case(own)) {
-                return Err(format!(
-                    "the header `{name}` follows from other keys; remove it from `headers`"
-                ));
-            }
-            if !value.is_ascii() && value.contains('@') && value.ends_with('>') {
-                addresses.push((name.clone(), Mailbox::parse(name, value)?));
-                continue;
-            }
-            let spelled =
-                [MESSAGE_ID, DATE].into_iter().find(|known| name.eq_ignore_ascii_case(known));
-            headers.push((spelled.unwrap_or(name).to_owned(), one_line(name, value)?));
-        }
-        let attachments = keys.files("attachments", files)?.into_iter();
-        let attachments = attachments
-            .map(|(path, _, bytes)| (path.rsplit('/').next().unwrap_or_default().to_owned(), bytes))
-            .collect();
-        Ok(Some(Self {
-            from,
-            recipients,
-            headers,
-            addresses,
+
+        let from = keys.text("from").ok_or(SmtpStepError::MissingSender)?;
+        let mut mail = Self {
+            from: Mailbox::parse("from", from)?,
+            to: Mailbox::read_list(keys, "to")?,
+            cc: Mailbox::read_list(keys, "cc")?,
+            bcc: Mailbox::read_list(keys, "bcc")?,
+            headers: Vec::new(),
+            address_headers: Vec::new(),
             text: keys.text("text"),
             html: keys.text("html"),
-            attachments,
-        }))
+            attachments: Vec::new(),
+        };
+        if mail.recipients().next().is_none() {
+            return Err(SmtpStepError::MissingRecipient.into());
+        }
+
+        if let Some(subject) = keys.text("subject") {
+            mail.headers.push(("Subject".to_owned(), one_line("subject", subject)?));
+        }
+        for (name, value) in keys.pairs("headers") {
+            mail.add_header(name, value)?;
+        }
+
+        let attachments = keys.files("attachments", files)?.into_iter();
+        mail.attachments = attachments.map(|(path, _, bytes)| (file_name(&path), bytes)).collect();
+        Ok(Some(mail))
     }
 
+    /// Adds a custom header. Line breaks are rejected, because they could inject further headers.
+    fn add_header(&mut self, name: &str, value: String) -> Result<(), PrepareError> {
+        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':') {
+            return Err(SmtpStepError::InvalidHeaderName { name: name.to_owned() }.into());
+        }
+        if GENERATED_HEADERS.iter().any(|generated| name.eq_ignore_ascii_case(generated)) {
+            return Err(SmtpStepError::GeneratedHeader { name: name.to_owned() }.into());
+        }
+
+        // As a text header, `Zoë <zoe@example.com>` would be encoded together with its address.
+        if !value.is_ascii() && value.contains('@') && value.ends_with('>') {
+            self.address_headers.push((name.to_owned(), Mailbox::parse(name, value)?));
+            return Ok(());
+        }
+
+        let canonical =
+            [MESSAGE_ID, DATE].into_iter().find(|known| name.eq_ignore_ascii_case(known));
+        self.headers.push((canonical.unwrap_or(name).to_owned(), one_line(name, value)?));
+        Ok(())
+    }
+
+    fn recipients(&self) -> impl Iterator<Item = &Mailbox> {
+        self.to.iter().chain(&self.cc).chain(&self.bcc)
+    }
+
+    /// Whether the envelope needs the `SMTPUTF8` extension.
     pub(super) fn needs_utf8(&self) -> bool {
-        self.recipients.iter().flatten().chain([&self.from]).any(|it| !it.address.is_ascii())
+        self.recipients().chain([&self.from]).any(|mailbox| !mailbox.address.is_ascii())
     }
 
     /// The commands before `DATA`.
     pub(super) fn envelope(&self) -> Vec<String> {
         let utf8 = if self.needs_utf8() { " SMTPUTF8" } else { "" };
-        let recipients =
-            self.recipients.iter().flatten().map(|to| format!("RCPT TO:<{}>\r\n", to.address));
-        [format!("MAIL FROM:<{}>{utf8}\r\n", self.from.address)]
-            .into_iter()
-            .chain(recipients)
-            .collect()
+        let sender = format!("MAIL FROM:<{}>{utf8}\r\n", self.from.address);
+        let recipients = self.recipients().map(|to| format!("RCPT TO:<{}>\r\n", to.address));
+        std::iter::once(sender).chain(recipients).collect()
     }
 
-    /// The message that follows `DATA`. It has a new ID each time: servers drop duplicates.
+    /// Encodes the message that follows `DATA`.
     pub(super) fn data(&self) -> Vec<u8> {
         let mut message = MessageBuilder::new().from(self.from.header());
-        for (name, all) in
-            ["To", "Cc"].into_iter().zip(&self.recipients).filter(|(_, all)| !all.is_empty())
-        {
-            message =
-                message.header(name, Address::new_list(all.iter().map(Mailbox::header).collect()));
+        for (name, mailboxes) in [("To", &self.to), ("Cc", &self.cc)] {
+            if !mailboxes.is_empty() {
+                let addresses = mailboxes.iter().map(Mailbox::header).collect();
+                message = message.header(name, Address::new_list(addresses));
+            }
         }
         for (name, value) in &self.headers {
             message = message.header(name, Text::new(value));
         }
-        for (name, mailbox) in &self.addresses {
+        for (name, mailbox) in &self.address_headers {
             message = message.header(name, mailbox.header());
         }
+
+        // Each message gets a new ID, because servers drop duplicates.
         if self.headers.iter().all(|(name, _)| name != MESSAGE_ID) {
             let host = self.from.address.rsplit('@').next().unwrap_or_default();
             message = message.message_id(format!("{:032x}@{host}", fastrand::u128(..)));
         }
+
         if let Some(text) = &self.text {
             message = message.text_body(text);
         }
@@ -175,10 +147,72 @@ impl Mail {
         for (name, bytes) in &self.attachments {
             message = message.attachment(content_type(name), name, &bytes[..]);
         }
+
         let mut bytes = Vec::new();
         message.serialize(&mut bytes);
-        stuffed(&bytes)
+        dot_stuff(&bytes)
     }
+}
+
+/// An address with an optional display name.
+struct Mailbox {
+    name: Option<String>,
+    address: String,
+}
+
+impl Mailbox {
+    /// Parses `ann@example.com` or `Ann <ann@example.com>`. Errors refer to `key`.
+    fn parse(key: &str, text: String) -> Result<Self, PrepareError> {
+        let line = one_line(key, text)?;
+        let text = line.trim();
+        let named = text.strip_suffix('>').and_then(|text| text.rsplit_once('<'));
+        let (name, address) = named.unwrap_or(("", text));
+        let name = name.trim();
+        if hides_another_address(name, address) || !is_valid_address(address) {
+            return Err(SmtpStepError::InvalidAddress { key: key.to_owned() }.into());
+        }
+
+        let name = Some(name.trim_matches('"')).filter(|name| !name.is_empty());
+        Ok(Self { name: name.map(str::to_owned), address: address.to_owned() })
+    }
+
+    /// Reads a key that has one address or a list of addresses.
+    fn read_list(keys: &Keys<'_>, key: &str) -> Result<Vec<Self>, PrepareError> {
+        let values = match keys.0.get(key) {
+            None | Some(Value::Null) => &[],
+            Some(Value::Array(values)) => &values[..],
+            Some(value) => std::slice::from_ref(value),
+        };
+
+        // Copies are optional, so an empty `cc` or `bcc` is skipped. An empty `to` is an error.
+        values
+            .iter()
+            .filter(|value| key == "to" || **value != "")
+            .map(|value| Self::parse(key, value.as_str().unwrap_or_default().to_owned()))
+            .collect()
+    }
+
+    fn header(&self) -> Address<'_> {
+        Address::new_address(self.name.as_deref(), &self.address)
+    }
+}
+
+/// Detects a list such as `Ann <a@b>, Bob <c@d>`, in which everything before the last `<` looks
+/// like a display name. A real name contains `@` only if it is quoted or repeats the address.
+fn hides_another_address(name: &str, address: &str) -> bool {
+    let unquoted = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+    name.contains('@') && name != address && unquoted.is_none_or(|inner| inner.contains('"'))
+}
+
+/// Accepts `local@host` without the characters that could end an address in a command or a header.
+fn is_valid_address(address: &str) -> bool {
+    let Some((local, host)) = address.split_once('@') else { return false };
+    let is_delimiter = |c: char| c.is_whitespace() || c.is_control() || "<>,;".contains(c);
+    !local.is_empty() && !host.is_empty() && !address.contains(is_delimiter)
+}
+
+fn file_name(path: &str) -> String {
+    path.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
 fn content_type(name: &str) -> &'static str {
@@ -193,8 +227,9 @@ fn content_type(name: &str) -> &'static str {
     }
 }
 
-/// Ends each line with CRLF, doubles its first dot, and adds the line that ends the data.
-fn stuffed(message: &[u8]) -> Vec<u8> {
+/// Ends each line with CRLF, and appends the line with a single dot that ends the data. A leading
+/// dot in the message is doubled, so that it cannot end the data early (RFC 5321, 4.5.2).
+fn dot_stuff(message: &[u8]) -> Vec<u8> {
     let mut data = Vec::with_capacity(message.len() + 64);
     for line in message.strip_suffix(b"\n").unwrap_or(message).split(|byte| *byte == b'\n') {
         // Some servers take a lone CR for the end of a line.
@@ -219,7 +254,7 @@ mod tests {
     #[test]
     fn no_text_ends_the_data() {
         assert_eq!(
-            stuffed(b"a\r\n.\r\nb\n.\nc\r.\r.d"),
+            dot_stuff(b"a\r\n.\r\nb\n.\nc\r.\r.d"),
             b"a\r\n..\r\nb\r\n..\r\nc\r\n..\r\n..d\r\n.\r\n"
         );
     }
@@ -234,13 +269,13 @@ mod tests {
             ("to", json!(r#""Ann" <a@b>, "Bob" <c@d>"#), "invalid address"),
             ("to", json!([]), "needs `to`"),
             ("subject", json!("a\nBcc: c@d"), "line break"),
-            ("headers", json!({ "a: b": "c" }), "invalid name"),
+            ("headers", json!({ "a: b": "c" }), "invalid header name"),
             ("headers", json!({ "BCC": "c@d" }), "other keys"),
         ] {
             let mut keys = json!({ "from": "a@b", "to": "a@b" });
             keys[key] = value;
 
-            let error = Mail::read(&Keys(&keys), &Files::new()).err().unwrap();
+            let error = Mail::read(&Keys(&keys), &Files::new()).err().unwrap().to_string();
 
             assert!(error.contains(why), "{keys}: {error}");
         }
