@@ -1,4 +1,7 @@
 //! File transfers: FTP, SFTP, and SCP.
+//!
+//! The clients need the Cargo features `ftp` and `ssh`. Their keys are in separate `spec` modules,
+//! which every build has. [`transfer`] has what all three protocols share.
 
 mod ftp;
 mod ssh;

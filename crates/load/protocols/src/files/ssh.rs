@@ -3,6 +3,8 @@
 #[cfg(feature = "ssh")]
 mod connection;
 pub(crate) mod scp;
+#[cfg(feature = "ssh")]
+mod server;
 pub(crate) mod sftp;
 
 use hyperscale_protocol::spec::Kind::Template;

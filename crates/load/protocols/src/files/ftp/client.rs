@@ -1,4 +1,5 @@
-//! The control connection of a VU, and its transfers.
+//! The FTP client of a virtual user (VU). Commands go over a control connection, which stays open,
+//! and each transfer opens a data connection.
 
 use std::io::ErrorKind;
 use std::pin::Pin;
@@ -24,30 +25,41 @@ use url::Url;
 use crate::files::ftp::dialing;
 use crate::files::ftp::dialing::{DialHandle, DialState};
 use crate::files::transfer::task;
-use crate::files::transfer::task::{Listing, Task, Verb, download};
+use crate::files::transfer::task::{Listing, Task, Verb, record_download};
 
+/// `ftpes` starts TLS with a command (explicit TLS), and `ftps` as soon as it connects (implicit).
 const SCHEMES: [Scheme; 3] = [("ftp", 21, false), ("ftpes", 21, false), ("ftps", 990, true)];
 /// The server closes the connection after this reply.
 const CLOSING: u16 = 421;
+/// The statuses of successful tasks. The library does not return the actual reply codes.
+const TRANSFERRED: u16 = 226;
+const DELETED: u16 = 250;
 
 type Transfer = TransferStream<AsyncRustlsStream>;
 
 pub(crate) struct Ftp {
     control: AsyncRustlsFtpStream,
     shared: Shared,
+    /// Results of the background task that opens and secures connections for the library.
     dial_state: Rc<DialState>,
     /// Whether to try `EPSV`; false once the server has refused it.
-    is_extended: bool,
+    uses_epsv: bool,
+    /// Whether the server has announced that it will close the connection.
     is_closing: bool,
     _dialing: Pump,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("`url` cannot have a query")]
+struct QueryInUrl;
+
+/// Classifies an error of the library. If dialing has failed, that failure is the real cause.
 fn task_error(error: FtpError, dial_state: &DialState) -> TaskError {
     let failure = match (dial_state.failure.take(), error) {
         (Some(failure), _) => failure,
         (_, FtpError::UnexpectedResponse(reply)) => {
             let text = String::from_utf8_lossy(&reply.body).lines().collect::<Vec<_>>().join(" ");
-            // The library knows only some codes.
+            // The library knows only some codes, so the code is read from the text.
             match text.get(..3).and_then(|code| code.parse().ok()) {
                 Some(code @ 400..600) => return TaskError::Refused(code, text),
                 _ => broken(format!("unexpected reply: {text}")),
@@ -70,8 +82,10 @@ impl Client for Ftp {
     fn read(keys: &Keys<'_>, files: &Files) -> Result<(ServerUrl, Option<Task>), PrepareError> {
         let mut url = ServerUrl::read(keys, &SCHEMES)?;
         if !url.query.is_empty() {
-            return Err("`url` cannot have a query".into());
+            return Err(PrepareError::protocol(QueryInUrl));
         }
+
+        // A line break in the credentials could inject a command.
         url.user = url.user.map(|user| one_line("user", user)).transpose()?;
         url.password = url.password.map(|password| one_line("password", password)).transpose()?;
         let task = Task::read(keys, &url, files)?;
@@ -92,33 +106,35 @@ impl Client for Ftp {
         _: VuContext<'_>,
         trace: &Trace,
     ) -> Result<(Self, String), Failure> {
+        // The library needs a plain socket even for `ftps`. It asks for TLS through `handle`.
         let origin = Origin { is_tls: false, ..url.origin.clone() };
         let (stream, opened) = shared.dialer.dial(&origin, &[]).await?;
         trace.opened(opened);
-        let stream = dialing::clear_text(stream)?;
-        let (handle, dial_state, pump) =
-            dialing::start(Rc::clone(&shared.dialer), origin, &stream)?;
+        let stream = dialing::into_tcp(stream)?;
+        let dial_state = Rc::<DialState>::default();
+        let (handle, dialing_task) =
+            dialing::start(Rc::clone(&shared.dialer), origin, &stream, Rc::clone(&dial_state))?;
+
         let control = log_in(stream, url, handle).await;
         trace.tls.set(dial_state.handshake.take());
         let control = control.map_err(|error| match task_error(error, &dial_state) {
-            TaskError::Refused(_, why) => refused(why),
+            TaskError::Refused(_, message) => refused(message),
             TaskError::Failed(failure) => failure,
         })?;
+
         let greeting = control.get_welcome_msg().unwrap_or_default().to_owned();
-        let shared = shared.clone();
-        Ok((
-            Self {
-                control,
-                shared,
-                dial_state,
-                is_extended: true,
-                is_closing: false,
-                _dialing: pump,
-            },
-            greeting,
-        ))
+        let client = Self {
+            control,
+            shared: shared.clone(),
+            dial_state,
+            uses_epsv: true,
+            is_closing: false,
+            _dialing: dialing_task,
+        };
+        Ok((client, greeting))
     }
 
+    /// An idle control connection becomes readable only when the server ends it.
     async fn is_open(&self) -> bool {
         !self.is_closing && self.control.get_ref().await.peek(&mut [0]).now_or_never().is_none()
     }
@@ -126,17 +142,20 @@ impl Client for Ftp {
     async fn execute(&mut self, task: &Task, answer: &mut Answer<'_>) -> Result<u16, TaskError> {
         answer.trace.sent(task.path.len());
         self.dial_state.has_dialed.set(false);
-        let mut done = self.try_to(task, answer).await;
-        let is_unknown = matches!(done, Err(TaskError::Refused(500..=504 | 522, _)));
+        let mut result = self.attempt_task(task, answer).await;
+
+        // A transfer first asks for a data port with `EPSV`. If a command was unsupported before
+        // anything was dialed, it was that one, so the client falls back to the older `PASV`.
+        let is_unsupported = matches!(result, Err(TaskError::Refused(500..=504 | 522, _)));
         let is_transfer = !matches!(task.verb, Verb::Delete);
-        // Nothing was dialed, so it is `EPSV` that was refused.
-        if is_unknown && is_transfer && self.is_extended && !self.dial_state.has_dialed.get() {
-            self.is_extended = false;
+        if is_unsupported && is_transfer && self.uses_epsv && !self.dial_state.has_dialed.get() {
+            self.uses_epsv = false;
             self.control.set_mode(Mode::Passive);
-            done = self.try_to(task, answer).await;
+            result = self.attempt_task(task, answer).await;
         }
-        self.is_closing = matches!(done, Err(TaskError::Refused(CLOSING, _)));
-        done
+
+        self.is_closing = matches!(result, Err(TaskError::Refused(CLOSING, _)));
+        result
     }
 
     async fn quit(mut self) -> Result<(), Failure> {
@@ -144,6 +163,7 @@ impl Client for Ftp {
     }
 }
 
+/// Starts TLS as the scheme requires, logs in, and selects binary transfers in passive mode.
 async fn log_in(
     stream: tokio::net::TcpStream,
     url: &ServerUrl,
@@ -160,9 +180,12 @@ async fn log_in(
     if url.scheme == "ftpes" {
         control = control.into_secure(handle.clone(), host).await?;
     }
-    let [user, password] =
-        [&url.user, &url.password].map(|it| it.as_deref().unwrap_or("anonymous"));
+
+    let user = url.user.as_deref().unwrap_or("anonymous");
+    let password = url.password.as_deref().unwrap_or("anonymous");
     control.login(user, password).await?;
+
+    // These commands turn on TLS for data connections. For `ftpes`, `into_secure` has sent them.
     if url.scheme == "ftps" {
         for command in ["PBSZ 0", "PROT P"] {
             control.custom_command(command, &[Status::CommandOk]).await?;
@@ -174,64 +197,74 @@ async fn log_in(
 }
 
 impl Ftp {
-    async fn try_to(
+    /// Performs a task once, and returns its status.
+    async fn attempt_task(
         &mut self,
         Task { path, verb }: &Task,
         answer: &mut Answer<'_>,
     ) -> Result<u16, TaskError> {
         let dial_state = Rc::clone(&self.dial_state);
         let task_error = |error| task_error(error, &dial_state);
-        let (transfer, moved) = match verb {
-            Verb::Delete => return self.control.rm(path).await.map(|()| 250).map_err(task_error),
+
+        // An error on the data connection waits in `copied` until the final reply has been read.
+        let (transfer, copied) = match verb {
+            Verb::Delete => {
+                return self.control.rm(path).await.map(|()| DELETED).map_err(task_error);
+            }
             Verb::Put(content) => {
                 let mut transfer = self.control.put_with_stream(path).await.map_err(task_error)?;
-                let mut moved = Ok(());
+                let mut copied = Ok(());
                 for chunk in content.chunks() {
-                    moved = transfer.write_all(&chunk).await.map_err(lost);
-                    if moved.is_err() {
+                    copied = transfer.write_all(&chunk).await.map_err(lost);
+                    if copied.is_err() {
                         break;
                     }
                     answer.trace.sent(chunk.len());
                 }
-                (transfer, moved)
+                (transfer, copied)
             }
             Verb::Get => {
                 let mut transfer = self.control.retr_as_stream(path).await.map_err(task_error)?;
-                let moved = self.receive(&mut transfer, |bytes| {
-                    download(answer, bytes);
+                let copied = self.receive(&mut transfer, |bytes| {
+                    record_download(answer, bytes);
                     Ok(())
                 });
-                let moved = moved.await;
-                (transfer, moved)
+                let copied = copied.await;
+                (transfer, copied)
             }
             Verb::List => {
                 let opening = [Status::AboutToSend, Status::AlreadyOpen];
-                let asked = self.control.custom_data_command(format!("NLST {path}"), &opening);
-                let (mut transfer, mut listing) =
-                    (asked.await.map_err(task_error)?.1, Listing::default());
-                let moved = self.receive(&mut transfer, |bytes| listing.add(bytes, answer)).await;
+                let request = self.control.custom_data_command(format!("NLST {path}"), &opening);
+                let (_, mut transfer) = request.await.map_err(task_error)?;
+
+                let mut listing = Listing::default();
+                let copied = self.receive(&mut transfer, |bytes| listing.add(bytes, answer)).await;
                 listing.keep(answer);
-                (transfer, moved)
+                (transfer, copied)
             }
         };
-        // If the server has aborted the transfer, its reply says why.
+
+        // If the server has aborted the transfer, its reply explains more than the I/O error.
         transfer.finish().await.map_err(task_error)?;
-        moved?;
+        copied?;
+
+        // If no data was received, the confirmation counts as the first byte of the response.
         answer.trace.received(0);
-        Ok(226)
+        Ok(TRANSFERRED)
     }
 
+    /// Reads a data connection to its end, and passes each chunk to `consume`.
     async fn receive(
         &self,
         transfer: &mut Transfer,
-        mut take: impl FnMut(&[u8]) -> Result<(), Failure>,
+        mut consume: impl FnMut(&[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         std::future::poll_fn(|cx| {
             let mut scratch = self.shared.scratch.borrow_mut();
             loop {
                 let mut buffer = ReadBuf::new(&mut scratch);
                 match ready!(Pin::new(&mut *transfer).poll_read(cx, &mut buffer)) {
-                    Ok(()) if !buffer.filled().is_empty() => take(buffer.filled())?,
+                    Ok(()) if !buffer.filled().is_empty() => consume(buffer.filled())?,
                     // Many servers do not end TLS properly; their reply says whether all was sent.
                     Err(error) if error.kind() != ErrorKind::UnexpectedEof => {
                         return Poll::Ready(Err(lost(error)));

@@ -1,14 +1,13 @@
 //! Opens and secures connections for the FTP library. Its callbacks must be `Send` and the dialer
 //! is not, so they pass requests to a local task.
 
-use hyperscale_net::Verify;
 use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_net::{Dialer, Failure, Origin, Stream, Tickets};
+use hyperscale_net::{Dialer, Failure, Origin, Stream, Tickets, Verify};
 use hyperscale_protocol::Pump;
 use hyperscale_protocol::wire::{broken, closed};
 use suppaftp::tokio::{AsyncRustlsStream, AsyncTlsConnector};
@@ -18,7 +17,9 @@ use tokio::sync::{mpsc, oneshot};
 
 #[derive(Debug)]
 enum DialRequest {
+    /// Open a data connection to this port.
     Dial(u16),
+    /// Start TLS on a control or data connection.
     Secure(TcpStream),
 }
 
@@ -29,53 +30,63 @@ pub(super) struct DialHandle(mpsc::Sender<(DialRequest, oneshot::Sender<Stream>)
 /// Results that cannot be passed through the library.
 #[derive(Default)]
 pub(super) struct DialState {
+    /// Why the last request failed.
     pub(super) failure: Cell<Option<Failure>>,
+    /// The duration of the last TLS handshake.
     pub(super) handshake: Cell<Option<Duration>>,
+    /// Whether a data connection was requested since the client last cleared this flag.
     pub(super) has_dialed: Cell<bool>,
 }
 
+/// Starts the task that serves the requests of the returned handle, and reports to `state`. The
+/// task runs until it is dropped.
+///
 /// Data connections go to the host of `control`, whatever address the server announces.
 pub(super) fn start(
     dialer: Rc<Dialer>,
     origin: Origin,
     control: &TcpStream,
-) -> Result<(DialHandle, Rc<DialState>, Pump), Failure> {
-    let ends = control.local_addr().ok().zip(control.peer_addr().ok()).ok_or_else(closed)?;
-    let ((sender, mut requests), dial_state) = (mpsc::channel(1), Rc::<DialState>::default());
-    let (sender, task_state) = (DialHandle(sender), Rc::clone(&dial_state));
-    let pump = Pump::new(async move {
-        // Servers demand that data connections resume the session of the control connection.
+    state: Rc<DialState>,
+) -> Result<(DialHandle, Pump), Failure> {
+    let local = control.local_addr().map_err(|_disconnected| closed())?;
+    let peer = control.peer_addr().map_err(|_disconnected| closed())?;
+    // The library waits for each result, so there is only one request at a time.
+    let (sender, mut requests) = mpsc::channel(1);
+    let handle = DialHandle(sender);
+
+    let task = Pump::new(async move {
+        // Servers demand that data connections resume the TLS session of the control connection.
         let tickets = Tickets::default();
-        while let Some((request, sender)) = requests.recv().await {
+        while let Some((request, reply_to)) = requests.recv().await {
             let stream = match request {
                 DialRequest::Dial(port) => {
-                    task_state.has_dialed.set(true);
-                    dialer.dial_same_peer(&origin.host, port, ends.0.ip(), ends.1.ip()).await
+                    state.has_dialed.set(true);
+                    dialer.dial_same_peer(&origin.host, port, local.ip(), peer.ip()).await
                 }
                 DialRequest::Secure(stream) => {
-                    let secured = dialer.upgrade(
-                        Stream::Tcp(stream),
-                        &origin.host,
-                        Some(&tickets),
-                        Verify::Always,
-                    );
-                    secured.await.map(|(stream, took)| {
-                        task_state.handshake.set(took);
+                    let stream = Stream::Tcp(stream);
+                    let secured =
+                        dialer.upgrade(stream, &origin.host, Some(&tickets), Verify::Always);
+                    secured.await.map(|(stream, duration)| {
+                        state.handshake.set(duration);
                         stream
                     })
                 }
             };
+
             match stream {
                 // If the call was cancelled, this closes the stream.
-                Ok(stream) => drop(sender.send(stream)),
-                Err(failure) => task_state.failure.set(Some(failure)),
+                Ok(stream) => drop(reply_to.send(stream)),
+                // The handle notices the failure when `reply_to` is dropped.
+                Err(failure) => state.failure.set(Some(failure)),
             }
         }
     });
-    Ok((sender, dial_state, pump))
+    Ok((handle, task))
 }
 
-pub(super) fn clear_text(stream: Stream) -> Result<TcpStream, Failure> {
+/// Unwraps the plain socket, which is the only kind of stream that the library accepts.
+pub(super) fn into_tcp(stream: Stream) -> Result<TcpStream, Failure> {
     match stream {
         Stream::Tcp(stream) => Ok(stream),
         Stream::Tls(_) => Err(broken("TLS has begun already")),
@@ -84,7 +95,7 @@ pub(super) fn clear_text(stream: Stream) -> Result<TcpStream, Failure> {
 }
 
 /// A placeholder error; the cause is in [`DialState::failure`].
-fn failed() -> FtpError {
+fn placeholder_error() -> FtpError {
     FtpError::ConnectionError(io::ErrorKind::NotConnected.into())
 }
 
@@ -98,7 +109,7 @@ impl DialHandle {
     pub(super) async fn dial(self, port: u16) -> FtpResult<TcpStream> {
         match self.submit(DialRequest::Dial(port)).await {
             Some(Stream::Tcp(stream)) => Ok(stream),
-            _ => Err(failed()),
+            _ => Err(placeholder_error()),
         }
     }
 }
@@ -114,7 +125,7 @@ impl AsyncTlsConnector for DialHandle {
         Box::pin(async {
             match self.submit(DialRequest::Secure(stream)).await {
                 Some(Stream::Tls(stream)) => Ok((*stream).into()),
-                _ => Err(failed()),
+                _ => Err(placeholder_error()),
             }
         })
     }

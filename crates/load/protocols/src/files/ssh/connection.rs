@@ -4,104 +4,47 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Traffic, VuNetwork};
-use hyperscale_protocol::server_url::ServerUrl;
+use hyperscale_net::{Failure, Stream, Traffic, VuNetwork};
 use hyperscale_protocol::wire::{broken, closed, lost, refused};
-use hyperscale_protocol::{Files, Keys, Pump, Shared, Trace};
+use hyperscale_protocol::{Pump, Shared, Trace};
 use russh::client::{
-    Config, Handle, Handler, KeyboardInteractiveAuthResponse as AuthResponse, Msg,
+    AuthResult, Config, Handle, Handler, KeyboardInteractiveAuthResponse as AuthResponse, Msg,
 };
 use russh::keys::{
     HashAlg, PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate, decode_secret_key,
 };
-use russh::{Channel, ChannelMsg, Disconnect, Error};
-use serde_json::Value;
+use russh::{Channel, ChannelMsg, Disconnect, Error, MethodKind};
+use tokio::io::DuplexStream;
 use tokio::sync::watch;
-use url::Url;
 
-use crate::files::transfer::task;
-use crate::files::transfer::task::{CHUNK_BYTES, Task};
+use crate::files::ssh::server::{ANY_HOST_KEY, Server};
+use crate::files::transfer::task::CHUNK_BYTES;
 
-const ANY: &str = "any";
 /// Maximum rounds of keyboard-interactive authentication; PAM ends with an empty one.
 const ROUNDS_MAX: usize = 3;
 
-#[derive(Clone, PartialEq)]
-pub(crate) struct Server {
-    url: ServerUrl,
-    /// Decoded only for a login: a step with placeholders is read for each call.
-    key: Option<String>,
-    host_key: String,
-}
-
-impl Server {
-    pub(super) fn read(
-        scheme: &'static str,
-        keys: &Keys<'_>,
-        files: &Files,
-    ) -> Result<(Self, Option<Task>), String> {
-        let url = ServerUrl::read(keys, &[(scheme, 22, false)])?;
-        let of_url = match &url.query[..] {
-            [] => None,
-            // Query decoding turns the `+` of base64 into spaces.
-            [(name, value)] if name == "host_key" => Some(value.replace(' ', "+")),
-            _ => return Err("the query of `url` can have only `host_key`".to_owned()),
-        };
-        let host_key = keys.text("host_key").or(of_url);
-        let host_key =
-            host_key.filter(|key| key == ANY || key.starts_with("SHA256:")).ok_or_else(|| {
-                format!(
-                    "`host_key` (in a URL, `?host_key=`) must be `any` or the fingerprint that \
-                 `hyperscale ping {scheme}://HOST` shows"
-                )
-            })?;
-        let (key, task) = (keys.text("key"), Task::read(keys, &url, files)?);
-        if key.as_ref().is_some_and(|key| !key.contains("PRIVATE KEY")) {
-            return Err(
-                "`key` is not the text of a private key; pass that as `${secrets.NAME}`".to_owned()
-            );
-        }
-        match (url.user.is_some(), key.is_some() || url.password.is_some()) {
-            (true, true) => {}
-            (false, false) if task.is_none() => {}
-            _ => return Err("a login needs `user`, and `password` or `key`".to_owned()),
-        }
-        Ok((Self { url, key, host_key }, task))
-    }
-
-    pub(super) const fn has_user(&self) -> bool {
-        self.url.user.is_some()
-    }
-}
-
-/// Without a password, it only shows the server's key.
-pub(super) fn ping(url: &Url) -> Value {
-    let mut keys = task::ping(url);
-    if url.password().is_none() && url.query().is_none() {
-        keys["host_key"] = ANY.into();
-    }
-    keys
-}
-
 /// Verifies the server's key, and reports its fingerprint.
 struct HostKeyVerifier {
-    wanted: String,
-    found: watch::Sender<String>,
+    expected: String,
+    fingerprint: watch::Sender<String>,
 }
 
 impl Handler for HostKeyVerifier {
     type Error = Error;
 
     async fn check_server_key(&mut self, key: &PublicKeyOrCertificate) -> Result<bool, Error> {
-        let found = match key {
+        let fingerprint = match key {
             PublicKeyOrCertificate::PublicKey { key, .. } => key.fingerprint(HashAlg::Sha256),
-            PublicKeyOrCertificate::Certificate(it) => it.public_key().fingerprint(HashAlg::Sha256),
+            PublicKeyOrCertificate::Certificate(certificate) => {
+                certificate.public_key().fingerprint(HashAlg::Sha256)
+            }
         };
-        self.found.send_replace(found.to_string());
-        Ok(self.wanted == ANY || self.wanted == *self.found.borrow())
+        self.fingerprint.send_replace(fingerprint.to_string());
+        Ok(self.expected == ANY_HOST_KEY || self.expected == *self.fingerprint.borrow())
     }
 }
 
+/// Classifies an error of the SSH library.
 pub(super) fn failure(error: Error) -> Failure {
     match error {
         Error::IO(error) if error.kind() != ErrorKind::UnexpectedEof => lost(error),
@@ -121,7 +64,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Also returns the server's fingerprint.
+    /// Connects, verifies the host key, and logs in if there is a user. Also returns a greeting
+    /// with the server's fingerprint.
     pub(super) async fn open(
         shared: &Shared,
         server: &Server,
@@ -132,33 +76,26 @@ impl Connection {
         let key = key.map_err(|error| {
             Failure::new(Outcome::Connect, format!("cannot use `key`: {error}"))
         })?;
-        let (mut stream, opened) =
+
+        let (stream, opened) =
             shared.dialer.dial_for(&server.url.origin, Traffic::Other, &[], Some(network)).await?;
         trace.opened(opened);
-        let (inner, mut outer) = tokio::io::duplex(2 * CHUNK_BYTES);
-        let bridge = Pump::new(async move {
-            let copied = tokio::io::copy_bidirectional_with_sizes(
-                &mut stream,
-                &mut outer,
-                CHUNK_BYTES,
-                CHUNK_BYTES,
-            );
-            if let Err(error) = copied.await {
-                tracing::debug!(%error, "a connection of SSH was lost");
-            }
-        });
-        let (sender, found) = watch::channel(String::new());
-        let verifier = HostKeyVerifier { wanted: server.host_key.clone(), found: sender };
+        let (pipe, bridge) = start_bridge(stream);
+
+        // The library takes ownership of the verifier, so the fingerprint returns over a channel.
+        let (sender, fingerprint) = watch::channel(String::new());
+        let verifier = HostKeyVerifier { expected: server.host_key.clone(), fingerprint: sender };
         let handle =
-            russh::client::connect_stream(Arc::new(Config::default()), inner, verifier).await;
-        let found = found.borrow().clone();
+            russh::client::connect_stream(Arc::new(Config::default()), pipe, verifier).await;
+        let fingerprint = fingerprint.borrow().clone();
         let handle = handle.map_err(|error| match error {
             Error::UnknownKey => Failure::new(
                 Outcome::Tls,
-                format!("the server's key is {found}, not that of `host_key`"),
+                format!("the server's key is {fingerprint}, not that of `host_key`"),
             ),
             error => failure(error),
         })?;
+
         let mut connection = Self { handle, bridge };
         if let Some(user) = &server.url.user
             && !connection
@@ -166,15 +103,17 @@ impl Connection {
                 .await
                 .map_err(failure)?
         {
+            // A connection that ends during the login also looks like a refusal.
             return Err(if connection.is_open() {
                 refused("the server refused the login")
             } else {
                 closed()
             });
         }
-        Ok((connection, format!("host key {found}")))
+        Ok((connection, format!("host key {fingerprint}")))
     }
 
+    /// Tries the key, and then the password. Returns whether the server has accepted either.
     async fn log_in(
         &mut self,
         user: &str,
@@ -183,25 +122,30 @@ impl Connection {
     ) -> Result<bool, Error> {
         let handle = &mut self.handle;
         if let Some(key) = key {
-            let hash = match key.algorithm().is_rsa() {
-                true => handle.best_supported_rsa_hash().await?.unwrap_or(Some(HashAlg::Sha256)),
-                false => None,
+            // Only RSA has a choice of hash. SHA-256 is assumed if the server announces none.
+            let hash = if key.algorithm().is_rsa() {
+                handle.best_supported_rsa_hash().await?.unwrap_or(Some(HashAlg::Sha256))
+            } else {
+                None
             };
             let key = PrivateKeyWithHashAlg::new(Arc::new(key), hash);
             if handle.authenticate_publickey(user, key).await?.success() {
                 return Ok(true);
             }
         }
+
         let Some(password) = password else { return Ok(false) };
         match handle.authenticate_password(user, password).await? {
-            russh::client::AuthResult::Success => return Ok(true),
+            AuthResult::Success => return Ok(true),
             // Many servers accept passwords only through keyboard-interactive. A wrong one is not
             // tried twice.
-            russh::client::AuthResult::Failure { remaining_methods: ways, .. }
-                if ways.contains(&russh::MethodKind::KeyboardInteractive)
-                    && !ways.contains(&russh::MethodKind::Password) => {}
-            russh::client::AuthResult::Failure { .. } => return Ok(false),
+            AuthResult::Failure { remaining_methods: methods, .. }
+                if methods.contains(&MethodKind::KeyboardInteractive)
+                    && !methods.contains(&MethodKind::Password) => {}
+            AuthResult::Failure { .. } => return Ok(false),
         }
+
+        // Every prompt is assumed to ask for the password.
         let mut response = handle.authenticate_keyboard_interactive_start(user, None).await?;
         for _ in 0..ROUNDS_MAX {
             let AuthResponse::InfoRequest { prompts, .. } = &response else { break };
@@ -218,7 +162,7 @@ impl Connection {
     /// Opens a channel, and waits until the server has accepted `request` on it.
     pub(super) async fn start(
         &self,
-        what: &str,
+        service: &str,
         request: impl AsyncFnOnce(&Channel<Msg>) -> Result<(), Error>,
     ) -> Result<Channel<Msg>, Failure> {
         let mut channel = self.handle.channel_open_session().await.map_err(failure)?;
@@ -227,7 +171,7 @@ impl Connection {
             match channel.wait().await {
                 Some(ChannelMsg::Success) => return Ok(channel),
                 Some(ChannelMsg::Failure) => {
-                    return Err(refused(format!("the server refused to start {what}")));
+                    return Err(refused(format!("the server refused to start {service}")));
                 }
                 Some(_) => {}
                 None => return Err(closed()),
@@ -241,9 +185,29 @@ impl Connection {
         // The bridge must forward the disconnect message first.
         let ended = handle.await;
         drop(bridge);
+
+        // A closed connection is the expected result of a disconnect.
         ended.or_else(|error| match failure(error) {
             failure if failure.outcome == Outcome::Reset => Ok(()),
             failure => Err(failure),
         })
     }
+}
+
+/// Copies between the socket and an in-memory pipe, whose other end is returned for the library.
+/// Dropping the returned task closes the socket.
+fn start_bridge(mut stream: Stream) -> (DuplexStream, Pump) {
+    let (library_end, mut socket_end) = tokio::io::duplex(2 * CHUNK_BYTES);
+    let bridge = Pump::new(async move {
+        let copied = tokio::io::copy_bidirectional_with_sizes(
+            &mut stream,
+            &mut socket_end,
+            CHUNK_BYTES,
+            CHUNK_BYTES,
+        );
+        if let Err(error) = copied.await {
+            tracing::debug!(%error, "an SSH connection was lost");
+        }
+    });
+    (library_end, bridge)
 }

@@ -8,22 +8,24 @@ use hyperscale_plan::units;
 use hyperscale_protocol::dialog::one_line;
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::wire::too_large;
-use hyperscale_protocol::{Answer, Counts, Files, KEPT_BYTES_MAX, Keep, Keys};
+use hyperscale_protocol::{Answer, Counts, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use url::Url;
 
+/// The keys that select an operation. The value of each is a path on the server.
 const VERBS: [&str; 4] = ["get", "put", "list", "delete"];
 /// The packet payload that every SFTP server accepts.
 pub(crate) const CHUNK_BYTES: usize = 32 << 10;
 
 /// The data of generated uploads. All VUs share it, so `size` costs no memory.
-static BLOCK: LazyLock<Bytes> = LazyLock::new(|| {
+static RANDOM_BLOCK: LazyLock<Bytes> = LazyLock::new(|| {
     let mut block = vec![0; 1 << 20];
     fastrand::fill(&mut block);
     block.into()
 });
 
+/// An operation on a path of the server.
 pub(crate) struct Task {
     pub(crate) path: String,
     pub(crate) verb: Verb,
@@ -36,72 +38,101 @@ pub(crate) enum Verb {
     Delete,
 }
 
-/// Bytes that are repeated up to a size.
+/// The data to upload: `bytes`, repeated or shortened to `size` bytes.
 pub(crate) struct Content {
     bytes: Bytes,
     pub(crate) size: u64,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum TransferStepError {
+    #[error("`url` cannot have a path; name it in `get` or `put`")]
+    PathInUrl,
+    #[error("use only one of `get`, `put`, `list`, and `delete`")]
+    SeveralVerbs,
+    #[error("`put` needs `send`, `base64`, `file`, or `size`")]
+    MissingContent,
+    #[error("`send`, `base64`, `file`, and `size` need `put`")]
+    ContentWithoutPut,
+    #[error("use only one of `send`, `base64`, `file`, and `size`")]
+    SeveralContents,
+}
+
+impl From<TransferStepError> for PrepareError {
+    fn from(error: TransferStepError) -> Self {
+        Self::protocol(error)
+    }
+}
+
 impl Task {
+    /// Returns `None` for a step that only connects and logs in.
     pub(crate) fn read(
         keys: &Keys<'_>,
         url: &ServerUrl,
         files: &Files,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, PrepareError> {
         if !url.path.is_empty() {
-            return Err("`url` cannot have a path; name it in `get` or `put`".to_owned());
+            return Err(TransferStepError::PathInUrl.into());
         }
-        let mut given = VERBS.into_iter().filter(|verb| keys.0.get(verb).is_some());
-        let (name, None) = (given.next(), given.next()) else {
-            return Err("use only one of `get`, `put`, `list`, and `delete`".to_owned());
+
+        let mut verb_keys = VERBS.into_iter().filter(|verb| keys.0.get(verb).is_some());
+        let verb_key = verb_keys.next().unwrap_or_default();
+        if verb_keys.next().is_some() {
+            return Err(TransferStepError::SeveralVerbs.into());
+        }
+
+        let verb = match (verb_key, Content::read(keys, files)?) {
+            ("put", content) => Verb::Put(content.ok_or(TransferStepError::MissingContent)?),
+            (_, Some(_)) => return Err(TransferStepError::ContentWithoutPut.into()),
+            ("get", None) => Verb::Get,
+            ("list", None) => Verb::List,
+            ("delete", None) => Verb::Delete,
+            (_, None) => return Ok(None),
         };
-        let verb = match (name, Content::read(keys, files)?) {
-            (Some("put"), content) => {
-                Verb::Put(content.ok_or("`put` needs `send`, `base64`, `file`, or `size`")?)
-            }
-            (_, Some(_)) => {
-                return Err("`send`, `base64`, `file`, and `size` need `put`".to_owned());
-            }
-            (Some("get"), _) => Verb::Get,
-            (Some("list"), _) => Verb::List,
-            (Some(_), _) => Verb::Delete,
-            (None, _) => return Ok(None),
-        };
-        let name = name.unwrap_or_default();
-        let path = keys.text(name).filter(|path| !path.is_empty());
-        Ok(Some(Self {
-            path: one_line(name, path.ok_or_else(|| format!("`{name}` is empty"))?)?,
-            verb,
-        }))
+
+        let path = keys.text(verb_key).unwrap_or_default();
+        if path.is_empty() {
+            return Err(PrepareError::empty(verb_key));
+        }
+        // A line break in the path could inject a command.
+        Ok(Some(Self { path: one_line(verb_key, path)?, verb }))
     }
 }
 
 impl Content {
-    fn read(keys: &Keys<'_>, files: &Files) -> Result<Option<Self>, String> {
-        let whole = |bytes: Bytes| Self { size: bytes.len() as u64, bytes };
+    fn read(keys: &Keys<'_>, files: &Files) -> Result<Option<Self>, PrepareError> {
         let size = keys.text("size").map(|size| units::size(&size)).transpose();
-        let size = size.map_err(|error| format!("invalid `size`: {error}"))?;
-        let mut all = (keys.files("file", files)?.into_iter().map(|(.., bytes)| whole(bytes)))
-            .chain(keys.message()?.map(|bytes| whole(bytes.into())))
-            .chain(size.map(|size| Self { bytes: BLOCK.clone(), size }));
-        match (all.next(), all.next()) {
-            (content, None) => Ok(content),
-            _ => Err("use only one of `send`, `base64`, `file`, and `size`".to_owned()),
+        let size = size.map_err(|error| PrepareError::invalid("size", error))?;
+        let from_files =
+            keys.files("file", files)?.into_iter().map(|(.., bytes)| Self::exactly(bytes));
+        let inline = keys.message()?.map(|bytes| Self::exactly(bytes.into()));
+        let generated = size.map(|size| Self { bytes: RANDOM_BLOCK.clone(), size });
+
+        let mut contents = from_files.chain(inline).chain(generated);
+        let content = contents.next();
+        if contents.next().is_some() {
+            return Err(TransferStepError::SeveralContents.into());
         }
+        Ok(content)
     }
 
+    fn exactly(bytes: Bytes) -> Self {
+        Self { size: bytes.len() as u64, bytes }
+    }
+
+    /// Splits the content into chunks of at most [`CHUNK_BYTES`], without copying it.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = Bytes> {
-        let mut left = self.size;
+        let mut remaining = self.size;
         self.bytes.chunks(CHUNK_BYTES).cycle().map_while(move |chunk| {
-            let length = chunk.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-            left -= length as u64;
+            let length = chunk.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+            remaining -= length as u64;
             (length > 0).then(|| self.bytes.slice_ref(&chunk[..length]))
         })
     }
 }
 
-/// Counts a part of a download, and keeps it if it is wanted.
-pub(crate) fn download(answer: &mut Answer<'_>, bytes: &[u8]) {
+/// Counts a part of a download, and stores it if the response is kept.
+pub(crate) fn record_download(answer: &mut Answer<'_>, bytes: &[u8]) {
     answer.trace.received(bytes.len());
     if let Keep::All(limit) = answer.keep {
         answer.kept.add(Some(limit), bytes);
@@ -122,6 +153,7 @@ impl Listing {
         if self.0.len() > KEPT_BYTES_MAX { Err(too_large()) } else { Ok(()) }
     }
 
+    /// Stores the names as the response body, which is a sorted JSON list.
     pub(crate) fn keep(&self, answer: &mut Answer<'_>) {
         let text = String::from_utf8_lossy(&self.0);
         // Some servers put the directory before each name.
@@ -132,7 +164,8 @@ impl Listing {
     }
 }
 
-/// Downloads the file of a URL, or lists its directory; without a path, it only logs in.
+/// Builds the step for `hyperscale ping`, which downloads the file of a URL or lists its directory.
+/// Without a path, it only logs in.
 pub(crate) fn ping(url: &Url) -> Value {
     let mut server = url.clone();
     server.set_path("");
@@ -145,6 +178,7 @@ pub(crate) fn ping(url: &Url) -> Value {
     keys
 }
 
+/// Names a script's request after its operation.
 pub(crate) fn counts(keys: &Value) -> Counts {
     let verb = VERBS.into_iter().find(|verb| keys.get(verb).is_some());
     Counts::Request(verb.unwrap_or("login").to_owned())

@@ -1,4 +1,8 @@
-//! Transfers with the program `scp` of the server.
+//! The SCP client. For each transfer, it runs the program `scp` on the server.
+//!
+//! The sender writes a line `CMODE SIZE NAME`, and then the content followed by a zero byte. The
+//! receiver writes a zero byte at the start, and after each of these two parts. To report an error,
+//! either side writes the byte 1 or 2 and a line of text instead.
 
 use bytes::{Buf as _, Bytes};
 use hyperscale_net::Failure;
@@ -11,13 +15,20 @@ use russh::{Channel, ChannelMsg};
 use serde_json::Value;
 use url::Url;
 
-use crate::files::ssh::connection;
-use crate::files::ssh::connection::{Connection, Server, failure};
+use crate::files::ssh::connection::{Connection, failure};
+use crate::files::ssh::server::{self, Server, SshStepError};
 use crate::files::transfer::task;
-use crate::files::transfer::task::{Content, Task, Verb, download};
+use crate::files::transfer::task::{Content, Task, Verb, record_download};
 
 const LINE_BYTES_MAX: usize = 8 << 10;
-const READY: &[u8] = &[0];
+const ACK: u8 = 0;
+const ACK_MESSAGE: &[u8] = &[ACK];
+const WARNING: u8 = 1;
+const FATAL_ERROR: u8 = 2;
+
+// SCP has no status codes, so a step reports these.
+const STATUS_OK: u16 = 0;
+const STATUS_REFUSED: u16 = 1;
 
 pub(crate) struct Scp(Connection);
 
@@ -29,17 +40,17 @@ impl Client for Scp {
     fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Task>), PrepareError> {
         match Server::read("scp", keys, files)? {
             (_, Some(Task { verb: Verb::List | Verb::Delete, .. })) => {
-                Err("SCP can neither list nor delete; use `sftp`".into())
+                Err(SshStepError::UnsupportedByScp.into())
             }
             (_, Some(Task { path, .. })) if path.ends_with('/') => {
-                Err("the path must name a file".into())
+                Err(SshStepError::DirectoryPath.into())
             }
             read => Ok(read),
         }
     }
 
     fn ping(url: &Url) -> Value {
-        connection::ping(url)
+        server::ping(url)
     }
 
     fn counts(keys: &Value) -> Counts {
@@ -65,36 +76,39 @@ impl Client for Scp {
         Task { path, verb }: &Task,
         answer: &mut Answer<'_>,
     ) -> Result<u16, TaskError> {
-        let mode = if matches!(verb, Verb::Put(_)) { "-t" } else { "-f" };
-        // Restricted servers do not accept `--`.
-        let directory = if path.starts_with('-') { "./" } else { "" };
-        let command = format!("scp {mode} '{directory}{}'", path.replace('\'', r"'\''"));
+        let command = remote_command(path, verb);
         let channel =
             self.0.start("scp", async |channel| channel.exec(true, command).await).await?;
         answer.trace.sent(path.len());
-        let mut remote = Remote {
+
+        let mut remote = RemoteScp {
             channel,
             input: Bytes::new(),
-            errors: Vec::new(),
-            status: None,
+            stderr: Vec::new(),
+            exit_status: None,
             has_ended: false,
         };
-        let done = match verb {
+        let result = match verb {
             Verb::Put(content) => remote.put(path, content, answer.trace).await,
+            // `read` has rejected all other verbs.
             _ => remote.get(answer).await,
         };
-        if let Err(TaskError::Failed(failure)) = done {
+
+        // A failure ends the connection. After a refusal it is reused, so it needs the cleanup.
+        if let Err(TaskError::Failed(failure)) = result {
             return Err(failure.into());
         }
+
         // A server allows only a few channels at once, so wait until this one is closed.
         remote.channel.eof().await.map_err(failure)?;
         while remote.fill().await {
             remote.input.clear();
         }
-        done?;
-        match remote.status {
-            Some(1..) => Err(remote.ended().into()),
-            _ => Ok(0),
+
+        result?;
+        match remote.exit_status {
+            Some(1..) => Err(remote.exit_failure().into()),
+            _ => Ok(STATUS_OK),
         }
     }
 
@@ -103,47 +117,60 @@ impl Client for Scp {
     }
 }
 
-/// The program on the server.
-struct Remote {
+/// The shell command that makes the server receive (`-t`) or send (`-f`) a file.
+fn remote_command(path: &str, verb: &Verb) -> String {
+    let mode = if matches!(verb, Verb::Put(_)) { "-t" } else { "-f" };
+    // The path must not look like an option, and restricted servers do not accept `--`.
+    let directory = if path.starts_with('-') { "./" } else { "" };
+    format!("scp {mode} '{directory}{}'", path.replace('\'', r"'\''"))
+}
+
+/// The running program on the server.
+struct RemoteScp {
     channel: Channel<Msg>,
+    /// Its output that has been received, but not yet parsed.
     input: Bytes,
     /// The beginning of its standard error.
-    errors: Vec<u8>,
-    status: Option<u32>,
+    stderr: Vec<u8>,
+    exit_status: Option<u32>,
     has_ended: bool,
 }
 
-impl Remote {
+impl RemoteScp {
     async fn put(&mut self, path: &str, content: &Content, trace: &Trace) -> Result<(), TaskError> {
-        self.expect(0).await?;
+        self.expect(ACK).await?;
         let name = path.rsplit('/').next().unwrap_or(path);
         self.send(format!("C0644 {} {name}\n", content.size)).await?;
-        self.expect(0).await?;
+        self.expect(ACK).await?;
+
         for chunk in content.chunks() {
             trace.sent(chunk.len());
             self.send(chunk).await?;
         }
-        self.send(READY).await?;
-        self.expect(0).await?;
+        self.send(ACK_MESSAGE).await?;
+        self.expect(ACK).await?;
+
+        // The confirmation counts as the first byte of the response.
         trace.received(0);
         Ok(())
     }
 
     async fn get(&mut self, answer: &mut Answer<'_>) -> Result<(), TaskError> {
-        self.send(READY).await?;
+        self.send(ACK_MESSAGE).await?;
         self.expect(b'C').await?;
-        // The mode, the size, and the name.
+        // The rest of the line has the mode, the size, and the name.
         let line = self.line().await?;
         let size = line.split(' ').nth(1).and_then(|size| size.parse::<u64>().ok());
-        let mut left = size.ok_or_else(|| foreign("SCP", line.as_bytes()))?;
-        self.send(READY).await?;
-        while left > 0 {
-            let bytes = self.take(usize::try_from(left).unwrap_or(usize::MAX)).await?;
-            download(answer, &bytes);
-            left -= bytes.len() as u64;
+        let mut remaining = size.ok_or_else(|| foreign("SCP", line.as_bytes()))?;
+        self.send(ACK_MESSAGE).await?;
+
+        while remaining > 0 {
+            let bytes = self.take(usize::try_from(remaining).unwrap_or(usize::MAX)).await?;
+            record_download(answer, &bytes);
+            remaining -= bytes.len() as u64;
         }
-        self.expect(0).await?;
-        Ok(self.send(READY).await?)
+        self.expect(ACK).await?;
+        Ok(self.send(ACK_MESSAGE).await?)
     }
 
     async fn send(&self, bytes: impl Into<Bytes>) -> Result<(), Failure> {
@@ -153,7 +180,7 @@ impl Remote {
     async fn expect(&mut self, wanted: u8) -> Result<(), TaskError> {
         match self.take(1).await?.get_u8() {
             found if found == wanted => Ok(()),
-            1 | 2 => Err(TaskError::Refused(1, self.line().await?)),
+            WARNING | FATAL_ERROR => Err(TaskError::Refused(STATUS_REFUSED, self.line().await?)),
             other => Err(foreign("SCP", &[&[other], &self.input[..]].concat()).into()),
         }
     }
@@ -169,12 +196,12 @@ impl Remote {
         Err(broken(format!("a line has more than {LINE_BYTES_MAX} bytes")))
     }
 
-    /// Reads between 1 and `most` bytes.
-    async fn take(&mut self, most: usize) -> Result<Bytes, Failure> {
-        match self.fill().await {
-            true => Ok(self.input.split_to(most.min(self.input.len()))),
-            false => Err(self.ended()),
+    /// Reads between 1 and `bytes_max` bytes.
+    async fn take(&mut self, bytes_max: usize) -> Result<Bytes, Failure> {
+        if !self.fill().await {
+            return Err(self.exit_failure());
         }
+        Ok(self.input.split_to(bytes_max.min(self.input.len())))
     }
 
     /// Waits for input; false if the program has ended.
@@ -183,9 +210,11 @@ impl Remote {
             match self.channel.wait().await {
                 Some(ChannelMsg::Data { data }) => self.input = data,
                 Some(ChannelMsg::ExtendedData { data, .. }) => {
-                    self.errors.extend(data.iter().take(LINE_BYTES_MAX - self.errors.len()));
+                    self.stderr.extend(data.iter().take(LINE_BYTES_MAX - self.stderr.len()));
                 }
-                Some(ChannelMsg::ExitStatus { exit_status }) => self.status = Some(exit_status),
+                Some(ChannelMsg::ExitStatus { exit_status }) => {
+                    self.exit_status = Some(exit_status)
+                }
                 Some(ChannelMsg::Close) | None => self.has_ended = true,
                 Some(_) => {}
             }
@@ -193,9 +222,9 @@ impl Remote {
         !self.input.is_empty()
     }
 
-    fn ended(&self) -> Failure {
-        let message = String::from_utf8_lossy(self.errors.trim_ascii());
-        self.status.map_or_else(closed, |status| {
+    fn exit_failure(&self) -> Failure {
+        let message = String::from_utf8_lossy(self.stderr.trim_ascii());
+        self.exit_status.map_or_else(closed, |status| {
             refused(format!("scp ended with the status {status}: {message}"))
         })
     }

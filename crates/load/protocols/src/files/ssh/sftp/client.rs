@@ -1,4 +1,4 @@
-//! Transfers over the subsystem `sftp`.
+//! The SFTP client, which uses one SSH channel for all transfers of a connection.
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,17 +13,20 @@ use russh_sftp::protocol::{FileAttributes, OpenFlags, StatusCode};
 use serde_json::Value;
 use url::Url;
 
-use crate::files::ssh::connection;
-use crate::files::ssh::connection::{Connection, Server};
+use crate::files::ssh::connection::Connection;
+use crate::files::ssh::server::{self, Server};
 use crate::files::transfer::task;
-use crate::files::transfer::task::{CHUNK_BYTES, Content, Listing, Task, Verb, download};
+use crate::files::transfer::task::{CHUNK_BYTES, Content, Listing, Task, Verb, record_download};
 
 /// Maximum number of reads or writes in flight, as in OpenSSH.
 const IN_FLIGHT_MAX: usize = 64;
+/// Reads never shrink below this size, so that one short response cannot stall a download.
+const READ_BYTES_MIN: u32 = 1 << 10;
+const STATUS_OK: u16 = StatusCode::Ok as u16;
 
 pub(crate) struct Sftp {
     connection: Connection,
-    /// There is none without a login.
+    /// `None` if the step has no user, and only exchanges keys with the server.
     session: Option<RawSftpSession>,
 }
 
@@ -46,7 +49,7 @@ fn task_error(error: Error) -> TaskError {
 }
 
 /// `None` at the end of a file or directory.
-fn unless_end<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+fn none_at_eof<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(Error::Status(status)) if status.status_code == StatusCode::Eof => Ok(None),
         result => result.map(Some),
@@ -59,11 +62,11 @@ impl Client for Sftp {
     type Task = Task;
 
     fn read(keys: &Keys<'_>, files: &Files) -> Result<(Server, Option<Task>), PrepareError> {
-        Ok(Server::read("sftp", keys, files)?)
+        Server::read("sftp", keys, files)
     }
 
     fn ping(url: &Url) -> Value {
-        connection::ping(url)
+        server::ping(url)
     }
 
     fn counts(keys: &Value) -> Counts {
@@ -80,6 +83,7 @@ impl Client for Sftp {
         if !server.has_user() {
             return Ok((Self { connection, session: None }, greeting));
         }
+
         let channel =
             connection.start("SFTP", async |channel| channel.request_subsystem(true, "sftp").await);
         let session = RawSftpSession::new(channel.await?.into_stream());
@@ -93,6 +97,7 @@ impl Client for Sftp {
         self.connection.is_open()
     }
 
+    /// Opens the file or directory, transfers its content, and closes it.
     async fn execute(
         &mut self,
         Task { path, verb }: &Task,
@@ -100,18 +105,19 @@ impl Client for Sftp {
     ) -> Result<u16, TaskError> {
         let session = self.session.as_ref().ok_or_else(closed)?;
         answer.trace.sent(path.len());
+
         let open = |flags| session.open(path, flags, FileAttributes::empty());
-        let (done, handle) = match verb {
-            Verb::Delete => return session.remove(path).await.map(|_| 0).map_err(task_error),
+        let (result, handle) = match verb {
+            Verb::Delete => {
+                return session.remove(path).await.map(|_| STATUS_OK).map_err(task_error);
+            }
             Verb::Get => {
                 let handle = open(OpenFlags::READ).await.map_err(task_error)?.handle;
                 (get(session, &handle, answer).await, handle)
             }
             Verb::Put(content) => {
-                let handle = open(OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::TRUNCATE)
-                    .await
-                    .map_err(task_error)?
-                    .handle;
+                let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::TRUNCATE;
+                let handle = open(flags).await.map_err(task_error)?.handle;
                 (put(session, &handle, content, answer.trace).await, handle)
             }
             Verb::List => {
@@ -119,15 +125,20 @@ impl Client for Sftp {
                 (list(session, &handle, answer).await, handle)
             }
         };
-        if let Err(TaskError::Failed(failure)) = done {
+
+        // A failure ends the connection. After a refusal it is reused, so the handle is closed.
+        if let Err(TaskError::Failed(failure)) = result {
             return Err(failure.into());
         }
-        // Some servers store a file only when it is closed.
+
+        // Some servers store a file only when it is closed, so an error here fails the task.
         let closed = session.close(handle).await;
-        done?;
+        result?;
         closed.map_err(task_error)?;
+
+        // If no data was received, the confirmation counts as the first byte of the response.
         answer.trace.received(0);
-        Ok(0)
+        Ok(STATUS_OK)
     }
 
     async fn quit(self) -> Result<(), Failure> {
@@ -135,38 +146,46 @@ impl Client for Sftp {
     }
 }
 
-/// Doubles the number of parallel reads in each round, so that a small file costs few requests.
+/// Downloads a file of unknown size. The number of parallel reads doubles in each round, so that a
+/// small file costs few requests, and a large file few round trips.
 async fn get(
     session: &RawSftpSession,
     handle: &str,
     answer: &mut Answer<'_>,
 ) -> Result<(), TaskError> {
-    let (mut offset, mut at_once) = (0, 1);
+    let mut offset = 0;
+    let mut parallel_reads = 1;
     let mut length = u32::try_from(CHUNK_BYTES).map_err(broken)?;
+
     loop {
-        let places = (0..at_once as u64).map(|at| offset + at * u64::from(length));
-        let reads: Vec<_> = places.map(|place| session.read(handle, place, length)).collect();
-        at_once = IN_FLIGHT_MAX.min(2 * at_once);
+        let starts = (0..parallel_reads as u64).map(|index| offset + index * u64::from(length));
+        let reads: Vec<_> = starts.map(|start| session.read(handle, start, length)).collect();
+        parallel_reads = IN_FLIGHT_MAX.min(2 * parallel_reads);
+
         for read in join_all(reads).await {
-            let Some(read) = unless_end(read).map_err(task_error)? else { return Ok(()) };
-            let got = u32::try_from(read.data.len()).map_err(broken)?;
-            if !(1..=length).contains(&got) {
-                return Err(
-                    broken(format!("the server sent {got} bytes for a read of {length}")).into()
-                );
+            let Some(read) = none_at_eof(read).map_err(task_error)? else { return Ok(()) };
+            let received = u32::try_from(read.data.len()).map_err(broken)?;
+            if !(1..=length).contains(&received) {
+                return Err(broken(format!(
+                    "the server sent {received} bytes for a read of {length}"
+                ))
+                .into());
             }
-            download(answer, &read.data);
-            offset += u64::from(got);
+            record_download(answer, &read.data);
+            offset += u64::from(received);
+
             // After a short read (the end is near, or the server has a lower limit), the other
             // reads have wrong offsets.
-            if got < length {
-                (at_once, length) = (1, got.max(1 << 10));
+            if received < length {
+                parallel_reads = 1;
+                length = received.max(READ_BYTES_MIN);
                 break;
             }
         }
     }
 }
 
+/// Uploads the content with several writes in flight.
 async fn put(
     session: &RawSftpSession,
     handle: &str,
@@ -180,6 +199,7 @@ async fn put(
         trace.sent(chunk.len());
         session.write(handle, offset, chunk.to_vec())
     });
+
     stream::iter(writes)
         .buffered(IN_FLIGHT_MAX)
         .map_ok(drop)
@@ -194,7 +214,7 @@ async fn list(
     answer: &mut Answer<'_>,
 ) -> Result<(), TaskError> {
     let mut listing = Listing::default();
-    while let Some(names) = unless_end(session.readdir(handle).await).map_err(task_error)? {
+    while let Some(names) = none_at_eof(session.readdir(handle).await).map_err(task_error)? {
         for file in names.files {
             listing.add((file.filename + "\n").as_bytes(), answer)?;
         }
