@@ -1,8 +1,15 @@
-//! Redis and compatible servers, over connections that VUs keep open.
+//! The `redis` step, for Redis, Redis Cluster, and compatible servers.
+//!
+//! A step becomes a [`Call`] with encoded commands. Each virtual user (VU) has a [`Client`] per
+//! server, which routes the commands to the nodes of a cluster. A [`connection`] to each node
+//! follows the state that the node keeps, and [`reply`] parses what the node sends.
 
+mod call;
 mod client;
 mod command;
 mod connection;
+mod effect;
+mod node;
 mod reply;
 mod slots;
 
@@ -17,18 +24,18 @@ use hyperscale_protocol::contract::{
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Template};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::wire::broken;
-use hyperscale_protocol::{
-    Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, host_and_port,
-};
+use hyperscale_protocol::{Answer, Files, PrepareError, Protocol, Shared, VuContext, address_of};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::redis::client::{Client, Server, Tools, has_effect};
-use crate::redis::command::{Command, Kind};
-use crate::redis::connection::Reply;
-use crate::redis::reply::Piece;
+use crate::redis::call::Call;
+use crate::redis::client::{CallContext, Client, Server};
+use crate::redis::effect::any_has_effect;
 use crate::redis::slots::Slots;
+
+const DEFAULT_PORT: u16 = 6379;
+const COMMANDS_METRIC: usize = Redis::SPEC.metric_index("redis_commands");
 
 pub(crate) struct Redis;
 
@@ -73,20 +80,24 @@ static SECTION: Section = Section {
     ],
 };
 
-#[derive(Debug)]
-pub(crate) struct Call {
-    server: Server,
-    commands: Vec<Command>,
-    marks: Marks,
-    is_pipeline: bool,
-    /// Whether the reply is JSON in any case, so that a script knows its type.
-    as_json: bool,
-}
-
+/// The state that all VUs of a core (one thread of the engine) share.
 pub(crate) struct Core {
     shared: Shared,
-    /// By the address that steps name.
+    /// The slot map of each cluster, by the address that steps give for it.
     slots: RefCell<Vec<(Origin, Rc<RefCell<Slots>>)>>,
+}
+
+impl Core {
+    fn slots_of(&self, origin: &Origin) -> Rc<RefCell<Slots>> {
+        let mut clusters = self.slots.borrow_mut();
+        if let Some((_, slots)) = clusters.iter().find(|(known, _)| known == origin) {
+            return Rc::clone(slots);
+        }
+
+        let slots = Rc::default();
+        clusters.push((origin.clone(), Rc::clone(&slots)));
+        slots
+    }
 }
 
 /// The clients of a VU.
@@ -95,59 +106,11 @@ pub(crate) struct Session {
     clients: Vec<Client>,
 }
 
-fn client<'a>(all: &'a mut Vec<Client>, core: &Core, server: &Server) -> &'a mut Client {
-    if let Some(at) = all.iter().position(|client| client.server == *server) {
-        return &mut all[at];
-    }
-    let known = &mut *core.slots.borrow_mut();
-    let slots = match known.iter().find(|(origin, _)| *origin == server.origin) {
-        Some((_, slots)) => Rc::clone(slots),
-        None => Rc::clone(&known.push_mut((server.origin.clone(), Rc::default())).1),
-    };
-    all.push_mut(Client::new(server, slots))
-}
-
-fn command(words: &Value) -> Result<Command, String> {
-    let words = words.as_array().filter(|words| !words.is_empty());
-    let words = words.ok_or("`command` is empty; write `[ GET, key ]`")?;
-    let text = |word: &Value| word.as_str().map_or_else(|| word.to_string(), str::to_owned);
-    Ok(Command::new(&words.iter().map(text).collect::<Vec<_>>()))
-}
-
-impl Call {
-    /// Stores the body that checks and captures read.
-    fn keep(&self, replies: &[Reply], answer: &mut Answer<'_>) -> Result<(), String> {
-        let value = |reply: &Reply| reply::value(&mut &reply.bytes[..], 0);
-        let ([only], false) = (replies, self.is_pipeline) else {
-            let read = replies.iter().filter(|_| answer.looks());
-            let all = read.map(value).collect::<Result<Value, _>>()?;
-            answer.keep_message("", all.to_string().as_bytes());
-            return Ok(());
-        };
-        match reply::piece(&only.bytes)? {
-            Some(_) if self.as_json => answer.keep_message("", value(only)?.to_string().as_bytes()),
-            Some((Piece::Text(text) | Piece::Error(text), _)) => answer.keep_message("", text),
-            Some((Piece::Number(number), _)) => {
-                answer.keep_message("", number.to_string().as_bytes())
-            }
-            Some((Piece::Several(..), _)) if answer.looks() => match value(only)? {
-                Value::String(text) => answer.keep_message("", text.as_bytes()),
-                value => answer.keep_message("", value.to_string().as_bytes()),
-            },
-            Some((Piece::Several(..) | Piece::Null, _)) | None => answer.keep_message("", b""),
-        }
-        Ok(())
-    }
-
-    /// The code and the message of the first error.
-    fn error<'a>(&self, replies: &'a [Reply]) -> Option<(&'a str, &'a str)> {
-        self.commands.iter().zip(replies).find_map(|(command, reply)| match &reply.error {
-            Some(error) => Some((error.split(' ').next().unwrap_or_default(), &**error)),
-            None if command.kind != Kind::Exec || !reply.is_null() => None,
-            // Scripts look for this text.
-            None if self.as_json => Some(("WATCH", "redis: nil")),
-            None => Some(("WATCH", "`EXEC` was aborted, because a key of `WATCH` has changed")),
-        })
+/// Finds or creates a VU's client for a server.
+fn client_for<'a>(clients: &'a mut Vec<Client>, core: &Core, server: &Server) -> &'a mut Client {
+    match clients.iter().position(|client| client.server == *server) {
+        Some(index) => &mut clients[index],
+        None => clients.push_mut(Client::new(server, core.slots_of(&server.origin))),
     }
 }
 
@@ -179,41 +142,13 @@ impl Protocol for Redis {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
-        let named = Keys(keys);
-        let (host, port) = host_and_port(&named.text("to").unwrap_or_default())?;
-        let commands =
-            match (keys.get("command"), keys["pipeline"].as_array()) {
-                (Some(words), None) => vec![command(words)?],
-                (None, Some(all)) if !all.is_empty() => {
-                    all.iter().map(command).collect::<Result<_, _>>()?
-                }
-                _ => return Err(
-                    "give either `command`, such as `[ GET, key ]`, or a `pipeline` of commands"
-                        .into(),
-                ),
-            };
-        let mut greeting = Vec::new();
-        let mut greet = |words: &[String]| greeting.push(Command::new(words));
-        match (named.text("user"), named.text("password")) {
-            (Some(user), Some(password)) => greet(&["AUTH".to_owned(), user, password]),
-            (None, Some(password)) => greet(&["AUTH".to_owned(), password]),
-            (Some(_), None) => return Err("`user` needs a `password`".into()),
-            (None, None) => {}
-        }
-        if let Some(database) = named.text("database").filter(|number| number != "0") {
-            greet(&["SELECT".to_owned(), database]);
-        }
-        let tls = named.own_tls();
-        let origin = Origin { is_tls: named.is_set("tls") || tls.is_some(), host, port };
-        let (is_pipeline, as_json) = (keys.get("pipeline").is_some(), named.is_set("as_json"));
-        let marks = commands.iter().map(Command::mark).collect();
-        Ok(Call { server: Server { origin, tls, greeting }, commands, marks, is_pipeline, as_json })
+        Call::read(keys)
     }
 
     fn ping(url: &Url) -> Option<Value> {
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         Some(json!({
-            "to": address_of(url, 6379),
+            "to": address_of(url, DEFAULT_PORT),
             "command": ["PING"],
             "tls": url.scheme() == "rediss",
             "user": Some(url.username()).filter(|user| !user.is_empty()).map(decoded),
@@ -230,7 +165,7 @@ impl Protocol for Redis {
         session: &'a mut Session,
         call: &Call,
     ) -> Option<(&'a mut dyn Transactional, Marks)> {
-        Some((client(&mut session.clients, &session.core, &call.server), call.marks))
+        Some((client_for(&mut session.clients, &session.core, &call.server), call.marks))
     }
 
     fn transactions(session: &mut Session, visit: &mut dyn FnMut(&mut dyn Transactional)) {
@@ -243,27 +178,31 @@ impl Protocol for Redis {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        let (Session { core, clients }, trace) = (session, answer.trace);
-        let tools = Tools { shared: &core.shared, vu, trace };
-        let replies = client(clients, core, &call.server).run(&call.commands, tools).await?;
+        let Session { core, clients } = session;
+        let trace = answer.trace;
+        let context = CallContext { shared: &core.shared, vu, trace };
+        let replies = client_for(clients, core, &call.server).run(&call.commands, context).await?;
+
         #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-        answer
-            .values
-            .push((const { Redis::SPEC.metric_index("redis_commands") }, replies.len() as f64));
-        call.keep(&replies, answer).map_err(broken)?;
-        let Some((code, message)) = call.error(&replies) else {
+        answer.values.push((COMMANDS_METRIC, replies.len() as f64));
+        call.store_body(&replies, answer).map_err(broken)?;
+
+        // The effect tells the engine whether the call has changed data. The client has set it to
+        // `Unknown`, which remains if some commands have run and others have failed.
+        let Some(rejection) = call.first_rejection(&replies) else {
             trace.effect.set(Some(Effect::Done));
             return Ok(Outcome::Ok);
         };
-        if !call.commands.iter().zip(&replies).any(|(command, reply)| has_effect(command, reply)) {
+        if !any_has_effect(&call.commands, &replies) {
             trace.effect.set(Some(Effect::Refused));
         }
-        trace.rare().error_code.replace(code.to_owned());
-        message.clone_into(&mut answer.reason);
+
+        trace.rare().error_code.replace(rejection.code.to_owned());
+        rejection.message.clone_into(&mut answer.reason);
         Ok(Outcome::Rejected)
     }
 
-    fn end_iteration(session: &mut Session, _is_whole: bool) {
+    fn end_iteration(session: &mut Session, _is_complete: bool) {
         session.clients.iter().for_each(Client::end_iteration);
     }
 }

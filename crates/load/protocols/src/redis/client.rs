@@ -1,430 +1,480 @@
-//! A VU's client of one server or cluster. It sends each command to the node that has its key, and
-//! gives a new connection the settings and subscriptions of the last one.
+//! The client of a virtual user (VU) for one Redis server or cluster.
+//!
+//! In a cluster, each key belongs to a hash slot, and each slot to a node. The client sends a
+//! command to the node that it believes to own the slot. If that is wrong, the node redirects the
+//! client: permanently with `MOVED`, or with `ASK` for one command while the slot is migrating. A
+//! single server acts like a cluster that never redirects.
+//!
+//! To the test, all connections look like one session: each gets the settings that the test has
+//! made, such as `SELECT`, and a new connection renews the subscriptions of its predecessor.
 
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, TlsOverride, Traffic};
 use hyperscale_protocol::contract::{Effect, Guard, Status, Transactional};
 use hyperscale_protocol::wire::{refused, too_large};
-use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace, VuContext, Watch};
+use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace, VuContext};
 
 use crate::redis::command::{Command, Kind};
-use crate::redis::connection::{Connection, Reply, Subscriptions};
+use crate::redis::connection::{Connection, Reply};
+use crate::redis::effect::any_has_effect;
+use crate::redis::node::Node;
 use crate::redis::reply;
-use crate::redis::slots::{Redirect, Slots};
+use crate::redis::slots::{Redirect, RedirectKind, Slots};
 
-/// After this number of redirections, the last one is the reply.
+/// After this number of redirections, the next one is returned as the reply.
 const REDIRECTS_MAX: usize = 8;
-const REFRESH_MAX: Duration = Duration::from_secs(1);
-/// How the errors begin that Redis returns instead of running a script. A script can return any other.
-const BEFORE_A_SCRIPT: [&str; 13] = [
-    "ASK ",
-    "BUSY ",
-    "CLUSTERDOWN ",
-    "CROSSSLOT ",
-    "ERR Function not found",
-    "ERR wrong number",
-    "LOADING ",
-    "MASTERDOWN ",
-    "MOVED ",
-    "NOAUTH ",
-    "NOPERM ",
-    "NOSCRIPT ",
-    "TRYAGAIN ",
-];
+/// The node that is asked for the slot map may be down, and must not hold up the call for long.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The index of the node whose address the step gives.
+const SEED_NODE: usize = 0;
 
-/// A server, and the commands that initialize a connection to it.
+/// The connection settings of a step. Steps with equal settings share a client.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Server {
     pub(super) origin: Origin,
     pub(super) tls: Option<Rc<TlsOverride>>,
-    pub(super) greeting: Vec<Command>,
+    /// The `AUTH` and `SELECT` commands with which each connection begins.
+    pub(super) login: Vec<Command>,
 }
 
-struct Node {
-    origin: Origin,
-    /// Taken out during a call: if that is cancelled, the next one must not read its replies.
-    connection: Option<Box<Connection>>,
-    subscriptions: Subscriptions,
-    /// Present while it has subscriptions.
-    watch: Option<Watch>,
-}
-
-impl Node {
-    /// Servers never close a connection with subscriptions for being idle.
-    fn abnormal_end(&self) -> Option<Failure> {
-        let message = "the server closed a connection with subscriptions";
-        self.connection.as_ref()?.stream.has_ended().then(|| Failure::new(Outcome::Reset, message))
-    }
-
-    /// Call when no step will use its connection again.
-    fn give_up(&mut self) {
-        self.watch.take().into_iter().for_each(|watch| watch.finish(|| self.abnormal_end()));
-        self.connection = None;
-    }
-
-    fn status(&self) -> Status {
-        self.connection.as_ref().map_or(Status::None, |connection| connection.status())
-    }
-}
-
-/// Commands that must go to one node: a single one, or those of a transaction.
-struct Unit {
-    commands: Range<usize>,
-    node: usize,
-    /// Whether it may be sent to another node. The rest of an open transaction may not.
-    can_move: bool,
-    /// Whether it continues a transaction that has nothing but its `MULTI`.
-    is_just_begun: bool,
-    /// What the node needs first: `ASKING`, or a `MULTI` that another node had got.
-    prelude: Vec<Command>,
-}
-
-/// What a call works with.
+/// The resources that a call needs for I/O.
 #[derive(Clone, Copy)]
-pub(super) struct Tools<'a> {
+pub(super) struct CallContext<'a> {
     pub(super) shared: &'a Shared,
     pub(super) vu: VuContext<'a>,
     pub(super) trace: &'a Trace,
 }
 
-pub(super) struct Client {
-    pub(super) server: Server,
-    slots: Rc<RefCell<Slots>>,
-    /// The first is the one that the step names.
-    nodes: Vec<Node>,
-    /// The node that has answered last. `MULTI` goes there, since it has no key.
-    last: usize,
-    settings: Vec<Command>,
-    /// Counts the changes of `settings`.
-    version: u64,
-    guard: Guard,
-    /// The last call was redirected, or got no reply, so slots may have moved.
-    is_in_doubt: bool,
+/// Commands that must go to the same node: a single command, or those of a transaction.
+struct Batch {
+    /// Positions among the commands of the call, and among their replies.
+    commands: Range<usize>,
+    /// An index into [`Client::nodes`].
+    node: usize,
+    continuation: Continuation,
+    /// Commands that a move to another node has made necessary. The test never sees their replies.
+    prelude: Vec<Command>,
 }
 
-impl Drop for Client {
-    fn drop(&mut self) {
-        self.nodes.iter_mut().for_each(Node::give_up);
-    }
+/// What an earlier call has already sent of a batch's transaction.
+#[derive(Clone, Copy, PartialEq)]
+enum Continuation {
+    /// Nothing, so the batch can go to any node.
+    None,
+    /// Only `MULTI`, which can be repeated on another node.
+    AfterMulti,
+    /// `WATCH` or queued commands, so the batch must stay on its node.
+    Pinned,
+}
+
+pub(super) struct Client {
+    pub(super) server: Server,
+    /// The owner of each slot. All VUs of a thread share this map.
+    slots: Rc<RefCell<Slots>>,
+    /// Nodes are never removed, so their indexes stay valid.
+    nodes: Vec<Node>,
+    /// The node that replied most recently.
+    last_node: usize,
+    /// The commands that reproduce the test's settings on another connection.
+    settings: Vec<Command>,
+    /// Counts the changes of `settings`, to detect connections that are out of date.
+    settings_version: u64,
+    /// Whether the test expects an open transaction. The caller maintains this state.
+    transaction: Guard,
+    /// Whether the last call got `MOVED`, `CLUSTERDOWN`, or no reply.
+    slots_may_be_stale: bool,
 }
 
 impl Client {
     pub(super) fn new(server: &Server, slots: Rc<RefCell<Slots>>) -> Self {
-        let (nodes, settings, guard) = Default::default();
-        let mut client = Self {
+        Self {
             server: server.clone(),
             slots,
-            nodes,
-            last: 0,
-            settings,
-            version: 0,
-            guard,
-            is_in_doubt: false,
-        };
-        client.node(&server.origin);
-        client
-    }
-
-    pub(super) fn end_iteration(&self) {
-        for node in &self.nodes {
-            node.watch.iter().for_each(|watch| watch.end_iteration(|| node.abnormal_end()));
+            nodes: vec![Node::new(server.origin.clone())],
+            last_node: SEED_NODE,
+            settings: Vec::new(),
+            settings_version: 0,
+            transaction: Guard::default(),
+            slots_may_be_stale: false,
         }
     }
 
-    fn node(&mut self, origin: &Origin) -> usize {
+    pub(super) fn end_iteration(&self) {
+        self.nodes.iter().for_each(Node::end_iteration);
+    }
+
+    /// Sends commands, follows redirections, and returns the final reply to each command.
+    pub(super) async fn run(
+        &mut self,
+        commands: &[Command],
+        context: CallContext<'_>,
+    ) -> Result<Vec<Reply>, Failure> {
+        // Within a transaction, the request for the slot map could become a part of it.
+        if self.slots_may_be_stale
+            && self.slots.borrow().is_cluster()
+            && self.status() == Status::None
+        {
+            Box::pin(self.refresh_slots(context)).await;
+        }
+        // The flag remains set if this call fails or is cancelled, as it would during a failover.
+        self.slots_may_be_stale = true;
+
+        let mut replies: Vec<Reply> = commands.iter().map(|_| Reply::default()).collect();
+        let mut pending = self.route_commands(commands);
+        let mut has_slot_moved = false;
+        for round in 0..=REDIRECTS_MAX {
+            self.exchange(&pending, commands, &mut replies, context).await?;
+
+            // Only the batches that follow a redirection remain for the next round.
+            pending.retain_mut(|batch| {
+                let Some(redirect) = self.find_redirect(batch, &replies) else { return false };
+                if redirect.kind == RedirectKind::Moved {
+                    let slot = usize::from(redirect.slot);
+                    self.slots.borrow_mut().assign(slot..=slot, &redirect.to);
+                    has_slot_moved = true;
+                }
+
+                let follows = round < REDIRECTS_MAX && batch.can_be_resent(commands, &replies);
+                if follows {
+                    let target = self.node_index(&redirect.to);
+                    self.move_batch(batch, target, redirect.kind);
+                }
+                follows
+            });
+            if pending.is_empty() {
+                break;
+            }
+            context.trace.count_resend();
+        }
+
+        self.slots_may_be_stale = has_slot_moved || replies.iter().any(Reply::is_cluster_down);
+        Ok(replies)
+    }
+
+    /// Splits the commands of a call into batches, and chooses a node for each batch.
+    fn route_commands(&mut self, commands: &[Command]) -> Vec<Batch> {
+        let mut batches: Vec<Batch> = Vec::new();
+        let mut open_transaction = self.nodes.iter().position(|node| node.status() != Status::None);
+        let mut start = 0;
+
+        while let Some(first) = commands.get(start) {
+            // Only the first batch can continue the transaction of an earlier call.
+            let transaction_node = open_transaction.take();
+            let is_transaction =
+                transaction_node.is_some() || matches!(first.kind, Kind::Multi | Kind::Watch);
+            let length = if is_transaction { transaction_length(&commands[start..]) } else { 1 };
+            let end = start + length;
+
+            let owner = self.slot_owner(&commands[start..end]);
+            let default_node = match first.kind {
+                // `WAIT` concerns the writes of its own connection. For a `MULTI` whose keys are
+                // still unknown, the previous node is a guess, which a later call can correct.
+                Kind::Multi | Kind::Wait => batches.last().map_or(self.last_node, |last| last.node),
+                _ => SEED_NODE,
+            };
+            let mut batch = Batch {
+                commands: start..end,
+                node: transaction_node.or(owner).unwrap_or(default_node),
+                continuation: self.continuation(transaction_node),
+                prelude: Vec::new(),
+            };
+
+            // The first key of a transaction shows whether its `MULTI` went to the right node.
+            if batch.continuation == Continuation::AfterMulti
+                && let Some(owner) = owner
+                && owner != batch.node
+            {
+                self.move_batch(&mut batch, owner, RedirectKind::Moved);
+            }
+            batches.push(batch);
+            start = end;
+        }
+        batches
+    }
+
+    fn continuation(&self, transaction_node: Option<usize>) -> Continuation {
+        let Some(index) = transaction_node else { return Continuation::None };
+        match &self.nodes[index].connection {
+            Some(connection) if connection.has_only_multi() => Continuation::AfterMulti,
+            _ => Continuation::Pinned,
+        }
+    }
+
+    /// Returns the node for the first key in these commands, if there is one and its node is known.
+    fn slot_owner(&mut self, commands: &[Command]) -> Option<usize> {
+        let slot = commands.iter().find_map(|command| command.slot)?;
+        let slots = Rc::clone(&self.slots);
+        slots.borrow().owner(slot).map(|origin| self.node_index(origin))
+    }
+
+    /// Finds or adds the node with this address.
+    fn node_index(&mut self, origin: &Origin) -> usize {
         self.nodes.iter().position(|node| node.origin == *origin).unwrap_or_else(|| {
-            let (origin, subscriptions) = (origin.clone(), Subscriptions::new());
-            self.nodes.push(Node { origin, connection: None, subscriptions, watch: None });
+            self.nodes.push(Node::new(origin.clone()));
             self.nodes.len() - 1
         })
     }
 
-    /// Takes the connection of a node, or opens one, and gives it the state that it lacks.
-    async fn take(&mut self, at: usize, tools: Tools<'_>) -> Result<Box<Connection>, Failure> {
-        match self.nodes[at].connection.take() {
-            Some(known) if known.version == self.version || known.status() != Status::None => {
-                Ok(known)
-            }
-            known => Box::pin(self.restore(at, known, tools)).await,
-        }
+    fn find_redirect(&self, batch: &Batch, replies: &[Reply]) -> Option<Redirect> {
+        let sender = &self.nodes[batch.node].origin;
+        replies[batch.commands.clone()]
+            .iter()
+            .filter(|reply| reply.is_refusal())
+            .find_map(|reply| Redirect::parse(reply.error.as_deref()?, sender))
     }
 
-    async fn restore(
-        &mut self,
-        at: usize,
-        known: Option<Box<Connection>>,
-        Tools { shared, vu, trace }: Tools<'_>,
-    ) -> Result<Box<Connection>, Failure> {
-        let node = &mut self.nodes[at];
-        let (mut commands, mut confirmed) = (self.settings.clone(), node.subscriptions.clone());
-        let mut connection = match known {
-            Some(known) => known,
-            None => {
-                let dialer = shared.dialer.with_tls(self.server.tls.as_deref());
-                let (stream, opened) =
-                    dialer.dial_for(&node.origin, Traffic::Other, &[], Some(vu.network)).await?;
-                trace.opened(opened);
-                commands.splice(..0, self.server.greeting.iter().cloned());
-                let subscribe =
-                    |(word, channel): (&str, Vec<u8>)| Command::new(&[word.as_bytes(), &channel]);
-                commands.extend(std::mem::take(&mut confirmed).into_iter().map(subscribe));
-                node.watch = None;
-                Box::new(Connection::new(stream))
-            }
-        };
-        if !commands.is_empty() {
-            connection.send(commands.iter(), trace).await?;
+    /// Assigns a batch to another node, and discards any transaction on its old node.
+    fn move_batch(&mut self, batch: &mut Batch, target: usize, kind: RedirectKind) {
+        batch.prelude.clear();
+        if kind == RedirectKind::Ask {
+            // A node serves a slot that it is still importing only after this command.
+            batch.prelude.push(Command::new(&["ASKING"]));
         }
-        for command in &commands {
-            if let Some(error) =
-                connection.reply(command, &mut confirmed, (shared, trace)).await?.error
-            {
-                if self.server.greeting.contains(command) {
-                    return Err(refused(error));
-                }
-                // A channel can have moved to another node for good.
-                node.subscriptions.retain(|it| {
-                    !matches!(command.kind, Kind::Confirmed(..)) || confirmed.contains(it)
-                });
-                return Err(refused(format!(
-                    "a new connection cannot restore the state of the last: {error}"
-                )));
-            }
+        if batch.continuation == Continuation::AfterMulti {
+            batch.prelude.push(Command::new(&["MULTI"]));
         }
-        connection.settings.clear();
-        connection.version = self.version;
-        Ok(connection)
+
+        self.nodes[batch.node].roll_back();
+        batch.node = target;
     }
 
-    fn put_back(
-        &mut self,
-        at: usize,
-        mut connection: Box<Connection>,
-        trace: &Trace,
-    ) -> Result<(), Failure> {
-        let node = &mut self.nodes[at];
-        let is_subscribed = !node.subscriptions.is_empty();
-        connection.finish(is_subscribed)?;
-        for setting in std::mem::take(&mut connection.settings) {
-            self.settings.retain(|known| known.kind != setting.kind && setting.kind != Kind::Reset);
-            self.settings.extend((setting.kind != Kind::Reset).then_some(setting));
-            // The others need the login.
-            self.settings.sort_by_key(
-                |it| !matches!(&it.kind, Kind::Setting(name) if name == "auth" || name == "hello"),
-            );
-            self.version += 1;
-            connection.version = self.version;
-        }
-        node.watch = is_subscribed.then(|| node.watch.take().unwrap_or_else(|| trace.watch()));
-        (node.connection, self.last) = (Some(connection), at);
-        Ok(())
-    }
-
-    /// Asks a node for the owners of all slots. Without its answer, redirections still lead to them.
-    async fn refresh(&mut self, tools: Tools<'_>) {
-        let Some(origin) = self.slots.borrow_mut().node_to_ask() else { return };
-        let (at, command) = (self.node(&origin), Command::new(&["CLUSTER", "SLOTS"]));
-        let asking = async {
-            let mut connection = self.take(at, tools).await?;
-            connection.send([&command].into_iter(), tools.trace).await?;
-            let subscriptions = &mut self.nodes[at].subscriptions;
-            let reply =
-                connection.reply(&command, subscriptions, (tools.shared, tools.trace)).await?;
-            self.put_back(at, connection, tools.trace)?;
-            reply::value(&mut &reply.bytes[..], 0).map_err(refused)
-        };
-        match tokio::time::timeout(REFRESH_MAX, asking).await {
-            Ok(Ok(reply)) => self.slots.borrow_mut().update(&reply, &origin),
-            Ok(Err(failure)) => {
-                tracing::debug!(why = failure.message, "cannot ask for the slots of Redis")
-            }
-            Err(_late) => tracing::debug!("a node of Redis did not name the slots in time"),
-        }
-    }
-
-    fn units(&mut self, commands: &[Command]) -> Vec<Unit> {
-        let (mut units, mut start) = (Vec::new(), 0);
-        let mut open = self.nodes.iter().position(|node| node.status() != Status::None);
-        while let Some(first) = commands.get(start) {
-            let open = open.take();
-            let is_end = |it: &Command| matches!(it.kind, Kind::Exec | Kind::Discard | Kind::Reset);
-            let end = match open.is_some() || matches!(first.kind, Kind::Multi | Kind::Watch) {
-                true => commands[start..]
-                    .iter()
-                    .position(is_end)
-                    .map_or(commands.len(), |at| start + at + 1),
-                false => start + 1,
-            };
-            let slots = Rc::clone(&self.slots);
-            let slot = commands[start..end].iter().find_map(|command| command.slot);
-            let owner =
-                slot.and_then(|slot| slots.borrow().owner(slot).map(|origin| self.node(origin)));
-            let connection = open.and_then(|at| self.nodes[at].connection.as_ref());
-            let is_just_begun = connection.is_some_and(|connection| connection.is_just_begun());
-            let usual = match first.kind {
-                Kind::Multi | Kind::Wait => units.last().map_or(self.last, |it: &Unit| it.node),
-                _ => 0,
-            };
-            let (node, can_move) =
-                (open.or(owner).unwrap_or(usual), open.is_none() || is_just_begun);
-            let mut unit =
-                Unit { commands: start..end, node, can_move, is_just_begun, prelude: Vec::new() };
-            if let Some(owner) = owner.filter(|owner| is_just_begun && *owner != node) {
-                self.move_unit(&mut unit, owner, false);
-            }
-            units.push(unit);
-            start = end;
-        }
-        units
-    }
-
-    fn move_unit(&mut self, unit: &mut Unit, to: usize, is_ask: bool) {
-        let prelude = [is_ask.then_some("ASKING"), unit.is_just_begun.then_some("MULTI")];
-        unit.prelude = prelude.into_iter().flatten().map(|name| Command::new(&[name])).collect();
-        self.nodes[unit.node].connection.iter_mut().for_each(|connection| connection.roll_back());
-        unit.node = to;
-    }
-
-    /// Sends commands, and returns the reply to each.
-    pub(super) async fn run(
-        &mut self,
-        commands: &[Command],
-        tools: Tools<'_>,
-    ) -> Result<Vec<Reply>, Failure> {
-        if self.is_in_doubt && self.slots.borrow().is_cluster() && self.status() == Status::None {
-            Box::pin(self.refresh(tools)).await;
-        }
-        self.is_in_doubt = true;
-        let mut replies: Vec<Reply> = commands.iter().map(|_| Reply::default()).collect();
-        let (mut units, mut has_moved) = (self.units(commands), false);
-        for round in 0..=REDIRECTS_MAX {
-            self.exchange(&units, commands, &mut replies, tools).await?;
-            units.retain_mut(|unit| {
-                let own = &replies[unit.commands.clone()];
-                let errors =
-                    own.iter().filter(|it| it.is_refusal()).filter_map(|it| it.error.as_deref());
-                let from = &self.nodes[unit.node].origin;
-                let Some(Redirect { slot, to, is_ask }) =
-                    { errors }.find_map(|error| Redirect::of(error, from))
-                else {
-                    return false;
-                };
-                if !is_ask {
-                    self.slots.borrow_mut().assign(slot.into()..=slot.into(), &to);
-                    has_moved = true;
-                }
-                let has_run = commands[unit.commands.clone()]
-                    .iter()
-                    .zip(own)
-                    .any(|(it, reply)| has_effect(it, reply));
-                let moves = unit.can_move && !has_run && round < REDIRECTS_MAX;
-                if moves {
-                    let to = self.node(&to);
-                    self.move_unit(unit, to, is_ask);
-                }
-                moves
-            });
-            if units.is_empty() {
-                break;
-            }
-            tools.trace.count_resend();
-        }
-        self.is_in_doubt = has_moved
-            || replies
-                .iter()
-                .any(|it| it.error.as_ref().is_some_and(|it| it.starts_with("CLUSTERDOWN")));
-        Ok(replies)
-    }
-
-    /// Sends units to all their nodes, and then reads their replies.
+    /// Sends each batch to its node, and stores each reply at the position of its command.
     async fn exchange(
         &mut self,
-        units: &[Unit],
+        batches: &[Batch],
         commands: &[Command],
         replies: &mut [Reply],
-        tools: Tools<'_>,
+        context: CallContext<'_>,
     ) -> Result<(), Failure> {
-        let (mut taken, io) = (Vec::<(usize, Box<Connection>)>::new(), (tools.shared, tools.trace));
-        for unit in units {
-            if taken.iter().all(|(node, _)| *node != unit.node) {
-                taken.push((unit.node, self.take(unit.node, tools).await?));
+        // All connections are opened first, so that nothing is sent if one node is unreachable.
+        let mut connections: Vec<(usize, Box<Connection>)> = Vec::new();
+        for batch in batches {
+            if connections.iter().all(|(node, _)| *node != batch.node) {
+                connections.push((batch.node, self.take_connection(batch.node, context).await?));
             }
         }
-        tools.trace.effect.set(Some(Effect::Unknown));
-        let of_node = |node: usize| units.iter().filter(move |unit| unit.node == node);
-        for (node, connection) in &mut taken {
-            let all = of_node(*node)
-                .flat_map(|unit| unit.prelude.iter().chain(&commands[unit.commands.clone()]));
-            connection.send(all, tools.trace).await?;
+
+        // If the call is interrupted from here on, it may have changed data. All nodes get their
+        // commands before any reply is read, so that they work in parallel.
+        context.trace.effect.set(Some(Effect::Unknown));
+        let batches_of = |node: usize| batches.iter().filter(move |batch| batch.node == node);
+        for (node, connection) in &mut connections {
+            let outgoing = batches_of(*node)
+                .flat_map(|batch| batch.prelude.iter().chain(&commands[batch.commands.clone()]));
+            connection.send(outgoing, context.trace).await?;
         }
-        let mut bytes = 0;
-        for (node, mut connection) in taken {
+
+        let CallContext { shared, trace, .. } = context;
+        let mut total_bytes = 0;
+        for (node, mut connection) in connections {
             let subscriptions = &mut self.nodes[node].subscriptions;
-            for unit in of_node(node) {
-                for command in &unit.prelude {
-                    if let Some(error) = connection.reply(command, subscriptions, io).await?.error {
+            for batch in batches_of(node) {
+                for command in &batch.prelude {
+                    let reply = connection.reply(command, subscriptions, shared, trace).await?;
+                    if let Some(error) = reply.error {
                         return Err(refused(error));
                     }
                 }
-                for at in unit.commands.clone() {
-                    replies[at] = connection.reply(&commands[at], subscriptions, io).await?;
-                    bytes += replies[at].bytes.len();
-                    if commands.len() > 1 && bytes > KEPT_BYTES_MAX {
+
+                for index in batch.commands.clone() {
+                    replies[index] =
+                        connection.reply(&commands[index], subscriptions, shared, trace).await?;
+                    // The connection limits each reply, but a pipeline also needs a total limit.
+                    total_bytes += replies[index].bytes.len();
+                    if commands.len() > 1 && total_bytes > KEPT_BYTES_MAX {
                         return Err(too_large());
                     }
                 }
             }
-            self.put_back(node, connection, tools.trace)?;
+            self.return_connection(node, connection, trace)?;
         }
         Ok(())
     }
+
+    /// Takes the connection out of a node, or opens one, and brings its settings up to date.
+    async fn take_connection(
+        &mut self,
+        index: usize,
+        context: CallContext<'_>,
+    ) -> Result<Box<Connection>, Failure> {
+        match self.nodes[index].connection.take() {
+            // New settings wait until a transaction has ended, or they would become a part of it.
+            Some(connection)
+                if connection.settings_version == self.settings_version
+                    || connection.status() != Status::None =>
+            {
+                Ok(connection)
+            }
+            existing => Box::pin(self.restore_session(index, existing, context)).await,
+        }
+    }
+
+    /// Replays the settings on an existing connection. Without one, it connects, and sends the
+    /// login, the settings, and the node's subscriptions.
+    async fn restore_session(
+        &mut self,
+        index: usize,
+        existing: Option<Box<Connection>>,
+        CallContext { shared, vu, trace }: CallContext<'_>,
+    ) -> Result<Box<Connection>, Failure> {
+        let node = &mut self.nodes[index];
+        let mut commands = self.settings.clone();
+        // The subscriptions that this connection has. Reading a confirmation adds to this copy,
+        // while the node keeps the full set in case the call is cancelled.
+        let mut confirmed = node.subscriptions.clone();
+
+        let mut connection = match existing {
+            Some(connection) => connection,
+            None => {
+                let dialer = shared.dialer.with_tls(self.server.tls.as_deref());
+                let (stream, timings) =
+                    dialer.dial_for(&node.origin, Traffic::Other, &[], Some(vu.network)).await?;
+                trace.opened(timings);
+                node.disconnect_watch = None;
+
+                commands.splice(..0, self.server.login.iter().cloned());
+                for (subscribe, channel) in std::mem::take(&mut confirmed) {
+                    commands.push(Command::new(&[subscribe.as_bytes(), &channel]));
+                }
+                Box::new(Connection::new(stream))
+            }
+        };
+
+        if !commands.is_empty() {
+            connection.send(commands.iter(), trace).await?;
+        }
+        for command in &commands {
+            let reply = connection.reply(command, &mut confirmed, shared, trace).await?;
+            let Some(error) = reply.error else { continue };
+            if self.server.login.contains(command) {
+                return Err(refused(error));
+            }
+
+            // A channel may have moved to another node. Unless the unconfirmed subscriptions are
+            // forgotten, every later connection would fail in the same way.
+            if matches!(command.kind, Kind::Subscription { .. }) {
+                node.subscriptions.retain(|subscription| confirmed.contains(subscription));
+            }
+            return Err(refused(format!(
+                "a new connection cannot restore the state of the last: {error}"
+            )));
+        }
+
+        // The connection has recorded the replayed settings, but they are not new to the client.
+        connection.new_settings.clear();
+        connection.settings_version = self.settings_version;
+        Ok(connection)
+    }
+
+    /// Puts a connection back after its last reply, and adopts the settings that were made on it.
+    fn return_connection(
+        &mut self,
+        index: usize,
+        mut connection: Box<Connection>,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
+        let node = &mut self.nodes[index];
+        let is_subscribed = !node.subscriptions.is_empty();
+        connection.finish_exchange(is_subscribed)?;
+
+        for setting in std::mem::take(&mut connection.new_settings) {
+            record_setting(&mut self.settings, setting);
+            self.settings_version += 1;
+            connection.settings_version = self.settings_version;
+        }
+
+        // A subscriber can lose its connection while no step is running, which must be reported.
+        if is_subscribed {
+            node.disconnect_watch.get_or_insert_with(|| trace.watch());
+        } else {
+            node.disconnect_watch = None;
+        }
+        node.connection = Some(connection);
+        self.last_node = index;
+        Ok(())
+    }
+
+    /// Asks a node for the owners of all slots. A failure is only logged, because redirections
+    /// still lead to the right nodes.
+    async fn refresh_slots(&mut self, context: CallContext<'_>) {
+        let Some(origin) = self.slots.borrow_mut().node_to_ask() else { return };
+        let index = self.node_index(&origin);
+        let command = Command::new(&["CLUSTER", "SLOTS"]);
+
+        let request = async {
+            let mut connection = self.take_connection(index, context).await?;
+            connection.send([&command].into_iter(), context.trace).await?;
+            let subscriptions = &mut self.nodes[index].subscriptions;
+            let reply =
+                connection.reply(&command, subscriptions, context.shared, context.trace).await?;
+            self.return_connection(index, connection, context.trace)?;
+            reply::to_json(&reply.bytes).map_err(refused)
+        };
+
+        match tokio::time::timeout(REFRESH_TIMEOUT, request).await {
+            Ok(Ok(reply)) => self.slots.borrow_mut().update(&reply, &origin),
+            Ok(Err(failure)) => {
+                tracing::debug!(why = failure.message, "cannot refresh the Redis slot map")
+            }
+            Err(_elapsed) => tracing::debug!("refreshing the Redis slot map timed out"),
+        }
+    }
 }
 
-/// Whether the server has run a command, as far as its reply tells. A script can fail halfway.
-pub(super) fn has_effect(command: &Command, reply: &Reply) -> bool {
-    match command.kind {
-        Kind::Multi | Kind::Watch | Kind::Discard | Kind::Unwatch => false,
-        Kind::Exec => !reply.is_refusal() && !reply.is_null(),
-        Kind::Script if let Some(error) = &reply.error => {
-            ["user_script", "user_function"].iter().any(|place| error.contains(place))
-                || !BEFORE_A_SCRIPT.iter().any(|start| error.starts_with(start))
-        }
-        _ if reply.is_refusal() => false,
-        _ => !reply.is_queued,
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.nodes.iter_mut().for_each(Node::disconnect);
     }
 }
 
 impl Transactional for Client {
     fn guard(&mut self) -> &mut Guard {
-        &mut self.guard
+        &mut self.transaction
     }
 
     fn drop_closed(&mut self) {
-        for node in &mut self.nodes {
-            if node
-                .connection
-                .as_ref()
-                .is_some_and(|it| !it.is_usable(!node.subscriptions.is_empty()))
-            {
-                node.give_up();
-            }
-        }
+        self.nodes.iter_mut().for_each(Node::disconnect_if_closed);
     }
 
     fn status(&self) -> Status {
-        self.nodes
-            .iter()
-            .map(Node::status)
-            .find(|status| *status != Status::None)
-            .unwrap_or(Status::None)
+        let mut statuses = self.nodes.iter().map(Node::status);
+        statuses.find(|status| *status != Status::None).unwrap_or(Status::None)
     }
 
     fn roll_back(&mut self) {
-        self.nodes.iter_mut().flat_map(|node| &mut node.connection).for_each(|it| it.roll_back());
+        self.nodes.iter_mut().for_each(Node::roll_back);
     }
+}
+
+impl Batch {
+    /// Whether the batch can go to another node without losing or repeating any work.
+    fn can_be_resent(&self, commands: &[Command], replies: &[Reply]) -> bool {
+        self.continuation != Continuation::Pinned
+            && !any_has_effect(&commands[self.commands.clone()], &replies[self.commands.clone()])
+    }
+}
+
+/// Counts the commands up to and including the first that ends a transaction, or else all of them.
+fn transaction_length(commands: &[Command]) -> usize {
+    let last = commands
+        .iter()
+        .position(|command| matches!(command.kind, Kind::Exec | Kind::Discard | Kind::Reset));
+    last.map_or(commands.len(), |index| index + 1)
+}
+
+/// Replaces the earlier value of a setting. `RESET` removes all settings.
+fn record_setting(settings: &mut Vec<Command>, setting: Command) {
+    if setting.kind == Kind::Reset {
+        settings.clear();
+        return;
+    }
+
+    settings.retain(|known| known.kind != setting.kind);
+    settings.push(setting);
+    // Logins come first, because the server refuses other commands without them.
+    settings.sort_by_key(|command| !command.can_log_in());
 }

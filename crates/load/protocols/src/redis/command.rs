@@ -1,14 +1,17 @@
-//! Commands, with what they mean for the state of a connection and for a cluster.
+//! Encodes a command, and finds its hash slot and its effect on the state of a connection.
 
 use hyperscale_protocol::contract::Mark;
 
-/// Commands that get a confirmation for each channel instead of a reply. Each of the last three
-/// undoes one of the first three.
-pub(super) const CONFIRMED: [&str; 6] =
-    ["subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe"];
-pub(super) const SLOTS: usize = 16_384;
+/// Each command that subscribes, with the command that undoes it.
+pub(super) const SUBSCRIPTION_COMMANDS: [(&str, &str); 3] =
+    [("subscribe", "unsubscribe"), ("psubscribe", "punsubscribe"), ("ssubscribe", "sunsubscribe")];
+/// The number of hash slots in a cluster.
+pub(super) const SLOTS: u16 = 16_384;
+/// The polynomial of CRC-16/XMODEM, with which a cluster hashes keys.
+const CRC_POLYNOMIAL: u16 = 0x1021;
 
-/// Their first argument is not a key. For one that is missing here, a node redirects or answers.
+/// Commands whose first argument is not a key. The list need not be complete: a node that gets
+/// such a command by mistake either runs or redirects it.
 const WITHOUT_KEY: [&str; 28] = [
     "acl",
     "auth",
@@ -40,6 +43,7 @@ const WITHOUT_KEY: [&str; 28] = [
     "waitaof",
 ];
 
+/// The commands that the client must treat specially.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Kind {
     Multi,
@@ -48,40 +52,120 @@ pub(super) enum Kind {
     Discard,
     Unwatch,
     Reset,
-    /// It can fail after a part of its work.
+    /// A script or a function, which can fail after a part of its work.
     Script,
-    /// It concerns the earlier writes of its connection.
+    /// Waits until the earlier writes of the same connection are replicated or persisted.
     Wait,
-    /// It changes the setting of this name, which a new connection must have too.
+    /// Changes the connection setting with this name, which a new connection must get too.
     Setting(String),
-    /// The word with which its confirmations begin, and the number of channels that get one.
-    Confirmed(&'static str, usize),
+    /// Subscribes or unsubscribes. Instead of one reply, the server sends a confirmation for each
+    /// channel, which begins with the name of the command.
+    Subscription {
+        name: &'static str,
+        channels: usize,
+    },
     Other,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Command {
+    /// The command as it is sent.
     pub(super) bytes: Vec<u8>,
     pub(super) kind: Kind,
-    /// That of its first key.
+    /// The hash slot of the first key, or `None` if there is no key.
     pub(super) slot: Option<u16>,
 }
 
-/// CRC-16/XMODEM of a key, or of its hash tag.
-fn slot(key: &[u8]) -> u16 {
-    let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
-        let rest = &key[open + 1..];
-        rest.iter().position(|byte| *byte == b'}').filter(|end| *end > 0).map(|end| &rest[..end])
-    });
-    let shift = |sum: u16, _| sum << 1 ^ if sum & 0x8000 == 0 { 0 } else { 0x1021 };
-    tag.unwrap_or(key).iter().fold(0, |sum, byte| (0..8).fold(sum ^ u16::from(*byte) << 8, shift))
-        & 0x3fff
+impl Command {
+    /// Encodes a name and its arguments as a RESP array of bulk strings.
+    pub(super) fn new<W: AsRef<[u8]>>(words: &[W]) -> Self {
+        let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
+        for word in words.iter().map(W::as_ref) {
+            bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+            bytes.extend_from_slice(word);
+            bytes.extend_from_slice(b"\r\n");
+        }
+
+        let name = lowercase_word(words, 0);
+        let key = first_key_index(&name, words).and_then(|index| words.get(index));
+        Self { bytes, kind: classify(&name, words), slot: key.map(|key| slot(key.as_ref())) }
+    }
+
+    pub(super) fn can_log_in(&self) -> bool {
+        matches!(&self.kind, Kind::Setting(name) if name == "auth" || name == "hello")
+    }
+
+    /// How the command affects a transaction.
+    pub(super) const fn mark(&self) -> Option<Mark> {
+        match self.kind {
+            Kind::Multi | Kind::Watch => Some(Mark::Join),
+            Kind::Exec => Some(Mark::Commit),
+            Kind::Discard | Kind::Unwatch | Kind::Reset => Some(Mark::Rollback),
+            Kind::Setting(_)
+            | Kind::Subscription { .. }
+            | Kind::Script
+            | Kind::Wait
+            | Kind::Other => None,
+        }
+    }
 }
 
-fn first_key<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Option<usize> {
+/// Returns an empty string if there is no such word.
+fn lowercase_word<W: AsRef<[u8]>>(words: &[W], index: usize) -> String {
+    String::from_utf8_lossy(words.get(index).map_or(&[], W::as_ref)).to_ascii_lowercase()
+}
+
+/// Finds the kind of a command. `name` is the first of its `words`, in lower case.
+fn classify<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Kind {
     match name {
+        "multi" => Kind::Multi,
+        "watch" => Kind::Watch,
+        "exec" => Kind::Exec,
+        "discard" => Kind::Discard,
+        "unwatch" => Kind::Unwatch,
+        "reset" => Kind::Reset,
+        "eval" | "evalsha" | "fcall" => Kind::Script,
+        "wait" | "waitaof" => Kind::Wait,
+
+        // Without an argument, these commands change nothing.
+        "auth" | "select" | "hello" if words.len() > 1 => Kind::Setting(name.to_owned()),
+        // These two undo each other, so they are one setting.
+        "readonly" | "readwrite" => Kind::Setting("readonly".to_owned()),
+        "client" => match &*lowercase_word(words, 1) {
+            // Each attribute, such as `lib-name`, is a setting of its own.
+            "setinfo" => Kind::Setting(lowercase_word(words, 2)),
+            setting @ ("setname" | "tracking" | "no-evict" | "no-touch") => {
+                Kind::Setting(setting.to_owned())
+            }
+            _ => Kind::Other,
+        },
+
+        _ => match subscription_command(name.as_bytes()) {
+            Some(name) => Kind::Subscription { name, channels: words.len() - 1 },
+            None => Kind::Other,
+        },
+    }
+}
+
+/// Looks up a lowercase word among the [`SUBSCRIPTION_COMMANDS`].
+pub(super) fn subscription_command(word: &[u8]) -> Option<&'static str> {
+    for (subscribe, unsubscribe) in SUBSCRIPTION_COMMANDS {
+        if word == subscribe.as_bytes() {
+            return Some(subscribe);
+        }
+        if word == unsubscribe.as_bytes() {
+            return Some(unsubscribe);
+        }
+    }
+    None
+}
+
+fn first_key_index<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Option<usize> {
+    match name {
+        // The second argument is the number of keys that follow.
         "eval" | "evalsha" | "eval_ro" | "evalsha_ro" | "fcall" | "fcall_ro" | "blmpop"
         | "bzmpop" => (words.get(2)?.as_ref() != b"0").then_some(3),
+        // A subcommand or the number of keys comes first.
         "bitop" | "lmpop" | "memory" | "object" | "sintercard" | "xgroup" | "xinfo" | "zdiff"
         | "zinter" | "zintercard" | "zmpop" | "zunion" => Some(2),
         "xread" | "xreadgroup" => {
@@ -91,53 +175,25 @@ fn first_key<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Option<usize> {
     }
 }
 
-impl Command {
-    pub(super) fn new<W: AsRef<[u8]>>(words: &[W]) -> Self {
-        let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words.iter().map(W::as_ref) {
-            bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            bytes.extend_from_slice(word);
-            bytes.extend_from_slice(b"\r\n");
+/// The hash slot of a key, as the Redis Cluster specification defines it.
+fn slot(key: &[u8]) -> u16 {
+    let mut crc: u16 = 0;
+    for byte in hash_tag(key).unwrap_or(key) {
+        crc ^= u16::from(*byte) << 8;
+        for _ in 0..8 {
+            let feedback = if crc & 0x8000 == 0 { 0 } else { CRC_POLYNOMIAL };
+            crc = (crc << 1) ^ feedback;
         }
-        let word = |at: usize| {
-            String::from_utf8_lossy(words.get(at).map_or(&[], W::as_ref)).to_ascii_lowercase()
-        };
-        let name = word(0);
-        let kind = match &*name {
-            "multi" => Kind::Multi,
-            "watch" => Kind::Watch,
-            "exec" => Kind::Exec,
-            "discard" => Kind::Discard,
-            "unwatch" => Kind::Unwatch,
-            "reset" => Kind::Reset,
-            "eval" | "evalsha" | "fcall" => Kind::Script,
-            "wait" | "waitaof" => Kind::Wait,
-            "auth" | "select" | "hello" if words.len() > 1 => Kind::Setting(name.clone()),
-            "readonly" | "readwrite" => Kind::Setting("readonly".to_owned()),
-            "client" => match &*word(1) {
-                "setinfo" => Kind::Setting(word(2)),
-                setting @ ("setname" | "tracking" | "no-evict" | "no-touch") => {
-                    Kind::Setting(setting.to_owned())
-                }
-                _ => Kind::Other,
-            },
-            _ => (CONFIRMED.into_iter().find(|known| *known == name))
-                .map_or(Kind::Other, |word| Kind::Confirmed(word, words.len() - 1)),
-        };
-        let key = first_key(&name, words).and_then(|at| words.get(at));
-        Self { bytes, kind, slot: key.map(|key| slot(key.as_ref())) }
     }
+    crc % SLOTS
+}
 
-    pub(super) const fn mark(&self) -> Option<Mark> {
-        match self.kind {
-            Kind::Multi | Kind::Watch => Some(Mark::Join),
-            Kind::Exec => Some(Mark::Commit),
-            Kind::Discard | Kind::Unwatch | Kind::Reset => Some(Mark::Rollback),
-            Kind::Setting(_) | Kind::Confirmed(..) | Kind::Script | Kind::Wait | Kind::Other => {
-                None
-            }
-        }
-    }
+/// The text in the first braces of a key, unless it is empty. Keys with equal tags share a slot.
+fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+    let open = key.iter().position(|byte| *byte == b'{')?;
+    let rest = &key[open + 1..];
+    let length = rest.iter().position(|byte| *byte == b'}')?;
+    (length > 0).then(|| &rest[..length])
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
-//! A connection to one node, and the state that the server keeps for it.
+//! A connection to one Redis node, which follows the state that the server keeps for it.
+//!
+//! The server replies to commands in order. On a subscribed connection, it also sends *notices*:
+//! published messages, and confirmations of changed subscriptions. RESP3 marks them as pushes. In
+//! RESP2, they are ordinary arrays, which only their first word distinguishes from replies.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -6,11 +10,13 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, clock};
 use hyperscale_protocol::contract::Status;
+use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
 
-use crate::redis::command::{CONFIRMED, Command, Kind};
-use crate::redis::reply::{self, Piece, Scan};
+use crate::redis::command::{Command, Kind, SUBSCRIPTION_COMMANDS, subscription_command};
+use crate::redis::reply::{self, ReplyError, Scan, Token};
 
+/// A connection that was used more recently is assumed to be open, which saves a system call.
 /// Redis's shortest idle timeout is one second.
 const IDLE_MIN: Duration = Duration::from_millis(900);
 
@@ -20,62 +26,56 @@ pub(super) type Subscriptions = BTreeSet<(&'static str, Vec<u8>)>;
 #[derive(Default)]
 pub(super) struct Reply {
     pub(super) bytes: Vec<u8>,
-    /// The first error in it, at any depth.
+    /// The first error in the reply, at any depth.
     pub(super) error: Option<String>,
     /// Whether the command only became a part of a transaction.
     pub(super) is_queued: bool,
 }
 
 impl Reply {
-    /// Whether it is an error as a whole.
+    /// Whether the whole reply is an error, as opposed to a list that contains one.
     pub(super) fn is_refusal(&self) -> bool {
         matches!(self.bytes.first(), Some(b'-' | b'!'))
     }
 
+    pub(super) fn is_cluster_down(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.starts_with("CLUSTERDOWN"))
+    }
+
+    /// Whether the reply is the null array of RESP2, or the null of RESP3.
     pub(super) fn is_null(&self) -> bool {
         matches!(&self.bytes[..], b"*-1\r\n" | b"_\r\n")
     }
 }
 
-/// The commands since `MULTI`.
+/// What the server has queued since `MULTI`.
 #[derive(Default)]
 struct Queue {
     has_commands: bool,
+    /// Whether a command was refused, so that `EXEC` will fail.
     has_failed: bool,
+    /// Settings that take effect only if `EXEC` succeeds.
     settings: Vec<Command>,
 }
 
 pub(super) struct Connection {
     pub(super) stream: Stream,
     last_reply: Instant,
-    /// Bytes that were read, of which those before `taken` belong to earlier replies.
+    /// Bytes that were read, of which those before `consumed` belong to earlier replies.
     received: Vec<u8>,
-    taken: usize,
-    /// In RESP3, only pushes can be messages and confirmations.
+    consumed: usize,
+    /// Whether `HELLO 3` has switched the connection to RESP3.
     is_resp3: bool,
+    /// Present between `MULTI` and the end of the transaction.
     queue: Option<Queue>,
+    /// Whether a `WATCH` is active.
     is_watching: bool,
-    /// Commands that precede the next ones, and whose replies do not matter.
-    prelude: Vec<Command>,
-    /// Settings that have taken effect, until the client takes them.
-    pub(super) settings: Vec<Command>,
-    /// The version of the client's settings that it has.
-    pub(super) version: u64,
-}
-
-fn lost(error: &std::io::Error) -> Failure {
-    Failure::new(Outcome::Reset, error.to_string())
-}
-
-/// The first word of a published message or of a confirmation, and its channel.
-fn notice(bytes: &[u8]) -> Option<(&'static str, &[u8])> {
-    let mut pieces = reply::pieces(bytes);
-    let (Piece::Several(..), Piece::Text(first)) = (pieces.next()?, pieces.next()?) else {
-        return None;
-    };
-    let mut words = CONFIRMED.into_iter().chain(["message", "pmessage", "smessage"]);
-    let word = words.find(|word| word.as_bytes() == first)?;
-    Some((word, if let Piece::Text(channel) = pieces.next()? { channel } else { &[] }))
+    /// `DISCARD` or `UNWATCH`, to be sent in front of the next commands.
+    pending_rollback: Vec<Command>,
+    /// Settings that have consumed effect, until the client takes them.
+    pub(super) new_settings: Vec<Command>,
+    /// The version of the client's settings that this connection has.
+    pub(super) settings_version: u64,
 }
 
 impl Connection {
@@ -84,24 +84,29 @@ impl Connection {
             stream,
             last_reply: clock::now(),
             received: Vec::new(),
-            taken: 0,
+            consumed: 0,
             is_resp3: false,
             queue: None,
             is_watching: false,
-            prelude: Vec::new(),
-            settings: Vec::new(),
-            version: 0,
+            pending_rollback: Vec::new(),
+            new_settings: Vec::new(),
+            settings_version: 0,
         }
     }
 
-    /// Servers close connections that are idle for long; a command would be lost.
+    /// Returns false if the server has closed the idle connection, so that a command would be lost.
     pub(super) fn is_usable(&self, is_subscribed: bool) -> bool {
-        self.last_reply.elapsed() < IDLE_MIN
-            || !(if is_subscribed || self.is_resp3 {
-                self.stream.has_ended()
-            } else {
-                self.stream.is_closed()
-            })
+        if self.last_reply.elapsed() < IDLE_MIN {
+            return true;
+        }
+
+        // `is_closed` takes any unread data for a sign of closing, which is wrong if the server
+        // may send notices or other pushes.
+        if is_subscribed || self.is_resp3 {
+            !self.stream.has_ended()
+        } else {
+            !self.stream.is_closed()
+        }
     }
 
     pub(super) const fn status(&self) -> Status {
@@ -114,15 +119,16 @@ impl Connection {
     }
 
     /// Whether its transaction is only a `MULTI`, so that it can still begin on another node.
-    pub(super) fn is_just_begun(&self) -> bool {
-        !self.is_watching && self.queue.as_ref().is_some_and(|it| !it.has_commands)
+    pub(super) fn has_only_multi(&self) -> bool {
+        !self.is_watching && self.queue.as_ref().is_some_and(|queue| !queue.has_commands)
     }
 
-    /// A transaction holds no locks, so it can end with the next command.
+    /// Discards the transaction. It holds no locks, so the server need not learn of that until the
+    /// next command is sent.
     pub(super) fn roll_back(&mut self) {
         match (self.queue.take(), std::mem::take(&mut self.is_watching)) {
-            (Some(_), _) => self.prelude.push(Command::new(&["DISCARD"])),
-            (None, true) => self.prelude.push(Command::new(&["UNWATCH"])),
+            (Some(_), _) => self.pending_rollback.push(Command::new(&["DISCARD"])),
+            (None, true) => self.pending_rollback.push(Command::new(&["UNWATCH"])),
             (None, false) => {}
         }
     }
@@ -133,149 +139,218 @@ impl Connection {
         commands: impl Iterator<Item = &'a Command>,
         trace: &Trace,
     ) -> Result<(), Failure> {
-        let mut bytes: Vec<u8> = self.prelude.iter().flat_map(|it| &it.bytes).copied().collect();
+        let mut bytes: Vec<u8> =
+            self.pending_rollback.iter().flat_map(|command| &command.bytes).copied().collect();
         commands.for_each(|command| bytes.extend_from_slice(&command.bytes));
-        self.stream.write(&bytes).await.map_err(|error| lost(&error))?;
+        self.stream.write(&bytes).await.map_err(io_failure)?;
         trace.sent(bytes.len());
         Ok(())
     }
 
-    /// The reply to the next command that was sent.
+    /// Reads the reply to `command`, which must be the oldest command without a reply. Updates the
+    /// state of the connection and `subscriptions` accordingly.
     pub(super) async fn reply(
         &mut self,
         command: &Command,
         subscriptions: &mut Subscriptions,
-        (shared, trace): (&Shared, &Trace),
+        shared: &Shared,
+        trace: &Trace,
     ) -> Result<Reply, Failure> {
-        for earlier in std::mem::take(&mut self.prelude) {
-            if let Some(error) =
-                self.next_reply(&earlier, subscriptions, (shared, trace)).await?.error
-            {
-                return Err(Failure::new(
-                    Outcome::Protocol,
-                    format!("cannot discard a transaction: {error}"),
-                ));
+        for rollback in std::mem::take(&mut self.pending_rollback) {
+            let reply = self.next_reply(&rollback, subscriptions, shared, trace).await?;
+            if let Some(error) = reply.error {
+                return Err(broken(format!("cannot discard a transaction: {error}")));
             }
         }
-        let mut reply = self.next_reply(command, subscriptions, (shared, trace)).await?;
-        self.note(command, &mut reply);
+
+        let mut reply = self.next_reply(command, subscriptions, shared, trace).await?;
+        self.track_state(command, &mut reply);
         if command.kind == Kind::Reset && !reply.is_refusal() {
             subscriptions.clear();
         }
         Ok(reply)
     }
 
-    /// Call after the last reply.
-    pub(super) fn finish(&mut self, is_subscribed: bool) -> Result<(), Failure> {
-        self.received = self.received.split_off(std::mem::take(&mut self.taken));
+    /// Frees the consumed input after the last reply, and verifies that no surplus reply follows.
+    pub(super) fn finish_exchange(&mut self, is_subscribed: bool) -> Result<(), Failure> {
+        self.received = self.received.split_off(std::mem::take(&mut self.consumed));
         self.last_reply = clock::now();
-        match self.received.is_empty() || is_subscribed || self.received.starts_with(reply::PUSH) {
-            true => Ok(()),
-            false => Err(Failure::new(Outcome::Protocol, "unexpected data after the reply")),
+
+        if self.received.is_empty() || is_subscribed || self.received.starts_with(reply::PUSH) {
+            Ok(())
+        } else {
+            Err(broken("unexpected data after the reply"))
         }
     }
 
-    /// Follows the state of the server.
-    fn note(&mut self, command: &Command, reply: &mut Reply) {
-        let is_done = !reply.is_refusal();
+    /// Mirrors what a command has done to the transaction and the settings on the server. Marks the
+    /// reply if the command was only queued.
+    fn track_state(&mut self, command: &Command, reply: &mut Reply) {
+        let is_accepted = !reply.is_refusal();
         match (&command.kind, &mut self.queue) {
+            // `EXEC` ends the transaction even if it is refused, or aborted with a null reply.
             (Kind::Exec, Some(queue)) => {
-                self.settings
-                    .extend(queue.settings.drain(..).filter(|_| is_done && !reply.is_null()));
-                (self.queue, self.is_watching) = (None, false);
+                if is_accepted && !reply.is_null() {
+                    self.new_settings.append(&mut queue.settings);
+                }
+                self.end_transaction();
             }
-            (Kind::Discard | Kind::Reset, _) if is_done => {
-                (self.queue, self.is_watching) = (None, false);
-                if command.kind == Kind::Reset {
-                    self.is_resp3 = false;
-                    self.settings.push(command.clone());
+            (Kind::Discard, _) if is_accepted => self.end_transaction(),
+            (Kind::Reset, _) if is_accepted => {
+                self.end_transaction();
+                self.is_resp3 = false;
+                // This entry makes the client forget its earlier settings.
+                self.new_settings.push(command.clone());
+            }
+
+            // After `MULTI`, the server queues all other commands instead of running them.
+            (kind, Some(queue)) => {
+                // A nested `MULTI` or `WATCH` is refused without harm to the transaction.
+                queue.has_failed |= !is_accepted && !matches!(kind, Kind::Multi | Kind::Watch);
+                queue.has_commands = true;
+                reply.is_queued = is_accepted;
+                if matches!(kind, Kind::Setting(_)) {
+                    queue.settings.push(command.clone());
                 }
             }
-            (kind, Some(queue)) => {
-                // These two are refused without harm to the transaction.
-                queue.has_failed |= !is_done && !matches!(kind, Kind::Multi | Kind::Watch);
-                (queue.has_commands, reply.is_queued) = (true, is_done);
-                queue.settings.extend(matches!(kind, Kind::Setting(_)).then(|| command.clone()));
-            }
-            (Kind::Multi, None) if is_done => self.queue = Some(Queue::default()),
-            (Kind::Watch, None) => self.is_watching |= is_done,
-            (Kind::Unwatch, None) => self.is_watching &= !is_done,
-            (Kind::Setting(name), None) if is_done => {
+
+            (Kind::Multi, None) if is_accepted => self.queue = Some(Queue::default()),
+            (Kind::Watch, None) if is_accepted => self.is_watching = true,
+            (Kind::Unwatch, None) if is_accepted => self.is_watching = false,
+            (Kind::Setting(name), None) if is_accepted => {
                 if name == "hello" {
+                    // The reply is already in the new format, and only RESP3 has maps (`%`).
                     self.is_resp3 = reply.bytes.starts_with(b"%");
                 }
-                self.settings.push(command.clone());
+                self.new_settings.push(command.clone());
             }
             (_, None) => {}
         }
     }
 
-    /// Skips messages and other pushes.
+    fn end_transaction(&mut self) {
+        self.queue = None;
+        self.is_watching = false;
+    }
+
+    /// Reads up to the reply to `command`, and skips published messages and other pushes. If the
+    /// command changes subscriptions, its last confirmation counts as the reply.
     async fn next_reply(
         &mut self,
         command: &Command,
         subscriptions: &mut Subscriptions,
-        (shared, trace): (&Shared, &Trace),
+        shared: &Shared,
+        trace: &Trace,
     ) -> Result<Reply, Failure> {
-        let (wanted, mut missing) = match command.kind {
-            Kind::Confirmed(word, 0) => {
-                let undone = word.replace("un", "");
-                (word, subscriptions.iter().filter(|(kind, _)| *kind == undone).count())
+        let (awaited_name, mut unconfirmed) = match command.kind {
+            // Without channels, an unsubscribe command ends all subscriptions of its kind.
+            Kind::Subscription { name, channels: 0 } => {
+                (Some(name), count_undone(name, subscriptions))
             }
-            Kind::Confirmed(word, channels) => (word, channels),
-            _ => ("", 0),
+            Kind::Subscription { name, channels } => (Some(name), channels),
+            _ => (None, 0),
         };
+
         loop {
-            let reply = self.read(shared, trace).await?;
+            let reply = self.read_value(shared, trace).await?;
+
+            // Without subscriptions, an array that begins with "message" is the user's own data.
             let is_push = reply.bytes.starts_with(reply::PUSH);
-            let may_be_notice =
-                is_push || !self.is_resp3 && (!subscriptions.is_empty() || !wanted.is_empty());
-            let Some((word, channel)) = may_be_notice.then(|| notice(&reply.bytes)).flatten()
-            else {
-                if is_push {
-                    continue;
+            let may_be_notice = is_push
+                || (!self.is_resp3 && (!subscriptions.is_empty() || awaited_name.is_some()));
+            let notice = if may_be_notice { Notice::parse(&reply.bytes) } else { None };
+
+            match notice {
+                Some(Notice::Confirmation { name, channel }) => {
+                    apply_confirmation(name, channel, subscriptions);
+                    if awaited_name == Some(name) {
+                        // The server sends one confirmation even if there was nothing to undo.
+                        if unconfirmed <= 1 {
+                            return Ok(reply);
+                        }
+                        unconfirmed -= 1;
+                    }
                 }
-                return Ok(reply);
-            };
-            match CONFIRMED.iter().position(|known| *known == word) {
-                Some(0..3) => drop(subscriptions.insert((word, channel.to_vec()))),
-                Some(at) => drop(subscriptions.remove(&(CONFIRMED[at - 3], channel.to_vec()))),
-                None => {}
+                Some(Notice::Message) => {}
+                None if is_push => {}
+                None => return Ok(reply),
             }
-            if word == wanted && missing <= 1 {
-                return Ok(reply);
-            }
-            missing -= usize::from(word == wanted);
         }
     }
 
-    /// The next whole value.
-    async fn read(&mut self, shared: &Shared, trace: &Trace) -> Result<Reply, Failure> {
+    /// Reads the next complete value, which is a reply or a notice.
+    async fn read_value(&mut self, shared: &Shared, trace: &Trace) -> Result<Reply, Failure> {
         let mut scan = Scan::new();
-        while !scan
-            .is_whole(&self.received[self.taken..])
-            .map_err(|why| Failure::new(Outcome::Protocol, why))?
-        {
-            self.received.drain(..std::mem::take(&mut self.taken));
+        while !scan.is_complete(&self.received[self.consumed..]).map_err(broken)? {
+            // Earlier values are removed first, so that the limit applies to this value alone.
+            self.received.drain(..std::mem::take(&mut self.consumed));
             if self.received.len() > KEPT_BYTES_MAX {
-                let message = format!("the reply has more than {KEPT_BYTES_MAX} bytes");
-                return Err(Failure::new(Outcome::Protocol, message));
+                return Err(broken(ReplyError::TooLarge));
             }
-            let read = self.stream.read(&shared.scratch).await.map_err(|error| lost(&error))?;
-            if read == 0 {
+
+            let length = self.stream.read(&shared.scratch).await.map_err(io_failure)?;
+            if length == 0 {
                 let message = "the connection was closed before the end of the reply";
                 return Err(Failure::new(Outcome::Reset, message));
             }
-            trace.received(read);
-            self.received.extend_from_slice(&shared.scratch.borrow()[..read]);
+            trace.received(length);
+            self.received.extend_from_slice(&shared.scratch.borrow()[..length]);
         }
-        let bytes = match self.taken == 0 && scan.at == self.received.len() {
-            true => std::mem::take(&mut self.received),
-            false => {
-                self.taken += scan.at;
-                self.received[self.taken - scan.at..self.taken].to_vec()
-            }
-        };
-        Ok(Reply { bytes, error: scan.error, is_queued: false })
+
+        Ok(Reply { bytes: self.consume(scan.length), error: scan.error, is_queued: false })
     }
+
+    /// Takes the next `length` bytes of the input.
+    fn consume(&mut self, length: usize) -> Vec<u8> {
+        // Usually the input is exactly one reply, which needs no copy.
+        if self.consumed == 0 && length == self.received.len() {
+            return std::mem::take(&mut self.received);
+        }
+
+        let start = self.consumed;
+        self.consumed += length;
+        self.received[start..self.consumed].to_vec()
+    }
+}
+
+enum Notice<'a> {
+    /// A message that was published to a channel.
+    Message,
+    /// The command with this name has taken effect for one channel.
+    Confirmation { name: &'static str, channel: &'a [u8] },
+}
+
+impl<'a> Notice<'a> {
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let mut tokens = reply::tokens(bytes);
+        let Token::Aggregate(..) = tokens.next()? else { return None };
+        let Token::Text(word) = tokens.next()? else { return None };
+        // The channel is null if there was no subscription to end.
+        let channel = if let Token::Text(channel) = tokens.next()? { channel } else { &[] };
+
+        match word {
+            b"message" | b"pmessage" | b"smessage" => Some(Self::Message),
+            _ => Some(Self::Confirmation { name: subscription_command(word)?, channel }),
+        }
+    }
+}
+
+/// Counts the subscriptions that a command such as `punsubscribe` can undo.
+fn count_undone(unsubscribe: &str, subscriptions: &Subscriptions) -> usize {
+    let subscribe = unsubscribe.replace("un", "");
+    subscriptions.iter().filter(|(name, _)| *name == subscribe).count()
+}
+
+fn apply_confirmation(name: &str, channel: &[u8], subscriptions: &mut Subscriptions) {
+    for (subscribe, unsubscribe) in SUBSCRIPTION_COMMANDS {
+        if name == subscribe {
+            subscriptions.insert((subscribe, channel.to_vec()));
+        } else if name == unsubscribe {
+            subscriptions.remove(&(subscribe, channel.to_vec()));
+        }
+    }
+}
+
+fn io_failure(error: std::io::Error) -> Failure {
+    Failure::new(Outcome::Reset, error.to_string())
 }

@@ -1,24 +1,31 @@
-//! Replies in RESP2 and RESP3. RESP3 types other than maps are read as their RESP2 equivalents.
+//! Parses replies in Redis's wire formats, RESP2 and RESP3.
+//!
+//! A reply is a sequence of tokens. Each token begins with a line whose first byte gives its type.
+//! RESP3 types other than maps are read as their RESP2 equivalents.
 
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use serde_json::Value;
 
-/// The prefix of RESP3 pushes, which answer no command.
+/// The prefix of RESP3 pushes, which the server can send at any time.
 pub(super) const PUSH: &[u8] = b">";
-/// Maximum nesting of lists.
+/// Maximum nesting of aggregates, which protects the stack.
 const DEPTH_MAX: usize = 32;
-/// Longer strings are length-prefixed.
+/// Maximum length of the first line of a token. Longer strings are length-prefixed.
 const LINE_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of the input that an error message quotes.
+const QUOTED_BYTES_MAX: usize = 20;
+/// The bytes with which a token can begin.
+const TYPE_BYTES: &[u8] = b"+-:$*_#,(!=%~>|";
 
 /// A scalar, or the header of an aggregate.
 #[derive(Debug, PartialEq)]
-pub(super) enum Piece<'a> {
+pub(super) enum Token<'a> {
     Text(&'a [u8]),
     Error(&'a [u8]),
     Number(i64),
     Null,
     /// The number of values that follow.
-    Several(Shape, u64),
+    Aggregate(Shape, u64),
 }
 
 #[derive(Debug, PartialEq)]
@@ -30,109 +37,158 @@ pub(super) enum Shape {
     Attributes,
 }
 
-/// The first piece and its length, if all of it is there.
-pub(super) fn piece(bytes: &[u8]) -> Result<Option<(Piece<'_>, usize)>, String> {
-    let invalid = || {
-        let begin = &bytes[..bytes.len().min(20)];
-        format!("`{}` does not begin a Redis reply", begin.escape_ascii())
-    };
-    if bytes.first().is_some_and(|kind| !b"+-:$*_#,(!=%~>|".contains(kind)) {
-        return Err(invalid());
-    }
-    let Some(end) = bytes.iter().take(LINE_BYTES_MAX).position(|&byte| byte == b'\n') else {
-        return if bytes.len() < LINE_BYTES_MAX { Ok(None) } else { Err(invalid()) };
-    };
-    let line = bytes[..end].strip_suffix(b"\r").and_then(<[u8]>::split_first);
-    let (kind, text) = line.ok_or_else(invalid)?;
-    let number = || str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok());
-    let length = || number().and_then(|number| u64::try_from(number).ok()).ok_or_else(invalid);
-    let end = end + 1;
-    let piece = match kind {
-        b'+' | b',' | b'(' => Piece::Text(text),
-        b'-' => Piece::Error(text),
-        b':' => Piece::Number(number().ok_or_else(invalid)?),
-        b'#' => Piece::Number((text == b"t").into()),
-        b'_' => Piece::Null,
-        _ if text == b"-1" => Piece::Null,
-        b'*' | b'~' | b'>' => Piece::Several(Shape::List, length()?),
-        b'%' => Piece::Several(Shape::Map, 2 * length()?),
-        b'|' => Piece::Several(Shape::Attributes, 2 * length()? + 1),
-        _ => {
-            let length = usize::try_from(length()?).ok().filter(|length| *length <= KEPT_BYTES_MAX);
-            let length =
-                length.ok_or_else(|| format!("the reply has more than {KEPT_BYTES_MAX} bytes"))?;
-            let Some(text) = bytes.get(end..end + length + 2) else { return Ok(None) };
-            let text = text.strip_suffix(b"\r\n").ok_or_else(invalid)?;
-            let piece = match kind {
-                b'!' => Piece::Error(text),
-                // Its format comes first, as in `txt:`.
-                b'=' => Piece::Text(text.get(4..).ok_or_else(invalid)?),
-                _ => Piece::Text(text),
-            };
-            return Ok(Some((piece, end + length + 2)));
-        }
-    };
-    Ok(Some((piece, end)))
+/// The server's bytes are not a reply that the client can read.
+#[derive(Debug, thiserror::Error)]
+#[cfg_attr(test, derive(PartialEq))]
+pub(super) enum ReplyError {
+    #[error("`{}` does not begin a Redis reply", .start.escape_ascii())]
+    Malformed { start: Box<[u8]> },
+    #[error("the reply has more than {KEPT_BYTES_MAX} bytes")]
+    TooLarge,
+    #[error("the reply has more than {DEPTH_MAX} lists within each other")]
+    TooDeep,
 }
 
-/// The pieces of a value that is known to be whole.
-pub(super) fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = Piece<'_>> {
+impl ReplyError {
+    #[cold]
+    fn malformed(bytes: &[u8]) -> Self {
+        Self::Malformed { start: bytes[..bytes.len().min(QUOTED_BYTES_MAX)].into() }
+    }
+}
+
+/// Returns the first token and its length in bytes, or `None` if more input is needed.
+pub(super) fn first_token(bytes: &[u8]) -> Result<Option<(Token<'_>, usize)>, ReplyError> {
+    // The type is checked first, because a server of another protocol may never end the line.
+    let malformed = || ReplyError::malformed(bytes);
+    if bytes.first().is_some_and(|kind| !TYPE_BYTES.contains(kind)) {
+        return Err(malformed());
+    }
+
+    let Some(line_feed) = bytes.iter().take(LINE_BYTES_MAX).position(|&byte| byte == b'\n') else {
+        return if bytes.len() < LINE_BYTES_MAX { Ok(None) } else { Err(malformed()) };
+    };
+    let [kind, text @ .., b'\r'] = &bytes[..line_feed] else { return Err(malformed()) };
+    let line_length = line_feed + 1;
+    let length =
+        || parse_integer(text).and_then(|number| u64::try_from(number).ok()).ok_or_else(malformed);
+
+    let token = match kind {
+        // A simple string, a floating-point number, or a big integer.
+        b'+' | b',' | b'(' => Token::Text(text),
+        b'-' => Token::Error(text),
+        b':' => Token::Number(parse_integer(text).ok_or_else(malformed)?),
+        // A boolean becomes 0 or 1.
+        b'#' => Token::Number((text == b"t").into()),
+        b'_' => Token::Null,
+        // All remaining types have a length. RESP2 writes null as the length -1.
+        _ if text == b"-1" => Token::Null,
+        // An array, a set, or a push.
+        b'*' | b'~' | b'>' => Token::Aggregate(Shape::List, length()?),
+        b'%' => Token::Aggregate(Shape::Map, 2 * length()?),
+        b'|' => Token::Aggregate(Shape::Attributes, 2 * length()? + 1),
+        _ => return bulk_token(*kind, bytes, line_length, length()?),
+    };
+    Ok(Some((token, line_length)))
+}
+
+/// Completes a token whose first line announces `length` bytes of content, which begin at `start`.
+fn bulk_token(
+    kind: u8,
+    bytes: &[u8],
+    start: usize,
+    length: u64,
+) -> Result<Option<(Token<'_>, usize)>, ReplyError> {
+    let Ok(length @ ..=KEPT_BYTES_MAX) = usize::try_from(length) else {
+        return Err(ReplyError::TooLarge);
+    };
+    let end = start + length + b"\r\n".len();
+    let Some(content) = bytes.get(start..end) else { return Ok(None) };
+
+    let malformed = || ReplyError::malformed(bytes);
+    let content = content.strip_suffix(b"\r\n").ok_or_else(malformed)?;
+    let token = match kind {
+        b'!' => Token::Error(content),
+        // A verbatim string begins with three letters for its format, and a colon.
+        b'=' => Token::Text(content.get(b"txt:".len()..).ok_or_else(malformed)?),
+        _ => Token::Text(content),
+    };
+    Ok(Some((token, end)))
+}
+
+fn parse_integer(text: &[u8]) -> Option<i64> {
+    str::from_utf8(text).ok()?.parse().ok()
+}
+
+/// The tokens of a value that is known to be complete.
+pub(super) fn tokens(mut bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
     std::iter::from_fn(move || {
-        let (piece, length) = piece(bytes).ok()??;
+        let (token, length) = first_token(bytes).ok()??;
         bytes = &bytes[length..];
-        Some(piece)
+        Some(token)
     })
 }
 
 /// Finds the end of a value incrementally.
 pub(super) struct Scan {
-    pub(super) at: usize,
-    missing: u64,
-    /// The first error in it, at any depth.
+    /// The number of bytes scanned so far. In the end, it is the length of the value.
+    pub(super) length: usize,
+    missing_tokens: u64,
+    /// The first error in the value, at any depth.
     pub(super) error: Option<String>,
 }
 
 impl Scan {
     pub(super) const fn new() -> Self {
-        Self { at: 0, missing: 1, error: None }
+        Self { length: 0, missing_tokens: 1, error: None }
     }
 
-    pub(super) fn is_whole(&mut self, bytes: &[u8]) -> Result<bool, String> {
-        while self.missing > 0 {
-            let Some((piece, length)) = piece(&bytes[self.at..])? else { return Ok(false) };
-            self.at += length;
-            self.missing -= 1;
-            match piece {
-                Piece::Several(_, count) => self.missing = self.missing.saturating_add(count),
-                Piece::Error(text) => {
+    /// Continues the scan. `bytes` must begin at the start of the value each time.
+    pub(super) fn is_complete(&mut self, bytes: &[u8]) -> Result<bool, ReplyError> {
+        while self.missing_tokens > 0 {
+            let Some((token, length)) = first_token(&bytes[self.length..])? else {
+                return Ok(false);
+            };
+            self.length += length;
+            self.missing_tokens -= 1;
+            match token {
+                Token::Aggregate(_, count) => {
+                    self.missing_tokens = self.missing_tokens.saturating_add(count)
+                }
+                Token::Error(text) => {
                     self.error.get_or_insert_with(|| String::from_utf8_lossy(text).into_owned());
                 }
-                Piece::Text(_) | Piece::Number(_) | Piece::Null => {}
+                Token::Text(_) | Token::Number(_) | Token::Null => {}
             }
         }
         Ok(true)
     }
 }
 
-/// Consumes a complete reply as JSON.
-pub(super) fn value(bytes: &mut &[u8], depth: usize) -> Result<Value, String> {
+/// Converts a complete reply to JSON.
+pub(super) fn to_json(mut bytes: &[u8]) -> Result<Value, ReplyError> {
+    take_value(&mut bytes, 0)
+}
+
+/// Converts the first value, and advances `bytes` past it.
+fn take_value(bytes: &mut &[u8], depth: usize) -> Result<Value, ReplyError> {
     if depth > DEPTH_MAX {
-        return Err(format!("the reply has more than {DEPTH_MAX} lists within each other"));
+        return Err(ReplyError::TooDeep);
     }
-    let Some((piece, length)) = piece(bytes)? else { return Ok(Value::Null) };
+    let Some((token, length)) = first_token(bytes)? else { return Ok(Value::Null) };
     *bytes = &bytes[length..];
-    Ok(match piece {
-        Piece::Text(text) | Piece::Error(text) => String::from_utf8_lossy(text).into(),
-        Piece::Number(number) => number.into(),
-        Piece::Null => Value::Null,
-        Piece::Several(shape, count) => {
-            let values = (0..count).map(|_| value(bytes, depth + 1));
+
+    Ok(match token {
+        Token::Text(text) | Token::Error(text) => String::from_utf8_lossy(text).into(),
+        Token::Number(number) => number.into(),
+        Token::Null => Value::Null,
+        Token::Aggregate(shape, count) => {
+            let values = (0..count).map(|_| take_value(bytes, depth + 1));
             let mut values = values.collect::<Result<Vec<_>, _>>()?.into_iter();
-            let name = |name: Value| name.as_str().map_or_else(|| name.to_string(), str::to_owned);
+            let to_key = |key: Value| key.as_str().map_or_else(|| key.to_string(), str::to_owned);
             match shape {
                 Shape::List => values.collect(),
                 Shape::Map => {
-                    std::iter::from_fn(|| values.next().map(name).zip(values.next())).collect()
+                    std::iter::from_fn(|| values.next().map(to_key).zip(values.next())).collect()
                 }
                 Shape::Attributes => values.next_back().unwrap_or_default(),
             }
@@ -147,14 +203,14 @@ mod tests {
 
     use super::*;
 
-    /// Parses bytes that arrive in two pieces, and returns the reply and the number of excess
+    /// Parses bytes that arrive in two parts, and returns the reply and the number of excess
     /// bytes.
-    fn read(bytes: &[u8], cut: usize) -> Result<Option<(Value, usize)>, String> {
+    fn read(bytes: &[u8], cut: usize) -> Result<Option<(Value, usize)>, ReplyError> {
         let mut scan = Scan::new();
-        if !scan.is_whole(&bytes[..cut])? && !scan.is_whole(bytes)? {
+        if !scan.is_complete(&bytes[..cut])? && !scan.is_complete(bytes)? {
             return Ok(None);
         }
-        Ok(Some((value(&mut &bytes[..], 0)?, bytes.len() - scan.at)))
+        Ok(Some((to_json(bytes)?, bytes.len() - scan.length)))
     }
 
     #[test]
